@@ -102,7 +102,6 @@ async fn inject_pod(scenario: &Scenario, cluster: &ServerCluster) -> TestResult<
     Ok(pod)
 }
 
-/// See "the webhook of Kubernetes" in docs/semantics.md.
 #[test]
 fn pods_find_their_secrets_as_files() {
     if !can_create_networks() {

@@ -33,8 +33,7 @@ async fn count_tokens(cluster: &ServerCluster, node: usize) -> TestResult<usize>
     Ok(listed["data"]["keys"].as_array().map_or(0, Vec::len))
 }
 
-/// See "secret ids" in docs/semantics.md. A login whose response was lost still created a token, so
-/// it counts as a use.
+/// A login whose response was lost still created a token, so it counts as a use.
 #[test]
 fn secret_id_uses_are_exact_across_nodes_and_failover() {
     run(async |scenario| {

@@ -138,8 +138,6 @@ async fn log_in(http: &mut Http, user: &str) -> TestResult<HttpResponse> {
     http.with_token("").request("POST", LOGIN, &credentials).await
 }
 
-/// See "logins through external services", "github" and "github renewal" in docs/semantics.md.
-///
 /// Fails if a login repeats its GitHub requests when its commit conflicts and is retried.
 #[test]
 fn members_log_in_through_any_node() {
@@ -213,7 +211,6 @@ fn members_log_in_through_any_node() {
     });
 }
 
-/// See "emergency revocation of logins" in docs/semantics.md.
 #[test]
 fn all_github_tokens_are_revoked_at_once() {
     run(async |scenario| {

@@ -15,7 +15,6 @@ async fn post(http: &mut Http, path: &str, data: Value, status: u16) -> TestResu
     response.must_be(status)
 }
 
-/// See "groups" in docs/semantics.md.
 #[test]
 fn losing_a_group_ends_reads_and_watches_on_a_standby() {
     run(async |scenario| {

@@ -100,7 +100,6 @@ pub fn pod_token(namespace: &str, name: &str) -> String {
 pub const POD_MOUNT_SCRIPT: &str = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/kubernetes.io \
     && ln -s {dir} /var/run/secrets/kubernetes.io/serviceaccount && exec \"$0\" \"$@\"";
 
-/// See "kubernetes" in docs/semantics.md.
 #[test]
 fn nodes_in_pods_need_no_credentials() {
     if !can_create_networks() {

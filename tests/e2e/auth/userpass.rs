@@ -18,7 +18,6 @@ async fn log_in(http: &mut Http, path: &str, password: &str) -> TestResult<HttpR
     http.with_token("").request("POST", path, &credentials).await
 }
 
-/// See "userpass", "userpass renewal" and "lockout" in docs/semantics.md.
 #[test]
 fn users_log_in_through_any_node() {
     run(async |scenario| {
@@ -68,7 +67,6 @@ fn users_log_in_through_any_node() {
     });
 }
 
-/// See "lockout" in docs/semantics.md.
 #[test]
 fn lockout_survives_failover() {
     run(async |scenario| {
@@ -99,7 +97,7 @@ fn lockout_survives_failover() {
     });
 }
 
-/// See "lockout" and "locked users" in docs/semantics.md. The response formats match OpenBao 2.7.2.
+/// The response formats match OpenBao 2.7.2.
 #[test]
 fn locked_users_are_listed_and_unlocked_through_any_node() {
     run(async |scenario| {

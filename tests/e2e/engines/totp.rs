@@ -21,7 +21,7 @@ fn totp_guide_works() {
 }
 
 /// Of many concurrent validations of one code, exactly one succeeds, and the code stays used after
-/// failover. See "totp" in docs/semantics.md.
+/// failover.
 #[test]
 fn code_is_single_use_across_nodes_and_failover() {
     run(async |scenario| {

@@ -89,8 +89,7 @@ async fn forwarded_count(cluster: &ServerCluster, index: usize) -> TestResult<f6
     Ok(counts.sum::<Result<_, _>>()?)
 }
 
-/// See "transit on any node" in docs/semantics.md. Fails with 307 if an endpoint is not marked as
-/// running on standbys.
+/// Fails with 307 if an endpoint is not marked as running on standbys.
 #[test]
 fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
     run(async |scenario| {
@@ -137,8 +136,7 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
     });
 }
 
-/// A key becomes due for rotation during a two-hour outage, and the periodic task rotates it. See
-/// "versions of keys" in docs/semantics.md.
+/// A key becomes due for rotation during a two-hour outage, and the periodic task rotates it.
 #[test]
 fn a_key_that_is_due_is_rotated_by_the_active_node() {
     run(async |scenario| {

@@ -14,7 +14,6 @@ use crate::{TestResult, run, stable_cluster};
 /// The time limit for the cluster to converge.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// See "leader, ha-status, autopilot, metrics" in docs/semantics.md.
 #[test]
 fn every_node_reports_cluster_status() {
     run(async |scenario| {
@@ -132,8 +131,7 @@ async fn check_permissions(cluster: &ServerCluster, root: &str) -> TestResult {
     Ok(())
 }
 
-/// Checks that a client can request a redirect instead of forwarding. See "forwarding" in
-/// docs/semantics.md.
+/// Checks that a client can request a redirect instead of forwarding.
 async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> TestResult {
     let leader = cluster.node(active)?.url();
     let root = cluster.root();
@@ -158,7 +156,7 @@ async fn check_redirects(cluster: &mut ServerCluster, active: usize) -> TestResu
 }
 
 /// The joining node is given only the API address of the first node, and receives its unseal shares
-/// over HTTP. See "step-down and join" in docs/semantics.md.
+/// over HTTP.
 #[test]
 fn single_node_step_down_and_join_over_http() {
     run(async |scenario| {

@@ -7,7 +7,6 @@ use tenure_client::Secret;
 use crate::support::http_table::RoundRobinHttp;
 use crate::{TestResult, run, stable_cluster};
 
-/// See "mounts" and "sys responses" in docs/semantics.md.
 #[test]
 fn mounts() {
     run(async |scenario| {

@@ -8,7 +8,6 @@ use crate::http_client::Http;
 use crate::support::http_table::RoundRobinHttp;
 use crate::{TestResult, run, single_node, stable_cluster};
 
-/// See "kv version 1", "envelope", "statuses" and "methods" in docs/semantics.md.
 #[test]
 fn kv1() {
     run(async |scenario| {
@@ -90,7 +89,6 @@ async fn check_json_bombs(api: &mut RoundRobinHttp) -> TestResult {
     api.check(("GET", "kv/bomb", "", 404, "")).await.map(drop)
 }
 
-/// See "kv version 2" in docs/semantics.md.
 #[test]
 fn kv2() {
     run(async |scenario| {
@@ -168,7 +166,6 @@ fn kv2() {
     });
 }
 
-/// See "cubbyhole" and "default policy" in docs/semantics.md.
 #[test]
 fn cubbyholes_and_unmounted_paths() {
     run(async |scenario| {

@@ -1,4 +1,4 @@
-//! Statements in docs/tokens-and-leases.md that no other test covers, checked over HTTP.
+//! Vault's documented token and lease behaviour that no other test covers, checked over HTTP.
 
 use serde_json::{Value, json};
 use tenure_tests::server_cluster::ServerOptions;
