@@ -9,7 +9,7 @@ mod tokens;
 mod watch;
 
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tenure_client::Secret;
 use tenure_tests::server_cluster::{
@@ -20,14 +20,10 @@ use crate::stage::{Stage, abbreviate, detail};
 use crate::tokens::TokenTree;
 
 fn main() -> ExitCode {
-    stage::run(demo())
+    stage::run(demo)
 }
 
-async fn demo() -> Outcome<()> {
-    let mut stage = Stage {
-        started: Instant::now(),
-        steps: 0,
-    };
+async fn demo(stage: &mut Stage) -> Outcome<()> {
     let temp_dir = tempfile::Builder::new().prefix("tenure-demo-").tempdir();
     let temp_dir =
         temp_dir.map_err(|error| format!("failed to create a temporary directory: {error}"))?;
@@ -50,22 +46,21 @@ async fn demo() -> Outcome<()> {
         temp_dir.path().display()
     ));
 
-    let keys = init(&mut stage, &mut cluster).await?;
-    unseal(&mut stage, &mut cluster, &keys).await?;
-    let tree = TokenTree::create(&mut stage, &mut cluster).await?;
-    tokens::renew(&mut stage, &mut cluster, &tree).await?;
-    tokens::expire(&mut stage, &cluster).await?;
-    tokens::revoke(&mut stage, &cluster, &tree).await?;
-    watch::push_change(&mut stage, &mut cluster).await?;
-    let database_user =
-        database::issue(&mut stage, &mut cluster, &temp_dir.path().join("logs")).await?;
-    let killed = failover::kill(&mut stage, &mut cluster, &tree).await?;
+    let keys = init(stage, &mut cluster).await?;
+    unseal(stage, &mut cluster, &keys).await?;
+    let tree = TokenTree::create(stage, &mut cluster).await?;
+    tokens::renew(stage, &mut cluster, &tree).await?;
+    tokens::expire(stage, &cluster).await?;
+    tokens::revoke(stage, &cluster, &tree).await?;
+    watch::push_change(stage, &mut cluster).await?;
+    let database_user = database::issue(stage, &mut cluster, &temp_dir.path().join("logs")).await?;
+    let killed = failover::kill(stage, &mut cluster, &tree).await?;
     if let Some(database_user) = database_user {
         database_user
-            .renew_and_revoke(&mut stage, &cluster, killed)
+            .renew_and_revoke(stage, &cluster, killed)
             .await?;
     }
-    failover::rejoin(&mut stage, &mut cluster, &keys, killed, &tree).await?;
+    failover::rejoin(stage, &mut cluster, &keys, killed, &tree).await?;
 
     stage.step("Clean up");
     stop(&mut cluster).await?;
@@ -75,10 +70,6 @@ async fn demo() -> Outcome<()> {
         .close()
         .map_err(|error| format!("failed to delete {}: {error}", path.display()))?;
     detail("all servers exited with code 0, and their data was deleted");
-    println!(
-        "\nAll checks passed in {:.1} s.",
-        stage.started.elapsed().as_secs_f64()
-    );
     Ok(())
 }
 

@@ -12,7 +12,11 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const INTERRUPTED: u8 = 130;
 
 /// Runs a demo until it finishes, times out or is interrupted.
-pub fn run(demo: impl Future<Output = Outcome<()>>) -> ExitCode {
+pub fn run(demo: impl AsyncFnOnce(&mut Stage) -> Outcome<()>) -> ExitCode {
+    let mut stage = Stage {
+        started: Instant::now(),
+        steps: 0,
+    };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build();
@@ -32,8 +36,12 @@ pub fn run(demo: impl Future<Output = Outcome<()>>) -> ExitCode {
             }
         };
         tokio::select! {
-            result = tokio::time::timeout(TIMEOUT, demo) => match result {
-                Ok(Ok(())) => ExitCode::SUCCESS,
+            result = tokio::time::timeout(TIMEOUT, demo(&mut stage)) => match result {
+                Ok(Ok(())) => {
+                    let seconds = stage.started.elapsed().as_secs_f64();
+                    println!("\nAll checks passed in {seconds:.1} s.");
+                    ExitCode::SUCCESS
+                }
                 Ok(Err(reason)) => failed(&reason),
                 Err(_) => failed(&format!("timed out after {} s", TIMEOUT.as_secs())),
             },
@@ -55,8 +63,8 @@ fn interrupted() -> ExitCode {
 
 /// Numbers the steps and prints the elapsed time at each.
 pub struct Stage {
-    pub started: Instant,
-    pub steps: u32,
+    started: Instant,
+    steps: u32,
 }
 
 impl Stage {

@@ -20,14 +20,10 @@ use crate::stage::{Stage, abbreviate, detail};
 const CREDENTIAL: &str = "/v1/database/creds/orders";
 
 fn main() -> ExitCode {
-    stage::run(demo())
+    stage::run(demo)
 }
 
-async fn demo() -> Outcome<()> {
-    let mut stage = Stage {
-        started: Instant::now(),
-        steps: 0,
-    };
+async fn demo(stage: &mut Stage) -> Outcome<()> {
     println!("The Tenure agent runs next to your services, so that they never handle a token.");
     println!("This demo runs a server, an agent and PostgreSQL on this machine.");
 
@@ -152,10 +148,6 @@ async fn demo() -> Outcome<()> {
     stage.step("Clean up");
     environment.stop()?;
     detail("the agent, server and database have stopped, and their data was deleted");
-    println!(
-        "\nAll checks passed in {:.1} s.",
-        stage.started.elapsed().as_secs_f64()
-    );
     Ok(())
 }
 
