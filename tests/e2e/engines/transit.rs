@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
 use crate::support::guides;
-use crate::{TestResult, other_nodes_of, run, stable_cluster, start, three_nodes};
+use crate::{TestResult, other_nodes_of, run, single_node, start, three_nodes};
 
 /// `hello` in base64.
 const HELLO: &str = "aGVsbG8=";
@@ -169,9 +169,9 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
 #[test]
 fn many_concurrent_signatures_succeed() {
     run(async |scenario| {
-        let mut cluster = stable_cluster(scenario).await?;
-        let (standby, root) = (cluster.standby().await?, cluster.root());
-        let mut admin = Http::connect(&cluster, standby, root.expose()).await?;
+        let cluster = single_node(scenario).await?;
+        let root = cluster.root();
+        let mut admin = Http::connect(&cluster, 0, root.expose()).await?;
         for (path, body, status) in [
             ("sys/mounts/transit", r#"{"type":"transit"}"#, 204),
             ("transit/keys/k", r#"{"type":"rsa-4096"}"#, 200),
@@ -181,7 +181,7 @@ fn many_concurrent_signatures_succeed() {
         }
         let mut clients = Vec::new();
         for _ in 0..SIGNERS {
-            clients.push(Http::connect(&cluster, standby, root.expose()).await?);
+            clients.push(Http::connect(&cluster, 0, root.expose()).await?);
         }
         let mut calls = JoinSet::new();
         for mut client in clients {

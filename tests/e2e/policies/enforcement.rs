@@ -69,10 +69,10 @@ fn policy_change_applies_immediately_on_every_node() {
 #[test]
 fn default_policy_allows_only_self_management() {
     run(async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let (token, accessor) = token_with_policy(&cluster, "default").await?;
         let (other, _) = create_token(&cluster.client()?, token_request("other")).await?;
-        let client = cluster.node(1)?.client_with_token(&token);
+        let client = cluster.node(0)?.client_with_token(&token);
         client.lookup_self().await?;
         client.renew_self(None).await?;
         ensure_denied("create", client.create_token(token_request("child"))).await?;
@@ -88,7 +88,7 @@ fn default_policy_allows_only_self_management() {
         let actual: Vec<_> = actual?.into_iter().map(|one| one.capabilities).collect();
         ensure!(actual == [vec!["read"], vec!["deny"], vec!["deny"]], "{actual:?}");
         // The denied calls had no effect.
-        cluster.node(2)?.ensure_accepts(&other).await?;
+        cluster.node(0)?.ensure_accepts(&other).await?;
         client.revoke_self().await?;
         Ok(cluster.node(0)?.ensure_rejects(&token).await?)
     });

@@ -48,10 +48,12 @@ fn thousands_of_leases_survive_failover() {
         let active = cluster.wait_active().await?;
         let client = cluster.client()?.with_token(token.clone())?;
         let mut keep_alive = client.with_deadline(Duration::from_secs(30)).keep_alive();
-        let (started_at, mut rounds, mut longest) = (Instant::now(), 0, Duration::ZERO);
-        while started_at.elapsed() < Duration::from_secs(2 * TTL.unsigned_abs()) {
+        let (mut killed_at, mut rounds, mut longest) = (None::<Instant>, 0, Duration::ZERO);
+        // Continue until the renewals that the killed node acknowledged have run out.
+        while killed_at.is_none_or(|at| at.elapsed().as_secs() <= TTL.unsigned_abs()) {
             if rounds == 2 {
                 cluster.node_mut(active)?.kill();
+                killed_at = Some(Instant::now());
                 scenario.log("the active node is killed");
             }
             let started = Instant::now();

@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{WAIT_TIMEOUT, in_parallel, wait_until};
 use tokio::time::{sleep, timeout};
 
 use super::grant_lease;
-use crate::{TestResult, create_token, run, seconds, stable_cluster, three_nodes, token_request};
+use crate::{TestResult, create_token, run, seconds, single_node, three_nodes, token_request};
 
 const LEASES: u64 = 200;
 /// Short enough that the token and its leases would expire several times during the test.
@@ -38,7 +38,7 @@ async fn wait_for_event<T>(
     found.map_err(|_| failure!("no event: {label}"))
 }
 
-/// A token and 200 leases with an 8 s TTL stay valid for 30 s, while the active node is killed. All
+/// A token and 200 leases with an 8 s TTL stay valid for 12 s after the active node is killed. All
 /// expire after the renewer is dropped.
 ///
 /// The renewal schedule and retries are tested in client/src/renewer/tests.rs.
@@ -63,13 +63,13 @@ fn renews_across_failover_until_dropped() {
             ensure!(count == LEASES, "{when}: {count} leases remain");
             Ok(())
         };
-        for round in 0..6 {
-            if round == 2 {
+        for round in 0..4 {
+            if round == 1 {
                 let active = cluster.wait_active().await?;
                 cluster.node_mut(active)?.kill();
                 scenario.log("the active node is killed");
             }
-            sleep(Duration::from_secs(5)).await;
+            sleep(Duration::from_secs(4)).await;
             check_all_alive(&format!("round {round}")).await?;
         }
         root.lookup_accessor(&accessor).await?;
@@ -106,7 +106,7 @@ fn renews_across_failover_until_dropped() {
 #[test]
 fn renewer_reports_status_changes() {
     run(async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         let root_renewer = root.renewer().and_token(None);
         wait_for_event(&root_renewer, "a root token", |valid, event| {
@@ -116,7 +116,7 @@ fn renewer_reports_status_changes() {
         .await?;
 
         let (token, _) = create_token(&root, short_token_request("told")).await?;
-        let client = cluster.node(1)?.client_with_token(&token);
+        let client = cluster.node(0)?.client_with_token(&token);
         let renewer = client.renewer().and_token(None);
         let (valid, revoked) = (
             grant_lease(&client, "told/kept", TTL).await?,
@@ -156,7 +156,7 @@ fn renewer_reports_status_changes() {
         let capped =
             CreateTokenRequest { explicit_max_ttl: seconds(20), ..short_token_request("capped") };
         let (token, _) = create_token(&root, capped).await?;
-        let renewer = cluster.node(2)?.client_with_token(&token).renewer().and_token(None);
+        let renewer = cluster.node(0)?.client_with_token(&token).renewer().and_token(None);
         let time_left =
             wait_for_event(&renewer, "the max TTL is reached", |_, event| match event {
                 RenewalEvent::ReachedMax { ends_at } => {

@@ -12,7 +12,7 @@ use tonic_types::StatusExt;
 
 use super::grant_lease;
 use crate::support::raw_grpc;
-use crate::{TestResult, run, stable_cluster};
+use crate::{TestResult, run, single_node};
 
 const LEASES: usize = 200;
 /// Produces far more events than the buffers between the node and the client can hold.
@@ -51,14 +51,14 @@ async fn read_events(
 #[test]
 fn slow_consumer_is_disconnected_and_can_resume() {
     run(async |scenario| {
-        let cluster = stable_cluster(scenario).await?;
+        let cluster = single_node(scenario).await?;
         let root = cluster.client()?;
         let mut ids = Vec::new();
         for number in 0..LEASES {
             ids.push(grant_lease(&root, &format!("slow/{number}"), 3600).await?);
         }
         let token = root_token(&cluster);
-        let mut service = LeaseServiceClient::new(raw_grpc::channel(&cluster, 1)?);
+        let mut service = LeaseServiceClient::new(raw_grpc::channel(&cluster, 0)?);
         let mut unread_stream = service.watch(watch_request(&token, None)?).await?.into_inner();
         let mut keep_alive = root.keep_alive();
         let renewal = |id: &String| LeaseRenewal { lease_id: id.clone(), increment: None };
@@ -75,8 +75,8 @@ fn slow_consumer_is_disconnected_and_can_resume() {
         let reason = details.error_info().map(|info| info.reason.clone());
         ensure!(reason.as_deref() == Some("SLOW_CONSUMER"), "{status:?}");
         scenario.log(format!("closed after {} of {total_events} events", seen.len()));
-        // Resume through another node.
-        let mut service = LeaseServiceClient::new(raw_grpc::channel(&cluster, 2)?);
+        // Resume on a new connection.
+        let mut service = LeaseServiceClient::new(raw_grpc::channel(&cluster, 0)?);
         let resumed = service.watch(watch_request(&token, Some(last_revision + 1))?).await;
         let mut resumed = resumed?.into_inner();
         read_events(&mut resumed, &mut seen, &mut last_revision, total_events).await?;

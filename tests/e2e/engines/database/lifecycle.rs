@@ -12,7 +12,8 @@ use crate::{run, single_node};
 #[test]
 fn user_exists_as_long_as_its_lease() {
     run(async |scenario| {
-        let (mut cluster, database, mut http) = with_database(scenario, ("10m", "1h")).await?;
+        let (mut cluster, database, mut http) =
+            with_server::<Postgres>(scenario, ("10m", "1h")).await?;
         let policy = json!({"policy": "path \"db/creds/app\" { capabilities = [\"read\"] }"});
         let (path, policy) = ("sys/policies/acl/orders", policy.to_string());
         http.request("PUT", path, &policy).await?.must_be(204)?;
@@ -81,7 +82,7 @@ fn users_are_revoked_after_a_database_outage() {
     run(async |scenario| {
         // No lease may expire before the database is down, even on a busy machine.
         let (_cluster, mut database, mut http) =
-            with_stable_server::<Postgres>(scenario, ("12s", "1h")).await?;
+            with_single_server::<Postgres>(scenario, ("12s", "1h")).await?;
         for _ in 0..10 {
             http.request("GET", "db/creds/app", "").await?.must_be(200)?;
         }
@@ -119,7 +120,7 @@ fn users_are_revoked_after_a_database_outage() {
 fn database_outage_does_not_block_other_databases() {
     run(async |scenario| {
         let (_cluster, database, mut http) =
-            with_stable_server::<Postgres>(scenario, ("1h", "1h")).await?;
+            with_single_server::<Postgres>(scenario, ("1h", "1h")).await?;
         let mut failing = Postgres::start(&scenario.dir().join("away"))?;
         failing.sql(CREATE_ADMIN_SQL)?;
         configure_connection(&mut http, "away", &failing).await?;

@@ -59,14 +59,6 @@ impl User {
     }
 }
 
-/// Like [`with_server`], for PostgreSQL.
-async fn with_database(
-    scenario: &Scenario,
-    ttls: (&str, &str),
-) -> TestResult<(ServerCluster, Postgres, Http)> {
-    with_server(scenario, ttls).await
-}
-
 /// Starts three nodes and a database with two roles that use the given TTLs: `app`, and `slow`,
 /// whose users take four seconds to create.
 async fn with_server<D: TestDatabase>(
@@ -76,12 +68,20 @@ async fn with_server<D: TestDatabase>(
     with_server_on(scenario, ServerOptions::new(3)?.with_elections(), ttls).await
 }
 
-/// Like [`with_server`], for tests in which the leader does not change.
+/// Like [`with_server`], for tests of forwarding, in which the leader does not change.
 async fn with_stable_server<D: TestDatabase>(
     scenario: &Scenario,
     ttls: (&str, &str),
 ) -> TestResult<(ServerCluster, D, Http)> {
     with_server_on(scenario, ServerOptions::new(3)?, ttls).await
+}
+
+/// Like [`with_server`], with one node.
+async fn with_single_server<D: TestDatabase>(
+    scenario: &Scenario,
+    ttls: (&str, &str),
+) -> TestResult<(ServerCluster, D, Http)> {
+    with_server_on(scenario, ServerOptions::new(1)?, ttls).await
 }
 
 async fn with_server_on<D: TestDatabase>(
@@ -92,8 +92,8 @@ async fn with_server_on<D: TestDatabase>(
     let database = D::launch(scenario)?;
     scenario.log("the database is up");
     let mut cluster = start(scenario, options).await?;
-    let (standby, root) = (cluster.standby().await?, cluster.root());
-    let mut http = Http::connect(&cluster, standby, root.expose()).await?;
+    let node = if cluster.nodes.len() > 1 { cluster.standby().await? } else { 0 };
+    let mut http = Http::connect(&cluster, node, cluster.root().expose()).await?;
     let mounted = http.request("POST", "sys/mounts/db", r#"{"type":"database"}"#);
     mounted.await?.must_be(204)?;
     configure_connection(&mut http, "pg", &database).await?;

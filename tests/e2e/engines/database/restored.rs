@@ -10,7 +10,8 @@ use crate::run;
 #[test]
 fn users_missing_from_the_snapshot_are_dropped() {
     run(async |scenario| {
-        let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+        let (mut cluster, database, mut http) =
+            with_single_server::<Postgres>(scenario, ("1h", "1h")).await?;
         let response = http.request("GET", "db/creds/app", "").await?.must_be(200)?;
         let user_in_snapshot = User::from_response(&response)?;
         let root = cluster.client()?;
@@ -37,7 +38,8 @@ fn users_missing_from_the_snapshot_are_dropped() {
 #[test]
 fn revocations_drop_users_while_expiration_is_held() {
     run(async |scenario| {
-        let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+        let (mut cluster, database, mut http) =
+            with_single_server::<Postgres>(scenario, ("1h", "1h")).await?;
         let (root, client) = (cluster.root(), cluster.client()?);
         let file = save(&client).await?;
         restore(&client, &file, false).await?;

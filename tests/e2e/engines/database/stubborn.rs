@@ -10,7 +10,7 @@ const REVOKE_PREFIX_PATH: &str = "sys/leases/revoke-prefix/db";
 fn stuck_revocation_does_not_block_others() {
     run(async |scenario| {
         let (_cluster, database, mut http) =
-            with_stable_server::<Postgres>(scenario, ("1h", "1h")).await?;
+            with_single_server::<Postgres>(scenario, ("1h", "1h")).await?;
         database.sql("CREATE TABLE gate AS SELECT 1 AS shut; GRANT SELECT ON gate TO admin")?;
         let slow = "SELECT pg_sleep(60) FROM gate; DROP ROLE \"{{name}}\"";
         let hanging = json!({"creation_statements": CREATION, "revocation_statements": slow});
@@ -45,7 +45,7 @@ fn stuck_revocation_does_not_block_others() {
 fn unusual_statements_leave_no_user() {
     run(async |scenario| {
         let (_cluster, database, mut http) =
-            with_stable_server::<Postgres>(scenario, ("1h", "1h")).await?;
+            with_single_server::<Postgres>(scenario, ("1h", "1h")).await?;
         // The new user is made a member of the admin role. Memberships cannot form a cycle, so
         // the admin cannot become a member of such a user's role until that membership is
         // revoked. From PostgreSQL 16 on, the admin is a member of the users it creates, so

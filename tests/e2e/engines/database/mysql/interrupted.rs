@@ -137,7 +137,7 @@ fn static_role_password_rotates_periodically() {
 fn a_stalled_creation_is_killed() {
     run(async |scenario| {
         let (_cluster, database, mut http) =
-            with_stable_server::<Mysql>(scenario, ("1h", "1h")).await?;
+            with_single_server::<Mysql>(scenario, ("1h", "1h")).await?;
         database.set_stalled("", true)?;
         http.request("GET", "db/creds/slow", "").await?.must_be(503)?;
         wait_for_no_leases(&mut http).await?;

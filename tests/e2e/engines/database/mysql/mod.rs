@@ -15,7 +15,7 @@ use tenure_tests::mysql::Mysql;
 use tenure_tests::server_cluster::{ServerCluster, wait_until};
 use tenure_tests::{Process, Scenario};
 
-use super::{DB_TIMEOUT, User, fixture::expect_error, wait_for_no_leases, with_stable_server};
+use super::{DB_TIMEOUT, User, fixture::expect_error, wait_for_no_leases, with_single_server};
 use crate::http_client::{Http, HttpResponse};
 use crate::{TestResult, run, single_node};
 
