@@ -5,10 +5,12 @@
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     net::SocketAddr,
+    pin::Pin,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
+use tenure_proto::Rpc;
 use tenure_proto::v1::{
     self, auth_service_server::AuthServiceServer, cluster_service_server::ClusterServiceServer,
     lease_service_server::LeaseServiceServer, seal_service_server::SealServiceServer,
@@ -28,6 +30,8 @@ pub const ROOT: &str = "hvs.fake-root-canary";
 pub const CREDENTIALS: &str = r#"{"password":"canary = 1"}"#;
 /// The key share that unseals the fake server.
 pub const SHARE: [u8; 33] = [7; 33];
+
+type RpcResult<R> = Result<Response<<R as Rpc>::Answer>, Status>;
 
 /// A response stream of the fake server.
 pub type ScriptedStream<M> = tokio_stream::wrappers::ReceiverStream<Result<M, Status>>;
@@ -225,6 +229,19 @@ impl Fake {
         }
     }
 
+    /// Records and authenticates a call, and returns the default response.
+    async fn empty_response<R: Rpc + Send>(&self, name: &str, request: Request<R>) -> RpcResult<R> {
+        self.begin_call(name).await?;
+        self.authenticate(&request)?;
+        Ok(Response::new(R::Answer::default()))
+    }
+
+    async fn not_implemented<R: Rpc>(&self, name: &str, _request: Request<R>) -> RpcResult<R> {
+        Err(Status::unimplemented(format!(
+            "the fake server does not implement {name}"
+        )))
+    }
+
     fn authenticate<T>(&self, request: &Request<T>) -> Result<String, Status> {
         let denied = || error_status(Code::Unauthenticated, "INVALID_TOKEN", Some("no"));
         let token = request
@@ -345,6 +362,19 @@ fn auth(token: &v1::TokenInfo) -> v1::Auth {
         entity_id: token.entity_id.clone(),
         identity_policies: token.identity_policies.clone(),
     }
+}
+
+/// Implements unary methods by calling `Fake::$handler`. `async_trait` does not look inside macros,
+/// so this writes the signature that it would generate.
+macro_rules! stubs {
+    ($handler:ident: $($method:ident($request:ident),)+) => {$(
+        fn $method<'fake: 'call, 'call>(
+            &'fake self,
+            request: Request<v1::$request>,
+        ) -> Pin<Box<dyn Future<Output = RpcResult<v1::$request>> + Send + 'call>> {
+            Box::pin(self.$handler(stringify!($method), request))
+        }
+    )+};
 }
 
 #[tonic::async_trait]
@@ -544,15 +574,6 @@ impl v1::token_service_server::TokenService for Fake {
         Ok(Response::new(v1::ReadTokenRoleResponse { role }))
     }
 
-    async fn delete_token_role(
-        &self,
-        request: Request<v1::DeleteTokenRoleRequest>,
-    ) -> Result<Response<v1::DeleteTokenRoleResponse>, Status> {
-        self.begin_call("delete_token_role").await?;
-        self.authenticate(&request)?;
-        Ok(Response::new(v1::DeleteTokenRoleResponse::default()))
-    }
-
     async fn list_token_roles(
         &self,
         request: Request<v1::ListTokenRolesRequest>,
@@ -579,22 +600,11 @@ impl v1::token_service_server::TokenService for Fake {
         Ok(Response::new(v1::TuneTokensResponse {}))
     }
 
-    async fn get_token_tuning(
-        &self,
-        request: Request<v1::GetTokenTuningRequest>,
-    ) -> Result<Response<v1::GetTokenTuningResponse>, Status> {
-        self.begin_call("get_token_tuning").await?;
-        self.authenticate(&request)?;
-        Ok(Response::new(v1::GetTokenTuningResponse::default()))
-    }
-
-    async fn tidy_tokens(
-        &self,
-        request: Request<v1::TidyTokensRequest>,
-    ) -> Result<Response<v1::TidyTokensResponse>, Status> {
-        self.begin_call("tidy_tokens").await?;
-        self.authenticate(&request)?;
-        Ok(Response::new(v1::TidyTokensResponse::default()))
+    stubs! {
+        empty_response:
+        delete_token_role(DeleteTokenRoleRequest),
+        get_token_tuning(GetTokenTuningRequest),
+        tidy_tokens(TidyTokensRequest),
     }
 }
 
@@ -634,67 +644,17 @@ impl v1::auth_service_server::AuthService for Fake {
         }))
     }
 
-    async fn login_app_role(
-        &self,
-        _request: Request<v1::LoginAppRoleRequest>,
-    ) -> Result<Response<v1::LoginAppRoleResponse>, Status> {
-        Err(Status::unimplemented("the fake server has no such call"))
-    }
-
-    async fn login_kubernetes(
-        &self,
-        _request: Request<v1::LoginKubernetesRequest>,
-    ) -> Result<Response<v1::LoginKubernetesResponse>, Status> {
-        Err(Status::unimplemented("the fake server has no such call"))
-    }
-
-    async fn login_userpass(
-        &self,
-        _request: Request<v1::LoginUserpassRequest>,
-    ) -> Result<Response<v1::LoginUserpassResponse>, Status> {
-        Err(Status::unimplemented("the fake server has no such call"))
-    }
-
-    async fn login_github(
-        &self,
-        _request: Request<v1::LoginGithubRequest>,
-    ) -> Result<Response<v1::LoginGithubResponse>, Status> {
-        Err(Status::unimplemented("the fake server has no such call"))
-    }
-
-    async fn login_aws(
-        &self,
-        _request: Request<v1::LoginAwsRequest>,
-    ) -> Result<Response<v1::LoginAwsResponse>, Status> {
-        Err(Status::unimplemented("the fake server has no such call"))
-    }
-
-    async fn login_jwt(
-        &self,
-        _request: Request<v1::LoginJwtRequest>,
-    ) -> Result<Response<v1::LoginJwtResponse>, Status> {
-        Err(Status::unimplemented("the fake server has no such call"))
-    }
-
-    async fn login_cert(
-        &self,
-        _request: Request<v1::LoginCertRequest>,
-    ) -> Result<Response<v1::LoginCertResponse>, Status> {
-        Err(Status::unimplemented("the fake server has no such call"))
-    }
-
-    async fn list_locked_users(
-        &self,
-        _request: Request<v1::ListLockedUsersRequest>,
-    ) -> Result<Response<v1::ListLockedUsersResponse>, Status> {
-        Err(Status::unimplemented("the client has no such call"))
-    }
-
-    async fn unlock_user(
-        &self,
-        _request: Request<v1::UnlockUserRequest>,
-    ) -> Result<Response<v1::UnlockUserResponse>, Status> {
-        Err(Status::unimplemented("the client has no such call"))
+    stubs! {
+        not_implemented:
+        login_app_role(LoginAppRoleRequest),
+        login_kubernetes(LoginKubernetesRequest),
+        login_userpass(LoginUserpassRequest),
+        login_github(LoginGithubRequest),
+        login_aws(LoginAwsRequest),
+        login_jwt(LoginJwtRequest),
+        login_cert(LoginCertRequest),
+        list_locked_users(ListLockedUsersRequest),
+        unlock_user(UnlockUserRequest),
     }
 }
 
@@ -860,15 +820,6 @@ impl v1::cluster_service_server::ClusterService for Fake {
         }))
     }
 
-    async fn raise_cluster_version(
-        &self,
-        request: Request<v1::RaiseClusterVersionRequest>,
-    ) -> Result<Response<v1::RaiseClusterVersionResponse>, Status> {
-        self.begin_call("raise_cluster_version").await?;
-        self.authenticate(&request)?;
-        Ok(Response::new(v1::RaiseClusterVersionResponse::default()))
-    }
-
     async fn get_metrics(
         &self,
         request: Request<v1::GetMetricsRequest>,
@@ -880,13 +831,10 @@ impl v1::cluster_service_server::ClusterService for Fake {
         }))
     }
 
-    async fn step_down(
-        &self,
-        request: Request<v1::StepDownRequest>,
-    ) -> Result<Response<v1::StepDownResponse>, Status> {
-        self.begin_call("step_down").await?;
-        self.authenticate(&request)?;
-        Ok(Response::new(v1::StepDownResponse {}))
+    stubs! {
+        empty_response:
+        raise_cluster_version(RaiseClusterVersionRequest),
+        step_down(StepDownRequest),
     }
 }
 
@@ -1085,13 +1033,9 @@ impl v1::lease_service_server::LeaseService for Fake {
         }))
     }
 
-    async fn tidy_leases(
-        &self,
-        request: Request<v1::TidyLeasesRequest>,
-    ) -> Result<Response<v1::TidyLeasesResponse>, Status> {
-        self.begin_call("tidy_leases").await?;
-        self.authenticate(&request)?;
-        Ok(Response::new(v1::TidyLeasesResponse::default()))
+    stubs! {
+        empty_response:
+        tidy_leases(TidyLeasesRequest),
     }
 }
 
