@@ -16,7 +16,13 @@ fn run_preloaded(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, Path
         std::env::current_exe().expect("failed to locate the test executable"),
     );
     let step = format!("lostwrite::{step}");
-    command.args(["--exact", &step, "--nocapture", "--test-threads=1"]);
+    command.args([
+        "--exact",
+        &step,
+        "--ignored",
+        "--nocapture",
+        "--test-threads=1",
+    ]);
     command.env("LOSTWRITE_STEP_SEED", scenario.seed.to_string());
     preload(&mut command, &root, &mirror, disk);
     let output = command.output().expect("failed to run the child process");
@@ -29,11 +35,10 @@ fn run_preloaded(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, Path
     (root, mirror)
 }
 
-/// Returns the working directory if this is the preloaded child process.
-fn preloaded_root() -> Option<PathBuf> {
-    let seed = std::env::var("LOSTWRITE_STEP_SEED").ok();
-    seed.and_then(|_| std::env::var("LOSTWRITE_ROOT").ok())
-        .map(PathBuf::from)
+/// Returns the working directory of the preloaded child process.
+fn preloaded_root() -> PathBuf {
+    let root = std::env::var_os("LOSTWRITE_ROOT");
+    root.expect("only `run_preloaded` can run this step").into()
 }
 
 fn sync_dir(path: &Path) {
@@ -47,8 +52,9 @@ fn write_synced(path: &Path, text: &str) {
 }
 
 #[test]
+#[ignore = "the child process of another test"]
 fn step_names_and_bytes() {
-    let Some(root) = preloaded_root() else { return };
+    let root = preloaded_root();
     // Only synced content survives.
     write_synced(&root.join("a"), "hello");
     let mut a = OpenOptions::new()
@@ -131,8 +137,9 @@ fn only_what_was_synced_survives() {
 }
 
 #[test]
+#[ignore = "the child process of another test"]
 fn step_random_file() {
-    let Some(root) = preloaded_root() else { return };
+    let root = preloaded_root();
     let seed = std::env::var("LOSTWRITE_STEP_SEED")
         .unwrap()
         .parse()
