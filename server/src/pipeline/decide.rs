@@ -26,6 +26,8 @@ use crate::{
 };
 
 /// The result of planning a call on one pinned state.
+// A decision is never stored, so a box would only cost each write an allocation.
+#[allow(clippy::large_enum_variant)]
 pub(super) enum Decision {
     /// A transaction to commit.
     Commit(Commit),
