@@ -11,8 +11,6 @@ use super::wait_for_new_content;
 use crate::{TestResult, report_skipped, run};
 
 const PAGE: &str = include_str!("../../../docs/agent/quick-start.md");
-/// Long-running commands, which a reader would start in their own terminals.
-const BACKGROUND_COMMANDS: [&str; 2] = ["tenure server ", "tenure agent "];
 
 /// Returns a shell command that runs in `directory`, with `tenure` on its `PATH`.
 fn shell(directory: &Path, script: &str) -> TestResult<Command> {
@@ -47,30 +45,11 @@ async fn run_guide(scenario: &Scenario, postgres: &Postgres) -> TestResult {
             ("-h 127.0.0.1 -p 5432", &format!("-h {} -p {}", database.ip(), database.port())),
         ],
     )?;
-    let file = directory.join("database.env");
-    let (mut processes, mut old_credentials) = (Vec::new(), String::new());
-    let blocks: Vec<_> = page.split("```sh\n").skip(1).collect();
-    ensure!(blocks.len() > 7, "the page has no blocks");
-    for block in blocks {
-        let script = block.split("```").next().unwrap_or_default();
-        if BACKGROUND_COMMANDS.iter().any(|start| script.starts_with(start)) {
-            let name = format!("terminal-{}", processes.len());
-            let command = shell(directory, &format!("exec {script}"))?;
-            processes.push(Process::spawn(command, &scenario.logs(), &name)?);
-            match processes.len() {
-                1 => wait_until("the server has a root token", WAIT_TIMEOUT, async || {
-                    std::fs::metadata(directory.join(".tenure-token"))
-                })
-                .await
-                .map(drop)?,
-                _ => old_credentials = wait_for_new_content(&file, "").await?,
-            }
-            continue;
-        }
-        let output = shell(directory, script)?.output()?;
-        ensure!(output.status.success(), "{script}\n{output:?}");
-    }
+    let (first_run, restart) = page.split_once("## Restart the agent").ok_or("no restart")?;
+    let mut terminals = Vec::new();
+    let old_credentials = run_blocks(scenario, first_run, &mut terminals).await?;
     // The last block revokes the database user.
+    let file = directory.join("database.env");
     let new_credentials = wait_for_new_content(&file, &old_credentials).await?;
     ensure!(can_log_in(postgres, &new_credentials)?, "the new user can't log in");
     wait_until("the old user is rejected", WAIT_TIMEOUT, async || {
@@ -79,11 +58,50 @@ async fn run_guide(scenario: &Scenario, postgres: &Postgres) -> TestResult {
     })
     .await?;
     ensure!(!directory.join("secret-id").exists(), "the secret ID file was not removed");
-    for process in processes.iter_mut().rev() {
-        process.terminate();
-        let exit = process.wait_exit(WAIT_TIMEOUT)?;
-        ensure!(exit.success(), "{exit}: {}", process.log_tail(20));
+
+    stop(terminals.pop().ok_or("the page starts no agent")?)?;
+    let after_restart = run_blocks(scenario, restart, &mut terminals).await?;
+    ensure!(can_log_in(postgres, &after_restart)?, "the restarted agent's user can't log in");
+    terminals.into_iter().rev().try_for_each(stop)
+}
+
+/// Runs the `sh` blocks of `text`, and returns the first credentials that its agent writes.
+async fn run_blocks(
+    scenario: &Scenario,
+    text: &str,
+    terminals: &mut Vec<Process>,
+) -> TestResult<String> {
+    let directory = scenario.dir();
+    let file = directory.join("database.env");
+    let earlier_credentials = std::fs::read_to_string(&file).unwrap_or_default();
+    let mut credentials = None;
+    for block in text.split("```sh\n").skip(1) {
+        let script = block.split("```").next().unwrap_or_default();
+        // A reader starts these two commands in their own terminals.
+        let mut start = |name| -> TestResult {
+            let command = shell(directory, &format!("exec {script}"))?;
+            terminals.push(Process::spawn(command, &scenario.logs(), name)?);
+            Ok(())
+        };
+        if script.starts_with("tenure server ") {
+            start("server")?;
+            let token = async || std::fs::metadata(directory.join(".tenure-token"));
+            wait_until("the server has a root token", WAIT_TIMEOUT, token).await?;
+        } else if script.starts_with("tenure agent ") {
+            start("agent")?;
+            credentials = Some(wait_for_new_content(&file, &earlier_credentials).await?);
+        } else {
+            let output = shell(directory, script)?.output()?;
+            ensure!(output.status.success(), "{script}\n{output:?}");
+        }
     }
+    Ok(credentials.ok_or("the page starts no agent")?)
+}
+
+fn stop(mut process: Process) -> TestResult {
+    process.terminate();
+    let exit = process.wait_exit(WAIT_TIMEOUT)?;
+    ensure!(exit.success(), "{exit}: {}", process.log_tail(20));
     Ok(())
 }
 
