@@ -1,5 +1,4 @@
-//! Tests of the AppRole auth method: secret ID use counts across a cluster, the examples in
-//! docs/auth/approle.md, and login with the CLI.
+//! Tests of the AppRole auth method: secret ID use counts across a cluster, and login with the CLI.
 
 use std::time::Duration;
 
@@ -8,22 +7,9 @@ use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 use tokio::task::JoinSet;
 
 use crate::cli::generic_commands::Shell;
-use crate::support::guides;
 use crate::{TestResult, http_client::Http, run, start, three_nodes};
 
-const GUIDE: &str = include_str!("../../../docs/auth/approle.md");
 const SECRET_ID_USES: usize = 60;
-
-#[test]
-fn approle_guide_works() {
-    run(async |scenario| {
-        let cluster = crate::single_node(scenario).await?;
-        let variables = guides::send_requests(&cluster, GUIDE).await?;
-        let host = variables.get("host").map(String::as_str);
-        ensure!(host == Some("shop-7"), "{host:?}");
-        Ok(())
-    });
-}
 
 /// Returns the number of tokens.
 async fn count_tokens(cluster: &ServerCluster, node: usize) -> TestResult<usize> {

@@ -254,22 +254,16 @@ fn all_github_tokens_are_revoked_at_once() {
     });
 }
 
-const GUIDE: &str = include_str!("../../../docs/auth/github.md");
-
 #[test]
 fn github_guide_works() {
     run(async |scenario| {
         let cluster = crate::single_node(scenario).await?;
         let github = FakeGitHub::start(&cluster, scenario, &["ann"]).await?;
         // The guide names no server, so configure the fake as a GitHub Enterprise Server.
-        let (base_url, ca) = (json!(github.url()), json!(cluster.ca.pem()));
-        let config = r#"{"organization": "acme""#;
-        let local = format!(r#"{config}, "base_url": {base_url}, "ca_cert": {ca}"#);
-        let page = tenure_tests::redirect(GUIDE, &[(config, &local)])?;
-        let variables =
-            guides::send_requests_with(&cluster, &page, &[("github token", "ghp_ann")]).await?;
-        let password = variables.get("password").map(String::as_str);
-        ensure!(password == Some("s3cr3t"), "{password:?}");
+        let config = "organization=acme";
+        let local = format!("{config} base_url={} ca_cert=@ca.pem", github.url());
+        let page = guides::read("auth/github.md", &[(config, &local)])?;
+        guides::run_commands(&cluster, scenario, &page, &[("GITHUB_TOKEN", "ghp_ann")]).await?;
         Ok(())
     });
 }

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{ServerCluster, ServerOptions, can_create_networks};
 
-use crate::cli::generic_commands::Shell;
 use crate::http_client::Http;
 use crate::support::guides;
 use crate::support::https_stub::{HttpsStub, header};
@@ -153,34 +152,26 @@ fn nodes_in_pods_need_no_credentials() {
     });
 }
 
-const GUIDE: &str = include_str!("../../../docs/auth/kubernetes.md");
-
 #[test]
 fn kubernetes_guide_works() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let api = FakeKubernetes::start(&cluster, scenario).await?;
-        // These nodes do not run in a pod, so configure what a pod would provide.
-        let (api_url, ca) = (json!(api.url()), json!(cluster.ca.pem()));
-        let config = r#""kubernetes_host": "https://kubernetes.default.svc""#;
-        let local_config = format!(
-            r#""kubernetes_host": {api_url}, "kubernetes_ca_cert": {ca}, "token_reviewer_jwt": "reviewer-1""#
+        // The node does not run in a pod, so configure what a pod would provide.
+        let config = format!(
+            "kubernetes_host={} kubernetes_ca_cert=@ca.pem token_reviewer_jwt=reviewer-1",
+            api.url()
         );
-        let (orders, other) = (pod_token("shop", "orders"), pod_token("default", "orders"));
-        let variables = [("token of the pod", orders.as_str()), ("token of another pod", &other)];
-        let page = tenure_tests::redirect(GUIDE, &[(config, &local_config)])?;
-        let variables = guides::send_requests_with(&cluster, &page, &variables).await?;
-        let password = variables.get("password").map(String::as_str);
-        ensure!(password == Some("s3cr3t"), "{password:?}");
-
-        // Check the guide's CLI command.
-        let mut pod = Shell::new(&cluster, 0, scenario.dir())?;
-        pod.token.clear();
-        let args = ["login", "-method=kubernetes", "role=shop"];
-        ensure!(GUIDE.contains(&args.join(" ")), "no such command");
-        let login = [&args[..], &["jwt=-", "-token-only"]].concat();
-        let token = pod.run_ok_with_input(&login, &orders)?;
-        ensure!(token.starts_with("hvs."), "{token}");
+        let print_token = |namespace| format!("echo {}", pod_token(namespace, "orders"));
+        let page = guides::read(
+            "auth/kubernetes.md",
+            &[
+                ("kubernetes_host=https://kubernetes.default.svc", &config),
+                ("kubectl create token orders -n shop", &print_token("shop")),
+                ("kubectl create token orders -n default", &print_token("default")),
+            ],
+        )?;
+        guides::run_commands(&cluster, scenario, &page, &[]).await?;
         Ok(())
     });
 }

@@ -1,24 +1,9 @@
-//! The TOTP engine: the examples in docs/secrets/totp.md, and single use of a code across the
-//! cluster.
+//! The TOTP engine: single use of a code across the cluster.
 
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::support::guides;
 use crate::{http_client::Http, run, three_nodes};
-
-const GUIDE: &str = include_str!("../../../docs/secrets/totp.md");
-
-#[test]
-fn totp_guide_works() {
-    run(async |scenario| {
-        let cluster = crate::single_node(scenario).await?;
-        let variables = guides::send_requests(&cluster, GUIDE).await?;
-        let account = variables.get("account").map(String::as_str);
-        ensure!(account == Some("ann@example.com"), "{account:?}");
-        Ok(())
-    });
-}
 
 /// Of many concurrent validations of one code, exactly one succeeds, and the code stays used after
 /// failover.

@@ -9,7 +9,6 @@ use tenure_tests::server_cluster::{ServerCluster, ServerOptions, wait_until};
 use tokio::task::JoinSet;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::support::guides;
 use crate::{TestResult, other_nodes_of, run, single_node, start, three_nodes};
 
 /// `hello` in base64.
@@ -194,19 +193,6 @@ fn many_concurrent_signatures_succeed() {
         while let Some(signed) = calls.join_next().await {
             signed??;
         }
-        Ok(())
-    });
-}
-
-const GUIDE: &str = include_str!("../../../docs/secrets/transit.md");
-
-#[test]
-fn transit_guide_works() {
-    run(async |scenario| {
-        let cluster = crate::single_node(scenario).await?;
-        let variables = guides::send_requests(&cluster, GUIDE).await?;
-        let plaintext = variables.get("plaintext").map(String::as_str);
-        ensure!(plaintext == Some("NDExMSAxMTExIDExMTEgMTExMQ=="), "{plaintext:?}");
         Ok(())
     });
 }

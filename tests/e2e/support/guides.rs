@@ -1,58 +1,60 @@
-//! Runs the guides in `docs/`. Each request in a guide is sent in order, rotating through the
-//! nodes.
+//! Runs the guides in `docs/` that need a database or another service. `tests/guides/run` runs the
+//! others, and defines the comments with which a guide states its expected results.
 
-use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
 
-use tenure_tests::server_cluster::ServerCluster;
+use tenure_tests::Scenario;
+use tenure_tests::server_cluster::{ServerCluster, tenure_binary};
 
-use crate::TestResult;
-use crate::http_client::Http;
+use crate::{TestResult, run_with_input};
 
-/// Sends the requests in a page's ```` ```http ```` blocks, and returns the saved variables.
-///
-/// A line `# name = path.in.response` saves a value, which later requests use as `{{name}}`. A line
-/// `# refused: 403` expects that status.
-pub async fn send_requests(
-    cluster: &ServerCluster,
-    page: &str,
-) -> TestResult<BTreeMap<String, String>> {
-    send_requests_with(cluster, page, &[]).await
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+/// Returns a page under `docs/`, pointed at the test's own servers by `replacements`.
+pub fn read(page: &str, replacements: &[(&str, &str)]) -> TestResult<String> {
+    let page = fs::read_to_string(Path::new(ROOT).join("docs").join(page))?;
+    Ok(tenure_tests::redirect(&page, replacements)?)
 }
 
-/// Like [`send_requests`], with some variables predefined.
-pub async fn send_requests_with(
+/// Returns the contents of a page's `sql` blocks.
+pub fn sql_blocks(page: &str) -> String {
+    let blocks = page.split("```sql\n").skip(1);
+    blocks.filter_map(|rest| rest.split("```").next()).collect()
+}
+
+/// Runs a page's `sh` blocks with the cluster's root token, and returns their standard output.
+///
+/// The working directory is the scenario's, where `ca.pem` holds the cluster's CA certificate.
+pub async fn run_commands(
     cluster: &ServerCluster,
+    scenario: &Scenario,
     page: &str,
-    predefined: &[(&str, &str)],
-) -> TestResult<BTreeMap<String, String>> {
-    let (root, predefined) = (cluster.root(), predefined.iter().copied());
-    let mut variables: BTreeMap<_, _> = (predefined.chain([("root", root.expose())]))
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect();
-    let requests = page.split("```http\n").skip(1);
-    let requests: Vec<_> = requests.filter_map(|rest| rest.split("```").next()).collect();
-    ensure!(requests.len() > 10, "the page has no requests");
-    for (index, request) in requests.into_iter().enumerate() {
-        let (request, directives) = request.split_once("\n# ").unwrap_or((request, ""));
-        let request = variables.iter().fold(request.to_owned(), |text, (name, value)| {
-            text.replace(&format!("{{{{{name}}}}}"), value)
-        });
-        let (head, body) = request.split_once("\n\n").unwrap_or((&request, ""));
-        let (line, headers) = head.trim().split_once('\n').unwrap_or((head.trim(), ""));
-        let (method, target) = line.split_once(' ').ok_or("no request line")?;
-        let headers: String = headers.lines().map(|line| format!("{line}\r\n")).collect();
-        let mut http = Http::connect(cluster, index % cluster.nodes.len(), "").await?;
-        let response = http.send(method, target, &headers, body.trim()).await?;
-        let mut failed_as_expected = false;
-        for directive in directives.lines().map(|directive| directive.trim_start_matches("# ")) {
-            if let Some(status) = directive.strip_prefix("refused: ") {
-                failed_as_expected = response.status.to_string() == status;
-            } else if let Some((name, json_path)) = directive.split_once(" = ") {
-                let value = response.text(&format!("/{}", json_path.replace('.', "/")))?;
-                variables.insert(name.to_owned(), value);
-            }
-        }
-        ensure!(failed_as_expected || response.status < 300, "{line}: {response:?}");
-    }
-    Ok(variables)
+    variables: &[(&str, &str)],
+) -> TestResult<String> {
+    let mut converter = tenure_tests::command(Path::new(ROOT).join("tests/guides/run"));
+    let script = run_with_input(converter.arg("--script"), page)?;
+    ensure!(script.status.success(), "{script:?}");
+    let directory = scenario.dir();
+    fs::write(directory.join("guide.sh"), script.stdout)?;
+    fs::write(directory.join("ca.pem"), cluster.ca.pem())?;
+
+    let binary = tenure_binary()?;
+    let programs = binary.parent().ok_or("the binary has no directory")?;
+    let mut shell = tenure_tests::command("bash");
+    shell
+        .arg("guide.sh")
+        .current_dir(directory)
+        .env("HOME", directory)
+        .env("PATH", format!("{}:/usr/bin:/bin", programs.display()))
+        .env("TENURE_ADDR", cluster.node(0)?.url())
+        .env("TENURE_CACERT", "ca.pem")
+        .env("TENURE_TOKEN", cluster.root().expose())
+        .envs(variables.iter().copied());
+    // The test's fake services are tasks of this runtime, and must keep responding.
+    let output = tokio::task::spawn_blocking(move || shell.output()).await??;
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{printed}\n{errors}");
+    Ok(printed)
 }

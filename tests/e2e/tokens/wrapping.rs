@@ -9,9 +9,8 @@ use tenure_tests::server_cluster::ServerCluster;
 use tonic::metadata::MetadataMap;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::support::guides;
 use crate::support::raw_grpc;
-use crate::{TestResult, run, single_node, three_nodes};
+use crate::{TestResult, run, three_nodes};
 
 /// Sends a request as root and asks for a wrapped response.
 async fn send_wrapped(
@@ -150,17 +149,4 @@ async fn check_mount_response_is_not_wrapped(cluster: &ServerCluster, index: usi
         Err(status) if status.code() == tonic::Code::Unimplemented => Ok(()),
         other => Err(failure!("a client called an internal method: {other:?}")),
     }
-}
-
-const GUIDE: &str = include_str!("../../../docs/auth/cubbyhole-authentication.md");
-
-#[test]
-fn cubbyhole_authentication_guide_works() {
-    run(async |scenario| {
-        let cluster = single_node(scenario).await?;
-        let variables = guides::send_requests(&cluster, GUIDE).await?;
-        let actual = variables.get("path").map(String::as_str);
-        ensure!(actual == Some("auth/token/create/app"), "{actual:?}");
-        Ok(())
-    });
 }

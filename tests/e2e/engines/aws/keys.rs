@@ -125,8 +125,6 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
     });
 }
 
-const GUIDE: &str = include_str!("../../../../docs/secrets/aws.md");
-
 #[test]
 fn aws_guide_works() {
     run(async |scenario| {
@@ -144,32 +142,27 @@ print(key['AccessKeyId'], key['SecretAccessKey'])",
         )?;
         let (id, secret) = output.split_once(' ').ok_or("no key")?;
         let logins = AwsKey { id: id.to_owned(), secret: secret.to_owned(), token: String::new() };
-        let engine_settings = format!(
-            "\"iam_endpoint\": \"{0}\", \"sts_endpoint\": \"{0}\", \"region\": \"eu-west-1\"",
-            moto.url()
-        );
-        let signed = login::signed_headers(&logins, "")?;
-        let endpoints = engine_settings.replace(", \"region\": \"eu-west-1\"", "");
-        let page = tenure_tests::redirect(
-            GUIDE,
+        let endpoints = format!("iam_endpoint={0} sts_endpoint={0}", moto.url());
+        let engine = guides::read(
+            "secrets/aws.md",
             &[
-                ("AKIAIOSFODNN7EXAMPLE", &moto.admin.id),
-                ("wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", &moto.admin.secret),
-                ("AKIAI44QH8DHBEXAMPLE", &logins.id),
-                ("je7MtGbClwBF/2Zp9Utk/h3yCo8nvbEXAMPLEKEY", &logins.secret),
-                ("\"region\": \"eu-west-1\"", &engine_settings),
-                ("\"sts_region\": \"\"", &endpoints),
+                ("write aws/config/root", &format!("write aws/config/root {endpoints}")),
                 ("arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess", &moto.policy),
-                ("arn:aws:iam::123456789012:role/orders", "arn:aws:iam::123456789012:user/logins"),
-                ("{{headers}}", &signed),
             ],
         )?;
-        let variables = guides::send_requests(&cluster, &page).await?;
-        ensure!(
-            variables.contains_key("access_key") && variables.contains_key("service"),
-            "{:?}",
-            variables.keys()
-        );
+        let client = "write auth/aws/config/client";
+        let auth = guides::read(
+            "auth/aws.md",
+            &[
+                (client, &format!("{client} {endpoints}")),
+                ("123456789012:role/orders", "123456789012:user/logins"),
+            ],
+        )?;
+        for (page, key) in [(engine, &moto.admin), (auth, &logins)] {
+            let variables =
+                [("AWS_ACCESS_KEY_ID", key.id.as_str()), ("AWS_SECRET_ACCESS_KEY", &key.secret)];
+            guides::run_commands(&cluster, scenario, &page, &variables).await?;
+        }
         moto.admin = logins;
         wait_for_no_users(&moto).await
     });

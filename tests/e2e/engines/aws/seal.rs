@@ -9,7 +9,7 @@ use crate::seal::auto_unseal;
 use crate::seal::migration::{approve, disabled, migrate, restart_with};
 use crate::{TestResult, run};
 
-const PAGE: &str = include_str!("../../../../docs/secrets/aws.md");
+const PAGE: &str = include_str!("../../../../docs/operations/aws.md");
 
 /// Uses the `seal` stanza from the guide, with credentials from the environment.
 fn kms_options(moto: &Moto, nodes: usize) -> TestResult<ServerOptions> {

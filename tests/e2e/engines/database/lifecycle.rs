@@ -151,20 +151,19 @@ fn database_outage_does_not_block_other_databases() {
     });
 }
 
-const GUIDE: &str = include_str!("../../../../docs/secrets/database.md");
-
 #[test]
 fn database_guide_works() {
     run(async |scenario| {
         let database = Postgres::start(&scenario.logs())?;
-        let statements = GUIDE.split("```sql\n").nth(1).and_then(|rest| rest.split("```").next());
-        database.sql(statements.ok_or("no statements for the database")?)?;
+        let url = format!("{}/postgres?sslmode=disable", database.address);
+        let page = guides::read("secrets/database.md", &[("db.example.com:5432/postgres", &url)])?;
+        database.sql(&guides::sql_blocks(&page))?;
         let cluster = single_node(scenario).await?;
-        let local_url = format!("{}/postgres?sslmode=disable", database.address);
-        let page = tenure_tests::redirect(GUIDE, &[("db.example.com:5432/postgres", &local_url)])?;
-        let variables = guides::send_requests(&cluster, &page).await?;
-        let name = variables.get("username").ok_or("no user")?;
-        ensure!(name.starts_with("v-token-orders-"), "{name}");
+        let printed = guides::run_commands(&cluster, scenario, &page, &[]).await?;
+        ensure!(printed.contains("\nv-token-orders-"), "{printed}");
+        for user in ["tenure", "report"] {
+            ensure!(!database.can_log_in(user, "change-me"), "{user} was not rotated");
+        }
         wait_for_no_users(&database).await
     });
 }
