@@ -1,11 +1,23 @@
 """The Python SDK for Tenure.
 
 A `Client` makes calls, and fails over between nodes. A `Session` stays logged in, and its handles
-always hold the current secret or a valid credential. `tenure.v1` has the protobuf messages.
+always hold the current secret or a valid credential. `tenure.aio` has the same classes for asyncio,
+and `tenure.v1` the protobuf messages.
 """
 
-from ._auth import AppRole, AuthMethod, Cert, GitHub, Jwt, Kubernetes, Token, TokenInfo, Userpass
-from ._client import Client, Response
+from ._auth import (
+    AppRole,
+    AuthMethod,
+    Cert,
+    GitHub,
+    Jwt,
+    Kubernetes,
+    Token,
+    TokenFile,
+    TokenInfo,
+    Userpass,
+)
+from ._client import Client
 from ._credentials import AwsCredential, DatabaseCredential, Lease
 from ._errors import (
     CasMismatchError,
@@ -22,11 +34,15 @@ from ._errors import (
     ResourceExhaustedError,
     TenureError,
     UnavailableError,
+    UntrustedServerError,
 )
 from ._handle import Handle
 from ._kv import Kv, KvMetadata, KvSecret, KvVersion
+from ._pki import Certificate, Pki, SignedCertificate
+from ._responses import ListResponse, RawBody, Response, WrapInfo
 from ._secret import Secret
 from ._session import Session
+from ._tls import TlsSource
 from ._transit import DataKey, Transit
 from ._version import __version__
 from ._watch import KvChanges, KvEvent, KvOperation, KvWatch
@@ -37,6 +53,7 @@ __all__ = [
     "AwsCredential",
     "CasMismatchError",
     "Cert",
+    "Certificate",
     "Client",
     "ClosedError",
     "CompactedError",
@@ -61,17 +78,25 @@ __all__ = [
     "KvVersion",
     "KvWatch",
     "Lease",
+    "ListResponse",
     "NotFoundError",
     "PermissionDeniedError",
+    "Pki",
+    "RawBody",
     "ResourceExhaustedError",
     "Response",
     "Secret",
     "Session",
+    "SignedCertificate",
     "TenureError",
+    "TlsSource",
     "Token",
+    "TokenFile",
     "TokenInfo",
     "Transit",
     "UnavailableError",
+    "UntrustedServerError",
     "Userpass",
+    "WrapInfo",
     "__version__",
 ]

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from ._convert import to_seconds
 from ._errors import ConfigError
-from ._node import StrPath
+from ._files import StrPath, read_credential
 from ._secret import Secret
 from .v1 import auth_pb2, token_pb2
 
@@ -28,6 +27,11 @@ class TokenInfo:
     ttl: float | None
     renewable: bool
     num_uses: int | None
+    type: str = "service"
+    orphan: bool = False
+    entity_id: str = ""
+    identity_policies: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
     @classmethod
     def from_auth(cls, auth: token_pb2.Auth) -> TokenInfo:
@@ -40,6 +44,11 @@ class TokenInfo:
             ttl=to_seconds(auth.lease_duration) if auth.HasField("lease_duration") else None,
             renewable=auth.renewable,
             num_uses=auth.num_uses if auth.HasField("num_uses") else None,
+            type=_token_type(auth.type),
+            orphan=auth.orphan,
+            entity_id=auth.entity_id,
+            identity_policies=tuple(auth.identity_policies),
+            warnings=tuple(auth.warnings),
         )
 
     @classmethod
@@ -53,6 +62,10 @@ class TokenInfo:
             ttl=to_seconds(info.ttl) if info.HasField("ttl") else None,
             renewable=info.renewable,
             num_uses=info.num_uses if info.HasField("num_uses") else None,
+            type=_token_type(info.type),
+            orphan=info.orphan,
+            entity_id=info.entity_id,
+            identity_policies=tuple(info.identity_policies),
         )
 
 
@@ -65,15 +78,24 @@ class AuthMethod(Protocol):
 
 @dataclass(frozen=True)
 class AppRole:
-    """Logs in with an AppRole. Every login spends one use of the secret ID."""
+    """Logs in with an AppRole. Every login spends one use of the secret ID.
+
+    `secret_id_file` is read at every login, so another process can replace a spent secret ID.
+    """
 
     role_id: str = field(repr=False)
     secret_id: str | Secret = field(default="", repr=False)
     mount: str = "approle"
+    secret_id_file: StrPath | None = None
 
     def login(self, client: Client) -> TokenInfo:
+        secret_id = Secret(self.secret_id).expose()
+        if self.secret_id_file is not None:
+            if secret_id:
+                raise ConfigError("only one of secret_id and secret_id_file may be set")
+            secret_id = read_credential("the secret ID", self.secret_id_file)
         request = auth_pb2.LoginAppRoleRequest(
-            mount=self.mount, role_id=self.role_id, secret_id=Secret(self.secret_id).expose()
+            mount=self.mount, role_id=self.role_id, secret_id=secret_id
         )
         return TokenInfo.from_auth(client.call(request, auth_pb2.LoginAppRoleResponse).auth)
 
@@ -102,7 +124,7 @@ class Kubernetes:
     mount: str = "kubernetes"
 
     def login(self, client: Client) -> TokenInfo:
-        jwt = _read_token("the service account token", self.token_file)
+        jwt = read_credential("the service account token", self.token_file)
         request = auth_pb2.LoginKubernetesRequest(mount=self.mount, role=self.role, jwt=jwt)
         return TokenInfo.from_auth(client.call(request, auth_pb2.LoginKubernetesResponse).auth)
 
@@ -123,7 +145,7 @@ class Jwt:
         if self.token is not None and self.token_file is None:
             jwt = Secret(self.token).expose().strip()
         elif self.token_file is not None and self.token is None:
-            jwt = _read_token("the JWT", self.token_file)
+            jwt = read_credential("the JWT", self.token_file)
         else:
             raise ConfigError("exactly one of token and token_file must be set")
         request = auth_pb2.LoginJwtRequest(mount=self.mount, role=self.role, jwt=jwt)
@@ -169,8 +191,15 @@ class Token:
         return client.with_token(self.token).lookup_self()
 
 
-def _read_token(description: str, path: StrPath) -> str:
-    try:
-        return Path(path).read_text(errors="replace").strip()
-    except OSError as error:
-        raise ConfigError(f"failed to read {description} {path}: {error.strerror}") from None
+@dataclass(frozen=True)
+class TokenFile:
+    """Uses the token that a file has at each login, such as an agent's sink."""
+
+    path: StrPath
+
+    def login(self, client: Client) -> TokenInfo:
+        return Token(read_credential("the token", self.path)).login(client)
+
+
+def _token_type(number: int) -> str:
+    return "batch" if number == token_pb2.TOKEN_TYPE_BATCH else "service"

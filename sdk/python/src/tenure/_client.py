@@ -1,4 +1,4 @@
-"""The client: its configuration, and the calls that belong to no engine of their own."""
+"""The configuration that both clients share, and the blocking client."""
 
 from __future__ import annotations
 
@@ -6,53 +6,33 @@ import copy
 import dataclasses
 import math
 import os
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Any
-
-from google.protobuf.message import Message
+from collections.abc import Sequence
+from typing import Any, TypeVar
 
 from ._auth import AuthMethod, TokenInfo
-from ._convert import from_json, to_duration, to_json, to_seconds
-from ._credentials import AwsCredential, DatabaseCredential, Lease
+from ._caller import Caller
+from ._calls import Calls
 from ._errors import ConfigError
+from ._files import StrPath, read_text
 from ._kv import Kv
-from ._node import StrPath, TlsSettings
+from ._node import TlsSettings
+from ._pki import Pki
+from ._runtime import BLOCKING, Runtime, blocking
 from ._secret import Secret
 from ._session import Session
 from ._transit import Transit
-from ._transport import Caller, M, Transport
+from ._transport import Transport
 from ._worker import check_not_forked
-from .v1 import credential_pb2, lease_pb2, secrets_pb2, token_pb2
+
+C = TypeVar("C", bound="BaseClient")
 
 DEFAULT_TIMEOUT_S = 10.0
 
 
-@dataclass(frozen=True)
-class Response:
-    """The result of a generic read or write. `repr` omits its data."""
+class BaseClient:
+    """The settings and connections of a client."""
 
-    data: Mapping[str, Any] = field(repr=False)
-    lease: Lease | None
-    auth: TokenInfo | None
-    warnings: tuple[str, ...]
-
-
-class Client:
-    """A thread-safe client for one cluster. It connects on its first call.
-
-    Calls go to the node that last responded, and move to the next address if that node fails.
-    Server certificates are always verified.
-
-    Args:
-        addresses: URLs such as `https://host:8200`, as a sequence or separated by commas.
-        token: The token to send with every call.
-        ca_cert: A PEM file with the CA certificates to trust instead of the system's.
-        client_cert: A PEM file with the client certificate, for mutual TLS.
-        client_key: A PEM file with the client certificate's key.
-        tls_server_name: The name to verify in server certificates, instead of the address's host.
-        timeout: The time limit of a call in seconds, including retries.
-    """
+    _runtime: Runtime
 
     def __init__(
         self,
@@ -73,44 +53,77 @@ class Client:
         secret, timeout = _check_token(token), _check_timeout(timeout)
         tls = TlsSettings(ca_cert, client_cert, client_key, tls_server_name)
         transport = Transport(urls, tls)
-        self._caller = Caller(transport, lambda: secret, timeout)
+        self._caller = Caller(transport, self._runtime, timeout, secret)
 
     @classmethod
-    def from_env(cls) -> Client:
+    def from_env(cls: type[C], *, use_agent: bool = False, use_token_file: bool = False) -> C:
         """Creates a client from the environment variables that the CLI also reads.
 
         These are `TENURE_ADDR`, `TENURE_TOKEN`, `TENURE_CACERT`, `TENURE_CLIENT_CERT`,
         `TENURE_CLIENT_KEY` and `TENURE_TLS_SERVER_NAME`, or the same names with `VAULT_`.
+
+        Args:
+            use_agent: Prefer `TENURE_AGENT_ADDR` to `TENURE_ADDR`.
+            use_token_file: Without `TENURE_TOKEN`, read `~/.tenure-token` or `~/.vault-token`.
         """
 
         def variable(name: str) -> str | None:
             return os.environ.get(f"TENURE_{name}") or os.environ.get(f"VAULT_{name}") or None
 
-        addresses = variable("ADDR")
+        addresses = (variable("AGENT_ADDR") if use_agent else None) or variable("ADDR")
         if addresses is None:
-            raise ConfigError("TENURE_ADDR is not set")
+            hint = "; to use the agent's address, pass use_agent=True"
+            raise ConfigError(f"TENURE_ADDR is not set{hint if variable('AGENT_ADDR') else ''}")
         return cls(
             addresses,
-            token=variable("TOKEN"),
+            token=variable("TOKEN") or (_read_token_file() if use_token_file else None),
             ca_cert=variable("CACERT"),
             client_cert=variable("CLIENT_CERT"),
             client_key=variable("CLIENT_KEY"),
             tls_server_name=variable("TLS_SERVER_NAME"),
         )
 
-    def with_token(self, token: str | Secret | None) -> Client:
+    def with_token(self: C, token: str | Secret | None) -> C:
         """Returns a copy that shares the connections, and sends another token or none."""
-        secret = _check_token(token)
-        return self._with(token=lambda: secret)
+        return self._with(token=_check_token(token), session=None)
 
-    def with_timeout(self, timeout: float) -> Client:
+    def with_timeout(self: C, timeout: float) -> C:
         """Returns a copy that shares the connections, and has another time limit."""
         return self._with(timeout=_check_timeout(timeout))
 
-    def _with(self, **changes: Any) -> Client:
+    def _with(self: C, **changes: Any) -> C:
         client = copy.copy(self)
         client._caller = dataclasses.replace(self._caller, **changes)
         return client
+
+    @classmethod
+    def _sharing(cls: type[C], other: BaseClient) -> C:
+        """Returns a client of this class with the connections and token of any other."""
+        client = cls.__new__(cls)
+        client._caller = dataclasses.replace(other._caller, runtime=cls._runtime)
+        return client
+
+    def __repr__(self) -> str:
+        return f"Client({[node.address for node in self._caller.transport.nodes]})"
+
+
+class Client(BaseClient):
+    """A thread-safe client for one cluster. It connects on its first call.
+
+    Calls go to the node that last responded, and move to the next address if that node fails.
+    Server certificates are always verified.
+
+    Args:
+        addresses: URLs such as `https://host:8200`, as a sequence or separated by commas.
+        token: The token to send with every call.
+        ca_cert: A PEM file with the CA certificates to trust instead of the system's.
+        client_cert: A PEM file with the client certificate, for mutual TLS.
+        client_key: A PEM file with the client certificate's key.
+        tls_server_name: The name to verify in server certificates, instead of the address's host.
+        timeout: The time limit of a call in seconds, including retries.
+    """
+
+    _runtime = BLOCKING
 
     def close(self) -> None:
         """Closes the connections, and with them all copies, sessions, handles and watches."""
@@ -122,9 +135,6 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def __repr__(self) -> str:
-        return f"Client({[node.address for node in self._caller.transport.nodes]})"
-
     @property
     def kv(self) -> Kv:
         """The kv engine."""
@@ -135,13 +145,10 @@ class Client:
         """The transit engine at its default mount."""
         return Transit(self._caller)
 
-    def call(self, request: Message, response_type: type[M]) -> M:
-        """Calls the unary method that takes `request`, a message from `tenure.v1`.
-
-        A request that accepts a request ID gets a random one unless it has its own. Unlike the
-        SDK's own types, messages print their secrets.
-        """
-        return self._caller.call(request, response_type)
+    @property
+    def pki(self) -> Pki:
+        """The pki engine at its default mount."""
+        return Pki(self._caller)
 
     def login(self, method: AuthMethod) -> TokenInfo:
         """Logs in once. Pass the token to `with_token`, or use `session` to stay logged in."""
@@ -151,88 +158,32 @@ class Client:
         """Logs in, and returns a session that stays logged in. Raises if the first login fails."""
         return Session(self, method)
 
-    def lookup_self(self) -> TokenInfo:
-        """Returns the details of the client's token."""
-        response = self.call(token_pb2.LookupSelfRequest(), token_pb2.LookupSelfResponse)
-        return TokenInfo.from_lookup(response.token)
+    @property
+    def _calls(self) -> Calls:
+        return Calls(self._caller)
 
-    def renew_self(self, increment: float | None = None) -> TokenInfo:
-        """Renews the client's token for `increment` seconds. The server may grant less."""
-        request = token_pb2.RenewSelfRequest(increment=to_duration(increment))
-        return TokenInfo.from_auth(self.call(request, token_pb2.RenewSelfResponse).auth)
-
-    def revoke_self(self) -> None:
-        """Revokes the client's token, with its descendants and leases."""
-        self.call(token_pb2.RevokeSelfRequest(), token_pb2.RevokeSelfResponse)
-
-    def renew_lease(self, lease_id: str, increment: float | None = None) -> Lease:
-        """Renews a lease for `increment` seconds. The server may grant less."""
-        request = lease_pb2.RenewLeaseRequest(lease_id=lease_id, increment=to_duration(increment))
-        response = self.call(request, lease_pb2.RenewLeaseResponse)
-        return Lease(response.lease_id, to_seconds(response.lease_duration), response.renewable)
-
-    def revoke_lease(self, lease_id: str) -> None:
-        """Revokes a lease, and waits until its credential is revoked too."""
-        self.call(lease_pb2.RevokeLeaseRequest(lease_id=lease_id), lease_pb2.RevokeLeaseResponse)
-
-    def issue_database_credential(
-        self, role: str, *, mount: str = "database"
-    ) -> DatabaseCredential:
-        """Creates a database user with a lease."""
-        request = credential_pb2.IssueDatabaseCredentialRequest(mount=mount, role=role)
-        user = self.call(request, credential_pb2.IssueDatabaseCredentialResponse)
-        lease = Lease.from_message(user.lease)
-        return DatabaseCredential(user.username, Secret(user.password), lease)
-
-    def get_static_credential(self, role: str, *, mount: str = "database") -> DatabaseCredential:
-        """Returns the current password of a static database role."""
-        request = credential_pb2.GetStaticCredentialRequest(mount=mount, role=role)
-        user = self.call(request, credential_pb2.GetStaticCredentialResponse).credential
-        return DatabaseCredential(user.username, Secret(user.password), None)
-
-    def issue_aws_credential(
-        self,
-        role: str,
-        *,
-        ttl: float | None = None,
-        role_arn: str = "",
-        sts: bool = False,
-        mount: str = "aws",
-    ) -> AwsCredential:
-        """Creates AWS credentials with a lease. `sts` uses the path `<mount>/sts/<role>`."""
-        request = credential_pb2.IssueAwsCredentialRequest(
-            mount=mount, role=role, ttl=to_duration(ttl), role_arn=role_arn, sts=sts
-        )
-        keys = self.call(request, credential_pb2.IssueAwsCredentialResponse)
-        return AwsCredential(
-            access_key=keys.access_key,
-            secret_key=Secret(keys.secret_key),
-            session_token=Secret(keys.session_token) if keys.session_token else None,
-            lease=Lease.from_message(keys.lease),
-        )
-
-    def read(self, path: str, parameters: Mapping[str, Any] | None = None) -> Response:
-        """Reads any path of the HTTP API, without its `/v1/`."""
-        request = secrets_pb2.ReadRequest(path=path, data=to_json(parameters or {}).encode())
-        response = self.call(request, secrets_pb2.ReadResponse)
-        return Response(from_json(response.data), _lease(response), None, tuple(response.warnings))
-
-    def write(self, path: str, data: Mapping[str, Any] | None = None) -> Response:
-        """Writes any path of the HTTP API, without its `/v1/`."""
-        request = secrets_pb2.WriteRequest(path=path, data=to_json(data or {}).encode())
-        response = self.call(request, secrets_pb2.WriteResponse)
-        auth = TokenInfo.from_auth(response.auth) if response.HasField("auth") else None
-        return Response(from_json(response.data), _lease(response), auth, tuple(response.warnings))
-
-    def delete(self, path: str) -> None:
-        """Deletes any path of the HTTP API, without its `/v1/`."""
-        self.call(secrets_pb2.DeleteRequest(path=path), secrets_pb2.DeleteResponse)
+    call = blocking(Calls.call)
+    lookup_self = blocking(Calls.lookup_self)
+    renew_self = blocking(Calls.renew_self)
+    revoke_self = blocking(Calls.revoke_self)
+    renew_lease = blocking(Calls.renew_lease)
+    revoke_lease = blocking(Calls.revoke_lease)
+    issue_database_credential = blocking(Calls.issue_database_credential)
+    get_static_credential = blocking(Calls.get_static_credential)
+    issue_aws_credential = blocking(Calls.issue_aws_credential)
+    read = blocking(Calls.read)
+    write = blocking(Calls.write)
+    patch = blocking(Calls.patch)
+    delete = blocking(Calls.delete)
+    list = blocking(Calls.list)
 
 
-def _lease(response: secrets_pb2.ReadResponse | secrets_pb2.WriteResponse) -> Lease | None:
-    if not response.lease_id:
-        return None
-    return Lease(response.lease_id, to_seconds(response.lease_duration), response.renewable)
+def _read_token_file() -> str | None:
+    """Returns the token that `tenure login`, the dev server or the Vault CLI stored."""
+    for path in map(os.path.expanduser, ("~/.tenure-token", "~/.vault-token")):
+        if os.path.isabs(path) and os.path.exists(path) and (token := read_text("the token", path)):
+            return token
+    return None
 
 
 def _check_token(token: str | Secret | None) -> Secret | None:

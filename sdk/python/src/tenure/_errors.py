@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 import grpc
@@ -27,6 +28,11 @@ _TRANSIENT_CODES = {
     StatusCode.RESOURCE_EXHAUSTED,
     StatusCode.ABORTED,
 }
+# gRPC reports a failed verification only as text, whose wording depends on its version.
+_VERIFICATION_FAILURE = re.compile(
+    r"CERTIFICATE_VERIFY_FAILED(?:: ?(?P<cause>[a-z][a-z -]+))?"
+    r"|(?P<name>is not in peer certificate|(?i:hostname verification)[\w ]* failed)"
+)
 
 
 class TenureError(Exception):
@@ -85,6 +91,14 @@ class ExpiredError(TenureError):
 
 class UnavailableError(TenureError):
     """No node could be reached, or none could serve the call."""
+
+
+class UntrustedServerError(UnavailableError):
+    """No node responded, and a server's certificate failed verification. It is not transient."""
+
+    @property
+    def is_transient(self) -> bool:
+        return False
 
 
 class DeadlineExceededError(TenureError):
@@ -148,6 +162,9 @@ def from_rpc_error(failure: grpc.RpcError, address: str) -> TenureError:
     # A proxy reports a broken stream as CANCELLED.
     if code == StatusCode.CANCELLED and not info.reason:
         code = StatusCode.UNAVAILABLE
+    is_unreachable = code == StatusCode.UNAVAILABLE and not info.reason
+    if is_unreachable and (found := _VERIFICATION_FAILURE.search(failure.details() or "")):
+        return _untrusted(found, address)
     kind = _BY_REASON.get(info.reason) or _BY_CODE.get(code, TenureError)
     error = kind(failure.details() or code.name, code)
     error.address = address
@@ -159,6 +176,17 @@ def from_rpc_error(failure: grpc.RpcError, address: str) -> TenureError:
         error.request_id = request_id
     if retry.HasField("retry_delay"):
         error.retry_after = retry.retry_delay.ToTimedelta().total_seconds()
+    return error
+
+
+def _untrusted(found: re.Match[str], address: str) -> UntrustedServerError:
+    cause = "it is for another name" if found["name"] else found["cause"] or "it is not trusted"
+    error = UntrustedServerError(
+        f"failed to verify the server's certificate: {cause.strip()}; check the CA certificate "
+        "(ca_cert or TENURE_CACERT) and the server name (tls_server_name)",
+        StatusCode.UNAVAILABLE,
+    )
+    error.address, error.maybe_applied = address, False
     return error
 
 

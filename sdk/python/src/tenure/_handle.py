@@ -12,6 +12,7 @@ from typing import Generic, TypeVar
 from ._errors import ClosedError, ExpiredError, TenureError
 from ._lifetime import Lifetime
 from ._login import LoginWorker
+from ._runtime import BLOCKING, Runtime, Signal, run
 from ._worker import Worker
 
 T = TypeVar("T")
@@ -23,8 +24,9 @@ class HandleWorker(Worker, Generic[T]):
     def __init__(self, session: LoginWorker, value: T, lifetimes: Sequence[Lifetime] = ()) -> None:
         super().__init__()
         self.session = session
-        # Guards the attributes below, and signals their changes.
-        self.changed = threading.Condition()
+        self.changed = Signal()
+        # Guards the attributes below.
+        self.lock = threading.Lock()
         self.value: T | TenureError = value
         # For a leased value, the lifetimes of the lease and of its token.
         self.lifetimes = lifetimes
@@ -32,15 +34,15 @@ class HandleWorker(Worker, Generic[T]):
         self.error: TenureError | None = None
 
     def publish(self, value: T, lifetimes: Sequence[Lifetime] = ()) -> None:
-        with self.changed:
+        with self.lock:
             if value != self.value:
                 self.value = value
             self.lifetimes, self.error = lifetimes, None
-            self.changed.notify_all()
+        self.changed.notify()
 
     def withdraw(self, error: TenureError) -> None:
         """Records a failed update that makes the value unavailable."""
-        with self.changed:
+        with self.lock:
             self.value = self.error = error
 
     def expires_at(self) -> float:
@@ -55,15 +57,11 @@ class HandleWorker(Worker, Generic[T]):
     def stop(self) -> None:
         super().stop()
         self.session.dependents.discard(self)
-        with self.changed:
-            self.changed.notify_all()
+        self.changed.notify()
 
 
-class Handle(Generic[T]):
-    """A secret or credential that is kept current in the background. A `Session` creates it.
-
-    It is thread-safe, and runs until it, its session or its client is closed.
-    """
+class BaseHandle(Generic[T]):
+    """The methods that blocking and asyncio handles share."""
 
     def __init__(self, worker: HandleWorker[T]) -> None:
         self._worker = worker
@@ -81,7 +79,7 @@ class Handle(Generic[T]):
         """
         worker = self._worker
         worker.session.transport.check_open()
-        with worker.changed:
+        with worker.lock:
             if worker.is_stopped:
                 raise ClosedError("the handle or its session has been closed")
             if time.monotonic() >= worker.expires_at():
@@ -94,26 +92,6 @@ class Handle(Generic[T]):
                 raise copy.copy(worker.value)
             return worker.value
 
-    def __iter__(self) -> Iterator[T]:
-        """Yields the current value, and then waits for each new one until the handle is closed.
-
-        A slow reader skips to the latest value. Nothing is yielded while `current` would raise.
-        """
-        previous = None
-        while True:
-            with self._worker.changed:
-                try:
-                    value = self.current()
-                except ClosedError:
-                    return
-                except TenureError:
-                    value = None
-                if value is None or value is previous:
-                    self._worker.changed.wait()
-                    continue
-            previous = value
-            yield value
-
     @property
     def expires_in(self) -> float | None:
         """The seconds until the credential expires without a renewal, or `None` without a lease."""
@@ -124,6 +102,64 @@ class Handle(Generic[T]):
     def last_error(self) -> TenureError | None:
         """Why the last attempt to update the value failed, or `None` if it succeeded."""
         return self._worker.error
+
+    async def _wait(self, runtime: Runtime, timeout: float | None) -> T:
+        session = self._worker.session
+
+        def attempt() -> T | None:
+            try:
+                return self.current()
+            except ExpiredError:
+                # No replacement can come while logins are rejected.
+                error = session.error
+                if error and not error.is_transient and not session.login.lifetime.is_valid():
+                    raise
+                return None
+
+        timeout = session.timeout if timeout is None else timeout
+        value = await runtime.wait_for(attempt, timeout, self._worker.changed, session.changed)
+        return self.current() if value is None else value
+
+    async def _next(self, runtime: Runtime, previous: T | None) -> T | None:
+        """Waits for another value than `previous`. Returns `None` once the handle is closed."""
+
+        def attempt() -> T | None:
+            try:
+                value = self.current()
+            except ClosedError:
+                raise
+            except TenureError:
+                return None
+            return None if value is previous else value
+
+        try:
+            return await runtime.wait_for(attempt, math.inf, self._worker.changed)
+        except ClosedError:
+            return None
+
+
+class Handle(BaseHandle[T]):
+    """A secret or credential that is kept current in the background. A `Session` creates it.
+
+    It is thread-safe, and runs until it, its session or its client is closed.
+    """
+
+    def wait(self, timeout: float | None = None) -> T:
+        """Like `current`, but waits while an expired or revoked credential is being replaced.
+
+        Raises `ExpiredError` after `timeout` seconds, by default the client's time limit, or at
+        once if the session's login is rejected.
+        """
+        return run(self._wait(BLOCKING, timeout))
+
+    def __iter__(self) -> Iterator[T]:
+        """Yields the current value, and then waits for each new one until the handle is closed.
+
+        A slow reader skips to the latest value. Nothing is yielded while `current` would raise.
+        """
+        value = None
+        while (value := run(self._next(BLOCKING, value))) is not None:
+            yield value
 
     def close(self) -> None:
         """Stops updating the value. A credential then expires at the end of its TTL."""

@@ -7,10 +7,11 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from ._caller import Caller
 from ._convert import from_json, to_datetime, to_json
 from ._errors import ConfigError
-from ._transport import Caller
-from ._watch import KvWatch
+from ._runtime import blocking
+from ._watch import AsyncKvWatch, KvWatch
 from .v1 import kv_pb2, kv_watch_pb2
 
 
@@ -45,16 +46,16 @@ class KvMetadata:
     cas_required: bool
 
 
-class Kv:
+class AsyncKv:
     """The kv engine, of either version. Each write takes effect once, even if it is retried."""
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
 
-    def get(self, path: str, *, version: int = 0, mount: str = "secret") -> KvSecret:
+    async def get(self, path: str, *, version: int = 0, mount: str = "secret") -> KvSecret:
         """Returns a version of a secret, by default the latest."""
         request = kv_pb2.GetSecretRequest(mount=mount, path=path, version=version)
-        secret = self._caller.call(request, kv_pb2.GetSecretResponse).secret
+        secret = (await self._caller.call(request, kv_pb2.GetSecretResponse)).secret
         return KvSecret(
             data=from_json(secret.json),
             version=secret.version,
@@ -62,7 +63,7 @@ class Kv:
             custom_metadata=dict(secret.custom_metadata),
         )
 
-    def put(
+    async def put(
         self, path: str, data: Mapping[str, Any], *, cas: int | None = None, mount: str = "secret"
     ) -> int:
         """Creates or replaces a secret, and returns its new version.
@@ -70,32 +71,34 @@ class Kv:
         With `cas`, raises `CasMismatchError` unless that is the current version.
         """
         request = kv_pb2.PutSecretRequest(mount=mount, path=path, json=to_json(data), cas=cas)
-        return self._caller.call(request, kv_pb2.PutSecretResponse).version
+        return (await self._caller.call(request, kv_pb2.PutSecretResponse)).version
 
-    def patch(
+    async def patch(
         self, path: str, data: Mapping[str, Any], *, cas: int | None = None, mount: str = "secret"
     ) -> int:
         """Changes some fields of a secret, and returns its new version. `None` removes a field."""
         request = kv_pb2.PatchSecretRequest(mount=mount, path=path, json=to_json(data), cas=cas)
-        return self._caller.call(request, kv_pb2.PatchSecretResponse).version
+        return (await self._caller.call(request, kv_pb2.PatchSecretResponse)).version
 
-    def list(self, path: str = "", *, recursive: bool = False, mount: str = "secret") -> list[str]:
+    async def list(
+        self, path: str = "", *, recursive: bool = False, mount: str = "secret"
+    ) -> list[str]:
         """Returns the sorted names in a directory. Subdirectories end in `/`."""
         request = kv_pb2.ListSecretsRequest(
             mount=mount, path=path, recursive=recursive, page_size=500
         )
         names = set[str]()
         while True:
-            page = self._caller.call(request, kv_pb2.ListSecretsResponse)
+            page = await self._caller.call(request, kv_pb2.ListSecretsResponse)
             names.update(page.keys)
             if not page.next_page_token:
                 return sorted(names)
             request.page_token = page.next_page_token
 
-    def metadata(self, path: str, *, mount: str = "secret") -> KvMetadata:
+    async def metadata(self, path: str, *, mount: str = "secret") -> KvMetadata:
         """Returns a secret's versions and settings, without its data."""
         request = kv_pb2.GetSecretMetadataRequest(mount=mount, path=path)
-        found = self._caller.call(request, kv_pb2.GetSecretMetadataResponse)
+        found = await self._caller.call(request, kv_pb2.GetSecretMetadataResponse)
         versions = (
             KvVersion(
                 version=info.version,
@@ -113,7 +116,7 @@ class Kv:
             cas_required=found.cas_required,
         )
 
-    def delete(
+    async def delete(
         self, path: str, versions: Iterable[int] | None = None, *, mount: str = "secret"
     ) -> None:
         """Deletes versions of a secret, by default the latest. `undelete` restores them."""
@@ -121,14 +124,14 @@ class Kv:
         # The server would take an empty list to mean the latest version.
         if versions is not None and not request.versions:
             raise ConfigError("versions is empty; omit it to delete the latest version")
-        self._caller.call(request, kv_pb2.DeleteSecretResponse)
+        await self._caller.call(request, kv_pb2.DeleteSecretResponse)
 
-    def undelete(self, path: str, versions: Iterable[int], *, mount: str = "secret") -> None:
+    async def undelete(self, path: str, versions: Iterable[int], *, mount: str = "secret") -> None:
         """Restores deleted versions."""
         request = kv_pb2.UndeleteSecretRequest(mount=mount, path=path, versions=versions)
-        self._caller.call(request, kv_pb2.UndeleteSecretResponse)
+        await self._caller.call(request, kv_pb2.UndeleteSecretResponse)
 
-    def destroy(
+    async def destroy(
         self,
         path: str,
         versions: Iterable[int] = (),
@@ -140,7 +143,39 @@ class Kv:
         request = kv_pb2.DestroySecretRequest(
             mount=mount, path=path, versions=versions, all_versions=all_versions
         )
-        self._caller.call(request, kv_pb2.DestroySecretResponse)
+        await self._caller.call(request, kv_pb2.DestroySecretResponse)
+
+    def watch(
+        self,
+        path: str,
+        *,
+        prefix: bool = False,
+        start_revision: int | None = None,
+        omit_data: bool = False,
+        mount: str = "secret",
+    ) -> AsyncKvWatch:
+        """Returns a watch for `async for`. The arguments are those of `tenure.Kv.watch`."""
+        watch = Kv(self._caller).watch(
+            path, prefix=prefix, start_revision=start_revision, omit_data=omit_data, mount=mount
+        )
+        return AsyncKvWatch(watch)
+
+
+class Kv:
+    __doc__ = AsyncKv.__doc__
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+        self._calls = AsyncKv(caller)
+
+    get = blocking(AsyncKv.get)
+    put = blocking(AsyncKv.put)
+    patch = blocking(AsyncKv.patch)
+    list = blocking(AsyncKv.list)
+    metadata = blocking(AsyncKv.metadata)
+    delete = blocking(AsyncKv.delete)
+    undelete = blocking(AsyncKv.undelete)
+    destroy = blocking(AsyncKv.destroy)
 
     def watch(
         self,

@@ -2,17 +2,30 @@
 
 from __future__ import annotations
 
+import copy
 import logging
 import math
 import threading
 import time
-from collections.abc import MutableMapping
+from collections.abc import Awaitable, Callable, MutableMapping
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
+from grpc import StatusCode
+
 from ._auth import AuthMethod, Token
-from ._errors import ClosedError, CompactedError, ConfigError, InvalidTokenError, TenureError
+from ._errors import (
+    ClosedError,
+    CompactedError,
+    ConfigError,
+    DeadlineExceededError,
+    InvalidTokenError,
+    TenureError,
+    UntrustedServerError,
+)
 from ._lifetime import Lifetime
+from ._lockout import LockoutGuard
+from ._runtime import BLOCKING, Runtime, Signal, T, run
 from ._stream import ResumingStream
 from ._transport import ATTEMPT_TIMEOUT_S
 from ._worker import REJECTED_RETRY_MAX_S, WATCH_RETRY_S, Retry, Worker
@@ -35,8 +48,10 @@ class Login:
                 "a session cannot use a token with a use limit, because its background calls "
                 "would spend the uses; set token_num_uses=0"
             )
+        for warning in self.info.warnings:
+            log.warning("the server returned a warning for the login: %s", warning)
         # A client that always sends this token.
-        self.client = client.with_token(self.info.token)
+        self.client = client.with_token(self.info.token)._with(guard=None)
         self.lifetime = Lifetime(requested_at, self.info.ttl, self.info.renewable)
         # The leases of the handles, by ID.
         self.leases: MutableMapping[str, Lifetime] = WeakValueDictionary()
@@ -47,14 +62,18 @@ class LoginWorker(Worker):
 
     def __init__(self, client: Client, method: AuthMethod) -> None:
         super().__init__()
-        self._client = client
+        self._client = client._with(guard=LockoutGuard())
         self._method = method
         self._retry = Retry()
         self.transport = client._caller.transport
+        self.timeout = client._caller.timeout
+        self.can_log_in = not isinstance(method, Token)
         self.error: TenureError | None = None
+        # Notified when `login` or `error` changes, and when the worker stops.
+        self.changed = Signal()
         # The workers of the session's handles.
         self.dependents: set[Worker] = set()
-        self.login, self._revocations = self._log_in()
+        self.login, self._revocations = self._log_in(None)
         self.transport.on_close.add(self.stop)
         self.is_stopped = self.transport.closed.is_set()
         self.start("session")
@@ -71,7 +90,7 @@ class LoginWorker(Worker):
         return min(lifetime.renew_at, max(lifetime.replace_at, self._retry.at))
 
     def _log_in_again(self) -> None:
-        if isinstance(self._method, Token):
+        if not self.can_log_in:
             self._report(
                 ConfigError(
                     "the token cannot be extended, and the session has no auth method to replace it"
@@ -80,21 +99,24 @@ class LoginWorker(Worker):
             self._retry.at = math.inf
             return
         try:
-            login, revocations = self._log_in()
+            login, revocations = self._log_in(self.login)
         except Exception as failure:
             # An application's own auth method can raise anything.
             error = failure if isinstance(failure, TenureError) else _custom_login_error(failure)
             self._report(error)
-            self._retry.failed(error)
+            self._retry.failed(error, self.login.lifetime.expires_at)
             return
         log.info("logged in again, with the accessor %s", login.info.accessor)
         self._revocations.stop()
         # If the session was stopped meanwhile, its thread stops this worker as it exits.
         self._revocations = revocations
         self.login, self.error, self._retry = login, None, Retry()
+        self.changed.notify()
 
-    def _log_in(self) -> tuple[Login, RevocationWorker]:
+    def _log_in(self, previous: Login | None) -> tuple[Login, RevocationWorker]:
         login = Login(self._client, self._method)
+        if previous and previous.info.token == login.info.token and previous.lifetime.is_valid():
+            raise ConfigError("the token cannot be extended, and the auth method has no other")
         # Start the watch before the token has leases, so that it misses no revocation.
         revocations = RevocationWorker(self, login)
         revocations.start("revocations")
@@ -109,8 +131,67 @@ class LoginWorker(Worker):
 
     def _report(self, error: TenureError) -> None:
         self.error = error
+        self.changed.notify()
         if not self.is_stopped:
             log.warning("failed to log in again: %s", error)
+
+    async def call_with_login(
+        self,
+        runtime: Runtime,
+        send: Callable[[Login], Awaitable[T]],
+        timeout: float,
+        is_idempotent: bool = False,
+    ) -> T:
+        """Calls `send` with a valid token, and once more with the next if the server rejects it."""
+        deadline, may_resend = time.monotonic() + timeout, self.can_log_in
+        while True:
+            remaining = deadline - time.monotonic()
+            login = await runtime.wait_for(self.usable_login, remaining, self.changed)
+            if login is None:
+                raise self.login_timeout(timeout)
+            try:
+                return await send(login)
+            except InvalidTokenError as error:
+                self.check_error(login, error)
+                # A request ID is scoped to its token, so it cannot protect a write with another.
+                if not may_resend or (error.maybe_applied and not is_idempotent):
+                    raise
+                may_resend = False
+
+    def with_login(self, request: Callable[[Login], T]) -> T:
+        """Makes the first request of a handle, which waits for a login like any other call."""
+
+        async def send(login: Login) -> T:
+            return request(login)
+
+        return run(self.call_with_login(BLOCKING, send, self.timeout))
+
+    def usable_login(self) -> Login | None:
+        """Returns the login for a call, or `None` if the call must wait for the next one."""
+        self.check_open()
+        error, login = self.error, self.login
+        # Without an auth method there is nothing to wait for, so the server reports the error.
+        if login.lifetime.is_valid() or not self.can_log_in:
+            return login
+        if error is not None and not error.is_transient:
+            rejection = copy.copy(error)
+            # The call itself was not sent.
+            rejection.maybe_applied = False
+            raise rejection from error.__cause__
+        return None
+
+    def login_timeout(self, timeout: float) -> DeadlineExceededError:
+        """Returns the error of a call that waited for a login in vain."""
+        cause = f": {self.error}" if self.error else ""
+        message = f"timed out after {timeout:g} s while the session was logging in again{cause}"
+        error = DeadlineExceededError(message, StatusCode.DEADLINE_EXCEEDED)
+        error.maybe_applied = False
+        return error
+
+    def check_open(self) -> None:
+        self.transport.check_open()
+        if self.is_stopped:
+            raise ClosedError("the session has been closed")
 
     def check_error(self, login: Login, error: TenureError) -> None:
         """Starts the next login if `error`, from a call with `login`, shows that it is invalid."""
@@ -125,6 +206,7 @@ class LoginWorker(Worker):
 
     def stop(self) -> None:
         super().stop()
+        self.changed.notify()
         self.transport.on_close.discard(self.stop)
         self._revocations.stop()
         for worker in self.dependents.copy():
@@ -160,7 +242,7 @@ class RevocationWorker(Worker):
         except TenureError as error:
             if isinstance(error, CompactedError):
                 self._request.ClearField("start_revision")
-            elif not error.is_transient:
+            elif not (error.is_transient or isinstance(error, UntrustedServerError)):
                 if not isinstance(error, ClosedError):
                     log.debug("stopped watching the token for revocations: %s", error)
                 self._session.check_error(self._login, error)

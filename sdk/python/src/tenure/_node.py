@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import ssl
 from dataclasses import dataclass, field
-from pathlib import Path
 from urllib.parse import urlsplit
 
 import grpc
 
 from ._errors import ConfigError
+from ._files import StrPath, as_file, load_identity, read_pem
 from ._version import __version__
-
-StrPath = str | os.PathLike[str]
 
 CONNECT_TIMEOUT_S = 2
 
@@ -50,28 +47,35 @@ class TlsSettings:
     def credentials(self) -> grpc.ChannelCredentials:
         if (self.client_cert is None) != (self.client_key is None):
             raise ConfigError("client_cert and client_key must be set together")
-        # Without a file, gRPC would trust its own bundled roots instead of the system's.
-        roots = ssl.get_default_verify_paths().cafile if self.ca_cert is None else self.ca_cert
-        return grpc.ssl_channel_credentials(
-            _read_pem(roots, "CERTIFICATE"),
-            _read_pem(self.client_key, "PRIVATE KEY"),
-            _read_pem(self.client_cert, "CERTIFICATE"),
-        )
+        certificate, key = (None, None) if self.client_cert is None else self.read_identity()
+        return grpc.ssl_channel_credentials(self._read_roots(), key, certificate)
 
-    def read_client_certificate(self) -> bytes | None:
-        return _read_pem(self.client_cert, "CERTIFICATE")
-
-    def check_client_key(self) -> None:
-        """Raises unless the key matches the certificate. gRPC would only fail to connect."""
-        if self.client_cert is None:
+    def read_identity(self) -> tuple[bytes, bytes]:
+        """Returns the client's certificate and key. With bad ones, gRPC only fails to connect."""
+        if self.client_cert is None or self.client_key is None:
             raise ConfigError("a cert login needs the client's client_cert and client_key")
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        key = read_pem(self.client_key, "PRIVATE KEY")
+        certificate = read_pem(self.client_cert, "CERTIFICATE")
         try:
-            context.load_cert_chain(self.client_cert, self.client_key, password="")
+            load_identity(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
         except OSError as error:
             raise ConfigError(
                 f"{self.client_key} is unreadable or does not match {self.client_cert}: {error}"
             ) from None
+        return certificate, key
+
+    def _read_roots(self) -> bytes | None:
+        if self.ca_cert is None:
+            # Without a file, gRPC would trust its own bundled roots instead of the system's.
+            system = ssl.get_default_verify_paths().cafile
+            return read_pem(system, "CERTIFICATE") if system else None
+        roots = read_pem(self.ca_cert, "CERTIFICATE")
+        try:
+            with as_file(roots) as path:
+                ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
+        except ssl.SSLError as error:
+            raise ConfigError(f"{self.ca_cert} is not a valid CA certificate: {error}") from None
+        return roots
 
 
 @dataclass
@@ -110,18 +114,3 @@ def _parse_address(address: str) -> tuple[bool, str]:
     if port is None:
         port = 443 if uses_tls else 80
     return uses_tls, f"dns:///[{host}]:{port}" if ":" in host else f"dns:///{host}:{port}"
-
-
-def _read_pem(path: StrPath | None, label: str) -> bytes | None:
-    if path is None:
-        return None
-    # The value is not quoted here, because it may be a private key.
-    if "-----BEGIN" in str(path):
-        raise ConfigError("a certificate or key must be the path of a file, not its content")
-    try:
-        pem = Path(path).read_bytes()
-    except OSError as error:
-        raise ConfigError(f"failed to read {path}: {error.strerror}") from None
-    if f"{label}-----".encode() not in pem:
-        raise ConfigError(f"{path} contains no PEM {label.lower()}")
-    return pem

@@ -8,16 +8,17 @@ early: the application has the remaining time to switch.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from ._auth import AuthMethod
 from ._credentials import AwsCredential, DatabaseCredential
-from ._errors import ClosedError, TenureError
+from ._errors import TenureError
 from ._handle import Handle, HandleWorker, T
 from ._kv import KvSecret
 from ._login import LoginWorker
-from ._secret import Secret
+from ._pki import Certificate, to_names
+from ._tls import TlsSource, TrustUpdater
 from ._updaters import CredentialUpdater, SecretUpdater
 from ._worker import WATCH_RETRY_S
 
@@ -32,13 +33,13 @@ class Session:
     retried, and logged to the `tenure` logger.
 
     Attributes:
-        client: A client that always sends the session's current token. A lease that it obtains
-            belongs to that token, and is revoked when the token expires.
+        client: A client that always sends the session's current token. While the session logs in
+            again, its calls wait. A lease that it obtains is revoked when that token expires.
     """
 
     def __init__(self, client: Client, method: AuthMethod) -> None:
         self._worker = LoginWorker(client, method)
-        self.client = client._with(token=self._current_token)
+        self.client = client._with(token=None, session=self._worker)
 
     @property
     def last_error(self) -> TenureError | None:
@@ -78,6 +79,49 @@ class Session:
             )
 
         return _start(CredentialUpdater(self._open_worker(), issue))
+
+    def maintain_certificate(
+        self,
+        role: str,
+        common_name: str = "",
+        *,
+        alt_names: Iterable[str] = (),
+        ip_sans: Iterable[str] = (),
+        uri_sans: Iterable[str] = (),
+        ttl: float | None = None,
+        mount: str = "pki",
+    ) -> Handle[Certificate]:
+        """Issues a certificate, and returns a handle that always holds a valid one.
+
+        It is replaced after about two thirds of its lifetime. If the role has `generate_lease`, it
+        is also replaced after a new login or the revocation of its lease.
+        """
+        issue = _certificate_issuer(mount, role, common_name, alt_names, ip_sans, uri_sans, ttl)
+        return _start(CredentialUpdater(self._open_worker(), issue))
+
+    def tls_source(
+        self,
+        role: str,
+        common_name: str = "",
+        *,
+        alt_names: Iterable[str] = (),
+        ip_sans: Iterable[str] = (),
+        uri_sans: Iterable[str] = (),
+        ttl: float | None = None,
+        mount: str = "pki",
+    ) -> TlsSource:
+        """Like `maintain_certificate`, but returns a source of `ssl` contexts for mutual TLS."""
+        issue = _certificate_issuer(mount, role, common_name, alt_names, ip_sans, uri_sans, ttl)
+        worker = self._open_worker()
+        trust = TrustUpdater(worker, self.client.with_token(None).pki.at(mount))
+
+        def issue_and_trust(client: Client) -> Certificate:
+            certificate = issue(client)
+            # If the certificate is from a new CA, the peers' certificates may be too.
+            trust.refresh()
+            return certificate
+
+        return TlsSource(_start(CredentialUpdater(worker, issue_and_trust)), _start(trust))
 
     def track_secret(self, path: str, *, mount: str = "secret") -> Handle[KvSecret]:
         """Reads a kv secret, and returns a handle that always holds its latest version.
@@ -121,13 +165,25 @@ class Session:
             SecretUpdater(worker, read, lambda: kv.watch(path, omit_data=True, mount=mount))
         )
 
-    def _current_token(self) -> Secret:
-        return self._open_worker().login.info.token
-
     def _open_worker(self) -> LoginWorker:
-        if self._worker.is_stopped:
-            raise ClosedError("the session has been closed")
+        self._worker.check_open()
         return self._worker
+
+
+def _certificate_issuer(
+    mount: str,
+    role: str,
+    common_name: str,
+    alt_names: Iterable[str],
+    ip_sans: Iterable[str],
+    uri_sans: Iterable[str],
+    ttl: float | None,
+) -> Callable[[Client], Certificate]:
+    # An iterator would be empty for the second certificate.
+    names, ips, uris = to_names(alt_names), to_names(ip_sans), to_names(uri_sans)
+    return lambda client: client.pki.at(mount).issue(
+        role, common_name, alt_names=names, ip_sans=ips, uri_sans=uris, ttl=ttl
+    )
 
 
 def _start(worker: HandleWorker[T]) -> Handle[T]:

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import threading
 import time
-from typing import Any, Generic
+from typing import TYPE_CHECKING, Any, Generic
 
 import grpc
 from google.protobuf.message import Message
 from grpc import StatusCode
 
+from ._caller import Caller
 from ._errors import ClosedError, InvalidTokenError, TenureError, UnavailableError, from_rpc_error
-from ._secret import Secret
-from ._transport import Backoff, Caller, M, may_retry
+from ._runtime import BLOCKING, Signal, run
+from ._transport import Backoff, M, TrustCheck, may_retry
+
+if TYPE_CHECKING:
+    from ._login import Login, LoginWorker
 
 
 class ResumingStream(Generic[M]):
@@ -26,17 +30,24 @@ class ResumingStream(Generic[M]):
         self._node = caller.transport.preferred()
         # The channel of the open stream, which the node may have replaced since.
         self._channel = self._node.channel
-        self._token: Secret | None = None
+        # For a session's client, the login of the open stream.
+        self._login: Login | None = None
         self._closed = threading.Event()
+        self._on_close = Signal()
 
     def next(self, request: Message) -> tuple[M, bool]:
         """Returns the next message, and whether it is the first since the stream was opened.
 
         If the stream is not open or breaks, it is opened with `request`, within the time limit.
         """
-        deadline, backoff = time.monotonic() + self._caller.timeout, Backoff()
+        caller, session = self._caller, self._caller.session
+        deadline, backoff = time.monotonic() + caller.timeout, Backoff()
+        trust = TrustCheck(len(caller.transport.nodes))
+        may_log_in = session is not None and session.can_log_in
         while True:
             is_first = self._call is None
+            if is_first and session is not None:
+                self._login = self._wait_for_login(session, deadline)
             try:
                 return self._response_type.FromString(self._receive(request)), is_first
             except TenureError as error:
@@ -44,20 +55,35 @@ class ResumingStream(Generic[M]):
                 self._check_open()
                 if not is_first:
                     # Waiting on a working stream does not count against the time to resume it.
-                    deadline = time.monotonic() + self._caller.timeout
-                # A session may have logged in again since the stream was opened.
-                if isinstance(error, InvalidTokenError) and self._caller.token() != self._token:
-                    continue
+                    deadline = time.monotonic() + caller.timeout
+                if session and self._login and isinstance(error, InvalidTokenError):
+                    session.check_error(self._login, error)
+                    if may_log_in:
+                        may_log_in = False
+                        continue
                 if not may_retry(error):
                     raise
-                self._caller.transport.fail_over(self._node)
+                caller.transport.fail_over(self._node)
                 delay = backoff.next()
-                if time.monotonic() + delay >= deadline:
+                is_last = time.monotonic() + delay >= deadline
+                trust.record(error, is_last)
+                if is_last:
                     raise
                 self._closed.wait(delay)
 
+    def _wait_for_login(self, session: LoginWorker, deadline: float) -> Login:
+        def attempt() -> Login | None:
+            self._check_open()
+            return session.usable_login()
+
+        remaining = deadline - time.monotonic()
+        if login := run(BLOCKING.wait_for(attempt, remaining, session.changed, self._on_close)):
+            return login
+        raise session.login_timeout(self._caller.timeout)
+
     def close(self) -> None:
         self._closed.set()
+        self._on_close.notify()
         if (call := self._call) is not None:
             call.cancel()
 
@@ -85,10 +111,11 @@ class ResumingStream(Generic[M]):
 
     def _open(self, request: Message) -> None:
         transport = self._caller.transport
-        self._node, self._token = transport.preferred(), self._caller.token()
+        token = self._login.info.token if self._login else self._caller.token
+        self._node = transport.preferred()
         channel = self._channel = self._node.channel
         method: grpc.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(self._path)
-        self._call = method(request.SerializeToString(), metadata=transport.metadata(self._token))
+        self._call = method(request.SerializeToString(), metadata=transport.metadata(token))
         # `close` may have run before the call was stored.
         if self._closed.is_set():
             self._call.cancel()

@@ -8,8 +8,9 @@ from typing import TypeVar
 
 from grpc import StatusCode
 
+from ._caller import Caller
 from ._errors import InvalidArgumentError
-from ._transport import Caller
+from ._runtime import blocking
 from .v1 import transit_pb2 as pb
 
 T = TypeVar("T")
@@ -23,7 +24,7 @@ class DataKey:
     ciphertext: str
 
 
-class Transit:
+class AsyncTransit:
     """The transit engine at one mount.
 
     `context` is the context of a derived key. A `key_version` of 0 selects the latest. A batch
@@ -35,11 +36,11 @@ class Transit:
         self._caller = caller
         self._mount = mount
 
-    def at(self, mount: str) -> Transit:
+    def at(self, mount: str) -> AsyncTransit:
         """Returns the engine at another mount."""
-        return Transit(self._caller, mount)
+        return AsyncTransit(self._caller, mount)
 
-    def encrypt(
+    async def encrypt(
         self,
         key: str,
         plaintext: bytes,
@@ -57,9 +58,9 @@ class Transit:
             associated_data=associated_data,
             key_version=key_version,
         )
-        return self._caller.call(request, pb.EncryptResponse).ciphertext
+        return (await self._caller.call(request, pb.EncryptResponse)).ciphertext
 
-    def decrypt(
+    async def decrypt(
         self, key: str, ciphertext: str, *, context: bytes = b"", associated_data: bytes = b""
     ) -> bytes:
         """Returns the plaintext of `ciphertext`."""
@@ -70,9 +71,9 @@ class Transit:
             context=context,
             associated_data=associated_data,
         )
-        return self._caller.call(request, pb.DecryptResponse).plaintext
+        return (await self._caller.call(request, pb.DecryptResponse)).plaintext
 
-    def rewrap(
+    async def rewrap(
         self, key: str, ciphertext: str, *, context: bytes = b"", associated_data: bytes = b""
     ) -> str:
         """Encrypts a ciphertext again with the latest key version."""
@@ -83,9 +84,9 @@ class Transit:
             context=context,
             associated_data=associated_data,
         )
-        return self._caller.call(request, pb.RewrapCiphertextResponse).ciphertext
+        return (await self._caller.call(request, pb.RewrapCiphertextResponse)).ciphertext
 
-    def sign(
+    async def sign(
         self,
         key: str,
         data: bytes,
@@ -103,9 +104,9 @@ class Transit:
             key_version=key_version,
             options=options,
         )
-        return self._caller.call(request, pb.SignResponse).signature
+        return (await self._caller.call(request, pb.SignResponse)).signature
 
-    def verify(
+    async def verify(
         self,
         key: str,
         data: bytes,
@@ -125,9 +126,9 @@ class Transit:
             context=context,
             options=options,
         )
-        return self._caller.call(request, pb.VerifyResponse).valid
+        return (await self._caller.call(request, pb.VerifyResponse)).valid
 
-    def hmac(
+    async def hmac(
         self,
         key: str,
         data: bytes,
@@ -143,42 +144,44 @@ class Transit:
             key_version=key_version,
             hash_algorithm=hash_algorithm,
         )
-        return self._caller.call(request, pb.GenerateHmacResponse).hmac
+        return (await self._caller.call(request, pb.GenerateHmacResponse)).hmac
 
-    def generate_data_key(self, key: str, *, bits: int = 256, context: bytes = b"") -> DataKey:
+    async def generate_data_key(
+        self, key: str, *, bits: int = 256, context: bytes = b""
+    ) -> DataKey:
         """Generates a random key, and encrypts it with the named key."""
         request = pb.GenerateDataKeyRequest(mount=self._mount, key=key, bits=bits, context=context)
-        response = self._caller.call(request, pb.GenerateDataKeyResponse)
+        response = await self._caller.call(request, pb.GenerateDataKeyResponse)
         return DataKey(response.plaintext, response.ciphertext)
 
-    def batch_encrypt(
+    async def batch_encrypt(
         self, key: str, plaintexts: Iterable[bytes], *, context: bytes = b""
     ) -> list[str | InvalidArgumentError]:
         """Like `encrypt`, for several plaintexts."""
         items = [pb.PlaintextItem(plaintext=item, context=context) for item in plaintexts]
         request = pb.BatchEncryptRequest(mount=self._mount, key=key, items=items)
-        results = self._caller.call(request, pb.BatchEncryptResponse).results
+        results = (await self._caller.call(request, pb.BatchEncryptResponse)).results
         return [_value_or_error(result.ciphertext, result.error) for result in results]
 
-    def batch_decrypt(
+    async def batch_decrypt(
         self, key: str, ciphertexts: Iterable[str], *, context: bytes = b""
     ) -> list[bytes | InvalidArgumentError]:
         """Like `decrypt`, for several ciphertexts."""
         items = [pb.CiphertextItem(ciphertext=item, context=context) for item in ciphertexts]
         request = pb.BatchDecryptRequest(mount=self._mount, key=key, items=items)
-        results = self._caller.call(request, pb.BatchDecryptResponse).results
+        results = (await self._caller.call(request, pb.BatchDecryptResponse)).results
         return [_value_or_error(result.plaintext, result.error) for result in results]
 
-    def batch_rewrap(
+    async def batch_rewrap(
         self, key: str, ciphertexts: Iterable[str], *, context: bytes = b""
     ) -> list[str | InvalidArgumentError]:
         """Like `rewrap`, for several ciphertexts."""
         items = [pb.CiphertextItem(ciphertext=item, context=context) for item in ciphertexts]
         request = pb.BatchRewrapCiphertextRequest(mount=self._mount, key=key, items=items)
-        results = self._caller.call(request, pb.BatchRewrapCiphertextResponse).results
+        results = (await self._caller.call(request, pb.BatchRewrapCiphertextResponse)).results
         return [_value_or_error(result.ciphertext, result.error) for result in results]
 
-    def batch_sign(
+    async def batch_sign(
         self,
         key: str,
         inputs: Iterable[bytes],
@@ -189,10 +192,10 @@ class Transit:
         """Like `sign`, for several inputs."""
         items = [pb.SignItem(input=item, context=context) for item in inputs]
         request = pb.BatchSignRequest(mount=self._mount, key=key, items=items, options=options)
-        results = self._caller.call(request, pb.BatchSignResponse).results
+        results = (await self._caller.call(request, pb.BatchSignResponse)).results
         return [_value_or_error(result.signature, result.error) for result in results]
 
-    def batch_verify(
+    async def batch_verify(
         self,
         key: str,
         signed: Iterable[tuple[bytes, str]],
@@ -206,15 +209,43 @@ class Transit:
         """
         items = [pb.VerifyItem(input=data, signature=sig, context=context) for data, sig in signed]
         request = pb.BatchVerifyRequest(mount=self._mount, key=key, items=items, options=options)
-        results = self._caller.call(request, pb.BatchVerifyResponse).results
+        results = (await self._caller.call(request, pb.BatchVerifyResponse)).results
         return [result.valid for result in results]
 
-    def batch_hmac(self, key: str, inputs: Iterable[bytes]) -> list[str | InvalidArgumentError]:
+    async def batch_hmac(
+        self, key: str, inputs: Iterable[bytes]
+    ) -> list[str | InvalidArgumentError]:
         """Like `hmac`, for several inputs."""
         items = [pb.HmacItem(input=item) for item in inputs]
         request = pb.BatchGenerateHmacRequest(mount=self._mount, key=key, items=items)
-        results = self._caller.call(request, pb.BatchGenerateHmacResponse).results
+        results = (await self._caller.call(request, pb.BatchGenerateHmacResponse)).results
         return [_value_or_error(result.hmac, result.error) for result in results]
+
+
+class Transit:
+    __doc__ = AsyncTransit.__doc__
+
+    def __init__(self, caller: Caller, mount: str = "transit") -> None:
+        self._caller = caller
+        self._calls = AsyncTransit(caller, mount)
+
+    def at(self, mount: str) -> Transit:
+        """Returns the engine at another mount."""
+        return Transit(self._caller, mount)
+
+    encrypt = blocking(AsyncTransit.encrypt)
+    decrypt = blocking(AsyncTransit.decrypt)
+    rewrap = blocking(AsyncTransit.rewrap)
+    sign = blocking(AsyncTransit.sign)
+    verify = blocking(AsyncTransit.verify)
+    hmac = blocking(AsyncTransit.hmac)
+    generate_data_key = blocking(AsyncTransit.generate_data_key)
+    batch_encrypt = blocking(AsyncTransit.batch_encrypt)
+    batch_decrypt = blocking(AsyncTransit.batch_decrypt)
+    batch_rewrap = blocking(AsyncTransit.batch_rewrap)
+    batch_sign = blocking(AsyncTransit.batch_sign)
+    batch_verify = blocking(AsyncTransit.batch_verify)
+    batch_hmac = blocking(AsyncTransit.batch_hmac)
 
 
 def _value_or_error(value: T, error: str) -> T | InvalidArgumentError:

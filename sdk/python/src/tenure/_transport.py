@@ -5,13 +5,14 @@ A call that may have been applied is resent only if it is idempotent or has a re
 
 from __future__ import annotations
 
+import math
 import os
 import random
 import threading
 import time
 import uuid
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections import deque
+from collections.abc import Sequence
 from typing import Any, TypeVar
 from weakref import WeakSet
 
@@ -26,9 +27,11 @@ from ._errors import (
     DeadlineExceededError,
     TenureError,
     UnavailableError,
+    UntrustedServerError,
     from_rpc_error,
 )
 from ._node import Node, TlsSettings
+from ._runtime import Metadata, Runtime, Signal
 from ._secret import Secret
 
 M = TypeVar("M", bound=Message)
@@ -37,6 +40,9 @@ M = TypeVar("M", bound=Message)
 ATTEMPT_TIMEOUT_S = 3.0
 _BACKOFF_FIRST_S = 0.025
 _BACKOFF_MAX_S = 1.0
+_HEALTH_CHECK = "/grpc.health.v1.Health/Check"
+# Generic calls accept no request ID under these paths.
+_SYSTEM = ("sys/", "auth/")
 
 
 class Backoff:
@@ -63,15 +69,13 @@ class Transport:
         self._replaced: WeakSet[grpc.Channel] = WeakSet()
         self._channels_lock = threading.Lock()
         self.closed = threading.Event()
-        # Called when the transport is closed.
-        self.on_close: set[Callable[[], None]] = set()
+        self.on_close = Signal()
         self._preferred = 0
         self._pid = os.getpid()
 
     def close(self) -> None:
         self.closed.set()
-        for callback in self.on_close.copy():
-            callback()
+        self.on_close.notify()
         with self._channels_lock:
             for channel in [*self._replaced, *(node.channel for node in self.nodes)]:
                 channel.close()
@@ -80,10 +84,9 @@ class Transport:
         """Makes later calls use new connections, if the client certificate has changed."""
         with self._channels_lock:
             self.check_open()
-            certificate = self._tls.read_client_certificate()
-            if certificate is not None and certificate == self._certificate:
+            certificate, _ = self._tls.read_identity()
+            if certificate == self._certificate:
                 return
-            self._tls.check_client_key()
             channels = [Node.create(node.address, self._tls).channel for node in self.nodes]
             for node, channel in zip(self.nodes, channels, strict=True):
                 self._replaced.add(node.channel)
@@ -106,7 +109,7 @@ class Transport:
         if self.nodes[index] is failed:
             self._preferred = (index + 1) % len(self.nodes)
 
-    def metadata(self, token: Secret | None) -> tuple[tuple[str, str], ...]:
+    def metadata(self, token: Secret | None) -> Metadata:
         # A partitioned node would wait for an active node in vain, so it must fail fast if the
         # client has another address.
         wait = "false" if len(self.nodes) > 1 else "election"
@@ -115,51 +118,47 @@ class Transport:
             return metadata
         return (*metadata, ("authorization", f"Bearer {token.expose()}"))
 
-    def call(
-        self, request: Message, response_type: type[M], token: Secret | None, timeout: float
-    ) -> M:
+    async def call(self, runtime: Runtime, call: Call, token: Secret | None) -> bytes:
         """Makes a unary call, retrying until it succeeds, fails permanently or times out."""
-        method = find_method(request)
-        if method.server_streaming or method.client_streaming:
-            raise ConfigError(f"{method.name} is a streaming method")
-        if method.output_type.full_name != response_type.DESCRIPTOR.full_name:
-            raise ConfigError(f"{method.name} returns {method.output_type.name}")
-        request, is_repeatable = _make_repeatable(request, method)
-        message, metadata = request.SerializeToString(), self.metadata(token)
-        deadline, backoff = time.monotonic() + timeout, Backoff()
+        metadata, backoff, trust = self.metadata(token), Backoff(), TrustCheck(len(self.nodes))
         first, attempts, maybe_applied = self._preferred, 0, False
+        attempt_timeout = ATTEMPT_TIMEOUT_S if call.is_repeatable else math.inf
         while True:
             node = self.nodes[(first + attempts) % len(self.nodes)]
             try:
                 # gRPC does not report whether a failed call was ever sent.
-                if not (is_repeatable and node.is_responsive):
-                    self._connect(node, deadline)
-                limit = deadline - time.monotonic()
-                limit = min(limit, ATTEMPT_TIMEOUT_S) if is_repeatable else limit
-                response = self._send(node, method_path(method), message, metadata, limit)
+                if not (call.is_repeatable and node.is_responsive):
+                    await self._connect(runtime, node, call.deadline)
+                limit = min(call.deadline - time.monotonic(), attempt_timeout)
+                response = await self._send(runtime, node, call.path, call.message, metadata, limit)
             except TenureError as error:
-                can_resend = is_repeatable or not error.maybe_applied
+                can_resend = call.is_repeatable or not error.maybe_applied
                 # A rejected retry does not undo an earlier attempt.
                 error.maybe_applied = maybe_applied = maybe_applied or error.maybe_applied
                 if not may_retry(error):
                     raise
                 self.fail_over(node)
                 attempts += 1
+                if isinstance(error, DeadlineExceededError):
+                    # The call may be slow on every node.
+                    attempt_timeout *= 1.5
                 # Try the next address immediately, and back off only after a full round.
                 delay = 0 if attempts % len(self.nodes) else backoff.next()
-                if not can_resend or time.monotonic() + delay >= deadline:
-                    raise with_time_limit(error, timeout) from None
-                self.closed.wait(delay)
+                is_last = not can_resend or time.monotonic() + delay >= call.deadline
+                trust.record(error, is_last)
+                if is_last:
+                    raise with_time_limit(error, call.timeout) from None
+                await runtime.wait_for(self.closed.is_set, delay, self.on_close)
             else:
                 node.is_responsive = True
                 self._preferred = (first + attempts) % len(self.nodes)
-                return response_type.FromString(response)
+                return response
 
-    def _connect(self, node: Node, deadline: float) -> None:
+    async def _connect(self, runtime: Runtime, node: Node, deadline: float) -> None:
         """Raises an error that is safe to retry unless the node responds to a health check."""
         limit = min(deadline - time.monotonic(), ATTEMPT_TIMEOUT_S)
         try:
-            self._send(node, "/grpc.health.v1.Health/Check", b"", self.metadata(None), limit)
+            await self._send(runtime, node, _HEALTH_CHECK, b"", self.metadata(None), limit)
         except (UnavailableError, DeadlineExceededError) as error:
             error.maybe_applied = False
             raise
@@ -167,18 +166,18 @@ class Transport:
             # Any other error is a response.
             self.check_open()
 
-    def _send(
+    async def _send(
         self,
+        runtime: Runtime,
         node: Node,
         path: str,
         message: bytes,
-        metadata: tuple[tuple[str, str], ...],
+        metadata: Metadata,
         timeout: float,
     ) -> bytes:
         self.check_open()
         try:
-            method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = node.channel.unary_unary(path)
-            return method(message, timeout, metadata)
+            return await runtime.send(node.channel, path, message, metadata, timeout)
         except grpc.RpcError as failure:
             raise from_rpc_error(failure, node.address) from None
         except ValueError:
@@ -187,24 +186,55 @@ class Transport:
             raise
 
 
-@dataclass(frozen=True)
-class Caller:
-    """Makes calls with one source of tokens and one time limit."""
+class Call:
+    """An encoded unary call, with a request ID where one is accepted.
 
-    transport: Transport
-    token: Callable[[], Secret | None]
-    timeout: float
+    Attributes:
+        is_idempotent: Whether resending is harmless with any token.
+        is_repeatable: Whether resending is harmless with the same token.
+    """
 
-    def call(self, request: Message, response_type: type[M]) -> M:
-        # Request IDs are scoped to a token, so all attempts send the same one.
-        return self.transport.call(request, response_type, self.token(), self.timeout)
+    def __init__(self, request: Message, response_type: type[Message], timeout: float) -> None:
+        method = find_method(request)
+        if method.server_streaming or method.client_streaming:
+            raise ConfigError(f"{method.name} is a streaming method")
+        if method.output_type.full_name != response_type.DESCRIPTOR.full_name:
+            raise ConfigError(f"{method.name} returns {method.output_type.name}")
+        service = method.containing_service
+        is_generic = service.name == "SecretsService"
+        is_system = is_generic and getattr(request, "path", "").lstrip("/").startswith(_SYSTEM)
+        self.is_idempotent = bool(method.GetOptions().idempotency_level) or (
+            is_system and method.name == "Read"
+        )
+        if getattr(request, "request_id", None) == "" and not (self.is_idempotent or is_system):
+            request = _with_request_id(request)
+        self.is_repeatable = self.is_idempotent or bool(getattr(request, "request_id", None))
+        self.path, self.message = f"/{service.full_name}/{method.name}", request.SerializeToString()
+        self.timeout, self.deadline = timeout, time.monotonic() + timeout
+
+
+class TrustCheck:
+    """Ends the retries once no address has responded, and a certificate failed verification."""
+
+    def __init__(self, addresses: int) -> None:
+        self._round: deque[TenureError] = deque(maxlen=addresses)
+
+    def record(self, error: TenureError, is_last: bool) -> None:
+        """Raises the verification failure if this attempt ends such a round, or the whole call."""
+        self._round.append(error)
+        is_complete = is_last or len(self._round) == self._round.maxlen
+        if is_complete and not any(failure.reason for failure in self._round):
+            for failure in self._round:
+                if isinstance(failure, UntrustedServerError):
+                    failure.maybe_applied = error.maybe_applied
+                    raise failure from None
 
 
 def may_retry(error: TenureError) -> bool:
     """Returns whether another attempt may help at once. It does not against a rate limit."""
     if error.code == StatusCode.RESOURCE_EXHAUSTED and error.reason in (None, "RATE_LIMITED"):
         return False
-    return error.is_transient
+    return error.is_transient or isinstance(error, UntrustedServerError)
 
 
 def with_time_limit(error: TenureError, timeout: float) -> TenureError:
@@ -228,20 +258,9 @@ def find_method(request: Message) -> MethodDescriptor:
     raise ConfigError(f"{descriptor.full_name} is not the request of a unary method")
 
 
-def method_path(method: MethodDescriptor) -> str:
-    return f"/{method.containing_service.full_name}/{method.name}"
-
-
-def _make_repeatable(request: Message, method: MethodDescriptor) -> tuple[Message, bool]:
-    """Adds a request ID where one is accepted, and returns whether resending is safe."""
-    if getattr(request, "request_id", None) or method.GetOptions().idempotency_level:
-        return request, True
-    if "request_id" not in request.DESCRIPTOR.fields_by_name:
-        return request, False
-    is_generic = method.containing_service.name == "SecretsService"
-    if is_generic and getattr(request, "path", "").lstrip("/").startswith(("sys/", "auth/")):
-        return request, method.name == "Read"
+def _with_request_id(request: Message) -> Message:
     copy: Any = type(request)()
     copy.CopyFrom(request)
     copy.request_id = uuid.uuid4().hex
-    return copy, True
+    result: Message = copy
+    return result

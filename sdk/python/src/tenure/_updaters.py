@@ -15,6 +15,7 @@ from ._errors import ConfigError, InvalidTokenError, TenureError
 from ._handle import HandleWorker, T
 from ._lifetime import Lifetime
 from ._login import Login, LoginWorker
+from ._pki import Certificate
 from ._watch import KvWatch
 from ._worker import Retry
 
@@ -23,7 +24,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("tenure")
 
-C = TypeVar("C", bound=DatabaseCredential | AwsCredential)
+Credential = DatabaseCredential | AwsCredential | Certificate
+C = TypeVar("C", bound=Credential)
 
 # The maximum time between two reads of a secret that cannot be watched.
 _POLL_MAX_S = 10.0
@@ -41,15 +43,33 @@ class _Issued(Generic[C]):
     def __init__(self, issue: Callable[[Client], C], owner: Login) -> None:
         requested_at = time.monotonic()
         self.credential: C = issue(owner.client)
-        lease = self.credential.lease
-        assert lease is not None
-        self.lease_id = lease.id
-        self.owner = owner
-        self.lifetime = owner.leases[lease.id] = Lifetime(requested_at, lease.ttl, lease.renewable)
-        self.lifetimes = (self.lifetime, owner.lifetime)
+        credential: Credential = self.credential
+        lease, self.owner = credential.lease, owner
+        self.lease_id = lease.id if lease else ""
+        if isinstance(credential, Certificate):
+            self.name = f"the certificate {credential.serial_number}"
+            self.lifetime = Lifetime(time.monotonic(), _time_left(credential), renewable=False)
+        else:
+            assert lease is not None
+            self.name = f"the lease {lease.id}"
+            self.lifetime = Lifetime(requested_at, lease.ttl, lease.renewable)
+        # A certificate without a lease outlives its token.
+        self.lifetimes = (self.lifetime, owner.lifetime) if lease else (self.lifetime,)
+        if lease:
+            owner.leases[lease.id] = self.lifetime
 
     def renew(self, timeout: float) -> float:
         return self.owner.client.with_timeout(timeout).renew_lease(self.lease_id).ttl
+
+
+def _time_left(certificate: Certificate) -> float:
+    """Uses the wall clock, as the certificate's verifiers do."""
+    left = certificate.expire_time.timestamp() - time.time()
+    if left <= 0:
+        raise ConfigError(
+            f"the new certificate expired at {certificate.expire_time}; check this machine's clock"
+        )
+    return left
 
 
 class CredentialUpdater(HandleWorker[C]):
@@ -57,7 +77,7 @@ class CredentialUpdater(HandleWorker[C]):
 
     def __init__(self, session: LoginWorker, issue: Callable[[Client], C]) -> None:
         self._issue: Callable[[Client], C] = issue
-        self._issued: _Issued[C] = _Issued(issue, session.login)
+        self._issued: _Issued[C] = session.with_login(lambda login: _Issued(issue, login))
         self._retry = Retry()
         # The token of the last attempt to get a credential.
         self._attempted_with = self._issued.owner
@@ -74,8 +94,10 @@ class CredentialUpdater(HandleWorker[C]):
 
     def _replace_at(self, login: Login) -> float:
         issued = self._issued
-        due = min(issued.lifetime.replace_at, issued.owner.lifetime.expires_at)
-        return max(due if issued.owner is login else 0, self._retry.at)
+        due = issued.lifetime.replace_at
+        if issued.lease_id:
+            due = min(due, issued.owner.lifetime.expires_at) if issued.owner is login else 0
+        return max(due, self._retry.at)
 
     def _replace(self, login: Login) -> None:
         if not login.lifetime.is_valid():
@@ -87,13 +109,13 @@ class CredentialUpdater(HandleWorker[C]):
             self.session.check_error(login, error)
             self._fail(error)
             return
-        log.info("replaced the lease %s with %s", self._issued.lease_id, issued.lease_id)
+        log.info("replaced %s with %s", self._issued.name, issued.name)
         self._issued, self._retry = issued, Retry()
         self.publish(issued.credential, issued.lifetimes)
 
     def _fail(self, error: TenureError) -> None:
         self.error = error
-        self._retry.failed(error)
+        self._retry.failed(error, self.expires_at())
         if not self.is_stopped:
             log.warning("failed to replace a credential: %s", error)
 
@@ -104,7 +126,7 @@ class SecretUpdater(HandleWorker[T]):
     def __init__(
         self, session: LoginWorker, read: Callable[[Client], T], watch: Callable[[], KvWatch]
     ) -> None:
-        super().__init__(session, read(session.login.client))
+        super().__init__(session, session.with_login(lambda login: read(login.client)))
         self._read = read
         self._new_watch = watch
         self._watch = watch()
@@ -152,7 +174,7 @@ class SecretUpdater(HandleWorker[T]):
                 self._read_retry = None
                 return
             cause = self.session.error
-            if isinstance(error, InvalidTokenError) and cause and _is_rejection(cause):
+            if isinstance(error, InvalidTokenError) and cause and _is_rejected_login(cause):
                 self.withdraw(cause)
             else:
                 self.error = error
@@ -168,3 +190,7 @@ class SecretUpdater(HandleWorker[T]):
 def _is_rejection(error: TenureError) -> bool:
     """Returns whether the request itself is unacceptable, as opposed to a fault of the cluster."""
     return isinstance(error, ConfigError) or error.code in _REJECTIONS
+
+
+def _is_rejected_login(error: TenureError) -> bool:
+    return _is_rejection(error) or isinstance(error, InvalidTokenError)

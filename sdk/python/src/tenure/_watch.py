@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
+from ._caller import Caller
 from ._convert import from_json, to_datetime
 from ._errors import ClosedError
+from ._runtime import completion, start_thread
 from ._stream import ResumingStream
-from ._transport import Caller
 from .v1 import kv_watch_pb2
 
 
@@ -98,6 +100,39 @@ class KvWatch:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+class AsyncKvWatch:
+    """An async iterator of `KvChanges`, for one task at a time. See `tenure.KvWatch`.
+
+    Cancelling a wait loses no changes: the next wait returns them.
+    """
+
+    def __init__(self, watch: KvWatch) -> None:
+        self._watch = watch
+        self._pending: Future[KvChanges | None] | None = None
+
+    def __aiter__(self) -> AsyncKvWatch:
+        return self
+
+    async def __anext__(self) -> KvChanges:
+        pending = self._pending = self._pending or start_thread(lambda: next(self._watch, None))
+        await completion(pending)
+        self._pending = None
+        if (changes := pending.result()) is None:
+            raise StopAsyncIteration
+        return changes
+
+    async def close(self) -> None:
+        """Cancels the stream."""
+        self._watch.close()
+        self._pending = None
+
+    async def __aenter__(self) -> AsyncKvWatch:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
 
 
 def _convert_event(event: kv_watch_pb2.KvEvent) -> KvEvent:

@@ -87,8 +87,12 @@ class Retry:
         self.at = 0.0
         self._backoff = Backoff(RETRY_FIRST_S)
 
-    def failed(self, error: TenureError) -> None:
-        self.postpone(_RETRY_MAX_S if error.is_transient else REJECTED_RETRY_MAX_S)
+    def failed(self, error: TenureError, expires_at: float = 0) -> None:
+        """Backs off, but fits several attempts in before the value to be replaced expires."""
+        maximum = _RETRY_MAX_S if error.is_transient else REJECTED_RETRY_MAX_S
+        if (remaining := expires_at - time.monotonic()) > 0:
+            maximum = min(maximum, max(remaining / 4, RETRY_FIRST_S))
+        self.postpone(maximum)
 
     def postpone(self, maximum: float) -> None:
         self.at = time.monotonic() + self._backoff.next(maximum)

@@ -1,0 +1,44 @@
+"""Chooses the token of each call, and waits for a session's next login."""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from google.protobuf.message import Message
+
+from ._lockout import LockoutGuard
+from ._runtime import Runtime
+from ._secret import Secret
+from ._transport import Call, M, Transport
+
+if TYPE_CHECKING:
+    from ._login import LoginWorker
+
+
+@dataclass(frozen=True)
+class Caller:
+    """Makes calls with one time limit, and with a fixed token or that of a session."""
+
+    transport: Transport
+    runtime: Runtime
+    timeout: float
+    token: Secret | None = None
+    session: LoginWorker | None = None
+    # Set for the calls of a session's auth method.
+    guard: LockoutGuard | None = None
+
+    async def call(self, request: Message, response_type: type[M]) -> M:
+        call = Call(request, response_type, self.timeout)
+        with self.guard.sending(request) if self.guard else contextlib.nullcontext():
+            if self.session is None:
+                response = await self.transport.call(self.runtime, call, self.token)
+            else:
+                response = await self.session.call_with_login(
+                    self.runtime,
+                    lambda login: self.transport.call(self.runtime, call, login.info.token),
+                    self.timeout,
+                    is_idempotent=call.is_idempotent,
+                )
+        return response_type.FromString(response)
