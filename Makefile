@@ -100,8 +100,10 @@ test-clients: build #: S=clients third-party clients, such as OpenTofu with the 
 	tests/clients/run $(TENURE) $(CLIENTS)
 
 test-sdks: build test-setup #: S=sdks the session scenarios and each guide's service against a real cluster; SDKS=go selects one SDK
+	$(if $(filter python%,$(or $(SDKS),python)),.ci/python-examples python >/dev/null)
 	.ci/isolated tests/sdk/run $(TENURE) $(SDKS)
 	.ci/isolated tests/sdk/services $(TENURE) $(SDKS)
+	$(if $(filter python%,$(or $(SDKS),python)),.ci/isolated tests/sdk/recipes $(TENURE))
 
 test-go-latest: build test-setup #: S=go-latest the Go SDK's tests and scenarios with a current Go; needs micromamba or TENURE_TEST_GO
 	export TENURE_TEST_GO="$${TENURE_TEST_GO:-$$(.ci/go-latest)}"; [ -n "$$TENURE_TEST_GO" ] && \

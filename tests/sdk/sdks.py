@@ -28,12 +28,36 @@ def go(package: str) -> Build:
     return build
 
 
+def python(tools: str, *arguments: str) -> Build:
+    """`tools` is the script in .ci that installs the interpreter's packages."""
+
+    def build(_: Path) -> list[str]:
+        def interpreter(script: str) -> str:
+            return subprocess.check_output([ROOT / ".ci" / script, "python"], text=True).strip()
+
+        project = ROOT / "sdk/python"
+        subprocess.check_call([interpreter("python-sdk"), "-B", project / "hatch_build.py"])
+        return ["env", f"PYTHONPATH={project / 'src'}", interpreter(tools), "-B", *arguments]
+
+    return build
+
+
+PYTHON_DRIVER = str(ROOT / "tests/sdk/drivers/python.py")
+PYTHON_SERVICE = "sdk/python/examples/aio_service.py"
+
 # The drivers of tests/sdk/run.
 DRIVERS: dict[str, Build] = {
     "go": go("tests/sdk/drivers/go"),
+    "python": python("python-sdk", PYTHON_DRIVER, "blocking"),
+    "python-aio": python("python-sdk", PYTHON_DRIVER, "asyncio"),
 }
 
 # The services of tests/sdk/services.
 SERVICES: dict[str, Service] = {
     "go": Service("docs/clients/go-sdk.md", "examples/go/main.go", go("examples/go")),
+    "python-aio": Service(
+        "docs/clients/python-sdk.md",
+        PYTHON_SERVICE,
+        python("python-examples", str(ROOT / PYTHON_SERVICE)),
+    ),
 }

@@ -51,3 +51,18 @@ def error_of(attempt: Callable[[], object], kind: type[T]) -> T | None:
     except tenure.TenureError as error:
         return error if isinstance(error, kind) else None
     return None
+
+
+def create_pki(root: tenure.Client, mount: str) -> None:
+    """Mounts pki, with the root CA `first` and the role `orders`."""
+    root.write(f"sys/mounts/{mount}", {"type": "pki"})
+    create_ca(root, mount, "first")
+    role = {"allowed_domains": "svc.internal", "allow_subdomains": True, "key_type": "ec"}
+    root.write(f"{mount}/roles/orders", {**role, "ttl": "1h"})
+
+
+def create_ca(root: tenure.Client, mount: str, name: str) -> None:
+    """Creates a root CA, and makes it the default issuer."""
+    ca = {"common_name": name, "issuer_name": name, "key_type": "ec", "ttl": "24h"}
+    root.write(f"{mount}/root/rotate/internal", ca)
+    root.write(f"{mount}/config/issuers", {"default": name})

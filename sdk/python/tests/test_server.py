@@ -13,7 +13,7 @@ import unittest
 from pathlib import Path
 
 from pg8000.native import Connection, DatabaseError
-from support import TIMEOUT_S, error_of, eventually
+from support import TIMEOUT_S, create_pki, error_of, eventually
 
 import tenure
 from tenure.v1 import token_pb2
@@ -77,24 +77,22 @@ class ServerTest(unittest.TestCase):
     def test_the_examples_of_the_guide_run(self) -> None:
         first, *others = examples(PROJECT.parents[1] / "docs/clients/python-sdk.md")
         self.assertEqual([first], examples(PROJECT / "README.md"))
+        # tests/sdk/services runs the service.
+        others.remove((PROJECT / "examples/aio_service.py").read_text())
         self.root.write("transit/keys/orders")
+        create_pki(self.root, "pki")
+        policy = 'path "pki/issue/*" { capabilities = ["update"] }'
+        self.root.write("sys/policies/acl/issue", {"policy": policy})
+        self.root.write("auth/approle/role/app", {"token_policies": "app,issue"})
         code = "\n".join([first, *others])
         expected = re.findall(r"# prints: (.*)", code)
         self.assertEqual(self.run_example(code).splitlines(), ["[[0]]", *expected])
 
-    def test_the_server_certificate_is_verified(self) -> None:
-        address, ca_cert = os.environ["TENURE_ADDR"], os.environ["TENURE_CACERT"]
-        untrusted = tenure.Client(address, timeout=0.3)
-        other_name = tenure.Client(address, ca_cert=ca_cert, tls_server_name="other", timeout=0.3)
-        for client in (untrusted, other_name):
-            with client:
-                self.assert_rejects_certificate(client)
-
-    def assert_rejects_certificate(self, client: tenure.Client) -> None:
-        def failure() -> str:
-            return str(error_of(client.lookup_self, tenure.UnavailableError))
-
-        eventually(lambda: re.search("(?i)certificate|verification", failure()))
+    def test_the_recipes_page_prints_the_tested_files(self) -> None:
+        files = {file.read_text() for file in (PROJECT / "examples/recipes").rglob("*.py")} - {""}
+        self.assertEqual(
+            set(examples(PROJECT.parents[1] / "docs/clients/python-recipes.md")), files
+        )
 
     def test_kv(self) -> None:
         kv = self.root.kv

@@ -1,0 +1,129 @@
+"""Tests what is particular to `tenure.aio`, against scripted servers."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import threading
+from collections.abc import Callable
+from unittest import IsolatedAsyncioTestCase, mock
+
+from grpc import StatusCode
+from scripted import INVALID, LOST, USER, ScriptedServer, ScriptedTest, changes, login, secret
+from support import TIMEOUT_S, eventually
+
+import tenure
+from tenure import aio
+from tenure.v1 import auth_pb2, credential_pb2, kv_pb2
+
+
+async def until(condition: Callable[[], object]) -> None:
+    await asyncio.to_thread(eventually, condition)
+
+
+class AsyncUserpass:
+    def __init__(self) -> None:
+        self.threads: list[threading.Thread] = []
+
+    async def login(self, client: aio.Client) -> tenure.TokenInfo:
+        self.threads.append(threading.current_thread())
+        request = auth_pb2.LoginUserpassRequest(username="ann", password="canary")
+        response = await client.call(request, auth_pb2.LoginUserpassResponse)
+        return tenure.TokenInfo.from_auth(response.auth)
+
+
+class AioTest(ScriptedTest, IsolatedAsyncioTestCase):
+    def setUp(self) -> None:
+        self.enter(mock.patch("tenure._lifetime._MIN_AGE_S", 0))
+        self.enter(mock.patch("tenure._worker.REJECTED_RETRY_MAX_S", 0.01))
+        # The test's loop is in debug mode, which logs slow steps.
+        self.enter(mock.patch("asyncio.base_events.logger.warning"))
+
+    def connect(self, *addresses: str) -> aio.Client:
+        client = aio.Client(addresses, timeout=TIMEOUT_S)
+        self.addAsyncCleanup(client.close)
+        return client
+
+    def test_both_apis_have_the_same_methods_and_parameters(self) -> None:
+        def methods(kind: type) -> dict[str, object]:
+            public = [item for item in inspect.getmembers(kind) if not item[0].startswith("_")]
+            return {n: callable(m) and list(inspect.signature(m).parameters) for n, m in public}
+
+        for name in set(aio.__all__) - {"AsyncAuthMethod"}:
+            self.assertEqual(methods(getattr(aio, name)), methods(getattr(tenure, name)), name)
+
+    async def test_a_write_fails_over_with_its_request_id(self) -> None:
+        lost = ScriptedServer(self, PutSecret=[[LOST]])
+        other = ScriptedServer(self, PutSecret=[[kv_pb2.PutSecretResponse(version=1)]])
+        client = self.connect(self.dead_address(), lost.address, other.address)
+        self.assertEqual(await client.kv.put("a", {"k": "v"}), 1)
+        self.assertEqual(lost.requests, other.requests)
+
+    async def test_a_waiting_call_blocks_no_other_and_can_be_cancelled(self) -> None:
+        server = ScriptedServer(self, GetSecret=[[self.hang()], [self.hang()], [secret(1)]])
+        client = self.connect(server.address)
+        cancelled, closed = (asyncio.create_task(client.kv.get("a")) for _ in range(2))
+        await until(lambda: len(server.requests["GetSecret"]) == 2)
+        secrets = await asyncio.gather(*(client.kv.get("a") for _ in range(50)))
+        self.assertEqual({found.version for found in secrets}, {1})
+        cancelled.cancel()
+        await until(lambda: [call.is_active() for call in server.calls].count(True) == 1)
+        await client.close()
+        with self.assertRaises(tenure.ClosedError):
+            await closed
+
+    async def test_a_cancelled_wait_on_a_watch_loses_nothing(self) -> None:
+        release = self.hang()
+        server = ScriptedServer(self, Watch=[[release, changes("a", 1, True), self.hang()]])
+        async with self.connect(server.address).kv.watch("a") as watch:
+            with self.assertRaises(asyncio.TimeoutError):
+                await asyncio.wait_for(anext(watch), 0.01)
+            release.set()
+            self.assertEqual((await anext(watch)).revision, 1)
+        self.assertEqual([batch async for batch in watch], [])
+
+    async def test_a_cancelled_login_leaves_no_session(self) -> None:
+        release = self.hang()
+        server = ScriptedServer(self, LoginUserpass=[[release, login("a")]])
+        starting = asyncio.create_task(self.connect(server.address).session(USER))
+        await until(lambda: server.requests["LoginUserpass"])
+        starting.cancel()
+        await asyncio.wait([starting])
+        release.set()
+        await until(lambda: not [t for t in threading.enumerate() if t.name.startswith("tenure-")])
+
+    async def test_an_async_auth_method_runs_on_the_loop_and_is_guarded(self) -> None:
+        wrong = (StatusCode.INVALID_ARGUMENT, "WRONG_CREDENTIALS", "no")
+        server = ScriptedServer(self, LoginUserpass=[[login("a")], [wrong]], GetSecret=[[INVALID]])
+        method = AsyncUserpass()
+        session = await self.connect(server.address).session(method)
+        with self.assertRaisesRegex(tenure.InvalidArgumentError, "WRONG_CREDENTIALS"):
+            await session.client.kv.get("a")
+        await until(lambda: len(method.threads) > 4)
+        self.assertEqual(set(method.threads), {threading.current_thread()})
+        self.assertEqual(len(server.requests["LoginUserpass"]), 2)
+
+    async def test_a_handle_waits_for_a_replacement_and_yields_it(self) -> None:
+        def user(name: str) -> credential_pb2.IssueDatabaseCredentialResponse:
+            response = credential_pb2.IssueDatabaseCredentialResponse(username=name)
+            response.lease.lease_id, response.lease.lease_duration.seconds = name, 3600
+            return response
+
+        release = self.hang()
+        server = ScriptedServer(
+            self,
+            LoginUserpass=[[login("a")], [login("b")]],
+            IssueDatabaseCredential=[[user("first")], [release, user("second")]],
+            GetSecret=[[INVALID], [secret(1)]],
+        )
+        async with await self.connect(server.address).session(USER) as session:
+            users = await session.maintain_database_credential("orders")
+            values = aiter(users)
+            self.assertEqual((await anext(values)).username, "first")
+            await session.client.kv.get("a")
+            with self.assertRaises(tenure.ExpiredError):
+                await users.wait(0.01)
+            asyncio.get_running_loop().call_soon(release.set)
+            self.assertEqual((await users.wait()).username, "second")
+            self.assertEqual((await anext(values)).username, "second")
+        self.assertEqual([value async for value in values], [])
