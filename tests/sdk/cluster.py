@@ -197,7 +197,7 @@ class Postgres:
         if user is not None:
             shutil.chown(home, user)
         options: dict[str, Any] = {"cwd": home, "user": user, "group": user}
-        init = ["-N", "--no-locale", "-A", "password", "-U", "admin", "--pwfile=password", "data"]
+        init = ["-N", "--no-locale", "-EUTF8", "-Apassword", "-Uadmin", "--pwfile=password", "data"]
         subprocess.run([self._bin / "initdb", *init], check=True, capture_output=True, **options)
         settings = ["-D", "data", "-F", "-h", "127.0.0.1", "-p", str(self.port), "-k", ""]
         with (home / "log").open("w") as log:
