@@ -7,8 +7,9 @@ use tenure_core::{
     quota,
     state::{Store, View, ViewReadSet},
 };
+use tenure_edge::listen::Applied;
 use tenure_raft::batch::SubmitError;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     hold::expiration_hold,
@@ -181,6 +182,14 @@ impl Manager {
     /// newly written expiry time.
     async fn pin_state(&mut self, deadline: Instant) -> Result<Pinned, Error> {
         let deps = &self.shared.deps;
+        // Apply announces work before it is readable. Without this wait, the manager would spin
+        // until then, competing with apply for the CPU.
+        let announced = deps.wakeup.announced_revision();
+        let mut applied = deps.state.node.watch_applied()?;
+        let is_readable = applied.wait_for(|applied| applied.revision >= announced);
+        if !matches!(timeout_at(deadline, is_readable).await, Ok(Ok(_))) {
+            return Err(Error::deadline(Applied::No));
+        }
         // Take the wakeup before pinning the state, and rewind the cursors even if this step fails.
         let wakeup = deps.wakeup.take();
         if let Some((earliest, _)) = wakeup {

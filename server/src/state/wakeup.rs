@@ -78,6 +78,13 @@ impl ExpirationWakeup {
         self.wake.notify_one();
     }
 
+    /// Returns the latest revision that has announced any work. It may not be readable yet.
+    pub fn announced_revision(&self) -> u64 {
+        (self.revision.load(SeqCst))
+            .max(self.revocations_revision.load(SeqCst))
+            .max(self.last_cleanup_revision())
+    }
+
     /// Takes the earliest expiry time written since the last call, and the revision from which it
     /// is readable. Call this before pinning a state (taking a snapshot of it), and
     /// [`Self::confirm_pinned`] after.
