@@ -8,13 +8,13 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use futures_util::{Stream, future::Either};
 use tenure_admission::{ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tenure_edge::limits::HEALTH_REQUEST_BYTES_MAX;
 use tenure_edge::listen::{Applied, ConnInfo, HealthWatchSlot, error_status};
+use tenure_platform::blocking::{JobSender, job_queue, spawn_worker};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -58,32 +58,30 @@ struct ProbeState {
 /// Runs disk probes, one at a time, and caches their result.
 #[derive(Debug)]
 struct DiskMonitor {
-    trigger: SyncSender<()>,
+    trigger: JobSender<()>,
     state: watch::Sender<ProbeState>,
 }
 
 impl DiskMonitor {
     fn start(probe: Arc<dyn DiskProbe>) -> std::io::Result<Self> {
-        let (trigger, requests) = sync_channel::<()>(1);
+        let (trigger, mut requests) = job_queue();
         let state = watch::Sender::new(ProbeState::default());
         let results = state.clone();
         // Use a dedicated thread rather than the blocking pool, so that a hung disk neither
         // occupies a pool thread nor blocks process exit.
-        std::thread::Builder::new()
-            .name("disk-probe".into())
-            .spawn(move || {
-                while requests.recv().is_ok() {
-                    let result = probe.probe();
-                    if let Err(error) = &result {
-                        tracing::error!(error, "disk health probe failed");
-                    }
-                    results.send_modify(|state| {
-                        // The result's age counts from when the probe started.
-                        let started = state.running_since.take().unwrap_or_else(Instant::now);
-                        state.last = Some((started, result.is_ok()));
-                    });
+        spawn_worker("disk-probe", async move {
+            while requests.recv().await.is_some() {
+                let result = probe.probe();
+                if let Err(error) = &result {
+                    tracing::error!(error, "disk health probe failed");
                 }
-            })?;
+                results.send_modify(|state| {
+                    // The result's age counts from when the probe started.
+                    let started = state.running_since.take().unwrap_or_else(Instant::now);
+                    state.last = Some((started, result.is_ok()));
+                });
+            }
+        })?;
         Ok(Self { trigger, state })
     }
 
@@ -107,7 +105,7 @@ impl DiskMonitor {
         if let Some(healthy) = cached_result {
             return healthy;
         }
-        if start_probe && self.trigger.try_send(()).is_err() {
+        if start_probe && self.trigger.send(()).is_err() {
             // The probe thread has exited, so the disk's health is unknown.
             self.state.send_modify(|state| state.running_since = None);
             return false;
