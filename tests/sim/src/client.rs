@@ -1,0 +1,304 @@
+//! The clients' gRPC calls. Unlike the SDK, a call makes one attempt at one node, so that the model
+//! learns the outcome of every attempt.
+
+use std::{cell::RefCell, error::Error as _, io, marker::PhantomData, time::Duration};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream, stream::BoxStream};
+use http::{Uri, uri::PathAndQuery};
+use hyper::client::conn::http2::{self, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use prost::Message;
+use tenure_proto::{BytesCodec, Rpc};
+use tokio::{
+    sync::Mutex,
+    time::{sleep, timeout},
+};
+use tonic::{Code, ConnectError, Request, Status, Streaming, body::Body, client::Grpc};
+use tonic_types::StatusExt as _;
+
+use crate::{
+    machine::{self, API_PORT},
+    model::{Effect, Span},
+    world::{random, world},
+};
+
+/// The deadline of a call that does not give up early.
+pub const DEADLINE: Duration = Duration::from_secs(4);
+/// How long a call waits for the server's response after an announced deadline.
+const GRACE: Duration = Duration::from_millis(200);
+
+/// A failed call.
+#[derive(Debug)]
+pub struct Failure {
+    /// The server's reason, or one that starts with a lowercase letter if there is none.
+    pub reason: String,
+    pub effect: Effect,
+}
+
+/// The outcome of one attempt.
+pub struct Reply<T> {
+    pub span: Span,
+    pub result: Result<T, Failure>,
+}
+
+impl<T> Reply<T> {
+    pub fn effect(&self) -> Effect {
+        (self.result.as_ref()).map_or_else(|failure| failure.effect, |_| Effect::Applied)
+    }
+
+    /// Returns the reason of the failure, or an empty string.
+    pub fn reason(&self) -> &str {
+        (self.result.as_ref()).map_or_else(|failure| failure.reason.as_str(), |_| "")
+    }
+}
+
+/// A connection to each node. It is not a tonic channel, which would enforce a call's deadline
+/// itself, and hide what the server reports at that deadline.
+pub struct Client {
+    connections: Vec<Mutex<Option<SendRequest<Body>>>>,
+    root_token: RefCell<String>,
+}
+
+impl Client {
+    pub fn new() -> Self {
+        Self {
+            connections: (0..world().plan.nodes).map(|_| Mutex::default()).collect(),
+            root_token: RefCell::default(),
+        }
+    }
+
+    async fn connect(&self, node: usize) -> io::Result<SendRequest<Body>> {
+        let mut current = self.connections[node].lock().await;
+        if let Some(sender) = current.as_ref().filter(|sender| !sender.is_closed()) {
+            return Ok(sender.clone());
+        }
+        let address = format!("{}:{API_PORT}", machine::address(node));
+        let tcp = world().network.connect(world().clients(), &address).await?;
+        let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(tcp.stream));
+        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+        tokio::spawn(connection);
+        Ok(current.insert(sender).clone())
+    }
+
+    pub fn root(&self) -> String {
+        self.root_token.borrow().clone()
+    }
+
+    pub fn set_root(&self, token: String) {
+        self.root_token.replace(token);
+    }
+
+    /// Calls any node.
+    pub async fn send<R: Rpc>(&self, token: &str, request: &R) -> Reply<R::Answer> {
+        self.send_to(world().any_node(), token, request).await
+    }
+
+    /// Calls a node. Some calls have a short deadline, and some give up without telling the server.
+    pub async fn send_to<R: Rpc>(&self, node: usize, token: &str, request: &R) -> Reply<R::Answer> {
+        let (limit, is_announced) = match random().between(1..=20) {
+            1 => (random().millis(5..=300), true),
+            2 => (random().millis(5..=300), false),
+            _ => (DEADLINE, true),
+        };
+        self.call(node, token, request, limit, is_announced).await
+    }
+
+    /// Calls a node, and gives up after `limit`. The server knows that deadline if it is announced.
+    pub async fn call<R: Rpc>(
+        &self,
+        node: usize,
+        token: &str,
+        request: &R,
+        limit: Duration,
+        is_announced: bool,
+    ) -> Reply<R::Answer> {
+        let call = Call {
+            node,
+            method: R::METHOD,
+            token,
+            deadline: is_announced.then_some(limit),
+        };
+        let limit = limit + if is_announced { GRACE } else { Duration::ZERO };
+        let Reply { span, result } = self.unary(call, encode([request.clone()]), limit).await;
+        let result = result.map(decode);
+        Reply { span, result }
+    }
+
+    /// Repeats a call as root, at any node, until it succeeds.
+    pub async fn insist<R: Rpc>(&self, request: &R) -> R::Answer {
+        loop {
+            let (node, root) = (world().any_node(), self.root());
+            if let Ok(response) = self.call(node, &root, request, DEADLINE, true).await.result {
+                return response;
+            }
+            sleep(random().millis(50..=200)).await;
+        }
+    }
+
+    /// Opens a stream. Returns `Err` if the node does not accept it within the deadline.
+    pub async fn open<R: Rpc>(
+        &self,
+        node: usize,
+        token: &str,
+        requests: BoxStream<'static, Bytes>,
+    ) -> Result<Messages<R::Answer>, Failure> {
+        let call = Call {
+            node,
+            method: R::METHOD,
+            token,
+            deadline: None,
+        };
+        let opened = timeout(DEADLINE, self.start(call, requests)).await;
+        let opened = opened.map_or_else(|_| Err(gave_up()), |opened| opened.map_err(failure(node)));
+        let outcome = opened
+            .as_ref()
+            .map_or_else(|failure| &*failure.reason, |_| "opened");
+        world().trace(format_args!("{call}: {outcome}"));
+        opened.map(|stream| Messages(call.node, stream, PhantomData))
+    }
+
+    async fn unary(
+        &self,
+        call: Call<'_>,
+        request: BoxStream<'static, Bytes>,
+        limit: Duration,
+    ) -> Reply<Bytes> {
+        let (world, start) = (world(), world().now());
+        let response = timeout(limit, async {
+            let mut stream = self.start(call, request).await?;
+            let message = stream.message().await?;
+            stream.trailers().await?;
+            message.ok_or_else(|| Status::unknown("the response has no message"))
+        });
+        let result = match response.await {
+            Ok(response) => response.map_err(failure(call.node)),
+            Err(_) => Err(gave_up()),
+        };
+        let span = Span::new(start, world.now());
+        match &result {
+            Ok(response) => {
+                world.count("result", "success");
+                world.trace_bytes(response);
+                world.trace(format_args!("{call} {span}: ok"));
+            }
+            Err(Failure { reason, effect }) => {
+                world.count("result", &format!("{reason}, {effect:?}"));
+                world.trace(format_args!("{call} {span}: {reason}, {effect:?}"));
+            }
+        }
+        Reply { span, result }
+    }
+
+    async fn start(
+        &self,
+        call: Call<'_>,
+        requests: BoxStream<'static, Bytes>,
+    ) -> Result<Streaming<Bytes>, Status> {
+        let mut request = Request::new(requests);
+        if let Some(deadline) = call.deadline {
+            request.set_timeout(deadline);
+        }
+        if let Ok(token) = call.token.parse()
+            && !call.token.is_empty()
+        {
+            request.metadata_mut().insert("x-vault-token", token);
+        }
+        let refused = |error: io::Error| Status::from_error(ConnectError(error.into()).into());
+        let mut sender = self.connect(call.node).await.map_err(refused)?;
+        let service = tower::service_fn(move |request| sender.send_request(request));
+        let mut grpc = Grpc::with_origin(service, Uri::from_static("http://tenure"));
+        let path = PathAndQuery::from_static(call.method);
+        let response = grpc.streaming(request, path, BytesCodec).await?;
+        Ok(response.into_inner())
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Call<'a> {
+    node: usize,
+    method: &'static str,
+    token: &'a str,
+    deadline: Option<Duration>,
+}
+
+impl std::fmt::Display for Call<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let method = self.method.rsplit('/').next().unwrap_or_default();
+        let token = abbreviate(self.token);
+        write!(f, "{} {method} as {token}", machine::name(self.node))
+    }
+}
+
+/// The responses of a stream.
+pub struct Messages<M>(usize, Streaming<Bytes>, PhantomData<M>);
+
+impl<M: Message + Default> Messages<M> {
+    /// Waits for the next message. The end of the stream is a failure with the reason `closed`.
+    pub async fn next(&mut self, limit: Duration) -> Result<M, Failure> {
+        let message = timeout(limit, self.1.message()).await;
+        let message = message.map_err(|_| gave_up())?.map_err(failure(self.0));
+        let message = message.inspect_err(|failure| {
+            let node = machine::name(self.0);
+            world().count("stream closed", &failure.reason);
+            world().trace(format_args!("{node} closed a stream: {}", failure.reason));
+        })?;
+        let message = message.ok_or_else(|| without_reason("closed", Effect::Unknown))?;
+        world().trace_bytes(&message.len().to_le_bytes());
+        Ok(decode(message))
+    }
+}
+
+/// Returns the end of a token or lease ID, which is enough to find it in a trace.
+pub fn abbreviate(id: &str) -> &str {
+    id.get(id.len().saturating_sub(6)..).unwrap_or(id)
+}
+
+/// Returns the requests of a stream.
+pub fn encode<R: Message>(requests: impl IntoIterator<Item = R>) -> BoxStream<'static, Bytes> {
+    let encoded = requests.into_iter().map(|one| one.encode_to_vec().into());
+    stream::iter(encoded.collect::<Vec<Bytes>>()).boxed()
+}
+
+fn decode<M: Message + Default>(bytes: Bytes) -> M {
+    M::decode(bytes).unwrap_or_else(|error| world().fail(format_args!("bad response: {error}")))
+}
+
+fn without_reason(reason: &str, effect: Effect) -> Failure {
+    let reason = reason.to_owned();
+    Failure { reason, effect }
+}
+
+fn gave_up() -> Failure {
+    without_reason("gave up", Effect::Unknown)
+}
+
+/// Classifies an error from `node`. Ends the run if no valid request should ever get it.
+fn failure(node: usize) -> impl Fn(Status) -> Failure {
+    move |status| {
+        let Some(info) = status.get_details_error_info() else {
+            let mut causes = std::iter::successors(status.source(), |error| (*error).source());
+            return match causes.any(|error| error.is::<ConnectError>()) {
+                true => without_reason("connection refused", Effect::NotApplied),
+                false => without_reason("connection lost", Effect::Unknown),
+            };
+        };
+        let is_bug = matches!(
+            status.code(),
+            Code::Internal | Code::DataLoss | Code::InvalidArgument | Code::Unimplemented
+        );
+        if is_bug || info.reason == "STORAGE" {
+            let (node, message) = (machine::name(node), status.message());
+            world().fail(format_args!("{node} returned {}: {message}", info.reason));
+        }
+        if matches!(&*info.reason, "SEALED" | "NOT_INITIALIZED") {
+            world().machines[node].may_be_sealed.set(true);
+        }
+        let effect = match info.metadata.get("applied").map(String::as_str) {
+            Some("no") => Effect::NotApplied,
+            _ => Effect::Unknown,
+        };
+        let reason = info.reason;
+        Failure { reason, effect }
+    }
+}

@@ -1,0 +1,365 @@
+//! The faults, and the loop that injects them. Each is a task that starts its fault, waits, and
+//! repairs it. Faults overlap, so a majority is often unavailable.
+
+use std::{cell::RefCell, collections::BTreeSet, rc::Rc, time::Duration};
+
+use futures_util::FutureExt as _;
+use tenure_proto::v1;
+use tokio::time::sleep;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use crate::{
+    client::Client,
+    machine::{Disk, Scheduling},
+    operator,
+    simulation::Action,
+    workloads,
+    world::{model, random, world},
+};
+
+/// Long enough for the main loop to have taken an action, and for a dead process's ports to close.
+const SETTLE_TIME: Duration = Duration::from_millis(20);
+
+/// A kind of fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// A process dies, and its connections close.
+    Crash,
+    /// A machine dies without closing its connections.
+    PowerLoss,
+    /// All machines die at once.
+    PowerLossEverywhere,
+    /// A process gets SIGTERM, and is killed if it takes too long.
+    Restart,
+    Pause,
+    Suspend,
+    /// A node reaches no other node. Clients still reach it.
+    Isolate,
+    /// Random links between nodes fail.
+    Partition,
+    /// Data from or to a node stalls.
+    OneWayStall,
+    /// A node's responses stall, and then its connections are reset.
+    LostResponses,
+    Delay,
+    NarrowLinks,
+    SlowDisk,
+    SlowDisksEverywhere,
+    HungDisk,
+    ClockDrift,
+    /// The first node's wall clock is set forward or back.
+    ClockJump,
+    StepDown,
+    Seal,
+    /// A node is removed, wiped, and joins again.
+    ReplaceMember,
+    /// A node loses its disk, and joins again without having been removed.
+    LoseDisk,
+    /// Clients send large writes to slow disks, and give up on them.
+    Flood,
+}
+
+/// A part of a machine that one fault at a time may change.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Process,
+    Disk,
+    Clock,
+    /// Claimed on node 0 for the whole cluster, which survives the loss of one disk at a time.
+    Membership,
+}
+
+impl Fault {
+    pub const ALL: &[Self] = &[
+        Self::Crash,
+        Self::PowerLoss,
+        Self::PowerLossEverywhere,
+        Self::Restart,
+        Self::Pause,
+        Self::Suspend,
+        Self::Isolate,
+        Self::Partition,
+        Self::OneWayStall,
+        Self::LostResponses,
+        Self::Delay,
+        Self::NarrowLinks,
+        Self::SlowDisk,
+        Self::SlowDisksEverywhere,
+        Self::HungDisk,
+        Self::ClockDrift,
+        Self::ClockJump,
+        Self::StepDown,
+        Self::Seal,
+        Self::ReplaceMember,
+        Self::LoseDisk,
+        Self::Flood,
+    ];
+
+    /// The faults that can disable a node for as long as they last.
+    pub const DISABLING: &[Self] = &[
+        Self::Crash,
+        Self::PowerLoss,
+        Self::Pause,
+        Self::Isolate,
+        Self::OneWayStall,
+        Self::HungDisk,
+    ];
+
+    /// Returns whether the fault takes so much CPU time that a run injects it at most once.
+    pub fn is_costly(self) -> bool {
+        self == Self::Flood
+    }
+
+    pub fn changes_membership(self) -> bool {
+        matches!(self, Self::ReplaceMember | Self::LoseDisk)
+    }
+
+    fn parts(self, node: usize) -> Vec<(usize, Part)> {
+        let everywhere = |part| (0..world().plan.nodes).map(|node| (node, part)).collect();
+        match self {
+            Self::Crash | Self::PowerLoss | Self::Restart | Self::Pause | Self::Suspend => {
+                vec![(node, Part::Process)]
+            }
+            Self::ReplaceMember | Self::LoseDisk => {
+                vec![(node, Part::Process), (0, Part::Membership)]
+            }
+            Self::PowerLossEverywhere => everywhere(Part::Process),
+            Self::SlowDisk | Self::HungDisk => vec![(node, Part::Disk)],
+            Self::SlowDisksEverywhere | Self::Flood => everywhere(Part::Disk),
+            Self::ClockDrift => vec![(node, Part::Clock)],
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// Injects faults.
+#[derive(Clone)]
+pub struct Injector {
+    client: &'static Client,
+    claimed: Rc<RefCell<BTreeSet<(usize, Part)>>>,
+    tasks: TaskTracker,
+}
+
+impl Injector {
+    pub fn new(client: &'static Client) -> Self {
+        Self {
+            client,
+            claimed: Rc::default(),
+            tasks: TaskTracker::new(),
+        }
+    }
+
+    /// Injects the plan's faults for `length`. Those that last longer end when `heal` is cancelled.
+    pub async fn inject_for(&self, length: Duration, faults: &[Fault], heal: &CancellationToken) {
+        let repeatable: Vec<_> = faults.iter().filter(|fault| !fault.is_costly()).collect();
+        let inject = async {
+            let mut fault = faults[0];
+            loop {
+                sleep(random().millis(0..=world().plan.fault_gap_ms_max)).await;
+                let longest_ms = random().pick(&[300, 1_500, 4_000, 4_000]);
+                self.start(fault, random().millis(50..=longest_ms), heal);
+                fault = *random().pick(&repeatable);
+            }
+        };
+        tokio::select! {
+            () = sleep(length) => {}
+            () = inject => {}
+        }
+    }
+
+    /// Starts a fault at some node, unless another one is using the same parts. It lasts for
+    /// `duration`, or until `heal` is cancelled. Returns the node.
+    pub fn start(
+        &self,
+        fault: Fault,
+        duration: Duration,
+        heal: &CancellationToken,
+    ) -> Option<usize> {
+        let node = match random().chance(50) {
+            true => world().last_active.get(),
+            false => world().any_node(),
+        };
+        let parts = fault.parts(node);
+        if parts
+            .iter()
+            .any(|part| self.claimed.borrow().contains(part))
+        {
+            return None;
+        }
+        self.claimed.borrow_mut().extend(&parts);
+        let (injector, heal) = (self.clone(), heal.clone());
+        self.tasks.spawn_local(async move {
+            world().count("fault", &format!("{fault:?}"));
+            world().trace(format_args!("FAULT {fault:?} at n{node} starts"));
+            let wait = heal.run_until_cancelled(sleep(duration)).map(drop);
+            injector.inject(fault, node, wait).await;
+            world().trace(format_args!("FAULT {fault:?} at n{node} ends"));
+            injector.release(&parts);
+        });
+        Some(node)
+    }
+
+    /// Waits until all faults are repaired.
+    pub async fn repaired(&self) {
+        self.tasks.close();
+        self.tasks.wait().await;
+        self.tasks.reopen();
+    }
+
+    fn release(&self, parts: &[(usize, Part)]) {
+        (self.claimed.borrow_mut()).retain(|part| !parts.contains(part));
+    }
+
+    async fn inject(&self, fault: Fault, node: usize, wait: impl Future<Output = ()>) {
+        let (world, client) = (world(), self.client);
+        let (machine, nodes) = (&world.machines[node], Vec::from_iter(0..world.plan.nodes));
+        let with_all = |others: usize| {
+            (0..others)
+                .filter(|one| *one != node)
+                .map(|one| (node, one))
+        };
+        let peers: Vec<_> = with_all(nodes.len()).collect();
+        let peers_and_clients: Vec<_> = with_all(nodes.len() + 1).collect();
+        match fault {
+            Fault::Crash => while_down(&[node], wait).await,
+            Fault::PowerLoss => partition(&peers_and_clients, while_down(&[node], wait)).await,
+            Fault::PowerLossEverywhere => while_down(&nodes, wait).await,
+            Fault::Restart => {
+                world.request(Action::Terminate(node));
+                for _ in (0..150).take_while(|_| machine.is_up.get()) {
+                    sleep(SETTLE_TIME).await;
+                }
+                while_down(&[node], wait).await;
+            }
+            Fault::Pause | Fault::Suspend => {
+                machine.scheduling.set(match fault {
+                    Fault::Pause => Scheduling::Paused,
+                    _ => Scheduling::Suspended,
+                });
+                wait.await;
+                machine.scheduling.set(Scheduling::Running);
+            }
+            Fault::Isolate => partition(&peers, wait).await,
+            Fault::Partition => {
+                let pairs = nodes.iter().flat_map(|&a| (0..a).map(move |b| (a, b)));
+                let pairs: Vec<_> = pairs.filter(|_| random().chance(50)).collect();
+                partition(&pairs, wait).await;
+            }
+            Fault::OneWayStall if random().chance(50) => stall(&peers, wait).await,
+            Fault::OneWayStall => stall(&reversed(&peers), wait).await,
+            Fault::LostResponses => lose_responses(&peers_and_clients).await,
+            Fault::Delay => {
+                let set = |latency| {
+                    let action = |&(one, other)| Action::SetLatency(one, other, latency);
+                    peers.iter().for_each(|pair| world.request(action(pair)));
+                };
+                set(Some(random().millis(20..=400)));
+                wait.await;
+                set(None);
+            }
+            Fault::NarrowLinks => {
+                let set = |rate| {
+                    let link = |&(from, to)| world.network.link(from, to);
+                    (peers.iter().map(link)).for_each(|link| link.bytes_per_second.set(rate));
+                };
+                set(Some(random().pick(&[5_000, 50_000, 1_250_000])));
+                wait.await;
+                set(None);
+            }
+            Fault::SlowDisk => with_disks(&[node], slow_disk(), wait).await,
+            Fault::SlowDisksEverywhere => with_disks(&nodes, slow_disk(), wait).await,
+            Fault::HungDisk => with_disks(&[node], Disk::Hung, wait).await,
+            Fault::ClockDrift => {
+                let drift = &machine.clock.drift_per_thousand;
+                drift.set(random().pick(&[-50, -10, 10, 50]));
+                wait.await;
+                drift.set(0);
+            }
+            // Cluster time follows the majority of the clocks, so it is always the same node.
+            Fault::ClockJump => {
+                let offset = &world.machines[0].clock.wall_offset_ms;
+                offset.set(random().pick(&[-86_400_000, -3_000, 3_000, 86_400_000]));
+                model().lifetimes.was_clock_set_back |= offset.get() < 0;
+                wait.await;
+                offset.set(0);
+            }
+            Fault::StepDown => drop(client.send(&client.root(), &v1::StepDownRequest {}).await),
+            Fault::Seal => {
+                let root = client.root();
+                client.send_to(node, &root, &v1::SealRequest {}).await;
+                machine.may_be_sealed.set(true);
+            }
+            Fault::ReplaceMember | Fault::LoseDisk => {
+                if fault == Fault::ReplaceMember {
+                    operator::remove(client, node).await;
+                }
+                while_down(&[node], async {
+                    world.request(Action::Wipe(node));
+                    wait.await;
+                })
+                .await;
+                operator::wait_for_all_voters(client).await;
+            }
+            Fault::Flood => with_disks(&nodes, Disk::Slow(250), workloads::flood(client)).await,
+        }
+    }
+}
+
+fn slow_disk() -> Disk {
+    Disk::Slow(random().pick(&[60, 250, 600]))
+}
+
+fn reversed(links: &[(usize, usize)]) -> Vec<(usize, usize)> {
+    links.iter().map(|&(from, to)| (to, from)).collect()
+}
+
+async fn while_down(nodes: &[usize], wait: impl Future<Output = ()>) {
+    (nodes.iter()).for_each(|node| world().request(Action::Kill(*node)));
+    sleep(SETTLE_TIME).await;
+    wait.await;
+    (nodes.iter()).for_each(|node| world().request(Action::Start(*node)));
+    sleep(SETTLE_TIME).await;
+}
+
+async fn partition(pairs: &[(usize, usize)], wait: impl Future<Output = ()>) {
+    let set = |is_partitioned| {
+        for &(one, other) in pairs {
+            world().network.set_partitioned(one, other, is_partitioned);
+        }
+    };
+    set(true);
+    wait.await;
+    set(false);
+}
+
+async fn stall(links: &[(usize, usize)], wait: impl Future<Output = ()>) {
+    let stalls = || (links.iter()).map(|&(from, to)| &world().network.link(from, to).stalls);
+    stalls().for_each(|stalls| stalls.send_modify(|count| *count += 1));
+    wait.await;
+    stalls().for_each(|stalls| stalls.send_modify(|count| *count -= 1));
+}
+
+async fn lose_responses(links: &[(usize, usize)]) {
+    let links = match random().chance(50) {
+        true => vec![random().pick(links)],
+        false => links.to_vec(),
+    };
+    stall(&links, async {
+        sleep(random().millis(20..=600)).await;
+        for (from, to) in reversed(&links).into_iter().chain(links.iter().copied()) {
+            world().network.link(from, to).reset.notify_waiters();
+        }
+    })
+    .await;
+}
+
+async fn with_disks(nodes: &[usize], condition: Disk, wait: impl Future<Output = ()>) {
+    let set = |condition| {
+        for node in nodes {
+            world().machines[*node].disk.send_replace(condition);
+        }
+    };
+    set(condition);
+    wait.await;
+    set(Disk::Healthy);
+}

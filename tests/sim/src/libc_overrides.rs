@@ -1,0 +1,75 @@
+//! Replaces two functions of the C library for the simulation's thread. Dependencies call them
+//! directly: h2 reads the clock, and hash maps, tokio's `select!` and openraft's election timeouts
+//! take random seeds. Other threads, such as RocksDB's, get the real functions.
+
+#![allow(unsafe_code)]
+
+use std::{
+    cell::Cell,
+    hash::{BuildHasher, RandomState},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use crate::random::Random;
+
+thread_local! {
+    /// The monotonic clock and the wall clock of the machine that is running.
+    static CLOCKS: Cell<Option<(Duration, Duration)>> = const { Cell::new(None) };
+    static SEED: Cell<Option<u64>> = const { Cell::new(None) };
+    static IS_SEED_USED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Sets what this thread's clocks read from now on.
+pub fn set_clocks(monotonic: Duration, wall: Duration) {
+    CLOCKS.set(Some((monotonic, wall)));
+}
+
+/// Takes over a new thread's clocks and random source. Returns whether the standard library uses
+/// the replacements, which depends on the linker.
+pub fn install(seed: u64) -> bool {
+    SEED.set(Some(seed));
+    set_clocks(Duration::ZERO, Duration::ZERO);
+    RandomState::new().hash_one(());
+    IS_SEED_USED.get() && SystemTime::now() == UNIX_EPOCH
+}
+
+/// Exits without running RocksDB's destructors, which abort while a database is open.
+pub fn exit(code: i32) -> ! {
+    // SAFETY: `_exit` has no preconditions.
+    unsafe { libc::_exit(code) }
+}
+
+/// # Safety
+/// `time` must be valid for writes.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::timespec) -> i32 {
+    let now = match (CLOCKS.get(), clock) {
+        (Some((monotonic, _)), libc::CLOCK_MONOTONIC) => monotonic,
+        (Some((_, wall)), libc::CLOCK_REALTIME) => wall,
+        // SAFETY: the arguments are the caller's.
+        _ => return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) as i32 },
+    };
+    let (tv_sec, tv_nsec) = (now.as_secs().cast_signed(), now.subsec_nanos().into());
+    // SAFETY: guaranteed by the caller.
+    unsafe { time.write(libc::timespec { tv_sec, tv_nsec }) };
+    0
+}
+
+/// Returns the same bytes for every call, so that it does not matter how often aws-lc reseeds.
+///
+/// # Safety
+/// `buffer` must be valid for writes of `length` bytes.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn getrandom(buffer: *mut u8, length: usize, flags: u32) -> isize {
+    let Some(seed) = SEED.get() else {
+        // SAFETY: the arguments are the caller's.
+        return unsafe { libc::syscall(libc::SYS_getrandom, buffer, length, flags) as isize };
+    };
+    IS_SEED_USED.set(true);
+    let random = Random::new(seed);
+    for offset in 0..length {
+        // SAFETY: the offset is within the caller's buffer.
+        unsafe { buffer.add(offset).write(random.next() as u8) };
+    }
+    length.cast_signed()
+}

@@ -1,0 +1,84 @@
+//! A simulated machine: its clocks, its disk, and the state of its process.
+
+mod clock;
+mod platform;
+mod process;
+
+use std::{
+    cell::Cell,
+    net::{IpAddr, SocketAddr},
+};
+
+use tokio::sync::watch;
+
+pub use self::{clock::Clock, platform::Platform, process::Process};
+use crate::{libc_overrides, world::world};
+
+pub const API_PORT: u16 = 8200;
+const PEER_PORT: u16 = 8201;
+
+/// Returns a machine's IP address.
+pub fn address(machine: usize) -> IpAddr {
+    [10, 0, 0, machine as u8].into()
+}
+
+/// Returns the machine that has a socket address.
+pub fn index_of(socket: SocketAddr) -> Option<usize> {
+    (0..world().machines.len()).find(|machine| address(*machine) == socket.ip())
+}
+
+/// Returns a node's name in the cluster.
+pub fn name(node: usize) -> String {
+    format!("n{node}")
+}
+
+/// The condition of a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disk {
+    Healthy,
+    /// Each operation takes up to this many milliseconds.
+    Slow(u64),
+    /// No operation completes.
+    Hung,
+}
+
+/// Whether a process gets to run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scheduling {
+    Running,
+    /// Stopped as by SIGSTOP, while its clocks continue.
+    Paused,
+    /// Stopped together with its monotonic clock, as in a suspended virtual machine.
+    Suspended,
+}
+
+/// The parts of a machine that faults change.
+pub struct Machine {
+    index: usize,
+    pub clock: Clock,
+    pub disk: watch::Sender<Disk>,
+    pub scheduling: Cell<Scheduling>,
+    /// Whether its process exists.
+    pub is_up: Cell<bool>,
+    /// Whether the operator has reason to unseal it.
+    pub may_be_sealed: Cell<bool>,
+}
+
+impl Machine {
+    pub fn new(index: usize) -> Self {
+        Self {
+            index,
+            clock: Clock::default(),
+            disk: watch::Sender::new(Disk::Healthy),
+            scheduling: Cell::new(Scheduling::Running),
+            is_up: Cell::new(false),
+            may_be_sealed: Cell::new(false),
+        }
+    }
+
+    /// Makes this the machine whose code is running.
+    pub fn enter(&self) {
+        world().running.set(self.index);
+        libc_overrides::set_clocks(self.clock.monotonic(), self.clock.wall());
+    }
+}

@@ -1,0 +1,127 @@
+//! What the server gets from `tenure_platform` in a simulation.
+
+use std::{
+    backtrace::Backtrace,
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    io,
+    time::Duration,
+};
+
+use tenure_platform::simulation::{Connection, Pending, Simulation};
+use tokio::{sync::mpsc, task::yield_now, time::sleep};
+
+use super::{Disk, Machine};
+use crate::{
+    model,
+    random::Random,
+    world::{random, world},
+};
+
+/// The pause point that a node passes when it becomes active.
+const ACTIVATED: &str = "node activated";
+/// Code that reads the clock this often while no time passes is in a busy loop.
+const CLOCK_READS_MAX: u32 = 20_000;
+
+/// Serves each call for the machine that is running.
+pub struct Platform {
+    random: Random,
+    /// Whether each pause point is enabled in this run.
+    pause_points: RefCell<BTreeMap<&'static str, bool>>,
+    /// The time of the last clock read, and the number of reads at that time.
+    clock_reads: Cell<(Duration, u32)>,
+}
+
+impl Platform {
+    pub fn new() -> Self {
+        Self {
+            random: random().fork(),
+            pause_points: RefCell::default(),
+            clock_reads: Cell::default(),
+        }
+    }
+
+    /// Ends the run if a task never waits, which would stop simulated time.
+    fn detect_busy_loop(&self) {
+        let (now, (last, reads)) = (world().elapsed.get(), self.clock_reads.get());
+        let reads = if now == last { reads + 1 } else { 1 };
+        self.clock_reads.set((now, reads));
+        if reads > CLOCK_READS_MAX {
+            eprintln!("{}", Backtrace::force_capture());
+            world().fail("a node is in a busy loop");
+        }
+    }
+}
+
+fn machine() -> &'static Machine {
+    &world().machines[world().running.get()]
+}
+
+/// Suspends the task for `delay`, or lets other tasks run if it is zero.
+async fn suspend_for(delay: Duration) {
+    match delay.is_zero() {
+        true => yield_now().await,
+        false => sleep(delay).await,
+    }
+}
+
+impl Simulation for Platform {
+    fn fill_random(&self, bytes: &mut [u8]) {
+        self.random.fill(bytes);
+    }
+
+    fn boottime(&self) -> Duration {
+        self.detect_busy_loop();
+        machine().clock.monotonic() + machine().clock.suspend_time()
+    }
+
+    fn suspend_time(&self) -> Duration {
+        machine().clock.suspend_time()
+    }
+
+    fn disk_operation(&self) -> Pending<()> {
+        let mut disk = machine().disk.subscribe();
+        let delay = self.random.millis(match *disk.borrow() {
+            Disk::Slow(ms_max) => ms_max / 2..=ms_max,
+            Disk::Healthy | Disk::Hung => 0..=world().plan.disk_ms_max,
+        });
+        Box::pin(async move {
+            suspend_for(delay).await;
+            let _ = disk.wait_for(|disk| *disk != Disk::Hung).await;
+        })
+    }
+
+    fn pause(&self, name: &'static str) -> Option<Pending<()>> {
+        let (world, random) = (world(), &self.random);
+        if name == ACTIVATED {
+            world.last_active.set(world.running.get());
+            world.count("path", ACTIVATED);
+        }
+        let is_enabled = *(self.pause_points.borrow_mut().entry(name))
+            .or_insert_with(|| random.chance(world.plan.pause_points_percent));
+        if !is_enabled || !random.chance(world.plan.pause_percent) {
+            return None;
+        }
+        world.count("pause", name);
+        let ms_max = random.pick(&[0, 0, 5, 5, 30, 30, 30, 150]);
+        Some(Box::pin(suspend_for(random.millis(0..=ms_max))))
+    }
+
+    fn reached(&self, name: &'static str) {
+        world().count("path", name);
+    }
+
+    fn queue_size(&self, name: &'static str, size: usize) {
+        if let Err(problem) = model::check_queue(name, size) {
+            world().fail(problem);
+        }
+    }
+
+    fn listen(&self, port: u16) -> mpsc::UnboundedReceiver<Connection> {
+        world().network.listen(world().running.get(), port)
+    }
+
+    fn connect(&self, address: &str) -> Pending<io::Result<Connection>> {
+        world().network.connect(world().running.get(), address)
+    }
+}

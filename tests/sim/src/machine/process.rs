@@ -1,0 +1,232 @@
+//! A node's process: the production server on its own tokio runtime, and its data directory.
+
+use std::{
+    error::Error,
+    fs, io,
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use futures_util::FutureExt as _;
+use tenure_edge::config::Environment;
+use tenure_server::{RunError, config::Config};
+use tokio::{
+    runtime::{Builder, Runtime},
+    task::{JoinHandle, LocalSet},
+    time,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{API_PORT, Machine, PEER_PORT, Scheduling, address, name};
+use crate::{
+    libc_overrides,
+    world::{random, world},
+};
+
+/// An Ed25519 key in PKCS #8 is this prefix and 32 random bytes.
+const ED25519_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+
+/// One node, across its restarts.
+pub struct Process {
+    node: usize,
+    /// The data directory. Each process gets a new path, because RocksDB locks a path until the
+    /// last handle is dropped.
+    data: Option<PathBuf>,
+    server: Option<Server>,
+}
+
+struct Server {
+    runtime: Runtime,
+    tasks: LocalSet,
+    main: JoinHandle<Result<(), RunError>>,
+    stop: CancellationToken,
+    /// The monotonic time that the runtime has reached.
+    reached: Duration,
+}
+
+impl Process {
+    pub fn new(node: usize) -> Self {
+        Self {
+            node,
+            data: None,
+            server: None,
+        }
+    }
+
+    fn machine(&self) -> &'static Machine {
+        &world().machines[self.node]
+    }
+
+    pub fn start(&mut self) -> Result<(), Box<dyn Error>> {
+        let machine = self.machine();
+        machine.enter();
+        let data = match self.data.take() {
+            Some(data) => data,
+            None => create_data_directory()?,
+        };
+        let config = config(self.node, self.data.insert(data))?;
+        let runtime = Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .on_thread_start(reject_thread)
+            .build()?;
+        let (tasks, stop) = (LocalSet::new(), CancellationToken::new());
+        self.server = Some(Server {
+            main: tasks.spawn_local(tenure_server::serve_until(config, stop.clone())),
+            reached: machine.clock.monotonic(),
+            runtime,
+            tasks,
+            stop,
+        });
+        machine.is_up.set(true);
+        machine.may_be_sealed.set(true);
+        Ok(())
+    }
+
+    pub fn terminate(&self) {
+        self.server.iter().for_each(|server| server.stop.cancel());
+    }
+
+    /// Ends the process. The next one gets a copy of the files as they are now. Writes that have not
+    /// been synced are still in RocksDB's buffers, which closing the databases would flush.
+    pub fn kill(&mut self) -> io::Result<()> {
+        let (Some(server), Some(old)) = (self.server.take(), self.data.clone()) else {
+            return Ok(());
+        };
+        self.machine().enter();
+        self.machine().is_up.set(false);
+        copy_directory(&old, self.data.insert(new_path()))?;
+        {
+            let _context = server.runtime.enter();
+            drop((server.main, server.tasks));
+        }
+        drop(server.runtime);
+        fs::remove_dir_all(old)
+    }
+
+    pub fn wipe(&mut self) -> io::Result<()> {
+        self.data.take().map_or(Ok(()), fs::remove_dir_all)
+    }
+
+    /// Lets one tick of true time pass, and runs the process for that long unless it is stopped.
+    pub fn step(&mut self) -> Result<(), Box<dyn Error>> {
+        let (machine, tick) = (self.machine(), world().plan.tick);
+        let before = machine.clock.monotonic();
+        machine.enter();
+        match machine.scheduling.get() {
+            Scheduling::Suspended => machine.clock.suspend(tick),
+            Scheduling::Running | Scheduling::Paused => machine.clock.advance(tick),
+        }
+        let (Some(server), Scheduling::Running) = (&mut self.server, machine.scheduling.get())
+        else {
+            return Ok(());
+        };
+        // tokio's timers have a resolution of one millisecond.
+        let mut advance_to = |time: Duration| {
+            let whole_ms = time.saturating_sub(server.reached).as_millis() as u64;
+            server.reached += Duration::from_millis(whole_ms);
+            Duration::from_millis(whole_ms)
+        };
+        let (missed, slice) = (advance_to(before), advance_to(machine.clock.monotonic()));
+        server.runtime.block_on(server.tasks.run_until(async {
+            // After a pause, all the timers that it spanned are due at once.
+            if !missed.is_zero() {
+                time::advance(missed).await;
+            }
+            time::sleep(slice).await;
+        }));
+        if !server.main.is_finished() {
+            return Ok(());
+        }
+        match (&mut server.main).now_or_never() {
+            Some(Ok(Ok(()))) => {
+                world().count("path", "graceful shutdown completed");
+                Ok(self.kill()?)
+            }
+            result => Err(format!("{} exited: {result:?}", name(self.node)).into()),
+        }
+    }
+}
+
+fn reject_thread() {
+    eprintln!(
+        "a simulated node started a thread, which no seed can replay; \
+         use tenure_platform::blocking instead of tokio's spawn_blocking or fs"
+    );
+    libc_overrides::exit(2);
+}
+
+fn new_path() -> PathBuf {
+    world().directory.join(world().unique().to_string())
+}
+
+/// Creates a data directory with a seeded Ed25519 key. The ECDSA key that a node generates would
+/// differ between runs, and so would the length of its signatures.
+fn create_data_directory() -> io::Result<PathBuf> {
+    let (data, mut secret) = (new_path(), [0; 32]);
+    random().fill(&mut secret);
+    let key = BASE64_STANDARD.encode([ED25519_PREFIX, &secret].concat());
+    let label = "PRIVATE KEY";
+    let pem = format!("-----BEGIN {label}-----\n{key}\n-----END {label}-----\n");
+    fs::create_dir_all(&data)?;
+    let mut options = fs::File::options();
+    let options = options.write(true).create_new(true).mode(0o600);
+    io::Write::write_all(
+        &mut options.open(data.join("identity.key"))?,
+        pem.as_bytes(),
+    )?;
+    Ok(data)
+}
+
+fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        let copied = match from.is_dir() {
+            true => copy_directory(&from, &to),
+            false => fs::copy(&from, &to).map(drop),
+        };
+        match copied {
+            // RocksDB deletes obsolete files in the background.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            copied => copied?,
+        }
+    }
+    Ok(())
+}
+
+fn config(node: usize, data: &Path) -> Result<Config, Box<dyn Error>> {
+    let plan = &world().plan;
+    let others = (0..plan.nodes).filter(|other| *other != node).map(address);
+    let joins: String = others
+        .map(|ip| format!("retry_join {{ leader_peer_addr = \"{ip}:{PEER_PORT}\" }}\n"))
+        .collect();
+    let (ip, name, data) = (address(node), name(node), data.display());
+    let text = format!(
+        r#"
+        listener "tcp" {{
+          address = "{ip}:{API_PORT}"
+          cluster_address = "{ip}:{PEER_PORT}"
+          tls_disable = true
+        }}
+        storage "raft" {{
+          path = "{data}"
+          node_id = "{name}"
+          {joins}
+        }}
+        api_addr = "http://{ip}:{API_PORT}"
+        cluster_addr = "https://{ip}:{PEER_PORT}"
+        "#
+    );
+    let path = world().directory.join("config.hcl");
+    fs::write(&path, text)?;
+    let mut config = Config::load(&[path], &Environment::default())?;
+    // A short run needs smaller values than a file may set.
+    config.storage.snapshot_threshold_bytes = plan.snapshot_threshold_bytes;
+    config.storage.trailing_logs = plan.trailing_logs;
+    config.storage.timing.heartbeat_ms = plan.heartbeat_ms;
+    Ok(config)
+}

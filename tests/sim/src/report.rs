@@ -1,0 +1,114 @@
+//! The summary that a run prints, and the report that adds up many of them.
+
+use std::{collections::BTreeMap, fmt, time::Duration};
+
+use crate::faults::Fault;
+
+/// The result of one seed.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    pub simulated: Duration,
+    /// The hash of every fault, response and network segment, with their times.
+    pub trace: String,
+    /// How often each fault, rare path and result occurred.
+    pub counts: BTreeMap<String, u64>,
+    pub failure: Option<String>,
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, count) in &self.counts {
+            writeln!(f, "{count}\t{name}")?;
+        }
+        writeln!(f, "simulated ms\t{}", self.simulated.as_millis())?;
+        writeln!(f, "trace\t{}", self.trace)?;
+        match &self.failure {
+            Some(failure) => writeln!(f, "failed\t{}", failure.replace('\n', " ")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Summary {
+    /// Parses the printed form.
+    pub fn parse(text: &str) -> Self {
+        let mut summary = Self::default();
+        for (key, value) in text.lines().filter_map(|line| line.split_once('\t')) {
+            match (key, key.parse()) {
+                ("trace", _) => summary.trace = value.to_owned(),
+                ("failed", _) => summary.failure = Some(value.to_owned()),
+                ("simulated ms", _) => {
+                    summary.simulated = Duration::from_millis(value.parse().unwrap_or_default());
+                }
+                (_, Ok(count)) => drop(summary.counts.insert(value.to_owned(), count)),
+                (_, Err(_)) => {}
+            }
+        }
+        summary
+    }
+}
+
+/// The totals of many seeds.
+#[derive(Default)]
+pub struct Report {
+    pub seeds: u64,
+    pub failures: u64,
+    simulated: Duration,
+    /// For each count, its total and the number of seeds that reached it.
+    counts: BTreeMap<String, (u64, u64)>,
+}
+
+impl Report {
+    /// Creates a report that lists every kind of fault, even if it is never injected.
+    pub fn new() -> Self {
+        let names = Fault::ALL.iter().map(|fault| format!("fault: {fault:?}"));
+        Self {
+            counts: names.map(|name| (name, (0, 0))).collect(),
+            ..Self::default()
+        }
+    }
+
+    pub fn add(&mut self, summary: &Summary) {
+        self.seeds += 1;
+        self.failures += u64::from(summary.failure.is_some());
+        self.simulated += summary.simulated;
+        for (name, count) in &summary.counts {
+            let (total, seeds) = self.counts.entry(name.clone()).or_default();
+            *total += count;
+            *seeds += 1;
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{:>9} {:>6}", "times", "seeds")?;
+        for (name, (total, seeds)) in &self.counts {
+            writeln!(f, "{total:9} {seeds:6}  {name}")?;
+        }
+        let hours = self.simulated.as_secs_f64() / 3_600.0;
+        let Self {
+            seeds, failures, ..
+        } = self;
+        write!(
+            f,
+            "{seeds} seeds, {failures} failed, {hours:.2} simulated hours"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_summary_survives_printing() {
+        let summary = Summary {
+            simulated: Duration::from_millis(1_500),
+            trace: "00ff".to_owned(),
+            counts: BTreeMap::from([("fault: Pause".to_owned(), 3)]),
+            failure: Some("a\tb".to_owned()),
+        };
+        assert_eq!(Summary::parse(&summary.to_string()), summary);
+    }
+}

@@ -1,0 +1,133 @@
+//! The script of a run: start a cluster, inject faults under load, repair them, and check that the
+//! cluster makes progress and that the history is valid.
+
+use std::time::Duration;
+
+use tenure_proto::v1;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    client::{Client, DEADLINE},
+    faults::{Fault, Injector},
+    operator,
+    workloads::{self, Load, restore},
+    world::{model, random, world},
+};
+
+/// The time within which a healthy majority must serve, and each other step must complete.
+const STEP_TIME_MAX: Duration = Duration::from_secs(30);
+/// The workloads of every run complete at least this many successful calls.
+const SUCCESSES_MIN: u64 = 50;
+
+pub async fn run() {
+    let (world, plan) = (world(), &world().plan);
+    let client: &'static Client = Box::leak(Box::new(Client::new()));
+    step("start the cluster", operator::start_cluster(client)).await;
+    let load = step("set up the workloads", Load::start(client)).await;
+    let successes_before = world.counted("result", "success");
+    let saved = plan
+        .restores
+        .then(|| restore::save_during(client, plan.length));
+
+    let (injector, heal) = (Injector::new(client), CancellationToken::new());
+    injector.inject_for(plan.length, &plan.faults, &heal).await;
+    repair(client, &injector, &heal).await;
+
+    step("complete enough calls", async {
+        while world.counted("result", "success") < successes_before + SUCCESSES_MIN {
+            sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
+    step("finish the workloads", load.finish()).await;
+    check_model();
+
+    if let Some(saved) = saved {
+        let Ok(saved) = step("save a snapshot", saved).await else {
+            world.fail("the task that saves a snapshot failed");
+        };
+        step("restore a snapshot", restore_under_faults(client, &saved)).await;
+        step("read the restored state", saved.read_back(client)).await;
+        check_model();
+    }
+}
+
+/// Repairs all faults. In half of the runs, one node is first disabled until the others have served.
+async fn repair(client: &Client, injector: &Injector, heal: &CancellationToken) {
+    // While a member is being replaced, the cluster may need all the others.
+    let can_spare_node = !world()
+        .plan
+        .faults
+        .iter()
+        .any(|one| one.changes_membership());
+    let (fault, heal_last) = (random().pick(Fault::DISABLING), CancellationToken::new());
+    let disabled = (can_spare_node && random().chance(50))
+        .then(|| injector.start(fault, STEP_TIME_MAX * 2, &heal_last))
+        .flatten();
+    heal.cancel();
+    if let Some(disabled) = disabled {
+        let healthy = (0..world().plan.nodes).filter(|node| *node != disabled);
+        step(
+            "serve with a healthy majority",
+            write_through(client, healthy),
+        )
+        .await;
+        world().count("path", "majority served beside a disabled node");
+    }
+    heal_last.cancel();
+    step("repair the faults", injector.repaired()).await;
+    let all = 0..world().plan.nodes;
+    step("serve on every node", write_through(client, all)).await;
+}
+
+/// Waits until each of these nodes has served a write and a read.
+async fn write_through(client: &Client, nodes: impl Iterator<Item = usize>) {
+    let (root, write) = (client.root(), workloads::put_request("progress", "1"));
+    for node in nodes {
+        while (client
+            .call(node, &root, &write, DEADLINE, true)
+            .await
+            .result)
+            .is_err()
+        {
+            sleep(Duration::from_millis(100)).await;
+        }
+        operator::wait_until_serving(client, node).await;
+    }
+}
+
+async fn restore_under_faults(client: &'static Client, saved: &restore::Saved) {
+    saved.write_later_secret(client).await;
+    let (injector, heal) = (Injector::new(client), CancellationToken::new());
+    let faults = Fault::DISABLING.iter().chain([&Fault::PowerLossEverywhere]);
+    let fault = *random().pick(&faults.collect::<Vec<_>>());
+    let inject = async {
+        sleep(random().millis(0..=400)).await;
+        injector.start(fault, random().millis(100..=2_000), &heal);
+    };
+    let restore = async {
+        sleep(Duration::from_millis(100)).await;
+        saved.restore(client).await;
+    };
+    tokio::join!(inject, restore);
+    injector.repaired().await;
+    // An attempt that failed may still be applied, which holds expiration again.
+    let resume = v1::ResumeExpirationRequest {};
+    client.send(&client.root(), &resume).await;
+    write_through(client, 0..world().plan.nodes).await;
+}
+
+fn check_model() {
+    let checked = model().check();
+    if let Err(problem) = checked {
+        world().fail(problem);
+    }
+}
+
+/// Runs a step of the script, and fails the run if it takes too long.
+async fn step<T>(name: &str, step: impl Future<Output = T>) -> T {
+    world().trace(format_args!("STEP {name}"));
+    let done = timeout(STEP_TIME_MAX, step).await;
+    done.unwrap_or_else(|_| world().fail(format_args!("failed to {name} in {STEP_TIME_MAX:?}")))
+}

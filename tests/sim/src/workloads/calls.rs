@@ -1,0 +1,235 @@
+//! The calls on tokens and leases that several workloads make. Each reports its outcome to the model.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tenure_proto::{Rpc, v1};
+use tokio::time::sleep;
+
+use super::{Load, POLICY};
+use crate::{
+    client::{Reply, abbreviate},
+    model::{Effect, Span, Subject},
+    world::{model, random, world},
+};
+
+/// The prefix of the leases whose events are checked.
+pub const LEASE_PREFIX: &str = "sim";
+/// A TTL that no run reaches.
+const LONG_TTL_MS: u64 = 86_400_000;
+const ATTEMPTS_MAX: usize = 4;
+
+#[derive(Clone)]
+pub struct Token {
+    pub id: String,
+    pub subject: Subject,
+    pub ttl_ms: Option<u64>,
+}
+
+#[derive(Clone)]
+pub struct Lease {
+    pub id: String,
+    pub path: String,
+    pub subject: Subject,
+    pub owner: Token,
+    pub ttl_ms: Option<u64>,
+}
+
+pub fn duration(ttl_ms: Option<u64>) -> Option<prost_types::Duration> {
+    let ttl = Duration::from_millis(ttl_ms.unwrap_or(LONG_TTL_MS));
+    ttl.try_into().ok()
+}
+
+/// Records what a reply says about the caller's own token.
+pub fn record_caller<T>(caller: &Token, reply: &Reply<T>) {
+    match reply.reason() {
+        "" => model().lifetimes.saw(caller.subject, reply.span, true),
+        "INVALID_TOKEN" => model().lifetimes.saw(caller.subject, reply.span, false),
+        _ => {}
+    }
+}
+
+/// Records what a reply says about a lease that it names. Returns whether it said anything.
+fn record_lease<T>(lease: &Lease, reply: &Reply<T>) -> bool {
+    record_caller(&lease.owner, reply);
+    if reply.reason() == "LEASE_NOT_FOUND" {
+        model().lifetimes.saw(lease.subject, reply.span, false);
+    }
+    matches!(reply.reason(), "" | "LEASE_NOT_FOUND" | "INVALID_TOKEN")
+}
+
+pub fn record_renewal(lease: &Lease, span: Span, effect: Effect) {
+    model().lifetimes.renewed(lease.subject, span, effect);
+    model().events.renewed(&lease.path, effect);
+}
+
+impl Load {
+    /// Sends a request that has a request ID, and again while its outcome is unknown. Returns the
+    /// response, and a span that covers all attempts.
+    pub(super) async fn send_with_retries<R: Rpc>(
+        &self,
+        token: &str,
+        request: &R,
+        mut record: impl FnMut(&Reply<R::Answer>),
+    ) -> Option<(R::Answer, Span)> {
+        let start = world().now();
+        for attempt in 0..ATTEMPTS_MAX {
+            let reply = self.client.send(token, request).await;
+            record(&reply);
+            match reply.result {
+                Ok(response) => {
+                    if attempt > 0 {
+                        world().count("path", "request repeated with its request ID");
+                    }
+                    return Some((response, Span::new(start, reply.span.end)));
+                }
+                Err(failure) if failure.effect == Effect::NotApplied => break,
+                Err(_) => {}
+            }
+        }
+        None
+    }
+
+    /// Creates a child of `parent`, or of the root token.
+    pub(super) async fn create_token(
+        &self,
+        parent: Option<&Token>,
+        ttl_ms: Option<u64>,
+    ) -> Option<Token> {
+        let request = v1::CreateTokenRequest {
+            policies: vec![POLICY.to_owned()],
+            ttl: duration(ttl_ms),
+            request_id: world().unique().to_string(),
+            ..Default::default()
+        };
+        let caller = parent.map_or_else(|| self.client.root(), |parent| parent.id.clone());
+        let record = |reply: &_| parent.into_iter().for_each(|one| record_caller(one, reply));
+        let (response, span) = self.send_with_retries(&caller, &request, record).await?;
+        let id = response.auth?.client_token;
+        let (name, parent) = (
+            format!("token {}", abbreviate(&id)),
+            parent.map(|one| one.subject),
+        );
+        let subject = model().lifetimes.created(name, parent, ttl_ms, span);
+        let token = Token {
+            id,
+            subject,
+            ttl_ms,
+        };
+        self.tokens.borrow_mut().push(token.clone());
+        Some(token)
+    }
+
+    /// Returns whether the node said if the token is valid.
+    pub(super) async fn look_up_token(&self, node: usize, token: &Token) -> bool {
+        let request = v1::LookupSelfRequest {};
+        let reply = self.client.send_to(node, &token.id, &request).await;
+        record_caller(token, &reply);
+        matches!(reply.reason(), "" | "INVALID_TOKEN")
+    }
+
+    /// Looks up a token on all nodes at once.
+    pub(super) async fn look_up_everywhere(&self, token: &Token) {
+        join_all((0..world().plan.nodes).map(|node| self.look_up_token(node, token))).await;
+    }
+
+    pub(super) async fn renew_token(&self, token: &Token) {
+        let increment = duration(token.ttl_ms);
+        let request = v1::RenewSelfRequest { increment };
+        let reply = self.client.send(&token.id, &request).await;
+        record_caller(token, &reply);
+        (model().lifetimes).renewed(token.subject, reply.span, reply.effect());
+    }
+
+    pub(super) async fn revoke_token(&self, token: &Token) -> Effect {
+        let request = v1::RevokeTokenRequest {
+            token: token.id.clone(),
+        };
+        let reply = self.client.send(&self.client.root(), &request).await;
+        (model().lifetimes).revoked(token.subject, reply.span, reply.effect());
+        reply.effect()
+    }
+
+    pub(super) async fn grant_lease(&self, owner: &Token, ttl_ms: Option<u64>) -> Option<Lease> {
+        let path = format!("{LEASE_PREFIX}/{}", world().unique());
+        let request = v1::GrantLeaseRequest {
+            path: path.clone(),
+            ttl: duration(ttl_ms),
+            request_id: path.clone(),
+            ..Default::default()
+        };
+        let record = |reply: &Reply<_>| {
+            record_caller(owner, reply);
+            model().events.requested(&path, reply.effect());
+        };
+        let (response, span) = self.send_with_retries(&owner.id, &request, record).await?;
+        let name = format!("lease {path}");
+        let subject = (model().lifetimes).created(name, Some(owner.subject), ttl_ms, span);
+        let lease = Lease {
+            id: response.lease_id,
+            owner: owner.clone(),
+            path,
+            subject,
+            ttl_ms,
+        };
+        self.leases.borrow_mut().push(lease.clone());
+        Some(lease)
+    }
+
+    /// Returns whether the node said if the lease is valid.
+    pub(super) async fn look_up_lease(&self, lease: &Lease) -> bool {
+        let request = v1::LookupLeaseRequest {
+            lease_id: lease.id.clone(),
+        };
+        let reply = self.client.send(&lease.owner.id, &request).await;
+        if reply.result.is_ok() {
+            model().lifetimes.saw(lease.subject, reply.span, true);
+        }
+        record_lease(lease, &reply)
+    }
+
+    pub(super) async fn renew_lease(&self, lease: &Lease) {
+        let request = v1::RenewLeaseRequest {
+            lease_id: lease.id.clone(),
+            increment: duration(lease.ttl_ms),
+        };
+        let reply = self.client.send(&lease.owner.id, &request).await;
+        record_lease(lease, &reply);
+        record_renewal(lease, reply.span, reply.effect());
+    }
+
+    /// Revokes a lease by its ID, or by its path.
+    pub(super) async fn revoke_lease(&self, lease: &Lease) {
+        let (span, effect) = if random().chance(30) {
+            let request = v1::RevokePrefixRequest {
+                prefix: lease.path.clone(),
+                ..Default::default()
+            };
+            let reply = self.client.send(&self.client.root(), &request).await;
+            (reply.span, reply.effect())
+        } else {
+            let request = v1::RevokeLeaseRequest {
+                lease_id: lease.id.clone(),
+                ..Default::default()
+            };
+            let reply = self.client.send(&lease.owner.id, &request).await;
+            record_lease(lease, &reply);
+            (reply.span, reply.effect())
+        };
+        model().lifetimes.revoked(lease.subject, span, effect);
+    }
+
+    /// Finds out whether a token is valid.
+    pub(super) async fn settle_token(&self, token: &Token) {
+        while !self.look_up_token(world().any_node(), token).await {
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Finds out whether a lease is valid.
+    pub(super) async fn settle_lease(&self, lease: &Lease) {
+        while !self.look_up_lease(lease).await {
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Tokens and leases that are renewed, revoked and looked up around the time they expire.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep_until};
+
+use super::{
+    Load,
+    calls::{Lease, Token},
+};
+use crate::world::{model, random, world};
+
+enum Target {
+    Token(Token),
+    Lease(Lease),
+}
+
+pub fn start(load: &'static Load) {
+    load.every(200..=1_200, move || async move {
+        race_with_expiry(load).await;
+    });
+}
+
+async fn race_with_expiry(load: &Load) -> Option<()> {
+    let ttl_ms = random().pick(&[1_000, 2_000]);
+    let mut extended_at = Instant::now();
+    let target = if random().chance(60) {
+        Target::Token(load.create_token(None, Some(ttl_ms)).await?)
+    } else {
+        // The owner may expire first.
+        let owner = load
+            .create_token(None, random().pick(&[None, Some(2_000)]))
+            .await?;
+        extended_at = Instant::now();
+        Target::Lease(load.grant_lease(&owner, Some(ttl_ms)).await?)
+    };
+    for _ in 0..random().between(1..=2) {
+        // Each offset counts from 300 ms before the expiry.
+        let window = extended_at + Duration::from_millis(ttl_ms - 300);
+        let at = |offset_ms| window + random().millis(offset_ms);
+        extended_at = at(0..=350);
+        let renew = async {
+            load.stop
+                .run_until_cancelled(sleep_until(extended_at))
+                .await?;
+            target.renew(load).await;
+            Some(target.look_up(load).await)
+        };
+        let look_up = async |at| {
+            load.stop.run_until_cancelled(sleep_until(at)).await?;
+            Some(target.look_up(load).await)
+        };
+        let revoke = async |at| {
+            load.stop.run_until_cancelled(sleep_until(at)).await?;
+            Some(target.revoke(load).await)
+        };
+        let revocations = random().chance(15).then(|| revoke(at(0..=350)));
+        let lookups = [at(300..=400), at(300..=800)].map(look_up);
+        tokio::join!(renew, join_all(lookups), join_all(revocations));
+        if target.is_known_invalid() {
+            break;
+        }
+    }
+    Some(())
+}
+
+impl Target {
+    async fn look_up(&self, load: &Load) -> bool {
+        match self {
+            Self::Token(token) => load.look_up_token(world().any_node(), token).await,
+            Self::Lease(lease) => load.look_up_lease(lease).await,
+        }
+    }
+
+    async fn renew(&self, load: &Load) {
+        match self {
+            Self::Token(token) => load.renew_token(token).await,
+            Self::Lease(lease) => load.renew_lease(lease).await,
+        }
+    }
+
+    async fn revoke(&self, load: &Load) -> bool {
+        match self {
+            Self::Token(token) => drop(load.revoke_token(token).await),
+            Self::Lease(lease) => load.revoke_lease(lease).await,
+        }
+        self.look_up(load).await
+    }
+
+    fn is_known_invalid(&self) -> bool {
+        model().lifetimes.is_known_invalid(match self {
+            Self::Token(token) => token.subject,
+            Self::Lease(lease) => lease.subject,
+        })
+    }
+}

@@ -1,0 +1,129 @@
+//! Leases that are granted, renewed and revoked, and the watchers that follow all leases.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tenure_proto::v1::{self, LeaseEventKind, lease_event::Subject};
+use tokio::{task::spawn_local, time::sleep};
+
+use super::{
+    Load,
+    calls::{LEASE_PREFIX, Lease},
+};
+use crate::{
+    client::encode,
+    model::{Event, EventKind, Span},
+    world::{model, random, world},
+};
+
+const WATCHERS: usize = 2;
+
+pub fn start(load: &'static Load) {
+    load.every(300..=1_500, move || async move {
+        use_leases(load).await;
+    });
+}
+
+async fn use_leases(load: &Load) -> Option<()> {
+    let owner = load.create_token(None, None).await?;
+    let use_lease = async |_| {
+        let lease = load.grant_lease(&owner, None).await?;
+        load.wait(0..=300).await;
+        let revoke = async {
+            match random().between(1..=4) {
+                1 => drop(load.revoke_token(&owner).await),
+                _ => load.revoke_lease(&lease).await,
+            }
+            load.look_up_lease(&lease).await
+        };
+        Some(tokio::join!(load.renew_lease(&lease), revoke))
+    };
+    join_all((0..2).map(use_lease)).await;
+    Some(())
+}
+
+pub async fn start_watchers(load: &'static Load) {
+    let revision = load
+        .client
+        .insist(&v1::ListLeasesRequest::default())
+        .await
+        .revision;
+    for watcher in 0..WATCHERS {
+        record_message(load, watcher, revision, &[]);
+        spawn_local(watch(load, watcher, revision));
+    }
+}
+
+/// Follows the leases from after `revision`, on one node after another, until a restore.
+async fn watch(load: &Load, watcher: usize, mut revision: u64) {
+    loop {
+        let request = v1::WatchRequest {
+            prefix: LEASE_PREFIX.to_owned(),
+            start_revision: Some(revision + 1),
+            ..Default::default()
+        };
+        let (node, root) = (world().any_node(), load.client.root());
+        let opened = (load.client).open::<v1::WatchRequest>(node, &root, encode([request]));
+        match opened.await {
+            Ok(mut messages) => {
+                while let Ok(message) = messages.next(random().millis(500..=4_000)).await {
+                    revision = message.revision;
+                    record_message(load, watcher, revision, &message.events);
+                }
+            }
+            Err(failure) if failure.reason == "COMPACTED" => return,
+            Err(_) => {}
+        }
+        sleep(random().millis(0..=500)).await;
+    }
+}
+
+fn record_message(load: &Load, watcher: usize, revision: u64, events: &[v1::LeaseEvent]) {
+    let to_model = |event: &v1::LeaseEvent| {
+        let Some(Subject::LeaseId(id)) = &event.subject else {
+            return None;
+        };
+        let kind = match event.kind() {
+            LeaseEventKind::Granted => EventKind::Granted,
+            LeaseEventKind::Renewed => EventKind::Renewed,
+            _ => EventKind::Removed,
+        };
+        let leases = load.leases.borrow();
+        if let (EventKind::Removed, Some(lease)) = (kind, leases.iter().find(|one| one.id == *id)) {
+            (model().lifetimes).saw(lease.subject, Span::until(world().now()), false);
+        }
+        Some(Event {
+            revision: event.revision,
+            path: id.rsplit_once('/')?.0.to_owned(),
+            kind,
+        })
+    };
+    let events = events.iter().filter_map(to_model).collect();
+    let received = model().events.received(watcher, revision, events);
+    received.unwrap_or_else(|problem| world().fail(problem));
+}
+
+/// Waits until the watchers have received all acknowledged changes, and the removal of every lease
+/// that is known to be invalid.
+pub async fn wait_for_watchers(load: &Load, leases: &[Lease]) {
+    let path = format!("{LEASE_PREFIX}/last");
+    let last = v1::GrantLeaseRequest {
+        path: path.clone(),
+        request_id: path.clone(),
+        ..Default::default()
+    };
+    load.client.insist(&last).await;
+    wait_for_event(&path, EventKind::Granted).await;
+    for lease in leases {
+        if model().lifetimes.is_known_invalid(lease.subject) {
+            wait_for_event(&lease.path, EventKind::Removed).await;
+        }
+    }
+}
+
+async fn wait_for_event(path: &str, kind: EventKind) {
+    world().trace(format_args!("waiting for the event {kind:?} of {path}"));
+    while !model().events.is_delivered(path, kind) {
+        sleep(Duration::from_millis(50)).await;
+    }
+}

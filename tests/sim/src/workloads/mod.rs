@@ -1,0 +1,186 @@
+//! The workloads. Each makes calls through random nodes and reports the outcomes to the model. None
+//! knows which faults are being injected.
+
+mod access;
+mod calls;
+mod expiry;
+mod kv;
+mod leases;
+mod quota;
+pub mod restore;
+mod sessions;
+mod trees;
+mod uses;
+
+use std::{cell::RefCell, ops::RangeInclusive, time::Duration};
+
+use futures_util::future::join_all;
+use tenure_proto::v1;
+use tokio::time::sleep;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use self::calls::{Lease, Token};
+pub use self::kv::put_request;
+use crate::{
+    client::Client,
+    world::{random, world},
+};
+
+/// The policy of the workloads' tokens.
+const POLICY: &str = "worker";
+
+/// A kind of workload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// Reads, writes and check-and-set on a few secrets, with a watch.
+    Secrets,
+    /// Token trees that grow while they are revoked.
+    Trees,
+    /// Tokens and leases that are renewed just before they expire.
+    Expiry,
+    /// Concurrent calls with use-limited tokens.
+    Uses,
+    /// Leases under a lease count quota.
+    Quota,
+    /// Access that a policy or a group grants and withdraws.
+    Access,
+    /// Short-lived tokens that hold `Watch` and `KeepAlive` streams.
+    Sessions,
+    /// Leases that are granted, renewed and revoked.
+    Leases,
+}
+
+impl Workload {
+    pub const ALL: &[Self] = &[
+        Self::Secrets,
+        Self::Trees,
+        Self::Expiry,
+        Self::Uses,
+        Self::Quota,
+        Self::Access,
+        Self::Sessions,
+        Self::Leases,
+    ];
+
+    /// Sets up the workload and starts its tasks.
+    async fn start(self, load: &'static Load) {
+        world().count("workload", &format!("{self:?}"));
+        match self {
+            Self::Secrets => kv::start(load).await,
+            Self::Trees => trees::start(load),
+            Self::Expiry => expiry::start(load),
+            Self::Uses => uses::start(load),
+            Self::Quota => quota::start(load).await,
+            Self::Access => access::start(load).await,
+            Self::Sessions => sessions::start(load),
+            Self::Leases => leases::start(load),
+        }
+    }
+}
+
+/// The running workloads.
+pub struct Load {
+    client: &'static Client,
+    /// Cancelled when no more work is to begin.
+    stop: CancellationToken,
+    tasks: TaskTracker,
+    /// All tokens and leases whose creation was acknowledged.
+    tokens: RefCell<Vec<Token>>,
+    leases: RefCell<Vec<Lease>>,
+}
+
+impl Load {
+    /// Starts the plan's workloads.
+    pub async fn start(client: &'static Client) -> &'static Self {
+        let load: &'static Self = Box::leak(Box::new(Self {
+            client,
+            stop: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+            tokens: RefCell::default(),
+            leases: RefCell::default(),
+        }));
+        let mount = v1::MountRequest {
+            path: "secret".to_owned(),
+            r#type: "kv-v2".to_owned(),
+            request_id: "mount".to_owned(),
+            ..Default::default()
+        };
+        let policy = policy_request(POLICY, "*", r#""create", "read", "update""#);
+        tokio::join!(client.insist(&mount), client.insist(&policy));
+        let workloads = &world().plan.workloads;
+        let has_leases = |one: &Workload| {
+            matches!(
+                one,
+                Workload::Expiry | Workload::Sessions | Workload::Leases
+            )
+        };
+        if workloads.iter().any(has_leases) {
+            leases::start_watchers(load).await;
+        }
+        join_all(workloads.iter().map(|workload| workload.start(load))).await;
+        load
+    }
+
+    /// Stops the workloads, and takes a last look at everything that they wrote.
+    pub async fn finish(&'static self) {
+        self.stop.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
+        let (tokens, leases) = (self.tokens.take(), self.leases.take());
+        tokio::join!(
+            join_all(tokens.iter().map(|token| self.settle_token(token))),
+            join_all(leases.iter().map(|lease| self.settle_lease(lease))),
+            kv::finish(self),
+            quota::finish(self),
+        );
+        leases::wait_for_watchers(self, &leases).await;
+    }
+
+    /// Starts a task, which `finish` waits for.
+    fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.tasks.spawn_local(task);
+    }
+
+    /// Starts `task` again and again, whether or not earlier ones have finished.
+    fn every<F: Future<Output = ()> + 'static>(
+        &'static self,
+        interval_ms: RangeInclusive<u64>,
+        task: impl Fn() -> F + 'static,
+    ) {
+        self.spawn(async move {
+            while self.wait(interval_ms.clone()).await {
+                self.spawn(task());
+            }
+        });
+    }
+
+    /// Sleeps for a random time. Returns false if the workloads are stopping.
+    async fn wait(&self, ms: RangeInclusive<u64>) -> bool {
+        let sleep = sleep(random().millis(ms));
+        self.stop.run_until_cancelled(sleep).await.is_some()
+    }
+}
+
+fn policy_request(name: &str, path: &str, capabilities: &str) -> v1::WritePolicyRequest {
+    v1::WritePolicyRequest {
+        name: name.to_owned(),
+        policy: format!(r#"path "{path}" {{ capabilities = [{capabilities}] }}"#),
+        ..Default::default()
+    }
+}
+
+/// Sends more large writes than the server may queue, and soon gives up on them.
+pub async fn flood(client: &Client) {
+    let grant = v1::GrantLeaseRequest {
+        path: "flood".to_owned(),
+        payload: vec![0; 64 << 10].into(),
+        ttl: calls::duration(Some(1_000)),
+        ..Default::default()
+    };
+    let (node, root, limit) = (
+        world().last_active.get(),
+        client.root(),
+        Duration::from_secs(1),
+    );
+    join_all((0..90).map(|_| client.call(node, &root, &grant, limit, false))).await;
+}

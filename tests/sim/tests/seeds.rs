@@ -1,0 +1,49 @@
+//! Runs the simulator on fixed seeds, and checks that its injected bugs still apply.
+
+use std::{fs, path::Path, process::Command};
+
+/// Runs the simulator, which must succeed, and returns its report.
+#[cfg(test)]
+fn simulate(arguments: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tenure-sim"));
+    let output = command.args(arguments.split(' ')).output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout).into_owned();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{report}{errors}");
+    report
+}
+
+#[test]
+fn fixed_seeds_pass_and_reach_every_fault() {
+    let report = simulate("run --first-seed 0 --seeds 22");
+    let unreached = |line: &&str| line.trim_start().starts_with("0 ");
+    assert_eq!(report.lines().find(unreached), None, "{report}");
+    assert!(report.contains("fault: Restore"), "{report}");
+}
+
+#[test]
+fn seeds_replay_exactly() {
+    simulate("run --first-seed 24 --seeds 2 --twice");
+}
+
+#[test]
+fn injected_bugs_still_apply() {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let files = fs::read_dir(package.join("bugs")).unwrap();
+    let files = files.map(|file| file.unwrap().path());
+    let patches: Vec<_> = files
+        .filter(|path| path.extension() == Some("patch".as_ref()))
+        .collect();
+    assert!(patches.len() >= 7, "{patches:?}");
+    for patch in patches {
+        let mut git = Command::new("git");
+        git.current_dir(package.join("../.."))
+            .args(["apply", "--check"]);
+        let status = git.arg(&patch).status().unwrap();
+        assert!(
+            status.success(),
+            "update {} for the current code",
+            patch.display()
+        );
+    }
+}
