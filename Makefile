@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help simulate suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -74,6 +74,12 @@ endif
 
 test-unit: ## the unit tests only; needs neither Python nor a database
 	.ci/nextest --lib
+
+# Building a test as well selects the same features as `make test`, so nothing is compiled twice.
+simulate: ## the simulator, on new seeds for SECONDS (600), JOBS at a time; SEED=n replays one
+	$(CARGO) build --locked --workspace --bin tenure-sim --test seeds
+	"$${CARGO_TARGET_DIR:-target}/debug/tenure-sim" $(if $(SEED),replay $(SEED) --trace $(addprefix --log=,$(LOG)),run \
+	  --seconds $(or $(SECONDS),600) $(addprefix --jobs=,$(JOBS))) $(addprefix --length=,$(LENGTH))
 
 # A target with the comment `#: S=NAME` is a suite, and one with `#: B=NAME` is a benchmark.
 suite: ## a suite that `make test` leaves out: `make suite S=upgrade`; without S, lists them
@@ -164,10 +170,10 @@ docs: ## regenerate the generated pages in docs/, and the Go stubs
 lint: ## clippy; warnings are errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
-# Without the harness and the load generator, the features are those that test-features checks.
+# Without the harness, the simulator and the load generator, the features are those that test-features checks.
 rustdoc: ## the Rust documentation, into target/doc; warnings and broken links are errors
 	RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links' \
-	  $(CARGO) doc --locked --keep-going --workspace --exclude tenure-tests --exclude tenure-bench \
+	  $(CARGO) doc --locked --keep-going --workspace --exclude tenure-tests --exclude tenure-sim --exclude tenure-bench \
 	  --lib --no-deps --document-private-items
 
 deny: ## the licences, sources and banned crates of the dependencies; `make check` adds advisories
