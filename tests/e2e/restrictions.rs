@@ -1,5 +1,5 @@
-//! A restriction that cannot be parsed never becomes no restriction. One table lists the fields that
-//! restrict access, and the server's OpenAPI document shows whether any is missing from it.
+//! A restriction that cannot be parsed never becomes no restriction, over HTTP or gRPC. The fields
+//! come from the server's OpenAPI document, and so from their declarations.
 
 use std::collections::BTreeSet;
 
@@ -9,140 +9,97 @@ use tenure_client::proto::{Texts, WriteTokenRoleRequest};
 use crate::api::request_fields::{DevServer, ROOT};
 use crate::{TestResult, run};
 
-/// The restricting fields that all auth methods share.
-const TOKEN_FIELDS: &str = "token_bound_cidrs bound_cidrs token_num_uses token_max_ttl max_ttl \
-    token_explicit_max_ttl token_no_default_policy";
-
-/// Each row has a path, a valid body and fields. In a path, `NAME` is a new name for each write, and
-/// a leading `!` means that there is nothing to read back. In a body, `CERT` is a CA certificate.
-///
-/// A field with a leading `?` may become empty: its list then allows nothing, or Vault also treats
-/// blank entries as unset.
-const TABLE: &[(&str, &str, &str)] = &[
-    (
-        "auth/token/roles/NAME",
-        "{}",
-        "?allowed_policies ?disallowed_policies ?allowed_policies_glob ?disallowed_policies_glob \
-         ?allowed_entity_aliases token_bound_cidrs bound_cidrs token_num_uses \
-         token_explicit_max_ttl explicit_max_ttl token_no_default_policy",
-    ),
-    (
-        "!auth/token/create",
-        "{}",
-        "policies bound_cidrs num_uses explicit_max_ttl no_default_policy",
-    ),
-    (
-        "auth/approle/role/NAME",
-        "{}",
-        "TOKEN bind_secret_id secret_id_bound_cidrs bound_cidr_list secret_id_num_uses \
-         secret_id_ttl",
-    ),
-    ("!auth/approle/role/fixed/secret-id", "{}", "cidr_list token_bound_cidrs num_uses ttl"),
-    ("auth/aws/config/client", "{}", "iam_server_id_header_value ?allowed_sts_header_values"),
-    (
-        "auth/aws/role/NAME",
-        r#"{"bound_iam_principal_arn":"arn:aws:iam::123456789012:*"}"#,
-        "TOKEN bound_iam_principal_arn bound_account_id bound_vpc_id resolve_aws_unique_ids",
-    ),
-    ("auth/cert/config", "{}", "disable_binding"),
-    (
-        "auth/cert/certs/NAME",
-        r#"{"certificate":CERT}"#,
-        "TOKEN allowed_names allowed_common_names allowed_dns_sans allowed_email_sans \
-         allowed_uri_sans allowed_organizational_units allowed_organizations required_extensions \
-         ?allowed_metadata_extensions ocsp_enabled ocsp_servers_override ocsp_ca_certificates \
-         ocsp_query_all_servers ocsp_this_update_max_age",
-    ),
-    ("auth/github/config", r#"{"organization":"o","organization_id":1}"#, "TOKEN organization"),
-    (
-        "auth/jwt/config",
-        r#"{"jwt_validation_pubkeys":[CERT]}"#,
-        "jwt_validation_pubkeys jwt_supported_algs bound_issuer",
-    ),
-    (
-        "auth/jwt/role/NAME",
-        r#"{"user_claim":"sub","allowed_redirect_uris":"https://app.test/"}"#,
-        "TOKEN num_uses bound_audiences bound_subject bound_claims bound_claims_type groups_claim \
-         allowed_redirect_uris max_age",
-    ),
+/// Valid writes, as path and body. In a path, `NAME` is a new name for each write, and a leading `!`
+/// means that there is nothing to read back. In a body, `CERT` is a CA certificate.
+const WRITES: &[(&str, &str)] = &[
+    ("auth/token/roles/NAME", "{}"),
+    ("!auth/token/create", "{}"),
+    ("auth/approle/role/NAME", "{}"),
+    ("!auth/approle/role/fixed/secret-id", "{}"),
+    ("auth/aws/config/client", "{}"),
+    ("auth/aws/role/NAME", r#"{"bound_iam_principal_arn":"arn:aws:iam::123456789012:*"}"#),
+    ("auth/cert/certs/NAME", r#"{"certificate":CERT}"#),
+    ("auth/github/config", r#"{"organization":"o","organization_id":1}"#),
+    ("auth/jwt/config", r#"{"jwt_validation_pubkeys":[CERT]}"#),
+    ("auth/jwt/role/NAME", r#"{"user_claim":"sub","allowed_redirect_uris":"https://app.test/"}"#),
     (
         "auth/kubernetes/config",
         r#"{"kubernetes_host":"https://127.0.0.1","disable_local_ca_jwt":true}"#,
-        "pem_keys kubernetes_ca_cert issuer disable_iss_validation",
     ),
     (
         "auth/kubernetes/role/NAME",
         r#"{"bound_service_account_names":"a","bound_service_account_namespaces":"a"}"#,
-        "TOKEN num_uses bound_service_account_names bound_service_account_namespaces \
-         bound_service_account_namespace_selector audience",
     ),
-    ("auth/userpass/users/fixed", "{}", "TOKEN"),
+    ("auth/userpass/users/fixed", "{}"),
+    ("aws/config/lease", r#"{"lease":0,"lease_max":"2h"}"#),
     (
         "aws/roles/NAME",
         r#"{"credential_type":"assumed_role","role_arns":"arn:aws:iam::123456789012:role/a"}"#,
-        "role_arns policy_arns policy_document max_sts_ttl",
     ),
-    ("aws/roles/NAME", r#"{"credential_type":"iam_user"}"#, "permissions_boundary_arn"),
+    ("aws/roles/NAME", r#"{"credential_type":"iam_user"}"#),
     (
         "database/config/NAME",
         r#"{"plugin_name":"postgresql-database-plugin","verify_connection":false,
             "connection_url":"postgresql://u:p@127.0.0.1/d"}"#,
-        "?allowed_roles",
     ),
-    (
-        "database/roles/NAME",
-        r#"{"db_name":"d","creation_statements":"CREATE ROLE \"{{name}}\""}"#,
-        "max_ttl",
-    ),
-    ("identity/entity/name/NAME", "{}", "disabled"),
-    (
-        "pki/roles/NAME",
-        "{}",
-        "?allowed_domains ?allowed_uri_sans ?allowed_other_sans ?allowed_serial_numbers \
-         ?allowed_user_ids allowed_ip_sans_cidr cn_validations allowed_domains_template \
-         allowed_uri_sans_template enforce_hostnames require_cn max_ttl not_after_bound \
-         not_before_bound",
-    ),
-    (
-        "!pki/root/generate/internal",
-        r#"{"common_name":"CA","key_type":"ec"}"#,
-        "max_path_length permitted_dns_domains permitted_ip_ranges permitted_email_addresses \
-         permitted_uri_domains excluded_dns_domains excluded_ip_ranges excluded_email_addresses \
-         excluded_uri_domains",
-    ),
-    ("secret/config", "{}", "cas_required metadata_cas_required"),
-    ("transit/keys/NAME", "{}", "exportable"),
-    (
-        "!transit/keys/fixed/config",
-        "{}",
-        "min_decryption_version min_encryption_version deletion_allowed",
-    ),
+    ("database/roles/NAME", r#"{"db_name":"d","creation_statements":"CREATE ROLE \"{{name}}\""}"#),
+    ("identity/entity/name/NAME", "{}"),
+    ("pki/issuer/default", "{}"),
+    ("pki/roles/NAME", "{}"),
+    ("!pki/root/generate/internal", r#"{"common_name":"CA","key_type":"ec"}"#),
+    ("secret/config", "{}"),
+    ("transit/config/keys", "{}"),
+    ("transit/keys/NAME", "{}"),
+    ("!transit/keys/fixed/config", "{}"),
 ];
 
-/// Words in the name of a field that restricts access.
-const RESTRICTING_WORDS: &str = "allowed disallowed bound denied required permitted excluded cidr \
-    cidrs uses";
-/// Fields with such a word that restrict nothing.
-const NOT_RESTRICTING: &str = "allowed_response_headers";
-
 /// Values that no restriction consists of.
-fn blank_or_mistyped() -> Vec<Value> {
-    let values = json!([" ", "\n", "\u{a0}", ",", [""], [" ", ""], [null], [[]], [{}]]);
-    values.as_array().cloned().unwrap_or_default()
-}
-
+const BLANK: &str = r#"[" ", "\n", "\u00a0", ",", [""], [" ", ""], [null]]"#;
+const MISTYPED: &str = "[[[]], [{}]]";
 /// Values that are valid for some fields, and malformed or too large for others.
-fn malformed() -> Vec<Value> {
-    let values = json!([-2, 4_294_967_296_u64, "18446744073709551616", "1ms", "10.0.0.0/33"]);
-    values.as_array().cloned().unwrap_or_default()
+const MALFORMED: &str = r#"[-2, 4294967296, "18446744073709551616", "1ms", "10.0.0.0/33"]"#;
+
+/// A field that is declared to restrict access.
+struct Restriction {
+    /// The path in the OpenAPI document, without a leading `/`.
+    pattern: String,
+    name: String,
+    /// Whether the field is a list that drops blank entries, because it allows nothing when it is
+    /// empty or because Vault also treats them as unset.
+    may_become_empty: bool,
 }
 
-fn fields_of(row: &'static str) -> impl Iterator<Item = &'static str> {
-    let expand = |field| {
-        if field == "TOKEN" { TOKEN_FIELDS } else { field }
-    };
-    let fields = row.split_whitespace().map(expand);
-    fields.flat_map(str::split_whitespace)
+impl Restriction {
+    /// Returns the restrictions of every write in an OpenAPI document.
+    fn all_in(document: &Value) -> Vec<Self> {
+        let mut found = Vec::new();
+        for (path, item) in document["paths"].as_object().into_iter().flatten() {
+            let schema = &item["post"]["requestBody"]["content"]["application/json"]["schema"];
+            let pointer = schema["$ref"].as_str().and_then(|to| to.strip_prefix('#'));
+            let schema = pointer.and_then(|to| document.pointer(to)).unwrap_or(schema);
+            let fields = schema["properties"].as_object().into_iter().flatten();
+            let fields = fields.filter(|(_, field)| field["x-tenure-restricts-access"] == true);
+            let pattern = path.trim_start_matches("/v1").trim_start_matches('/');
+            found.extend(fields.map(|(name, field)| Self {
+                pattern: pattern.to_owned(),
+                name: name.clone(),
+                may_become_empty: field["type"] == "array"
+                    && field["x-tenure-rejects-blank"] != true,
+            }));
+        }
+        found
+    }
+
+    fn is_at(&self, path: &str) -> bool {
+        let (pattern, path) = (self.pattern.split('/'), path.split('/'));
+        pattern.clone().count() == path.clone().count()
+            && (pattern.zip(path)).all(|(part, segment)| part == segment || part.starts_with('{'))
+    }
+
+    /// Returns the field's mount and name.
+    fn key(&self) -> (String, &str) {
+        (mount_of(&self.pattern), &self.name)
+    }
 }
 
 /// Returns the first segment of a path, or the first two under `auth/`.
@@ -216,16 +173,22 @@ impl Writer {
         &mut self,
         path: &str,
         base: &Value,
-        field: &str,
+        restriction: &Restriction,
     ) -> TestResult<Vec<Value>> {
+        let field = restriction.name.as_str();
         let with = |value: &Value| {
             let mut body = base.clone();
             body[field] = value.clone();
             body
         };
-        let mut values = blank_or_mistyped();
-        if !path.starts_with('!') {
-            values.extend(malformed());
+        let lists: &[&str] = match (path.starts_with('!'), restriction.may_become_empty) {
+            (true, _) => &[MISTYPED, BLANK],
+            (false, true) => &[MISTYPED, MALFORMED],
+            (false, false) => &[MISTYPED, BLANK, MALFORMED],
+        };
+        let mut values = Vec::new();
+        for list in lists {
+            values.extend(serde_json::from_str::<Vec<Value>>(list)?);
         }
         let mut lost = Vec::new();
         for value in values {
@@ -243,26 +206,6 @@ impl Writer {
     }
 }
 
-/// Returns the mount and name of each field in the OpenAPI document whose name suggests that it
-/// restricts access.
-fn documented_restrictions(document: &Value) -> BTreeSet<(String, String)> {
-    let is_restricting = |name: &&String| {
-        let is_word = |word| RESTRICTING_WORDS.split(' ').any(|known| known == word);
-        name.split('_').any(is_word) && !NOT_RESTRICTING.split(' ').any(|known| known == *name)
-    };
-    let mut found = BTreeSet::new();
-    for (path, item) in document["paths"].as_object().into_iter().flatten() {
-        let schema = &item["post"]["requestBody"]["content"]["application/json"]["schema"];
-        let pointer = schema["$ref"].as_str().and_then(|to| to.strip_prefix('#'));
-        let schema = pointer.and_then(|to| document.pointer(to)).unwrap_or(schema);
-        let fields = schema["properties"].as_object().into_iter();
-        let mount = mount_of(path.trim_start_matches("/v1").trim_start_matches('/'));
-        let names = fields.flat_map(|fields| fields.keys()).filter(is_restricting);
-        found.extend(names.map(|name| (mount.clone(), name.clone())));
-    }
-    found
-}
-
 #[test]
 fn no_restriction_is_lost_in_parsing() {
     run(async |scenario| {
@@ -270,11 +213,14 @@ fn no_restriction_is_lost_in_parsing() {
         let certificate = prepare(&mut server).await?.to_string();
         let specification = "sys/internal/specs/openapi";
         let document = (server.expect(200, "GET", specification, Value::Null)).await?;
-        let mut unlisted = documented_restrictions(&document);
-        ensure!(unlisted.len() > 70, "too few fields: {unlisted:?}");
+        let restrictions = Restriction::all_in(&document);
+        // The unit tests of the routes cover `sys/`, where many writes cannot be repeated.
+        let keys = restrictions.iter().map(Restriction::key);
+        let mut untested: BTreeSet<_> = keys.filter(|(mount, _)| mount != "sys").collect();
+        ensure!(untested.len() > 150, "too few fields: {untested:?}");
         let mut writer = Writer { server, count: 0 };
         let mut faults = Vec::new();
-        for (path, base, fields) in TABLE {
+        for (path, base) in WRITES {
             let base = base.replace("CERT", &certificate);
             let base: Value = serde_json::from_str(&base)?;
             // Otherwise every value would be rejected, whatever its field does with it.
@@ -282,19 +228,21 @@ fn no_restriction_is_lost_in_parsing() {
                 let written = writer.write(path, &base).await?;
                 ensure!(written.is_some(), "{path}: invalid body");
             }
-            for field in fields_of(fields) {
-                let name = field.trim_start_matches('?');
-                unlisted.remove(&(mount_of(path.trim_start_matches('!')), name.to_owned()));
-                let mut lost = writer.lost_values(path, &base, name).await?;
-                if field.starts_with('?') {
-                    lost.retain(|value| value[0].is_array() || value[0].is_object());
-                }
+            let plain_path = path.trim_start_matches('!');
+            for restriction in restrictions.iter().filter(|one| one.is_at(plain_path)) {
+                untested.remove(&restriction.key());
+                let name = &restriction.name;
+                let lost = writer.lost_values(path, &base, restriction).await?;
                 if !lost.is_empty() {
                     faults.push(format!("{path}: {name} ignores {}", Value::from(lost)));
                 }
             }
         }
-        faults.extend(unlisted.iter().map(|(mount, name)| format!("{mount}: add {name} to TABLE")));
+        faults.extend(
+            untested
+                .iter()
+                .map(|(mount, name)| format!("{mount}: add a write with {name} to WRITES")),
+        );
         ensure!(faults.is_empty(), "{}", faults.join("\n"));
         Ok(())
     });

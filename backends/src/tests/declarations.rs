@@ -48,6 +48,8 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
         r#"{"credential_type":"assumed_role","role_arns":"arn:aws:iam::123456789012:role/a"}"#,
     ),
     ("aws", "roles/b", r#"{"credential_type":"iam_user"}"#),
+    ("aws", "roles/c", r#"{"credential_type":"session_token"}"#),
+    ("aws", "config/lease", r#"{"lease":0,"lease_max":"2h"}"#),
     (
         "database",
         "config/a",
@@ -60,6 +62,7 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
         r#"{"db_name":"a","creation_statements":"CREATE ROLE \"{{name}}\""}"#,
     ),
     ("pki", "root/generate/internal", PKI_ROOT),
+    ("pki", "issuer/default", r#"{"issuer_name":"a"}"#),
     ("totp", "keys/a", r#"{"key":"GEZDGNBV"}"#),
 ];
 const JWT_CONFIG: &str = r#"{"jwt_validation_pubkeys":[CERT]}"#;
@@ -71,8 +74,8 @@ const RESTRICTING_WORDS: &str =
     "allowed disallowed bound denied required permitted excluded cidr cidrs uses";
 
 /// Values that no restriction consists of.
-const BLANK: &str = r#"[" ", "\n", "\u00a0", ",", [""], [" ", ""]]"#;
-const MISTYPED: &str = "[[null], [[]], [{}]]";
+const BLANK: &str = r#"[" ", "\n", "\u00a0", ",", [""], [" ", ""], [null]]"#;
+const MISTYPED: &str = "[[[]], [{}]]";
 /// Values that are valid for some fields, and malformed or too large for others.
 const MALFORMED: &str = r#"[-2, 4294967296, "18446744073709551616", "1ms", "10.0.0.0/33"]"#;
 

@@ -90,6 +90,7 @@ fn field_schema(field: &Field) -> Value {
         ("writeOnly", field.write_only),
         ("x-tenure-sensitive", !field.public),
         ("x-tenure-restricts-access", field.restricts),
+        ("x-tenure-rejects-blank", field.rejects_blank_entries()),
     ] {
         if is_set {
             schema[key] = true.into();
