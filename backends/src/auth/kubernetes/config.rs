@@ -2,11 +2,14 @@
 
 use serde_json::json;
 use tenure_core::{
-    cluster_version::is_at_least, request_error::RequestError, types::ClusterVersion,
+    cluster_version::{self, is_at_least},
+    request_error::RequestError,
+    types::ClusterVersion,
 };
 
 use super::{claims::Claims, signature};
 use crate::{
+    auth::jws::PublicKey,
     backend::Reply,
     declare::{Declared, record},
     errors::{LOGIN_DENIED, NOT_FOUND},
@@ -116,6 +119,16 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::with_defaults();
     config.update(request)?;
+    // Nodes before version 5 skip these keys, and so would deny the logins that others allow.
+    let is_new_type = |key: PublicKey| !key.is_for_any(&["RS256", "ES256", "ES384"]);
+    let keys = signature::pem_blocks(&config.keys);
+    if keys
+        .filter_map(signature::parse_public_key)
+        .any(is_new_type)
+    {
+        let feature = "a P-521 or Ed25519 key in pem_keys";
+        cluster_version::require(request.context.view, ClusterVersion::V5, feature)?;
+    }
     let written_host = std::mem::take(&mut config.host);
     if !written_host.is_empty() {
         config.host = https_server::url(&Config::FIELD.host, &written_host)?;

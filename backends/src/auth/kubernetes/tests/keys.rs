@@ -4,9 +4,13 @@ use aws_lc_rs::{
     encoding::AsDer,
     hmac,
     rand::SystemRandom,
-    signature::{ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
+    signature::{
+        ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair,
+        Ed25519KeyPair, KeyPair,
+    },
 };
 use base64::{Engine, engine::general_purpose};
+use tenure_core::types::ClusterVersion;
 
 use super::{
     CONFIG, LOGIN, NOW_SECONDS, claims, login_data, mock_api_server, new_cluster, signature,
@@ -17,10 +21,13 @@ use crate::testing::*;
 /// Generates a signing key and its PEM-encoded public key.
 fn key() -> (EcdsaKeyPair, String) {
     let pair = EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap();
-    let public = pair.public_key().as_der().unwrap();
-    let public = general_purpose::STANDARD.encode(public.as_ref());
-    let pem = format!("-----BEGIN PUBLIC KEY-----\n{public}\n-----END PUBLIC KEY-----\n");
+    let pem = to_pem(pair.public_key().as_der().unwrap().as_ref());
     (pair, pem)
+}
+
+fn to_pem(public_key: &[u8]) -> String {
+    let public = general_purpose::STANDARD.encode(public_key);
+    format!("-----BEGIN PUBLIC KEY-----\n{public}\n-----END PUBLIC KEY-----\n")
 }
 
 fn token<S: AsRef<[u8]>>(algorithm: &str, claims: &Value, sign: impl Fn(&[u8]) -> S) -> String {
@@ -102,6 +109,25 @@ fn every_key_in_an_entry_is_used_and_validated() {
             .write(CONFIG, json!({ "pem_keys": [entry] }))
             .unwrap_err();
         assert!(error.to_string().starts_with("pem_keys: "), "{error}");
+    }
+}
+
+#[test]
+fn key_types_that_older_nodes_skip_need_version_5() {
+    let p256 = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
+    let p256 = to_pem(p256.public_key().as_der().unwrap().as_ref());
+    let ed25519 = Ed25519KeyPair::generate().unwrap();
+    let ed25519 = to_pem(ed25519.public_key().as_der().unwrap().as_ref());
+    let mut cluster = new_cluster(8, json!({ "pem_keys": RSA_KEY }));
+    for new_key in [key().1, ed25519] {
+        cluster.store.set_cluster_version(ClusterVersion::V4);
+        let old = json!({ "pem_keys": [RSA_KEY, EC_CERTIFICATE, p256] });
+        cluster.write(CONFIG, old).unwrap();
+        let new = json!({ "pem_keys": [RSA_KEY, format!("{p256}{new_key}")] });
+        let written = cluster.write(CONFIG, new.clone());
+        assert_eq!(reason(written), "CLUSTER_VERSION_TOO_LOW");
+        cluster.store.set_cluster_version(ClusterVersion::V5);
+        cluster.write(CONFIG, new).unwrap();
     }
 }
 
