@@ -54,6 +54,7 @@ pub use framework::{
     values::Values,
 };
 use framework::{
-    aws_unsupported, errors, expiring, name_template, records, request, secret_bytes, values, watch,
+    aws_unsupported, errors, expiring, join, name_template, records, request, secret_bytes, values,
+    watch,
 };
 pub use registry::{ALL, check_cluster_version, check_mount};

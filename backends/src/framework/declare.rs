@@ -4,21 +4,23 @@
 use serde_json::{Map, Value};
 use tenure_core::request_error::RequestError;
 
-use super::{
-    backend::Reply,
-    fields::{Field, FieldKind},
-    request::Request,
-    setting::Nulls,
-};
+use super::{backend::Reply, fields::Field, request::Request, setting::Nulls};
 
 /// A record that `record!` declared.
-pub trait Declared: Sized {
+pub trait Declared: Default {
     /// The request fields, including those of groups. Use them as the write endpoint's fields.
     const FIELDS: &'static [Field];
 
     /// Returns a record in which every setting has its declared default. `Default::default` has
     /// zero values instead, because decoding starts from it.
-    fn with_defaults() -> Self;
+    fn with_defaults() -> Self {
+        let mut record = Self::default();
+        record.reset();
+        record
+    }
+
+    /// Returns the settings and groups to their defaults. Internal fields keep their values.
+    fn reset(&mut self);
 
     /// Sets the fields that the request contains, then runs the record's `check` hook.
     ///
@@ -26,7 +28,7 @@ pub trait Declared: Sized {
     /// Fails if a value is invalid or needs a higher cluster version, or if the hook fails.
     fn apply(&mut self, request: &Request<'_>, nulls: Nulls) -> Result<(), RequestError>;
 
-    /// Adds the settings, except for write-only ones, to the JSON object `data`.
+    /// Adds the settings, except for write-only and secret ones, to the JSON object `data`.
     fn add_to(&self, data: &mut Value);
 
     /// Applies a write. Omitted fields keep their values, so to replace a record, start from
@@ -115,7 +117,7 @@ pub trait Declared: Sized {
 ///
 /// A row of the struct is a setting. Its doc comment is the help text, its `prost` attribute and
 /// type are the stored form, and its name is the request field's name. After `=` come a
-/// [`FieldKind`] and any builders of [`Field`]. The type's
+/// [`FieldKind`](super::fields::FieldKind) and any builders of [`Field`]. The type's
 /// [`Setting`](super::setting::Setting) implementation parses and returns the value; builders of
 /// [`Codec`](super::setting::Codec), each after a comma, change that for one row.
 ///
@@ -127,7 +129,8 @@ pub trait Declared: Sized {
 /// - `respond` adds to each response: `fn(&Self, &mut Value)`.
 ///
 /// `Role::FIELD.ttl` is the [`Field`] of a setting or an input. The record does not implement
-/// `Debug`, because it may hold secrets.
+/// `Debug`, because it may hold secrets. Each record gets a unit test of its own name, which fails
+/// if the stored type cannot represent a default.
 macro_rules! record {
     (
         $(#[$attribute:meta])*
@@ -186,23 +189,20 @@ macro_rules! record {
                 };
             }
 
-            const FIELD_LISTS: &[&[$crate::fields::Field]] = &[
-                &[$($record::FIELD.$name,)* $($($record::FIELD.$input,)*)?],
-                $($(<$group_type as $crate::declare::Declared>::FIELDS,)*)?
-            ];
-
             impl $crate::declare::Declared for $record {
-                const FIELDS: &'static [$crate::fields::Field] =
-                    &$crate::declare::join::<{ $crate::declare::count(FIELD_LISTS) }>(FIELD_LISTS);
+                const FIELDS: &'static [$crate::fields::Field] = $crate::join::joined!(
+                    $crate::fields::Field,
+                    &[
+                        &[$($record::FIELD.$name,)* $($($record::FIELD.$input,)*)?],
+                        $($(<$group_type as $crate::declare::Declared>::FIELDS,)*)?
+                    ]
+                );
 
-                fn with_defaults() -> Self {
-                    Self {
-                        $($name: $crate::setting::Codec::<$stored>::new(&Self::FIELD.$name)
-                            $(.$option($($option_argument),*))*
-                            .initial(),)*
-                        $($($group: $crate::declare::Declared::with_defaults(),)*)?
-                        $($($internal: Default::default(),)*)?
-                    }
+                fn reset(&mut self) {
+                    $(self.$name = $crate::setting::Codec::<$stored>::new(&Self::FIELD.$name)
+                        $(.$option($($option_argument),*))*
+                        .initial();)*
+                    $($(self.$group = $crate::declare::Declared::with_defaults();)*)?
                 }
 
                 fn apply(
@@ -227,29 +227,14 @@ macro_rules! record {
                 }
             }
         };
+
+        /// `Codec::initial` fails this test if a new record does not have a declared default.
+        #[cfg(test)]
+        #[test]
+        #[allow(non_snake_case)]
+        fn $record() {
+            let _ = <$record as $crate::declare::Declared>::with_defaults();
+        }
     };
 }
 pub(crate) use record;
-
-/// Returns the number of fields in all lists.
-pub const fn count(lists: &[&[Field]]) -> usize {
-    match lists {
-        [] => 0,
-        [first, rest @ ..] => first.len() + count(rest),
-    }
-}
-
-/// Returns the fields of all lists, in order. `N` must be their [`count`].
-pub const fn join<const N: usize>(mut lists: &[&[Field]]) -> [Field; N] {
-    assert!(N == count(lists));
-    let (mut all, mut filled) = ([Field::new("", FieldKind::Text, ""); N], 0);
-    while let [first, rest @ ..] = lists {
-        let mut index = 0;
-        while index < first.len() {
-            all[filled + index] = first[index];
-            index += 1;
-        }
-        (lists, filled) = (rest, filled + index);
-    }
-    all
-}

@@ -18,6 +18,7 @@ pub mod help;
 pub mod hooks;
 pub mod https_server;
 pub mod intent;
+pub(crate) mod join;
 pub(crate) mod lockout;
 pub(crate) mod name_template;
 pub(crate) mod parameters;

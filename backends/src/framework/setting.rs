@@ -55,6 +55,7 @@ pub struct Codec<'a, T> {
     show: fn(&T, &Field) -> Value,
     stores_default: bool,
     omits_empty: bool,
+    is_hidden: bool,
 }
 
 impl<'a, T: Setting> Codec<'a, T> {
@@ -67,6 +68,7 @@ impl<'a, T: Setting> Codec<'a, T> {
             show: T::to_json,
             stores_default: true,
             omits_empty: false,
+            is_hidden: field.write_only || !field.public,
         }
     }
 
@@ -98,6 +100,14 @@ impl<'a, T: Setting> Codec<'a, T> {
         }
     }
 
+    /// Returns a secret setting in responses, which otherwise leave it out.
+    pub fn readable(self) -> Self {
+        Self {
+            is_hidden: self.field.write_only,
+            ..self
+        }
+    }
+
     /// Drops a value that the cluster version cannot store yet, instead of rejecting it. Use it
     /// only for a setting without effect, and warn the caller.
     pub fn drop_if_too_new(self) -> Self {
@@ -111,7 +121,16 @@ impl<'a, T: Setting> Codec<'a, T> {
     /// Returns the value for a new record.
     pub fn initial(&self) -> T {
         let default = self.field.default.filter(|_| self.stores_default);
-        default.and_then(T::from_default).unwrap_or_default()
+        let value = default.and_then(T::from_default).unwrap_or_default();
+        #[cfg(test)]
+        if let Some(default) = self.field.default {
+            let (name, shown) = (self.field.name, (self.show)(&value, self.field).to_string());
+            assert_eq!(
+                shown, default,
+                "{name} does not start with its declared default"
+            );
+        }
+        value
     }
 
     /// Sets `stored` if the request contains the field.
@@ -141,9 +160,9 @@ impl<'a, T: Setting> Codec<'a, T> {
         Ok(())
     }
 
-    /// Adds the setting to the JSON object `data`, unless it is write-only.
+    /// Adds the setting to the JSON object `data`, unless it is write-only or secret.
     pub fn add_to(&self, stored: &T, data: &mut Value) {
-        let is_omitted = self.field.write_only || (self.omits_empty && *stored == T::default());
+        let is_omitted = self.is_hidden || (self.omits_empty && *stored == T::default());
         if !is_omitted {
             data[self.field.name] = (self.show)(stored, self.field);
         }
@@ -155,6 +174,16 @@ impl Codec<'_, bool> {
     pub fn inverted(self) -> Self {
         self.parse(|request, field| Ok(request.boolean(field)?.map(|value| !value)))
             .show(|stored, _| json!(!stored))
+    }
+}
+
+impl Request<'_> {
+    /// Returns the value of a field that is not stored, or else its declared default.
+    ///
+    /// # Errors
+    /// Fails if the value is invalid.
+    pub fn value_or_default<T: Setting>(&self, field: &Field) -> Result<T, RequestError> {
+        Ok(T::parse(self, field)?.unwrap_or_else(|| Codec::new(field).initial()))
     }
 }
 

@@ -3,7 +3,6 @@
 pub mod aws;
 pub mod cubbyhole;
 pub mod database;
-mod join;
 pub mod kv;
 pub mod pki;
 mod settings;

@@ -13,7 +13,8 @@ use crate::{
     ALL, Page, Reply, Request, Scope, Verb,
     declare::{Declared, record},
     external_call::ExternalCalls,
-    setting::trimmed,
+    fields::{Field, FieldKind},
+    setting::{Codec, trimmed},
     testing::*,
     values::Body,
 };
@@ -37,7 +38,7 @@ record! {
         size: String = Choice(&["s", "l"]).default(r#""s""#);
         /// A password.
         #[prost(string, tag = 3)]
-        password: String = Text.secret().write_only(), check(trimmed);
+        password: String = Text.secret(), check(trimmed);
         /// A recent addition.
         #[prost(string, repeated, tag = 4)]
         hosts: Vec<String> = StringList.since(ClusterVersion::V5), omit_if_empty();
@@ -147,4 +148,24 @@ fn errors_name_the_field_as_it_was_sent() {
         let result = apply(&mut role, ClusterVersion::V4, Verb::Write, body);
         assert!(result.starts_with(expected), "{result}");
     }
+}
+
+#[test]
+#[should_panic(expected = "max_ttl does not start with its declared default")]
+fn a_default_that_the_stored_type_cannot_parse_is_caught() {
+    let field = Field::new("max_ttl", FieldKind::Duration, "").default(r#""1h""#);
+    Codec::<u64>::new(&field).initial();
+}
+
+#[test]
+fn a_secret_is_returned_only_if_its_row_is_readable() {
+    let field = Field::new("url", FieldKind::Text, "").secret();
+    let (stored, mut data) = ("u".to_owned(), json!({}));
+    Codec::new(&field).add_to(&stored, &mut data);
+    Codec::new(&field.write_only())
+        .readable()
+        .add_to(&stored, &mut data);
+    assert_eq!(data, json!({}));
+    Codec::new(&field).readable().add_to(&stored, &mut data);
+    assert_eq!(data, json!({ "url": "u" }));
 }

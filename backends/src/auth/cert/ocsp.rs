@@ -35,7 +35,7 @@ record! {
         /// addition to the client certificate's issuer.
         #[prost(string, tag = 2)]
         ca_certificates: String = Text.named("ocsp_ca_certificates").secret().restricts(),
-            check(check_signers);
+            check(check_signers), readable();
         /// URLs of the OCSP responders. Defaults to those in the client certificate.
         #[prost(string, repeated, tag = 3)]
         servers: Vec<String> = StringList.named("ocsp_servers_override").restricts_unless_empty(),

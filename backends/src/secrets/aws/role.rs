@@ -13,7 +13,6 @@ use crate::{
     limits::{AWS_POLICY_BYTES_MAX, AWS_STS_TTL_S_MIN},
     records::Record,
     request::{Request, Scope},
-    unsupported::is_empty,
 };
 
 pub(super) const IAM_USER: &str = "iam_user";
@@ -124,18 +123,28 @@ impl Role {
 
     /// Rejects a field that belongs to another credential type.
     fn check_specific_fields(&self) -> Result<(), RequestError> {
-        let data = self.to_json();
-        for (field, kind) in [
-            (Self::FIELD.role_arns, ASSUMED_ROLE),
-            (Self::FIELD.session_tags, ASSUMED_ROLE),
-            (Self::FIELD.external_id, ASSUMED_ROLE),
-            (Self::FIELD.iam_groups, IAM_USER),
-            (Self::FIELD.iam_tags, IAM_USER),
-            (Self::FIELD.permissions_boundary_arn, IAM_USER),
-            (Self::FIELD.user_path, IAM_USER),
-            (Self::FIELD.mfa_serial_number, SESSION_TOKEN),
+        let fields = Self::FIELD;
+        let has_no_boundary = self.permissions_boundary_arn.is_empty();
+        let has_no_device = self.mfa_serial_number.is_empty();
+        for (field, is_empty, kind) in [
+            (fields.role_arns, self.role_arns.is_empty(), ASSUMED_ROLE),
+            (
+                fields.session_tags,
+                self.session_tags.is_empty(),
+                ASSUMED_ROLE,
+            ),
+            (
+                fields.external_id,
+                self.external_id.is_empty(),
+                ASSUMED_ROLE,
+            ),
+            (fields.iam_groups, self.iam_groups.is_empty(), IAM_USER),
+            (fields.iam_tags, self.iam_tags.is_empty(), IAM_USER),
+            (fields.permissions_boundary_arn, has_no_boundary, IAM_USER),
+            (fields.user_path, self.user_path.is_empty(), IAM_USER),
+            (fields.mfa_serial_number, has_no_device, SESSION_TOKEN),
         ] {
-            if self.credential_type != kind && !is_empty(&data[field.name].to_string()) {
+            if self.credential_type != kind && !is_empty {
                 let problem = format!("is valid only for credential_type {kind}");
                 return Err(RequestError::argument(field.name, problem));
             }

@@ -19,11 +19,11 @@ use crate::{
     errors::NOT_FOUND,
     fields::Field,
     follow_up::{FollowUp, Rotation, RotationOutcome, RotationTarget},
+    join::joined,
     json::time,
     limits::STATIC_ROLE_PERIOD_SECONDS_MIN,
     records::Record,
     request::{Request, Scope},
-    secrets::join::joined,
     setting::Parsed,
 };
 

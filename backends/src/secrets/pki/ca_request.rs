@@ -5,7 +5,6 @@ use tenure_core::request_error::RequestError;
 use super::{
     constraints,
     extensions::{ExtensionList, USAGE_FIELDS},
-    join::joined,
     names::{self, Names, Organization},
     output,
     role::Role,
@@ -14,6 +13,7 @@ use super::{
 };
 use crate::{
     fields::{Field, FieldKind},
+    join::joined,
     request::Request,
 };
 

@@ -11,7 +11,6 @@ use super::{
     extensions::{ExtensionList, USAGE_FIELDS, Usages},
     issuer_set::{IssuerSet, check_name},
     issuers::ISSUER_NAME,
-    join::joined,
     keys::{self, EXTERNAL_KEYS, KEY_BITS, KEY_NAME, KEY_TYPE},
     names::Names,
     output::{self, Output},
@@ -24,6 +23,7 @@ use super::{
 use crate::{
     backend::{Endpoint, EndpointHandler, Reply, Verb},
     fields::{Field, FieldKind},
+    join::joined,
     request::Request,
     unsupported::Unsupported,
 };

@@ -9,7 +9,6 @@ use super::{
     csr::{self, CSR},
     extensions::{DEFAULT_KEY_USAGE, ExtensionList, USAGE_FIELDS, Usages},
     issuers::{self, ISSUER_REF},
-    join::joined,
     keys::{KEY_BITS, KEY_TYPE, key_kind},
     name_rules::NameRules,
     names::{self, Names, OTHER_SANS},
@@ -28,6 +27,7 @@ use crate::{
     backend::{Endpoint, EndpointHandler, Reply, Verb},
     declare::Declared,
     fields::{Field, FieldKind},
+    join::joined,
     request::{Request, Scope},
     unsupported::Unsupported,
 };

@@ -218,7 +218,7 @@ fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> 
     let (id, mut warnings) = (issuer.id.clone(), Vec::new());
     let changes = |field: &Field| verb == Verb::Write || request.is_given(field);
     if verb == Verb::Write {
-        issuer.reset_settings();
+        issuer.reset();
     }
     issuer.patch(request)?;
     issuer.manual_chain = resolve_manual_chain(&issuer, &set.config)?;

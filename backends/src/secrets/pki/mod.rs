@@ -32,9 +32,9 @@ mod tests;
 
 use tenure_core::types::ClusterVersion;
 
-use super::join;
 use crate::{
     backend::{Backend, Endpoint, MountKind},
+    join::joined,
     x509::{asn1, certificate, pem, public_key, serial},
 };
 
@@ -66,7 +66,7 @@ pub static BACKEND: Backend = Backend::new(
     MountKind::Secrets,
     "Issues X.509 certificates from root and intermediate CAs, within the limits of roles. \
          Publishes revocations as CRLs and through OCSP.",
-    join::joined!(Endpoint, GROUPS),
+    joined!(Endpoint, GROUPS),
 )
 .with_periodic(revocation::periodic)
 .with_credentials(revocation::LEASE_HOOKS)

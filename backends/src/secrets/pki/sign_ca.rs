@@ -11,7 +11,6 @@ use super::{
     extensions::{ExtensionList, Usages},
     import::Bundle,
     issuers::{ISSUER_REF, requested_reference},
-    join::joined,
     names::Names,
     output::{self, Output},
     public_key::PublicKey,
@@ -23,6 +22,7 @@ use super::{
 use crate::{
     backend::{Endpoint, EndpointAuth, Reply, Verb},
     fields::{Field, FieldKind},
+    join::joined,
     request::Request,
 };
 

@@ -15,7 +15,7 @@ use super::{
     syntax,
 };
 use crate::{
-    declare::{Declared, record},
+    declare::record,
     fields::Field,
     records::Record,
     request::{Request, Scope},
@@ -115,8 +115,8 @@ record! {
     /// [`Algorithm`].
     #[derive(Clone, PartialEq)]
     pub(super) struct Issuer {
-        /// What happens to a certificate that would outlive the issuer. `err` (the default) rejects
-        /// a leaf and shortens an intermediate; `always_enforce_err` rejects both.
+        /// What happens to a certificate that would outlive the issuer. `err` rejects a leaf and
+        /// shortens an intermediate; `always_enforce_err` rejects both.
         #[prost(string, tag = 9)]
         pub leaf_not_after_behavior: String =
             Choice(&["err", "truncate", "permit", "always_enforce_err"])
@@ -260,15 +260,6 @@ impl Issuer {
     /// Loads an issuer that the configuration or another issuer names.
     pub fn load(scope: &Scope<'_>, id: &str) -> Result<Self, RequestError> {
         scope.get(id)?.ok_or(MALFORMED)
-    }
-
-    /// Returns the settings to their defaults.
-    pub fn reset_settings(&mut self) {
-        let defaults = Self::with_defaults();
-        self.leaf_not_after_behavior = defaults.leaf_not_after_behavior;
-        self.manual_chain = defaults.manual_chain;
-        self.revocation_signature_algorithm = defaults.revocation_signature_algorithm;
-        self.urls = defaults.urls;
     }
 
     pub fn parse(&self) -> Result<Certificate<'_>, RequestError> {

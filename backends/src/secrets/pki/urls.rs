@@ -4,7 +4,6 @@ use serde_json::Value;
 use tenure_core::request_error::RequestError;
 
 use super::{
-    join::joined,
     names::parse_entries,
     output,
     store::{Config, Issuer, Urls},
@@ -14,6 +13,7 @@ use crate::{
     backend::{Endpoint, Reply, Verb},
     declare::Declared,
     fields::Field,
+    join::joined,
     request::Request,
 };
 

@@ -226,13 +226,13 @@ fn generate(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, RequestEr
         }
     }
     key.check()?;
-    let bytes = request.number(&Key::FIELD.key_size)?.unwrap_or(20);
+    let bytes: u64 = request.value_or_default(&Key::FIELD.key_size)?;
     let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     if !(1..=TOTP_KEY_BYTES_MAX).contains(&bytes) {
         let problem = format!("must be 1 to {TOTP_KEY_BYTES_MAX} bytes");
         return Err(RequestError::argument(Key::FIELD.key_size.name, problem));
     }
-    let pixels = request.number(&Key::FIELD.qr_size)?.unwrap_or(200);
+    let pixels: u64 = request.value_or_default(&Key::FIELD.qr_size)?;
     let pixels = u32::try_from(pixels)
         .ok()
         .filter(|pixels| *pixels <= TOTP_QR_PIXELS_MAX);
@@ -242,7 +242,7 @@ fn generate(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, RequestEr
     let mut secret = vec![0; bytes];
     request.random.fill(&mut secret);
     key.secret = SecretBytes::new(secret);
-    if !request.boolean(&Key::FIELD.exported)?.unwrap_or(true) {
+    if !request.value_or_default::<bool>(&Key::FIELD.exported)? {
         return Ok(Reply::default());
     }
     let link = url::write(key);

@@ -62,8 +62,9 @@ pub(super) const NEW_CONVERGENT: Field = Field::new(
 pub(super) const BITS: Field = Field::new(
     "bits",
     FieldKind::Number,
-    "Size of the data key in bits: 128, 256 (the default) or 512.",
-);
+    "Size of the data key in bits: 128, 256 or 512.",
+)
+.default("256");
 
 /// Returns the response fields for a ciphertext.
 fn ciphertext_fields(ciphertext: &Output) -> Map<String, Value> {
@@ -162,7 +163,7 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, RequestError> 
             ));
         }
     };
-    let bytes = match request.number(&BITS)?.unwrap_or(256) {
+    let bytes = match request.value_or_default::<u64>(&BITS)? {
         bits @ (128 | 256 | 512) => bits / 8,
         _ => return Err(RequestError::argument(BITS.name, "must be 128, 256 or 512")),
     };

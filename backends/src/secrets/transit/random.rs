@@ -15,8 +15,9 @@ use crate::{
 pub(super) const BYTES: Field = Field::new(
     "bytes",
     FieldKind::Number,
-    "Number of bytes to generate. Defaults to 32. A count in the path takes precedence.",
-);
+    "Number of bytes to generate. A count in the path takes precedence.",
+)
+.default("32");
 /// The accepted source names. All read from the operating system.
 const SOURCES: [&str; 3] = ["platform", "seal", "all"];
 pub(super) const SOURCE: Field = Field::new(
@@ -39,7 +40,7 @@ pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         ));
     }
     let bytes = match bytes {
-        "" => request.number(&BYTES)?.unwrap_or(32),
+        "" => request.value_or_default::<u64>(&BYTES)?,
         bytes => bytes.parse().unwrap_or_default(),
     };
     if !(1..=RANDOM_BYTES_MAX).contains(&bytes) {

@@ -17,11 +17,11 @@ use crate::{
     declare::Declared,
     errors::NOT_FOUND,
     fields::Field,
+    join::joined,
     limits::DATABASE_CONNECTIONS_MAX,
     password_policy,
     request::{Request, Scope},
     secrets::database::{change::rotation_pending_error, settings, unsupported, username},
-    secrets::join::joined,
 };
 
 pub(crate) const FIELDS: &[Field] = joined!(
@@ -87,7 +87,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
              rotate-root first";
         return Err(RequestError::argument(fields.username.name, problem));
     }
-    let verify_connection = request.boolean(&fields.verify_connection)?.unwrap_or(true);
+    let verify_connection: bool = request.value_or_default(&fields.verify_connection)?;
     // A password that the request supplies and the database accepts supersedes an unfinished
     // rotation.
     if !(request.is_given(&fields.password) && verify_connection) {

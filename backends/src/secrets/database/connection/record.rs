@@ -31,7 +31,7 @@ record! {
         /// MySQL: {{username}}:{{password}}@tcp(host:3306)/. TLS is required and verified unless
         /// the URL sets sslmode=disable (PostgreSQL) or tls=false (MySQL).
         #[prost(string, tag = 1)]
-        pub url: String = Text.named("connection_url").secret();
+        pub url: String = Text.named("connection_url").secret(), readable();
         /// The admin user to log in as. While leases exist, a new admin must be able to revoke
         /// their users.
         #[prost(string, tag = 2)]
