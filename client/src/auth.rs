@@ -3,7 +3,12 @@
 use tenure_proto::{Rpc, v1};
 
 use crate::retry::Idempotency;
-use crate::{call::Client, error::Error, secret::Secret};
+use crate::{
+    call::{Client, encode},
+    error::Error,
+    lockout::has_lockout,
+    secret::Secret,
+};
 
 /// The result of a successful login.
 #[derive(Clone, Debug)]
@@ -25,13 +30,16 @@ impl Client {
             path: path.to_owned(),
             data: data.to_vec(),
         };
-        self.log_in(request, |response| (response.auth, response.warnings))
-            .await
+        let split = |response: v1::LoginResponse| (response.auth, response.warnings);
+        match has_lockout(data) {
+            true => self.log_in_unless_rejected(request, split).await,
+            false => self.log_in(request, split).await,
+        }
     }
 
     /// Logs in with an AppRole.
     pub async fn login_approle(&self, request: v1::LoginAppRoleRequest) -> Result<Login, Error> {
-        self.log_in(request, |response| (response.auth, response.warnings))
+        self.log_in_unless_rejected(request, |response| (response.auth, response.warnings))
             .await
     }
 
@@ -46,7 +54,7 @@ impl Client {
 
     /// Logs in with a username and password.
     pub async fn login_userpass(&self, request: v1::LoginUserpassRequest) -> Result<Login, Error> {
-        self.log_in(request, |response| (response.auth, response.warnings))
+        self.log_in_unless_rejected(request, |response| (response.auth, response.warnings))
             .await
     }
 
@@ -86,6 +94,21 @@ impl Client {
         };
         self.log_in(request, |response| (response.auth, response.warnings))
             .await
+    }
+
+    /// Like [`Self::log_in`], but a session's auth method sends rejected credentials only once.
+    async fn log_in_unless_rejected<R: Rpc>(
+        &self,
+        request: R,
+        split: impl FnOnce(R::Answer) -> (Option<v1::Auth>, Vec<String>),
+    ) -> Result<Login, Error> {
+        let Some(rejected) = &self.settings.rejected_logins else {
+            return self.log_in(request, split).await;
+        };
+        let encoded = encode(&request);
+        rejected.check(&encoded)?;
+        let login = self.log_in(request, split).await;
+        login.inspect_err(|error| rejected.record(&encoded, error))
     }
 
     /// Sends a login request. `split` returns the token and the warnings of its response.

@@ -188,6 +188,7 @@ impl Builder {
                 connect_timeout: self.connect_timeout,
                 request_id: self.record_request_ids.then(Arc::default),
                 wrapping: None,
+                rejected_logins: None,
                 builder: Arc::new(self),
             },
         ))

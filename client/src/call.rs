@@ -27,8 +27,9 @@ use crate::{
     builder::Builder,
     error::{Applied, Error, ErrorKind, REQUEST_ID, was_never_sent},
     limits::{DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX, RESPONSE_BYTES_MAX},
+    lockout::RejectedLogins,
     node::Node,
-    retry::{Idempotency, backoff, is_node_unavailable, may_retry},
+    retry::{Idempotency, Round, backoff, is_node_unavailable, may_retry},
     secret::Secret,
     session::TokenSource,
     wrapping::Wrapping,
@@ -61,6 +62,8 @@ pub(crate) struct Settings {
     pub(crate) request_id: Option<Arc<Mutex<Option<String>>>>,
     /// The response wrapping state, if wrapping is enabled.
     pub(crate) wrapping: Option<Arc<Wrapping>>,
+    /// The logins that the server rejected, if this is the client of a session's auth method.
+    pub(crate) rejected_logins: Option<Arc<RejectedLogins>>,
     /// The builder that the client came from, without its token.
     pub(crate) builder: Arc<Builder>,
 }
@@ -192,10 +195,12 @@ impl Client {
             Scope::Cluster => (self.preferred.load(Ordering::Relaxed), self.nodes.len()),
             Scope::FirstNode => (0, 1),
         };
-        let (mut attempt, mut resends) = (0, 0);
+        let (mut attempt, mut resends, mut round) = (0, 0, Round::default());
         let mut last_failure: Option<Error> = None;
-        // Request IDs are scoped to a token, so all attempts must send the same one.
-        let token = self.token();
+        // Request IDs are scoped to a token, so all attempts that may be applied must send the same
+        // one.
+        let mut token = self.valid_token(expires_at).await?;
+        let mut has_new_token = false;
         loop {
             let index = (first + attempt) % count;
             // Cannot fail: `count` is 1 or the number of nodes.
@@ -240,14 +245,18 @@ impl Client {
                 self.fail_over_after(&error);
             }
             let is_retryable = may_retry(idempotency, &error);
-            // A rejected retry does not undo an earlier attempt.
-            let error = match last_failure.as_ref().map(Error::applied) {
-                Some(Applied::Maybe) => error.maybe_applied(),
-                _ => error,
-            };
+            let error = error.after(last_failure.as_ref());
+            if self.will_replace(token.as_ref(), &error)
+                && !has_new_token
+                && error.applied() == Applied::No
+            {
+                (token, has_new_token) = (self.valid_token(expires_at).await?, true);
+                continue;
+            }
             if !is_retryable {
                 return Err(error.with_time_limit(self.settings.deadline));
             }
+            (round.record(&error, count)).map_err(|untrusted| untrusted.after(Some(&error)))?;
             attempt += 1;
             // Try the next address immediately, and back off only after a full round.
             if attempt % count == 0 {
@@ -266,6 +275,27 @@ impl Client {
     /// Returns the token that a call would send now.
     pub(crate) fn token(&self) -> Option<Arc<Secret>> {
         self.settings.token.as_ref().map(TokenSource::current)
+    }
+
+    /// Like [`Self::token`], but waits until `deadline` while the client's session logs in again.
+    pub(crate) async fn valid_token(
+        &self,
+        deadline: Instant,
+    ) -> Result<Option<Arc<Secret>>, Error> {
+        if let Some(TokenSource::Session(session)) = &self.settings.token {
+            session.wait_for_login(deadline).await?;
+        }
+        Ok(self.token())
+    }
+
+    /// Returns whether `error` rejects `token`, and the client's session obtains another one.
+    pub(crate) fn will_replace(&self, token: Option<&Arc<Secret>>, error: &Error) -> bool {
+        match (&self.settings.token, token) {
+            (Some(TokenSource::Session(session)), Some(token)) => {
+                session.will_replace(token, error)
+            }
+            _ => false,
+        }
     }
 
     /// Returns the time limit of a call, including retries.

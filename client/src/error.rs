@@ -64,6 +64,7 @@ struct ErrorInner {
     metadata: BTreeMap<String, String>,
     address: Option<String>,
     request_id: Option<String>,
+    is_untrusted_certificate: bool,
 }
 
 impl Error {
@@ -102,6 +103,18 @@ impl Error {
     /// has no active node, or is rate limiting. This does not mean that a write is safe to retry;
     /// see [`Error::applied`].
     pub fn is_transient(&self) -> bool {
+        !self.is_untrusted_certificate() && self.is_outage()
+    }
+
+    /// Returns whether the server's certificate failed verification, usually because the client has
+    /// the wrong CA certificate. Such an error is not [transient](Error::is_transient).
+    pub fn is_untrusted_certificate(&self) -> bool {
+        self.0.is_untrusted_certificate
+    }
+
+    /// Returns whether the cluster could not serve the call. Background tasks outlast such errors,
+    /// also an untrusted certificate, which an operator can replace.
+    pub(crate) fn is_outage(&self) -> bool {
         may_retry(Idempotency::Repeatable, self) || self.reason() == Some("RATE_LIMITED")
     }
 
@@ -171,10 +184,21 @@ impl Error {
         error
     }
 
+    /// Creates the error for a call that waited for its session's login until its deadline. `cause`
+    /// is why the last login failed.
+    pub(crate) fn login_timeout(cause: Option<&Error>) -> Self {
+        let mut message = "timed out while the session was logging in again".to_owned();
+        if let Some(cause) = cause {
+            message += &format!(": {cause}");
+        }
+        let (kind, code) = (ErrorKind::Deadline, Code::DeadlineExceeded);
+        Self::local(kind, code, message, Applied::No)
+    }
+
     /// Makes the timeout of a call's last attempt report the limit of the whole call. Returns other
     /// errors unchanged.
     pub(crate) fn with_time_limit(mut self, limit: Duration) -> Self {
-        if self.kind() == ErrorKind::Deadline {
+        if self.kind() == ErrorKind::Deadline && self.address().is_some() {
             self.0.message = timeout_message(limit);
         }
         self
@@ -191,8 +215,11 @@ impl Error {
         )
     }
 
-    pub(crate) fn maybe_applied(mut self) -> Self {
-        self.0.applied = Applied::Maybe;
+    /// Accounts for an earlier attempt, which a failed retry does not undo.
+    pub(crate) fn after(mut self, earlier: Option<&Error>) -> Self {
+        if earlier.is_some_and(|earlier| earlier.applied() == Applied::Maybe) {
+            self.0.applied = Applied::Maybe;
+        }
         self
     }
 
@@ -216,6 +243,7 @@ impl Error {
             metadata: BTreeMap::new(),
             address: None,
             request_id: None,
+            is_untrusted_certificate: false,
         }))
     }
 
@@ -226,6 +254,14 @@ impl Error {
             Some((kind, code, applied)) => Self::local(kind, code, cause_chain(status), applied),
             None => Self::from_server(status),
         };
+        if causes(status).any(is_verification_failure) {
+            error.0.is_untrusted_certificate = true;
+            error.0.message = format!(
+                "failed to verify the server's certificate ({}); check the CA certificate and the \
+                 server name",
+                error.0.message
+            );
+        }
         error.0.address = Some(address.to_owned());
         error
     }
@@ -338,6 +374,19 @@ pub(crate) fn was_rejected_by_go_away(status: &Status) -> bool {
 
 fn causes(status: &Status) -> impl Iterator<Item = &(dyn StdError + 'static)> {
     std::iter::successors(status.source(), |&error| error.source())
+}
+
+/// Returns whether the TLS handshake rejected the server's certificate. An I/O error does not report
+/// the error that it wraps as its source.
+fn is_verification_failure(error: &(dyn StdError + 'static)) -> bool {
+    let io = error.downcast_ref::<std::io::Error>();
+    match io.and_then(std::io::Error::get_ref) {
+        Some(wrapped) => is_verification_failure(wrapped),
+        None => matches!(
+            error.downcast_ref(),
+            Some(rustls::Error::InvalidCertificate(_))
+        ),
+    }
 }
 
 /// Returns whether hyper cancelled the request because the connection closed before it was sent, or

@@ -16,7 +16,7 @@ use crate::{
     error::Error,
     leases::service,
     limits::{KEEP_ALIVE_LEASES_MAX, KEEP_ALIVE_RESPONSE_MS},
-    retry::{Idempotency, backoff, may_retry},
+    retry::{Idempotency, Round, backoff, may_retry},
 };
 
 /// The reason for a renewal that was skipped because the message was full.
@@ -120,7 +120,7 @@ impl KeepAlive {
         deadline: Duration,
     ) -> Result<v1::KeepAliveResponse, Error> {
         let retry_cutoff = Instant::now() + deadline;
-        let mut failures = 0;
+        let (mut failures, mut round) = (0, Round::default());
         loop {
             let remaining = retry_cutoff.saturating_duration_since(Instant::now());
             let error = match self.send_message(message.clone(), remaining).await {
@@ -138,6 +138,7 @@ impl KeepAlive {
                 return Err(error);
             }
             self.client.fail_over_after(&error);
+            round.record(&error, self.client.addresses().count())?;
             let next = Instant::now() + backoff(failures);
             failures += 1;
             if next >= retry_cutoff {

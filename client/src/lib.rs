@@ -115,6 +115,7 @@ mod kv;
 mod kv_watch;
 mod leases;
 mod limits;
+mod lockout;
 mod mounts;
 mod node;
 mod policies;

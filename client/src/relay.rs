@@ -5,12 +5,17 @@ use std::{
     collections::HashMap,
     future::poll_fn,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
 
-use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode, Version, header};
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version, header,
+};
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, Full};
 use prost::bytes::{Bytes, BytesMut};
@@ -87,7 +92,8 @@ impl Client {
     /// Relays a gRPC or HTTP request and reads its response, within `deadline`.
     ///
     /// The request carries its own token; the client's token is not sent. Set `repeatable` if the
-    /// request is safe to send twice.
+    /// request is safe to send twice. If such a request is denied only after it was resent, the
+    /// response has the [`APPLIED_HEADER`] "maybe".
     ///
     /// # Errors
     /// Fails if no node responds. An error response from a node is returned as `Ok`.
@@ -103,7 +109,9 @@ impl Client {
         };
         // Save the last error response, to return it if no other node succeeds.
         let last_error_response = Mutex::new(None);
+        let attempts = AtomicUsize::new(0);
         let send = |channel: Channel, call: tonic::Request<()>| {
+            attempts.fetch_add(1, Ordering::Relaxed);
             let body = Body::new(Full::new(request.body().clone()));
             let outgoing = build_outgoing_request(request, call.into_parts().0, body);
             let last_error_response = &last_error_response;
@@ -121,7 +129,13 @@ impl Client {
         };
         let client = self.for_relay(deadline);
         let relayed = client.call(Scope::Cluster, idempotency, (), send).await;
-        relayed.or_else(|error| take_from_slot(&last_error_response).ok_or(error))
+        let mut relayed =
+            relayed.or_else(|error| take_from_slot(&last_error_response).ok_or(error))?;
+        if repeatable && attempts.load(Ordering::Relaxed) > 1 && is_denial(&relayed) {
+            let maybe = HeaderValue::from_static("maybe");
+            relayed.headers.insert(APPLIED_HEADER, maybe);
+        }
+        Ok(relayed)
     }
 
     /// Relays a request whose body or response is streamed, without buffering either. It fails over
@@ -290,6 +304,11 @@ async fn read_response(response: Response<Body>) -> Result<Relayed, Status> {
     }
     relayed.body = buffer.freeze();
     Ok(relayed)
+}
+
+fn is_denial(relayed: &Relayed) -> bool {
+    relayed.status == StatusCode::FORBIDDEN
+        || error_status(relayed).is_some_and(|status| status.code() == Code::Unauthenticated)
 }
 
 fn error_status(relayed: &Relayed) -> Option<Status> {

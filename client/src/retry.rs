@@ -69,6 +69,34 @@ pub(crate) fn is_node_unavailable(error: &Error) -> bool {
             .is_some_and(|reason| reasons.contains(&reason))
 }
 
+/// The failures of the current round over all addresses, which reveal a wrong CA certificate.
+#[derive(Default)]
+pub(crate) struct Round {
+    attempts: usize,
+    has_response: bool,
+    untrusted: Option<Error>,
+}
+
+impl Round {
+    /// Records a failed attempt. Fails if it completes a round in which no node responded and a
+    /// certificate failed verification, because another round would end the same way.
+    pub(crate) fn record(&mut self, error: &Error, addresses: usize) -> Result<(), Error> {
+        self.attempts += 1;
+        self.has_response |= error.kind() == ErrorKind::Server;
+        if error.is_untrusted_certificate() {
+            self.untrusted = Some(error.clone());
+        }
+        if self.attempts < addresses {
+            return Ok(());
+        }
+        let round = std::mem::take(self);
+        match round.untrusted.filter(|_| !round.has_response) {
+            Some(untrusted) => Err(untrusted),
+            None => Ok(()),
+        }
+    }
+}
+
 /// Returns the backoff after the zero-based `round` over all addresses. It doubles each round, and
 /// half of it is random, so that clients that failed together do not retry together.
 pub(crate) fn backoff(round: u32) -> Duration {

@@ -11,9 +11,9 @@ use tonic::{Code, Status, Streaming};
 
 use crate::{
     call::{Client, decode, encode, ready},
-    error::{Error, INVALID_TOKEN},
+    error::Error,
     limits::WATCH_IDLE_TIMEOUT_MS,
-    retry::{Idempotency, backoff, may_retry},
+    retry::{Idempotency, Round, backoff, may_retry},
     secret::Secret,
 };
 
@@ -54,9 +54,12 @@ impl ResumingStream {
     pub(crate) async fn next<R: Rpc>(&mut self, request: &R) -> Result<Received<R::Answer>, Error> {
         let deadline = self.client.deadline();
         let mut retry_cutoff = Instant::now() + deadline;
-        let mut failures = 0;
+        let (mut failures, mut round) = (0, Round::default());
         loop {
             let is_first = !self.open.as_ref().is_some_and(|open| open.has_delivered);
+            if self.open.is_none() {
+                self.token = self.client.valid_token(retry_cutoff).await?;
+            }
             let error = match self.receive(request).await.and_then(decode) {
                 Ok(message) => return Ok(Received { message, is_first }),
                 Err(error) => error,
@@ -66,7 +69,7 @@ impl ResumingStream {
                 // Waiting on a working stream does not count against the time to resume it.
                 retry_cutoff = Instant::now() + deadline;
             }
-            if error.reason() == Some(INVALID_TOKEN) && self.has_new_token() {
+            if self.client.will_replace(self.token.as_ref(), &error) {
                 continue;
             }
             if !may_retry(Idempotency::Repeatable, &error) {
@@ -76,6 +79,7 @@ impl ResumingStream {
             if !self.retries {
                 return Err(error);
             }
+            round.record(&error, self.client.addresses().count())?;
             // A node closes all its streams at once, so even the first retry has jitter.
             let next = Instant::now() + backoff(failures);
             failures += 1;
@@ -86,17 +90,10 @@ impl ResumingStream {
         }
     }
 
-    /// Returns whether the client's session has logged in again since the stream was opened.
-    fn has_new_token(&self) -> bool {
-        let tokens = self.token.as_ref().zip(self.client.token());
-        tokens.is_some_and(|(used, current)| !Arc::ptr_eq(used, &current))
-    }
-
     async fn receive<R: Rpc>(&mut self, request: &R) -> Result<Bytes, Error> {
         if let Some(stream) = &mut self.open {
             return stream.receive().await;
         }
-        self.token = self.client.token();
         let opened = self.client.open_stream(|channel, stream_metadata| {
             let request = stream_metadata.request(encode(request));
             async move {

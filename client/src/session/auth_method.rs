@@ -32,6 +32,10 @@ enum Credentials {
         role_id: String,
         secret_id: Secret,
     },
+    AppRoleFile {
+        role_id: String,
+        secret_id_file: PathBuf,
+    },
     Userpass {
         username: String,
         password: Secret,
@@ -61,6 +65,19 @@ impl AuthMethod {
     pub fn approle(role_id: impl Into<String>, secret_id: Secret) -> Self {
         let role_id = role_id.into();
         Self::new(Credentials::AppRole { role_id, secret_id })
+    }
+
+    /// Logs in with an AppRole whose secret ID is in a file, which is read at every login. After a
+    /// rejection, the session recovers when the file has another secret ID.
+    pub fn approle_with_secret_id_file(
+        role_id: impl Into<String>,
+        file: impl Into<PathBuf>,
+    ) -> Self {
+        let (role_id, secret_id_file) = (role_id.into(), file.into());
+        Self::new(Credentials::AppRoleFile {
+            role_id,
+            secret_id_file,
+        })
     }
 
     /// Logs in with a username and password.
@@ -158,6 +175,23 @@ impl AuthMethod {
                 };
                 client.login_approle(request).await
             }
+            Credentials::AppRoleFile {
+                role_id,
+                secret_id_file,
+            } => {
+                let secret_id = read_file("the secret ID", secret_id_file).await?;
+                let request = v1::LoginAppRoleRequest {
+                    mount,
+                    role_id: role_id.clone(),
+                    secret_id: trim(&secret_id),
+                };
+                // An empty secret ID would count as a failed login.
+                if request.secret_id.is_empty() {
+                    let file = secret_id_file.display();
+                    return Err(Error::config(format!("the secret ID file {file} is empty")));
+                }
+                client.login_approle(request).await
+            }
             Credentials::Userpass { username, password } => {
                 let request = v1::LoginUserpassRequest {
                     mount,
@@ -171,7 +205,7 @@ impl AuthMethod {
                 let request = v1::LoginKubernetesRequest {
                     mount,
                     role: role.clone(),
-                    jwt: jwt.expose().trim().to_owned(),
+                    jwt: trim(&jwt),
                 };
                 client.login_kubernetes(request).await
             }
@@ -226,8 +260,14 @@ fn jwt_request(mount: String, role: &str, jwt: &Secret) -> v1::LoginJwtRequest {
     v1::LoginJwtRequest {
         mount,
         role: role.to_owned(),
-        jwt: jwt.expose().trim().to_owned(),
+        jwt: trim(jwt),
     }
+}
+
+/// Removes surrounding whitespace and a byte order mark.
+fn trim(secret: &Secret) -> String {
+    let text = secret.expose().trim_start_matches('\u{feff}');
+    text.trim().to_owned()
 }
 
 async fn read_file(description: &str, file: &Path) -> Result<Secret, Error> {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     call::Client,
-    error::{Error, INVALID_TOKEN},
+    error::{Applied, Error, INVALID_TOKEN},
     renewer::api::to_std_duration,
     secret::Secret,
 };
@@ -143,7 +143,22 @@ impl Session {
     }
 
     async fn maintain<I: Issuer>(&self, issuer: I) -> Result<Handle<I::Credential>, Error> {
-        let (credential, lease) = Lease::obtain(&issuer, self.token()).await?;
+        let deadline = Instant::now() + self.login_client().deadline();
+        let mut is_resent = false;
+        let (credential, lease) = loop {
+            self.wait_for_login(deadline).await?;
+            let token = self.token();
+            match Lease::obtain(&issuer, Arc::clone(&token)).await {
+                Err(error)
+                    if self.will_replace(&token.secret, &error)
+                        && !is_resent
+                        && error.applied() == Applied::No =>
+                {
+                    is_resent = true;
+                }
+                obtained => break obtained?,
+            }
+        };
         Ok(Handle::start(
             self,
             credential,

@@ -113,7 +113,7 @@ impl Lifetime {
             }
             tracing::warn!(%error, "failed to renew a token or lease");
             // The server may keep rejecting renewals, for example because a policy denies them.
-            if !error.is_transient() {
+            if !error.is_outage() {
                 self.request_replacement();
             }
             plan.record_failure(Instant::now(), random_u64());

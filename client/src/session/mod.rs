@@ -15,7 +15,10 @@ mod token;
 
 use std::{fmt, sync::Arc};
 
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 
 pub use self::{
     auth_method::AuthMethod,
@@ -26,7 +29,11 @@ use self::{
     task::Task,
     token::{LoginState, Token},
 };
-use crate::{call::Client, error::Error, secret::Secret};
+use crate::{
+    call::Client,
+    error::{Error, INVALID_TOKEN},
+    secret::Secret,
+};
 
 /// A login that renews its token, and logs in again before the token's max TTL or after its
 /// revocation. See [`Client::session`].
@@ -37,6 +44,8 @@ use crate::{call::Client, error::Error, secret::Secret};
 pub struct Session {
     state: watch::Receiver<LoginState>,
     task: Arc<Task>,
+    /// Whether the auth method can replace the token.
+    issues_tokens: bool,
 }
 
 /// The origin of the token that a client sends.
@@ -59,22 +68,33 @@ impl Client {
     /// Logs in, and returns a session that stays logged in. Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// Fails if the first login does. Later logins are retried until they succeed.
+    /// Fails if the first login does. Later logins are retried until they succeed, but a secret ID
+    /// or password that the server rejected is never sent again.
     pub async fn session(&self, method: AuthMethod) -> Result<Session, Error> {
-        let client = self.without_token();
+        let mut client = self.without_token();
+        client.settings.rejected_logins = Some(Arc::default());
+        let issues_tokens = method.issues_tokens();
         let (token, revocations) = Token::log_in(&client, &method).await?;
         let (sender, state) = watch::channel(LoginState { token, error: None });
         let task = Task::spawn(token::stay_logged_in(client, method, sender, revocations));
-        Ok(Session { state, task })
+        Ok(Session {
+            state,
+            task,
+            issues_tokens,
+        })
     }
 }
 
 impl Session {
     /// Returns a client that always sends the session's current token. A lease that the client
     /// obtains belongs to that token, and is revoked when the token expires.
+    ///
+    /// While the session logs in again, calls wait until their deadline. If the server rejected that
+    /// login, they fail at once with its error.
     pub fn client(&self) -> Client {
         let mut client = self.login_client();
         client.settings.token = Some(TokenSource::Session(self.clone()));
+        client.settings.rejected_logins = None;
         client
     }
 
@@ -96,6 +116,44 @@ impl Session {
     /// Returns the client of the current login, which always sends that login's token.
     pub(crate) fn login_client(&self) -> Client {
         self.token().client.clone()
+    }
+
+    /// Waits until the token is valid or no login can follow.
+    ///
+    /// # Errors
+    /// The last login was rejected, or `deadline` has passed.
+    pub(crate) async fn wait_for_login(&self, deadline: Instant) -> Result<(), Error> {
+        let mut receiver = self.state.clone();
+        while self.can_log_in() {
+            let error = {
+                let state = receiver.borrow_and_update();
+                if state.token.lifetime.is_valid() {
+                    break;
+                }
+                state.error.clone()
+            };
+            if let Some(error) = error.as_ref().filter(|error| !error.is_transient()) {
+                return Err(error.clone());
+            }
+            if timeout_at(deadline, receiver.changed()).await.is_err() {
+                return Err(Error::login_timeout(error.as_ref()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the next login if `error` rejects `used` and that is still the current token. Returns
+    /// whether the call can be repeated with another token.
+    pub(crate) fn will_replace(&self, used: &Arc<Secret>, error: &Error) -> bool {
+        let current = self.token();
+        if Arc::ptr_eq(&current.secret, used) {
+            current.check_error(error);
+        }
+        error.reason() == Some(INVALID_TOKEN) && self.can_log_in()
+    }
+
+    fn can_log_in(&self) -> bool {
+        self.issues_tokens && self.state.has_changed().is_ok()
     }
 
     fn token(&self) -> Arc<Token> {

@@ -79,7 +79,7 @@ impl Session {
         } else {
             mount
         };
-        let value = T::read(&self.token().client, mount, name).await?;
+        let value = T::read(&self.client(), mount, name).await?;
         let request = v1::KvServiceWatchRequest {
             mount: mount.to_owned(),
             path: name.to_owned(),

@@ -122,7 +122,7 @@ impl Token {
                     continue;
                 }
                 Err(error) if error.is_compacted() => watch = self.new_watch(),
-                Err(error) if error.is_transient() => {}
+                Err(error) if error.is_outage() => {}
                 Err(error) => {
                     tracing::debug!(%error, "stopped watching the token for revocations");
                     return self.check_error(&error);
