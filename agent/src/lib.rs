@@ -14,6 +14,7 @@ pub mod auth;
 pub mod cache;
 pub mod config;
 pub mod inject;
+pub mod launch;
 pub mod lifetimes;
 pub mod limits;
 pub mod proxy;

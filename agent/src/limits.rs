@@ -52,6 +52,17 @@ pub const TEMPLATE_WATCH_RETRY_MS_MAX: u64 = 300_000;
 pub const TEMPLATE_CHANGE_MS_MIN: u64 = 25;
 /// Time that the `exec` child process has to exit before it is killed.
 pub const EXEC_STOP_MS_MAX: u64 = 30_000;
+/// Maximum size of an environment variable's name and value. Linux allows 128 KiB, including the `=`
+/// and the terminator.
+pub const VARIABLE_BYTES_MAX: usize = (128 << 10) - 2;
+/// Time that `tenure run` spends on revocations after its program has exited.
+pub const RUN_REVOCATION_MS_MAX: u64 = 20_000;
+/// Time after which a lease that was renewed for one second has expired.
+pub const RUN_LEASE_EXPIRY_MS: u64 = 1_200;
+/// The number of its latest logins that `tenure run` revokes. Older tokens have reached their max TTL.
+pub const RUN_TOKENS_MAX: usize = 4;
+/// Maximum interval between checks for other credentials, after a login was rejected.
+pub const REJECTED_LOGIN_POLL_MS_MAX: u64 = 30_000;
 /// Timeout of the agent's own calls, including retries. Longer than a failover.
 pub const CLUSTER_CALL_MS_MAX: u64 = 20_000;
 /// Time that the agent's tasks have to stop at shutdown.

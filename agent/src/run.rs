@@ -174,6 +174,8 @@ async fn run_logged(
             clients,
             sessions: publish_session.clone(),
             sink_tokens: publish_sink_token,
+            relogin: proxy.relogin(),
+            requires_first_login: false,
         };
         tasks
             .serving

@@ -25,6 +25,46 @@ impl Session {
     }
 }
 
+/// The progress of replacing an invalid token. Clones share the state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Relogin(watch::Sender<LoginState>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum LoginState {
+    #[default]
+    Succeeded,
+    Pending,
+    Failed,
+}
+
+impl Relogin {
+    /// Reports that the current token is invalid. After a failed login, this holds back no request.
+    pub fn begin(&self) {
+        self.0.send_if_modified(|state| {
+            let begins = *state == LoginState::Succeeded;
+            if begins {
+                *state = LoginState::Pending;
+            }
+            begins
+        });
+    }
+
+    pub fn succeed(&self) {
+        self.0.send_replace(LoginState::Succeeded);
+    }
+
+    pub fn fail(&self) {
+        self.0.send_replace(LoginState::Failed);
+    }
+
+    /// Waits until a login is pending, or until none is.
+    pub async fn wait_until_pending(&self, is_pending: bool) {
+        let is_reached = |state: &LoginState| (*state == LoginState::Pending) == is_pending;
+        // Cannot fail: `self` is a sender.
+        let _ = self.0.subscribe().wait_for(is_reached).await;
+    }
+}
+
 /// Receives the current session, or `None` while there is no valid token. After SIGHUP, the same
 /// token may be published with a new client.
 pub type Sessions = watch::Receiver<Option<Arc<Session>>>;

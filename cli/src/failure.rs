@@ -12,7 +12,9 @@ pub(crate) mod code {
     pub(crate) const LOCAL: u8 = 1;
     /// The server rejected the request or found nothing. For `status`: sealed or uninitialized.
     pub(crate) const REJECTED: u8 = 2;
-    /// Unknown command.
+    /// The program of `run` cannot be executed.
+    pub(crate) const NOT_EXECUTABLE: u8 = 126;
+    /// Unknown command, or the program of `run` was not found.
     pub(crate) const UNKNOWN_COMMAND: u8 = 127;
     /// Interrupted by Ctrl-C: 128 + SIGINT.
     pub(crate) const INTERRUPTED: u8 = 130;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tenure_client::Secret;
 use tenure_edge::config::defaults::{DAY, HOUR, SECOND};
 use tenure_edge::config::keys::UnsupportedKey::RejectedUnless;
 use tenure_edge::config::keys::{
@@ -175,6 +176,19 @@ impl AutoAuth {
 }
 
 impl MethodConfig {
+    /// Returns the configuration for using an existing token.
+    pub(crate) fn from_token(token: Secret) -> Self {
+        Self {
+            method: Method::from_token(token),
+            mount: "token".to_owned(),
+            min_backoff: MIN_BACKOFF,
+            max_backoff: MAX_BACKOFF,
+            exit_on_err: false,
+            wrap_ttl: None,
+            reauth_on_new_credentials: false,
+        }
+    }
+
     fn read(kind: &str, section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with_table(&METHOD).without_empty_strings();
         let mount = section.parse("mount_path", |value| parse_mount_path(&as_string(value)?))?;

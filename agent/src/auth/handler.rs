@@ -1,8 +1,10 @@
 //! Keeps the agent logged in. It renews the token, and logs in again before the token expires or as
 //! soon as it is revoked. An unreachable server never causes a valid token to be discarded.
 
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::future::pending;
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,8 +17,8 @@ use super::config::MethodConfig;
 use super::methods::LoginCredentials;
 use super::resume;
 use super::revocation::wait_until_revoked;
-use crate::limits::{RELOGIN_TTL_DIVISOR, UNWRAP_POLL_MS};
-use crate::session::{Clients, Session, SessionSender};
+use crate::limits::{REJECTED_LOGIN_POLL_MS_MAX, RELOGIN_TTL_DIVISOR, UNWRAP_POLL_MS};
+use crate::session::{Clients, Relogin, Session, SessionSender};
 use crate::sink::config::SinkConfig;
 use crate::sink::{SinkToken, wrap_info_json};
 use crate::wait::{Backoff, jitter, until};
@@ -30,13 +32,20 @@ pub(crate) struct AuthHandler {
     pub sessions: SessionSender,
     /// Publishes tokens to the sinks.
     pub sink_tokens: watch::Sender<Option<Arc<SinkToken>>>,
+    pub relogin: Relogin,
+    /// Whether a failure of the first login is fatal, even without `exit_on_err`.
+    pub requires_first_login: bool,
 }
+
+/// Keyed hashes of the secret IDs and passwords that the server rejected. Sending one again would
+/// count towards the lockout of its role or user.
+type Rejected = HashSet<u64>;
 
 /// The result of a login.
 enum Login {
     Unwrapped(Token),
     /// A wrapped login response: the wrapping token, its TTL, and the content for the sink.
-    Wrapped(Secret, Duration, SinkToken),
+    Wrapped(Secret, Duration, Arc<SinkToken>),
 }
 
 /// A token and its expiry time.
@@ -66,16 +75,17 @@ impl AuthHandler {
     /// Runs until the future is dropped.
     ///
     /// # Errors
-    /// A login failed and `exit_on_err` is set.
+    /// A login failed and `exit_on_err` is set, or a required first login failed.
     pub(crate) async fn run(mut self) -> Result<Infallible, String> {
         tracing::info!("starting auth handler");
         let (min, max) = (self.method.min_backoff, self.method.max_backoff);
         let mut backoff = Backoff::new(min, max);
-        let mut previous = None;
+        let (mut previous, mut rejected) = (None, Rejected::new());
         loop {
-            let withdraw = renew_previous_token(self.sessions.clone(), previous.take());
+            let withdraw =
+                renew_previous_token(self.sessions.clone(), self.relogin.clone(), previous.take());
             let login = tokio::select! {
-                login = self.log_in() => login?,
+                login = self.log_in(&mut rejected) => login?,
                 never = withdraw => match never {},
             };
             let started = Instant::now();
@@ -85,6 +95,7 @@ impl AuthHandler {
                 // `min_backoff`.
                 Login::Unwrapped(token) if self.is_published_to_sinks(&token.session) => {
                     self.sessions.send_replace(Some(Arc::clone(&token.session)));
+                    self.relogin.succeed();
                     previous = self.keep_token_alive(token).await;
                     sleep(min.saturating_sub(started.elapsed())).await;
                 }
@@ -94,7 +105,7 @@ impl AuthHandler {
                     previous = self.keep_token_alive(token).await;
                 }
                 Login::Wrapped(token, ttl, issued) => {
-                    self.sink_tokens.send_replace(Some(Arc::new(issued)));
+                    self.sink_tokens.send_replace(Some(issued));
                     self.method.method.after_login().await;
                     self.wait_for_unwrap(token, ttl).await;
                     continue;
@@ -110,15 +121,20 @@ impl AuthHandler {
     }
 
     /// Logs in, retrying until it succeeds. Does not publish the token.
-    async fn log_in(&mut self) -> Result<Login, String> {
+    async fn log_in(&mut self, rejected: &mut Rejected) -> Result<Login, String> {
         let mut backoff = Backoff::new(self.method.min_backoff, self.method.max_backoff);
         loop {
             tracing::info!("authenticating");
             let client = self.clients.borrow_and_update().clone();
-            let problem = match self.try_login(&client).await {
+            let problem = match self.try_login(&client, rejected).await {
                 Ok(login) => return Ok(login),
                 Err(problem) => problem,
             };
+            // Waiting requests get the cluster's error, instead of waiting through the backoff.
+            self.relogin.fail();
+            if self.requires_first_login && self.sink_tokens.borrow().is_none() {
+                return Err(problem);
+            }
             // Before the first successful login, a sink may hold a valid token from a previous run.
             if self.sink_tokens.borrow().is_none()
                 && self.method.wrap_ttl.is_none()
@@ -135,13 +151,20 @@ impl AuthHandler {
                 tracing::error!(error = problem, "error authenticating");
                 return Err(problem);
             }
-            let wait = backoff.next();
+            let mut wait = backoff.next();
+            if !rejected.is_empty() {
+                wait = wait.min(Duration::from_millis(REJECTED_LOGIN_POLL_MS_MAX));
+            }
             tracing::error!(error = problem, backoff = ?wait, "error authenticating");
             sleep(wait).await;
         }
     }
 
-    async fn try_login(&mut self, client: &Client) -> Result<Login, String> {
+    async fn try_login(
+        &mut self,
+        client: &Client,
+        rejected: &mut Rejected,
+    ) -> Result<Login, String> {
         let error_text = |error: Error| error.to_string();
         let (path, data) = match self.method.method.credentials(client).await? {
             LoginCredentials::Login { path, data } => (path, data),
@@ -154,15 +177,34 @@ impl AuthHandler {
         };
         let path = format!("{}/{path}", self.method.mount);
         let client = self.method.method.connect(client)?;
+        let hash = rejected.hasher().hash_one((&path, data.as_slice()));
+        if rejected.contains(&hash) {
+            return Err(
+                "the server rejected these credentials (WRONG_CREDENTIALS); waiting for \
+                 others, because resending them could cause a lockout"
+                    .to_owned(),
+            );
+        }
+        let has_lockout = self.method.method.has_lockout();
+        let mut error_text = |error: Error| {
+            if has_lockout && error.reason() == Some("WRONG_CREDENTIALS") {
+                rejected.insert(hash);
+            }
+            error.to_string()
+        };
         if let Some(ttl) = self.method.wrap_ttl {
             let login = async |client: Client| client.login(&path, &data).await;
-            let info = client.wrap(ttl, login).await.map_err(error_text)?;
+            let info = client.wrap(ttl, login).await.map_err(&mut error_text)?;
             tracing::info!("authentication successful, sending wrapped token to sinks and pausing");
             let issued = SinkToken {
                 text: wrap_info_json(&info, &info.wrapped_accessor),
                 authenticated: None,
             };
-            return Ok(Login::Wrapped(Secret::new(info.token), ttl, issued));
+            return Ok(Login::Wrapped(
+                Secret::new(info.token),
+                ttl,
+                Arc::new(issued),
+            ));
         }
         let login = client.login(&path, &data).await.map_err(error_text)?;
         for warning in &login.auth.warnings {
@@ -213,6 +255,7 @@ impl AuthHandler {
         };
         self.sink_tokens.send_replace(Some(Arc::new(issued)));
         self.sessions.send_replace(Some(Arc::clone(session)));
+        self.relogin.succeed();
     }
 
     /// Renews a token until it is time to log in again. Returns the token if it is still valid.
@@ -231,6 +274,7 @@ impl AuthHandler {
                         "the token has expired or was revoked, re-authenticating"
                     );
                     // Stop other tasks from using the invalid token.
+                    self.relogin.begin();
                     self.sessions.send_replace(None);
                     return None;
                 }
@@ -275,6 +319,7 @@ impl AuthHandler {
                     event => log_renewal_event(event),
                 },
                 () = &mut revoked => return RenewalExit::Invalid(INVALID_TOKEN.to_owned()),
+                () = self.relogin.wait_until_pending(true) => return RenewalExit::Invalid(INVALID_TOKEN.to_owned()),
                 () = until(relogin_at) => break,
                 () = self.method.method.changed(), if self.method.reauth_on_new_credentials => {
                     tracing::info!("auth method found new credentials, re-authenticating");
@@ -361,6 +406,7 @@ fn log_renewal_event(event: RenewalEvent) {
 /// invalid before the login completes.
 async fn renew_previous_token(
     sessions: SessionSender,
+    relogin: Relogin,
     previous: Option<PreviousToken>,
 ) -> Infallible {
     let Some(PreviousToken {
@@ -382,6 +428,7 @@ async fn renew_previous_token(
         }
     }
     tracing::error!("the token has expired or was revoked, and no new token is available yet");
+    relogin.begin();
     sessions.send_replace(None);
     pending().await
 }

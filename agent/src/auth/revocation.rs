@@ -33,7 +33,7 @@ pub(super) async fn wait_until_revoked(client: &Client, accessor: &str) {
             }
             Ok(_) => {}
             Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
-            Err(error) if error.is_transient() => {
+            Err(error) if error.is_transient() || error.is_untrusted_certificate() => {
                 let wait = Duration::from_millis(TOKEN_WATCH_RETRY_MS);
                 sleep(wait + jitter(wait)).await;
             }

@@ -82,6 +82,19 @@ impl AgentConfig {
         }
         draft.finish(options, env)
     }
+
+    /// Like [`Self::load`], for a configuration that is not in a file. Errors refer to it as `name`.
+    pub(crate) fn parse(
+        name: &str,
+        text: &str,
+        options: &Options,
+        env: &Environment,
+    ) -> Result<Self, ConfigError> {
+        let (file, document) = source::parse(Path::new(name), text)?;
+        let mut draft = Draft::default();
+        draft.read(file, document)?;
+        draft.finish(options, env)
+    }
 }
 
 /// Reads a base64-encoded configuration from the environment, as injected pods use (`inject`).

@@ -11,17 +11,17 @@ mod keys;
 mod listener;
 mod paths;
 mod plan;
+mod relogin;
 mod request_token;
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ::http::{HeaderValue, Method, Request, Response, StatusCode};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use tenure_client::Relayed;
-use tenure_edge::listen::{Applied, Deadline, Protocol};
+use tenure_edge::listen::{Applied, Protocol};
 use tenure_edge::telemetry::Metrics;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio::time::{Instant, timeout_at};
@@ -39,10 +39,8 @@ use crate::cache::{
     self, Cache, FlightOutcome, FlightRole, Key, response::X_CACHE, wait_for_outcome,
 };
 use crate::lifetimes::Lifetimes;
-use crate::limits::{
-    FORWARD_MS_MAX, SHARED_CALLS_MAX, SHARED_WAITS_MAX, TEMPLATE_RESPONSE_BYTES_MAX,
-};
-use crate::session::{Clients, Sessions};
+use crate::limits::{SHARED_CALLS_MAX, SHARED_WAITS_MAX, TEMPLATE_RESPONSE_BYTES_MAX};
+use crate::session::{Clients, Relogin, Sessions};
 
 /// Log targets, which match Vault Agent's.
 const LOG: &str = "tenure_agent::cache";
@@ -58,6 +56,7 @@ pub struct Proxy(Arc<Shared>);
 struct Shared {
     clients: Clients,
     sessions: Sessions,
+    relogin: Relogin,
     cache: Arc<Cache>,
     /// The mode for requests from listeners.
     default_mode: ProxyMode,
@@ -122,6 +121,7 @@ impl Proxy {
         Ok(Self(Arc::new(Shared {
             clients,
             sessions,
+            relogin: Relogin::default(),
             cache: Arc::new(Cache::new(metrics, lifetimes)?),
             default_mode: ProxyMode {
                 token: config.token,
@@ -131,6 +131,11 @@ impl Proxy {
             unary: grpc::unary_methods(),
             revocation_slots: Arc::new(Semaphore::new(SHARED_CALLS_MAX)),
         })))
+    }
+
+    /// Returns the state through which auto-auth holds back requests during a login.
+    pub(crate) fn relogin(&self) -> Relogin {
+        self.0.relogin.clone()
     }
 
     /// Returns the cache.
@@ -183,6 +188,8 @@ impl Proxy {
             paths::redact_for_log(request.uri().path()),
             request.method().clone(),
         );
+        self.wait_for_session(&request, self.0.default_mode.token)
+            .await;
         self.select_token(&mut request, self.0.default_mode.token, (&path, &method));
         info!(target: PROXY_LOG, path, %method, "forwarding request");
         let client = self.0.clients.borrow().clone();
@@ -230,7 +237,7 @@ impl Proxy {
         }
     }
 
-    async fn execute(&self, mut request: Request<Bytes>, mode: ProxyMode) -> Relayed {
+    async fn execute_once(&self, mut request: Request<Bytes>, mode: ProxyMode) -> Relayed {
         let protocol = Protocol::from_request(&request);
         // Disable compression, because the proxy inspects responses.
         request.headers_mut().remove("accept-encoding");
@@ -254,13 +261,10 @@ impl Proxy {
             // Unwrapping the response would reveal the agent's token.
             request.headers_mut().remove(WRAP_TTL);
         }
-        let deadline = request.extensions().get::<Deadline>();
-        let requested_at = Instant::now();
-        let max_deadline = requested_at + Duration::from_millis(FORWARD_MS_MAX);
         let mut exchange = Exchange {
             protocol,
-            requested_at,
-            deadline: deadline.map_or(max_deadline, |deadline| deadline.0.min(max_deadline)),
+            requested_at: Instant::now(),
+            deadline: relogin::deadline(&request),
             request,
             plan,
             caller,

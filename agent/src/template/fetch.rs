@@ -92,7 +92,8 @@ impl<U: Upstream> Fetcher<U> {
         let mut watch_target = None;
         let fetched = match query {
             Query::File(path) => return (read_file(path).await, None),
-            Query::Read(path) => self.read(path, &mut watch_target).await,
+            Query::Read(path) => self.read(path, false, &mut watch_target).await,
+            Query::Fields(path) => self.read(path, true, &mut watch_target).await,
             Query::Write(path, data) => self.write(path, data).await,
             Query::Certificate {
                 path, parameters, ..
@@ -113,6 +114,7 @@ impl<U: Upstream> Fetcher<U> {
     async fn read(
         &self,
         target: &str,
+        only_fields: bool,
         watch_target: &mut Option<WatchTarget>,
     ) -> Result<Fetched, String> {
         let (path, parameters) = target.split_at(target.find('?').unwrap_or(target.len()));
@@ -122,7 +124,15 @@ impl<U: Upstream> Fetcher<U> {
         let reply = self
             .send(Method::GET, &(path + parameters), Vec::new())
             .await?;
-        Ok(to_secret(&reply.into_body()?))
+        let body = reply.into_body()?;
+        if only_fields && mount.is_versioned_secret() {
+            let data = ("Data", lookup(&body, &["data", "data"]));
+            return Ok(Fetched {
+                value: Value::new_struct("*dependency.Secret", vec![data]),
+                validity: Validity::Static(None),
+            });
+        }
+        Ok(to_secret(&body))
     }
 
     async fn write(&self, path: &str, data: &BTreeMap<String, String>) -> Result<Fetched, String> {

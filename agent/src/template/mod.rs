@@ -2,6 +2,7 @@
 //! fetches the secrets that they use, and `run` connects the two. All secrets are read through the
 //! agent's own proxy.
 
+mod bindings;
 mod certificate;
 #[cfg(test)]
 mod certificate_tests;
@@ -10,19 +11,25 @@ mod command;
 pub mod config;
 #[cfg(test)]
 mod config_tests;
+mod environment;
 mod fetch;
 mod file;
 mod job;
 pub mod keys;
 pub mod language;
 mod mount;
+mod os;
 mod response;
 mod run;
 mod store;
+mod terminal;
 #[cfg(test)]
 mod tests;
 mod watcher;
 
+pub(crate) use bindings::Bindings;
+pub(crate) use child::{Program, supervise};
+pub(crate) use environment::{EnvironmentError, EnvironmentSource};
 pub use fetch::Upstream;
 pub use run::{RenderExit, TemplateError, run, validate};
 

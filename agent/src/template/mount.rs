@@ -64,6 +64,11 @@ impl MountedPath {
         }
     }
 
+    /// Returns whether the response has the secret's fields in `data.data`.
+    pub fn is_versioned_secret(&self) -> bool {
+        self.engine == Engine::Kv2 && (self.kv2_name().is_none() || self.rest.starts_with("data/"))
+    }
+
     /// Returns the path that `secrets` lists.
     pub fn list_path(&self) -> String {
         match self.engine == Engine::Kv2 && self.rest.split('/').next() != Some("metadata") {

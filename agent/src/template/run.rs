@@ -92,7 +92,7 @@ pub async fn run<U: Upstream>(
     let has_exec = exec.is_some();
     let child = async {
         match exec {
-            Some(exec) => supervise(exec, variables, stop_child.clone()).await,
+            Some(exec) => supervise(exec.into(), variables, stop_child.clone()).await,
             None => std::future::pending().await,
         }
     };

@@ -58,18 +58,25 @@ pub(crate) struct AgentArgs {
 
 /// Runs the agent until it stops, and returns the exit code.
 pub(super) fn run(args: AgentArgs) -> Result<u8, Failure> {
-    let connection = args.connection;
     let options = tenure_agent::Options {
         config: args.config,
         log_level: args.log_level,
         log_format: args.log_format,
         exit_after_auth: args.exit_after_auth,
+        ..connection_options(args.connection)
+    };
+    let result = tenure_agent::serve(&options);
+    result.map_err(|error| Failure::local(format!("Error: {error}")))
+}
+
+/// Returns the agent's options for the connection flags.
+pub(super) fn connection_options(connection: ConnectionArgs) -> tenure_agent::Options {
+    tenure_agent::Options {
         address: connection.address,
         ca_cert: connection.ca_cert.map(PathBuf::from),
         client_cert: connection.client_cert.map(PathBuf::from),
         client_key: connection.client_key.map(PathBuf::from),
         tls_server_name: connection.tls_server_name,
-    };
-    let result = tenure_agent::serve(&options);
-    result.map_err(|error| Failure::local(format!("Error: {error}")))
+        ..Default::default()
+    }
 }

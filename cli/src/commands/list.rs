@@ -1,14 +1,14 @@
 //! `tenure list`, `tenure scan`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use tenure_client::{Client, Error};
+use tenure_client::{Client, Error, proto::ListResponse};
 
 use super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
-    output::{keys_report, print_warnings},
+    output::{detailed_keys_report, keys_report, print_warnings},
     progress::{Progress, Unit},
 };
 
@@ -33,6 +33,10 @@ pub(crate) struct ListArgs {
     #[arg(value_name = "PATH")]
     pub(super) path: String,
 
+    /// Also print the details that the server returns for each key, such as an issuer's name
+    #[arg(long)]
+    detailed: bool,
+
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -44,72 +48,86 @@ pub(crate) async fn run(
 ) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let path = args.path.trim_matches('/');
-    show(depth, &client, path, &args.common, context).await
+    show(depth, args.detailed, &client, path, &args.common, context).await
 }
 
 /// Lists `path` and prints the keys.
 pub(super) async fn show(
     depth: ListDepth,
+    detailed: bool,
     client: &Client,
     path: &str,
     common: &CommonArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let (keys, warnings) = fetch_all(depth, client, path).await?;
+    let Listing {
+        keys,
+        key_info,
+        warnings,
+    } = fetch_all(depth, client, path).await?;
     // The JSON and YAML of a list are an array, which cannot hold warnings.
-    print_warnings(&warnings, context.console);
+    print_warnings(&Vec::from_iter(warnings), context.console);
     if keys.is_empty() {
         return Err(Failure::not_found(format!("No entries found at {path}")));
     }
-    let report = keys_report(&keys);
-    common.output.show(&report, context.env, context.console)?;
+    let (output, env, console) = (&common.output, context.env, &mut *context.console);
+    match detailed {
+        true => output.show(&detailed_keys_report(&keys, &key_info), env, console)?,
+        false => output.show(&keys_report(&keys), env, console)?,
+    }
     Ok(code::OK)
 }
 
-/// Returns the keys of one page, the token of the next page, and the warnings.
+/// The content of all pages.
+#[derive(Default)]
+struct Listing {
+    keys: Vec<String>,
+    /// A JSON object for each key that has details.
+    key_info: BTreeMap<String, String>,
+    warnings: BTreeSet<String>,
+}
+
+/// Returns one page.
 async fn fetch_page(
     depth: ListDepth,
     client: &Client,
     path: &str,
     page_token: &str,
-) -> Result<(Vec<String>, String, Vec<String>), Error> {
+) -> Result<ListResponse, Error> {
     Ok(match depth {
-        ListDepth::Children => {
-            let page = client.list(path, PAGE_ROWS, page_token).await?;
-            (page.keys, page.next_page_token, page.warnings)
-        }
+        ListDepth::Children => client.list(path, PAGE_ROWS, page_token).await?,
         ListDepth::Recursive => {
             let page = client.scan(path, PAGE_ROWS, page_token).await?;
-            (page.keys, page.next_page_token, page.warnings)
+            ListResponse {
+                keys: page.keys,
+                next_page_token: page.next_page_token,
+                warnings: page.warnings,
+                ..ListResponse::default()
+            }
         }
     })
 }
 
-/// Returns the sorted keys and the distinct warnings of all pages.
-async fn fetch_all(
-    depth: ListDepth,
-    client: &Client,
-    path: &str,
-) -> Result<(Vec<String>, Vec<String>), Failure> {
-    let mut warnings = BTreeSet::new();
-    let (mut keys, mut page_token) = (Vec::new(), String::new());
+/// Returns all pages, with the keys sorted.
+async fn fetch_all(depth: ListDepth, client: &Client, path: &str) -> Result<Listing, Failure> {
+    let (mut listing, mut page_token) = (Listing::default(), String::new());
     let progress = Progress::start("Listing keys", Unit::Rows);
     loop {
         let page = fetch_page(depth, client, path, &page_token).await;
-        let (page_keys, next_page_token, page_warnings) =
-            page.map_err(|error| Failure::call("listing", &error))?;
-        progress.counter().add(page_keys.len());
-        keys.extend(page_keys);
-        warnings.extend(page_warnings);
-        if keys.len() > KEYS_MAX {
+        let page = page.map_err(|error| Failure::call("listing", &error))?;
+        progress.counter().add(page.keys.len());
+        listing.keys.extend(page.keys);
+        listing.key_info.extend(page.key_info);
+        listing.warnings.extend(page.warnings);
+        if listing.keys.len() > KEYS_MAX {
             return Err(Failure::local(format!(
                 "Error: the path has more than {KEYS_MAX} keys; list a longer prefix"
             )));
         }
-        page_token = next_page_token;
+        page_token = page.next_page_token;
         if page_token.is_empty() {
-            keys.sort();
-            return Ok((keys, Vec::from_iter(warnings)));
+            listing.keys.sort();
+            return Ok(listing);
         }
     }
 }

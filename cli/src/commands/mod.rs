@@ -25,6 +25,7 @@ mod print;
 mod quota;
 mod read;
 mod reconnect;
+mod run;
 mod server;
 mod status;
 mod token;
@@ -50,6 +51,9 @@ pub(crate) enum Command {
     /// Start an agent that logs in for local services and renews their tokens and leases
     #[command(after_help = agent::HELP)]
     Agent(Box<agent::AgentArgs>),
+    /// Run a program with secrets in its environment
+    #[command(after_help = run::HELP)]
+    Run(Box<run::RunArgs>),
     /// Start the Kubernetes admission webhook that injects agents into annotated pods
     #[command(after_help = agent_inject::HELP)]
     AgentInject(Box<agent_inject::AgentInjectArgs>),
@@ -148,6 +152,7 @@ fn dispatch(
         // The server and the agent create their own runtimes and handle signals themselves.
         Command::Server(args) => server::run(&args),
         Command::Agent(args) => agent::run(*args),
+        Command::Run(args) => run::run(*args, context),
         Command::AgentInject(args) => agent_inject::run(*args),
         Command::Version(args) => version::run(&args, context),
         Command::Completion(args) => completion::run(&args, definition(), context),

@@ -30,7 +30,9 @@ pub(crate) use self::{
     policy::{capabilities_report, explained_report, names_report, policy_report},
     quota::{lease_quotas_report, quota_config_report, rate_limits_report},
     role::{role_report, tokens_report, tree_report},
-    secret::{data_report, keys_report, kv_report, leased_report, mounts_report},
+    secret::{
+        data_report, detailed_keys_report, keys_report, kv_report, leased_report, mounts_report,
+    },
     table::{columns, escape_controls, key_values, or_na},
     token::token_report,
     wrapped::wrapped_report,

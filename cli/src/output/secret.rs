@@ -1,5 +1,7 @@
 //! Output for secrets, key lists and mounts.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::{Map, Value, json};
 use tenure_client::proto;
 
@@ -159,6 +161,40 @@ pub(crate) fn keys_report(keys: &[String]) -> Report<Vec<String>> {
         table: columns(&["Keys"], &rows),
         document: keys.to_vec(),
         fields: Map::from_iter([("keys".to_owned(), json!(keys))]),
+        warnings: Vec::new(),
+    }
+}
+
+/// Builds the output of `list -detailed`. `key_info` has a JSON object for each key with details.
+pub(crate) fn detailed_keys_report(
+    keys: &[String],
+    key_info: &BTreeMap<String, String>,
+) -> Report<Envelope<Map<String, Value>, ()>> {
+    let details: BTreeMap<&String, Map<String, Value>> = (key_info.iter())
+        .map(|(key, info)| (key, serde_json::from_str(info).unwrap_or_default()))
+        .collect();
+    let names: BTreeSet<&str> = (details.values().flat_map(Map::keys))
+        .map(String::as_str)
+        .collect();
+    let row = |key: &String| {
+        let cell = |name: &&str| match details.get(key).and_then(|info| info.get(*name)) {
+            Some(Value::String(text)) => or_na(text),
+            Some(value) => value.to_string(),
+            None => or_na(""),
+        };
+        std::iter::once(key.clone())
+            .chain(names.iter().map(cell))
+            .collect()
+    };
+    let header: Vec<&str> = std::iter::once("Keys")
+        .chain(names.iter().copied())
+        .collect();
+    let fields = [("keys", json!(keys)), ("key_info", json!(details))];
+    let fields = Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value)));
+    Report {
+        table: columns(&header, &Vec::from_iter(keys.iter().map(row))),
+        document: Envelope::data(fields.clone()),
+        fields,
         warnings: Vec::new(),
     }
 }

@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod dry_run;
+mod run;
 mod scripting;
+mod sessions;
 
 use std::{
     io::{BufRead, BufReader},
@@ -15,6 +17,24 @@ use tempfile::TempDir;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_tenure");
 const ROOT_TOKEN: &str = "dev-root-canary";
+
+const JOB_HELPERS: &str = r#"
+wait_for() {
+  for _ in $(seq 600); do "$@" >/dev/null 2>&1 && return; sleep 0.1; done
+  echo "timed out waiting for: $*" >&2; return 1
+}
+trap 'jobs -p >jobs; kill $(cat jobs) 2>/dev/null || true' EXIT
+"#;
+/// Creates the AppRole `app`, whose role ID is `app` and whose policy allows reading `secret/app`.
+const APPROLE: &str = r#"{
+echo 'path "secret/data/app" { capabilities = ["read"] }' | tenure policy write app -
+tenure auth enable approle
+tenure write auth/approle/role/app role_id=app token_policies=app
+tenure write -f -field=secret_id auth/approle/role/app/secret-id >secret-id
+echo app >role-id
+tenure kv put secret/app password=canary
+} >/dev/null
+"#;
 
 /// A dev server on a free loopback port. It is killed on drop.
 struct DevServer {
@@ -79,6 +99,11 @@ impl DevServer {
         let (stdout, stderr) = (stdout.unwrap(), stderr.unwrap());
         assert!(output.status.success(), "{script}\n{stdout}\n{stderr}");
         stdout
+    }
+
+    /// Runs a script that can also use `wait_for COMMAND…`, and that kills its jobs when it exits.
+    fn run_with_jobs(&self, script: &str) -> String {
+        self.run(&format!("{JOB_HELPERS}{script}"))
     }
 
     /// Runs a script that must exit with `code` and print `message` to standard error.

@@ -10,6 +10,9 @@ use zeroize::Zeroizing;
 
 use crate::limits::SECRET_FILE_BYTES_MAX;
 
+/// Starts a path that names an environment variable instead of a file.
+pub(crate) const VARIABLE_SCHEME: &str = "env://";
+
 /// A file that holds a secret, and the last value read from it.
 #[derive(Clone, Debug)]
 pub(super) struct SecretFile {
@@ -29,6 +32,14 @@ impl Eq for SecretFile {}
 impl SecretFile {
     pub(super) fn new(path: PathBuf) -> Self {
         Self { path, cached: None }
+    }
+
+    /// Returns a source without a file, which always yields `secret`.
+    pub(super) fn from_secret(secret: Secret) -> Self {
+        Self {
+            path: PathBuf::new(),
+            cached: Some(secret),
+        }
     }
 
     /// Returns the file's secret, or the cached one if the file cannot be read.
@@ -69,6 +80,13 @@ impl SecretFile {
 
 /// Reads a secret. Returns `None` if the file is missing or empty.
 pub(in crate::auth) fn read(path: &Path) -> Result<Option<Secret>, String> {
+    if let Some(name) = path
+        .to_str()
+        .and_then(|path| path.strip_prefix(VARIABLE_SCHEME))
+    {
+        let value = Zeroizing::new(std::env::var(name).unwrap_or_default());
+        return Ok(Some(Secret::new(text::trim(&value))).filter(|secret| !secret.is_empty()));
+    }
     let file = match std::fs::File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),

@@ -11,7 +11,7 @@ mod kubernetes;
 mod secret_file;
 mod token_file;
 
-use tenure_client::Client;
+use tenure_client::{Client, Secret};
 use tenure_edge::config::keys::KeyTable;
 use tenure_edge::config::{ConfigError, Section};
 
@@ -19,6 +19,7 @@ use self::approle::Approle;
 use self::aws::Aws;
 use self::cert::Cert;
 pub(crate) use self::common::LoginCredentials;
+pub(crate) use self::files::VARIABLE_SCHEME;
 pub(super) use self::files::read as read_secret;
 use self::jwt::Jwt;
 use self::kubernetes::Kubernetes;
@@ -90,6 +91,21 @@ impl Method {
                 Err(section.error("type", format!("{kind:?} {problem}")))
             }
         }
+    }
+
+    /// Returns the method that uses this token.
+    pub(super) fn from_token(token: Secret) -> Self {
+        Self::TokenFile(TokenFile::from_token(token))
+    }
+
+    /// Returns whether the method creates its tokens, instead of being given them.
+    pub(crate) fn issues_tokens(&self) -> bool {
+        !matches!(self, Self::TokenFile(_))
+    }
+
+    /// Returns whether failed logins lock out the user or role.
+    pub(super) fn has_lockout(&self) -> bool {
+        matches!(self, Self::Approle(_) | Self::Userpass(_))
     }
 
     /// Returns the current credentials. `client` has no token.

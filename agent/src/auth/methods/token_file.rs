@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use tenure_client::Secret;
 use tenure_edge::config::keys::UnsupportedKey::Ignored;
 use tenure_edge::config::keys::{KeyTable, PATH, key, required};
 use tenure_edge::config::{ConfigError, Section};
@@ -34,6 +35,12 @@ pub struct TokenFile {
 }
 
 impl TokenFile {
+    pub(super) fn from_token(token: Secret) -> Self {
+        Self {
+            token: SecretFile::from_secret(token),
+        }
+    }
+
     pub(super) fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with_table(&TOKEN_FILE);
         let path = required_string(&mut section, "token_file_path")?;

@@ -30,7 +30,7 @@ pub fn to_text(bytes: &[u8]) -> String {
     text
 }
 
-pub(super) fn from_text(text: &str) -> Vec<u8> {
+pub fn from_text(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     for character in text.chars() {
         match raw_byte(character) {

@@ -67,7 +67,7 @@ fn read_exact(raw: &RawValue, depth: usize) -> Option<Value> {
     })
 }
 
-pub(super) fn write(value: &Value, pretty: bool, escape: bool) -> Result<String, String> {
+pub(crate) fn write(value: &Value, pretty: bool, escape: bool) -> Result<String, String> {
     let mut out = Writer {
         text: String::new(),
         pretty,

@@ -36,6 +36,7 @@ use gotmpl::Template;
 use gotmpl::parse::{ListNode, Pos};
 use tenure_core::types::UnixMillis;
 
+pub(super) use self::bytes::from_text;
 pub use self::bytes::to_text;
 pub use self::options::TemplateOptions;
 use self::pass::RenderPass;

@@ -16,6 +16,8 @@ use super::value::{Entries, Map, Value};
 pub enum Query {
     /// `secret` with only a path.
     Read(String),
+    /// A secret of `tenure run`. Its `Data` has the same shape for both kv versions.
+    Fields(String),
     /// `secret` with parameters, which makes it a write.
     Write(String, BTreeMap<String, String>),
     /// `pkiCert`. Each destination has its own certificate.
@@ -44,6 +46,7 @@ impl fmt::Display for Query {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Read(path)
+            | Self::Fields(path)
             | Self::Write(path, _)
             | Self::List(path)
             | Self::Certificate { path, .. } => f.write_str(path),

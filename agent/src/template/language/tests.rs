@@ -34,7 +34,7 @@ fn fake_fetch(secrets: &BTreeMap<String, &RawValue>, query: &Query) -> Value {
         Query::Write(path, _) | Query::Certificate { path, .. } => {
             panic!("unexpected write to {path}")
         }
-        Query::Read(path) => {
+        Query::Read(path) | Query::Fields(path) => {
             let data = path
                 .rsplit(['/', '?'])
                 .find_map(|part| secrets.get(part))

@@ -89,7 +89,7 @@ async fn list_keys(
 ) -> Result<u8, Failure> {
     let location = args.resolve(context).await?;
     let path = location.path("metadata");
-    list::show(depth, &location.client, &path, &args.common, context).await
+    list::show(depth, false, &location.client, &path, &args.common, context).await
 }
 
 async fn enable_versioning(args: MountArgs, context: &mut Context<'_>) -> Result<u8, Failure> {

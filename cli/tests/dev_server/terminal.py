@@ -1,0 +1,56 @@
+"""Types `tenure run` commands into an interactive shell, and checks its job control."""
+
+import os
+import pty
+import select
+import signal
+import subprocess
+from pathlib import Path
+
+PROGRAM = """
+import os, signal, sys
+signal.signal(signal.SIGINT, lambda *_: os.write(1, b"interrupted\\n"))
+signal.signal(signal.SIGCONT, lambda *_: os.write(1, b"continued\\n"))
+print(os.environ["A"], "foreground", os.tcgetpgrp(0) == os.getpgrp(), flush=True)
+while (line := sys.stdin.readline().strip()) != "quit":
+    print("read", line, flush=True)
+sys.exit(5)
+"""
+RUN = "tenure run -restart -env A=secret/app#k -- python3 program.py"
+
+
+def expect(keys: str, text: str) -> str:
+    """Types `keys`, and returns the output up to `text`."""
+    os.write(terminal, keys.encode())
+    output = b""
+    while not output.endswith(text.encode()):
+        assert select.select([terminal], [], [], 60)[0], f"no {text!r} in {output!r}"
+        output += os.read(terminal, 1)
+    return output.decode()
+
+
+Path("program.py").write_text(PROGRAM)
+shell, terminal = pty.fork()
+if shell == 0:
+    os.execvpe("bash", ["bash", "--norc", "--noediting", "-i"], {**os.environ, "PS1": "prompt>"})
+try:
+    expect("", "prompt>")
+    expect(RUN + "\n", "one foreground True")
+    expect("a\n", "read a")
+    # Ctrl-C reaches the program once, and does not end it.
+    expect("\x03", "interrupted")
+    assert "interrupted" not in expect("b\n", "read b")
+    # Ctrl-Z suspends the whole job.
+    assert "Stopped" in expect("\x1a", "prompt>")
+    expect("fg\n", "continued")
+    expect("c\n", "read c")
+    subprocess.run(["tenure", "kv", "put", "secret/app", "k=two"], check=True)
+    expect("", "two foreground True")
+    expect("quit\n", "prompt>")
+    expect("echo code $?\n", "code 5")
+    # In a pipeline, the program gets the terminal when it reads. The script then gets it back.
+    expect(f"sh -c '{RUN} | cat; read line; echo script $line'\n", "two foreground False")
+    expect("d\n", "read d")
+    expect("quit\ne\n", "script e")
+finally:
+    os.kill(shell, signal.SIGHUP)
