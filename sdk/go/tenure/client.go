@@ -25,7 +25,7 @@ type Client struct {
 	token     Secret
 	// session supplies the token instead, if it is set.
 	session *Session
-	// guard is set in the client that a session passes to its auth method.
+	// guard is set in the client that a session passes to its auth method, and in its copies.
 	guard *lockoutGuard
 }
 
@@ -46,7 +46,7 @@ func New(options ...Option) (*Client, error) {
 
 // WithToken returns a copy that shares the connections, and sends another token.
 func (c *Client) WithToken(token Secret) *Client {
-	return &Client{transport: c.transport, token: token}
+	return &Client{transport: c.transport, token: token, guard: c.guard}
 }
 
 // Close closes the connections, and with them all copies of the client, and its sessions, handles

@@ -236,3 +236,27 @@ func TestTheAWSSignature(t *testing.T) {
 	expect(t, signature, "b2ecfe48186787963d0e9e196907d3218ccd3a30167fa6c0035c830229679fa9")
 	expect(t, request.Url, "https://sts.cn-north-1.amazonaws.com.cn/")
 }
+
+func TestAHungNodeIsLeftEvenIfEachDeadlineIsShorterThanAnAttempt(t *testing.T) {
+	t.Parallel()
+	// Unlike hang, this does not respond at the call's deadline.
+	released := make(chan struct{})
+	defer close(released)
+	hung := newFake(t).on("KvService/GetSecret", script{func(proto.Message) any { <-released; return sealed }})
+	other := newFake(t).on("KvService/GetSecret", secretVersion(1))
+	kv := newClient(t, hung.address+","+other.address).KV("")
+	short, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	expectError(t, errorOf(kv.Get(short, "a")), context.DeadlineExceeded)
+	hung.on("KvService/GetSecret", secretVersion(2))
+	expect(t, must(kv.Get(ctx, "a")).Version, 1)
+}
+
+func TestADecodingErrorHasNoValue(t *testing.T) {
+	data := Data{"pin": json.Number("987654"), "key": "canary"}
+	err := data.Decode(new(struct{ Pin int8 }))
+	expectMessage(t, err, "int8")
+	expect(t, strings.Contains(err.Error(), "987654"), false)
+	expectMessage(t, data.Decode(new(struct{ Key time.Time })), "failed to decode")
+	expect(t, errors.As(err, new(*json.UnmarshalTypeError)), true)
+}

@@ -162,6 +162,15 @@ func interrupted(ctx context.Context, activity string) *Error {
 	return &Error{Code: codes.DeadlineExceeded, Message: "timed out while " + activity, cause: context.DeadlineExceeded}
 }
 
+// interruptedAfter is like interrupted, and also names the activity's last failure, if any.
+func interruptedAfter(ctx context.Context, activity string, last error) *Error {
+	e := interrupted(ctx, activity)
+	if last != nil {
+		e.Message += ": " + last.Error()
+	}
+	return e
+}
+
 // maybeApplied reports whether a failed call may have taken effect.
 func maybeApplied(err error) bool {
 	var e *Error

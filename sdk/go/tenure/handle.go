@@ -132,7 +132,8 @@ func (h *Handle[T]) wait(ctx context.Context) (*entry[T], error) {
 	for {
 		_, sessionChanged, _ := h.session.state()
 		current, changed, err := h.state()
-		if expired, ok := err.(expiredError); !ok || (expired.cause != nil && !IsTransient(expired.cause)) {
+		expired, ok := err.(expiredError)
+		if !ok || (expired.cause != nil && !IsTransient(expired.cause)) {
 			return current, err
 		}
 		select {
@@ -140,7 +141,7 @@ func (h *Handle[T]) wait(ctx context.Context) (*entry[T], error) {
 		case <-sessionChanged:
 		case <-h.scope.ctx.Done():
 		case <-ctx.Done():
-			return current, expiredError{interrupted(ctx, "waiting for the replacement")}
+			return current, expiredError{interruptedAfter(ctx, "waiting for the replacement", expired.cause)}
 		}
 	}
 }

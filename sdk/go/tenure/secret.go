@@ -68,9 +68,23 @@ func decodeJSON(encoded []byte, target any) error {
 	decoder := json.NewDecoder(bytes.NewReader(encoded))
 	decoder.UseNumber()
 	if err := decoder.Decode(target); err != nil {
-		return fmt.Errorf("tenure: failed to decode the response's data: %w", err)
+		return decodeError{err}
 	}
 	return nil
+}
+
+// decodeError omits the message of its cause, which can quote a secret value.
+type decodeError struct{ cause error }
+
+func (e decodeError) Unwrap() error { return e.cause }
+
+func (e decodeError) Error() string {
+	const prefix = "tenure: failed to decode the response's data: "
+	var mismatch *json.UnmarshalTypeError
+	if errors.As(e.cause, &mismatch) {
+		return fmt.Sprintf("%sthe field %q is not a valid %v", prefix, mismatch.Field, mismatch.Type)
+	}
+	return fmt.Sprintf("%s%T; use errors.Unwrap for details, which can contain a secret", prefix, e.cause)
 }
 
 // encodeObject encodes a struct or a map. A nil value is an empty object.

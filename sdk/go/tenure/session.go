@@ -121,11 +121,7 @@ func (s *Session) validLogin(ctx context.Context) (*login, error) {
 		case <-changed:
 		case <-s.scope.ctx.Done():
 		case <-ctx.Done():
-			failure := interrupted(ctx, "the session was logging in again")
-			if err != nil {
-				failure.Message += ": " + err.Error()
-			}
-			return nil, failure
+			return nil, interruptedAfter(ctx, "the session was logging in again", err)
 		}
 	}
 }
@@ -248,9 +244,13 @@ func (l *login) watchRevocations(ctx context.Context, accessor string, tried cha
 	defer watch.Close()
 	watch.stream.timeout = l.client.transport.attemptTimeout
 	for delays := (backoff{firstRetry}); ; {
+		resumed := watch.request.StartRevision != nil
 		message, err := watch.Next()
 		switch {
 		case err == nil:
+			if !resumed {
+				l.checkLeases(ctx)
+			}
 			for _, event := range message.Events {
 				if life, ok := l.leases.Load(event.GetLeaseId()); ok {
 					life.(*lifetime).invalidate()
@@ -264,7 +264,7 @@ func (l *login) watchRevocations(ctx context.Context, accessor string, tried cha
 			return
 		case errors.Is(err, ErrCompacted):
 			watch.request.StartRevision = nil
-		case !IsTransient(err) && !errors.Is(err, ErrUntrustedServer):
+		case isRejection(err):
 			l.client.transport.log.Debug("stopped watching the token for revocations", "error", err)
 			return
 		}
@@ -273,4 +273,16 @@ func (l *login) watchRevocations(ctx context.Context, accessor string, tried cha
 			return
 		}
 	}
+}
+
+// checkLeases finds the leases that were revoked, or lost in a restore, while there was no watch.
+func (l *login) checkLeases(ctx context.Context) {
+	l.leases.Range(func(id, life any) bool {
+		lease, err := l.client.LookupLease(ctx, id.(string))
+		// A revoked lease has no TTL until its credential has been deleted.
+		if errors.Is(err, ErrNotFound) || (err == nil && lease.TTL == 0) {
+			life.(*lifetime).invalidate()
+		}
+		return true
+	})
 }

@@ -222,3 +222,102 @@ func TestCloseEndsEveryGoroutine(t *testing.T) {
 		}
 	}
 }
+
+func TestACustomMethodThatCallsLoginDoesNotResendARejectedSecretID(t *testing.T) {
+	t.Parallel()
+	f := newFake(t).on("AuthService/LoginAppRole", loginAs("first", time.Hour), script{wrongLogin})
+	f.on("KvService/GetSecret", script{invalidToken})
+	var attempts atomic.Int32
+	session := must(newClient(t, f.address).NewSession(ctx, AuthFunc(func(ctx context.Context, c *Client) (*TokenInfo, error) {
+		defer attempts.Add(1)
+		return c.Login(ctx, AppRole("role", "secret"))
+	})))
+	expectError(t, errorOf(session.Client().KV("").Get(ctx, "a")), ErrWrongCredentials)
+	eventually(t, "the method is called again", func() bool { return attempts.Load() > 2 })
+	expect(t, len(f.received("AuthService/LoginAppRole")), 2)
+}
+
+func TestARevocationThatTheWatchMissedIsFound(t *testing.T) {
+	t.Parallel()
+	for _, lookup := range []any{failure(codes.NotFound, "LEASE_NOT_FOUND", "no"), &tenurev1.LookupLeaseResponse{}} {
+		f, events, opened := newFake(t), make(chan any, 1), &tenurev1.WatchResponse{Revision: 1}
+		f.on("LeaseService/Watch", script{opened, events}, script{opened, hang})
+		f.on("LeaseService/LookupLease", script{lookup})
+		f.on("CredentialService/IssueDatabaseCredential", leasedUser("a"), leasedUser("b"))
+		users := must(newSession(t, f).MaintainDatabaseCredential(ctx, "", "role"))
+		events <- failure(codes.OutOfRange, "COMPACTED", "no")
+		eventually(t, "the user is replaced", func() bool { user, _ := users.Current(); return user.Username == "b" })
+	}
+}
+
+func TestRevocationsAreWatchedAfterAServerFault(t *testing.T) {
+	t.Parallel()
+	f := newFake(t).on("LeaseService/Watch", script{failure(codes.Internal, "INTERNAL", "no")}, script{hang})
+	newSession(t, f)
+	eventually(t, "the watch is opened again", func() bool { return len(f.received("LeaseService/Watch")) > 1 })
+}
+
+func TestWaitReportsWhyThereIsNoReplacement(t *testing.T) {
+	t.Parallel()
+	f := newFake(t)
+	users, revoke := maintainUsers(t, f)
+	f.on("CredentialService/IssueDatabaseCredential", script{failure(codes.ResourceExhausted, "RATE_LIMITED", "no")})
+	revoke("a")
+	eventually(t, "the replacement fails", func() bool { return users.LastError() != nil })
+	short, cancel := context.WithTimeout(ctx, time.Millisecond)
+	defer cancel()
+	err := errorOf(users.Wait(short))
+	expectError(t, err, context.DeadlineExceeded)
+	expectMessage(t, err, "RATE_LIMITED")
+}
+
+func TestAWatchDeliversNothingAfterAnEventThatItCannotDecode(t *testing.T) {
+	bad := changes("bad", 2, false)
+	bad.Events[0].Data = []byte("[]")
+	f := newFake(t).on("KvService/Watch", script{changes("a", 1, true), bad, changes("c", 3, false), hang})
+	kv := newClient(t, f.address).KV("")
+	// grpc-go chooses at random between a buffered message and the cancellation.
+	for i := 0; i < 30; i++ {
+		watch := kv.Watch(ctx, "")
+		must(watch.Next())
+		expectMessage(t, errorOf(watch.Next()), "failed to decode")
+		expectError(t, errorOf(watch.Next()), ErrClosed)
+	}
+}
+
+func TestAWSCredentialsAreReplacedWithoutARenewal(t *testing.T) {
+	t.Parallel()
+	keys := func(name string, ttl time.Duration) script {
+		return script{&tenurev1.IssueAwsCredentialResponse{AccessKey: name, SecretKey: "key", SessionToken: "session", Arn: "arn",
+			Lease: &tenurev1.CredentialLease{LeaseId: name, LeaseDuration: durationpb.New(ttl)}}}
+	}
+	f := newFake(t).on("CredentialService/IssueAwsCredential", keys("a", time.Second), keys("b", time.Hour))
+	request := AWSRequest{Mount: "m", Role: "r", TTL: time.Hour, RoleARN: "role", RoleSessionName: "name", STS: true}
+	handle := must(newSession(t, f).MaintainAWSCredential(ctx, request))
+	eventually(t, "the keys are replaced", func() bool { keys, _ := handle.Current(); return keys.AccessKey == "b" })
+	got := must(handle.Current())
+	expect(t, []any{got.SecretKey.Expose(), got.SessionToken.Expose(), got.ARN, got.Lease.ID, got.Lease.TTL}, "[key session arn b 1h0m0s]")
+	calls := f.received("CredentialService/IssueAwsCredential")
+	first, sent := calls[0].request.(*tenurev1.IssueAwsCredentialRequest), calls[1].request.(*tenurev1.IssueAwsCredentialRequest)
+	expect(t, []any{sent.Mount, sent.Role, sent.Ttl.AsDuration(), sent.RoleArn, sent.RoleSessionName, sent.Sts}, "[m r 1h0m0s role name true]")
+	expect(t, []any{first.RequestId == sent.RequestId, len(f.received("LeaseService/RenewLease"))}, "[false 0]")
+}
+
+func TestAStaticRoleFollowsItsRotation(t *testing.T) {
+	t.Parallel()
+	const get = "CredentialService/GetStaticCredential"
+	password := func(password string) script {
+		return script{&tenurev1.GetStaticCredentialResponse{Credential: &tenurev1.StaticCredential{Username: "app", Password: password}}}
+	}
+	events := make(chan any, 1)
+	f := newFake(t).on(get, password("old")).on("KvService/Watch", script{changes("reports", 1, true), events})
+	updates := must(newSession(t, f).TrackStaticCredential(ctx, "", "reports")).Updates(ctx)
+	expect(t, (<-updates).Password.Expose(), "old")
+	eventually(t, "the role is read again", func() bool { return len(f.received(get)) > 1 })
+	f.on(get, password("new"))
+	events <- changes("reports", 2, false)
+	user := <-updates
+	expect(t, []string{user.Username, user.Password.Expose()}, "[app new]")
+	read, watch := f.received(get)[0].request.(*tenurev1.GetStaticCredentialRequest), f.received("KvService/Watch")[0].request.(*tenurev1.KvServiceWatchRequest)
+	expect(t, []any{read.Mount, read.Role, watch.Mount, watch.Path, watch.OmitData}, "[database reports database reports true]")
+}

@@ -5,9 +5,11 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"io"
 )
 
-// ConnectorFunc returns a driver's connector for one database user.
+// ConnectorFunc returns a driver's connector for one database user. It is called for every
+// connection. If the result is an [io.Closer], it is closed with that connection.
 type ConnectorFunc func(user DatabaseCredential) (driver.Connector, error)
 
 // OpenDB returns a pool that uses [NewConnector]. It also limits the age of connections to a quarter
@@ -39,7 +41,14 @@ func NewConnector(users *Handle[DatabaseCredential], connect ConnectorFunc) (dri
 	if err != nil {
 		return nil, err
 	}
+	defer closeConnector(first)
 	return &connector{users, connect, first.Driver()}, nil
+}
+
+func closeConnector(c driver.Connector) {
+	if closer, ok := c.(io.Closer); ok {
+		_ = closer.Close()
+	}
 }
 
 type connector struct {
@@ -60,10 +69,11 @@ func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		conn := &leasedConn{users: c.users, user: user}
+		conn := &leasedConn{users: c.users, user: user, connector: inner}
 		if conn.Conn, err = inner.Connect(ctx); err == nil {
 			return conn, nil
 		}
+		closeConnector(inner)
 		// The user may have been revoked, or its password rotated, during the attempt.
 		if retried || conn.isCurrent() {
 			return nil, err
@@ -75,8 +85,16 @@ func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 // interfaces of package driver, or behaves as database/sql does without them.
 type leasedConn struct {
 	driver.Conn
-	users *Handle[DatabaseCredential]
-	user  *entry[DatabaseCredential]
+	users     *Handle[DatabaseCredential]
+	user      *entry[DatabaseCredential]
+	connector driver.Connector
+	// transaction is the context of the last transaction, until the connection returns to the pool.
+	transaction context.Context
+}
+
+func (c *leasedConn) Close() error {
+	defer closeConnector(c.connector)
+	return c.Conn.Close()
 }
 
 func (c *leasedConn) isCurrent() bool {
@@ -89,8 +107,15 @@ func (c *leasedConn) Unwrap() driver.Conn { return c.Conn }
 
 // IsValid is called when the connection returns to the pool.
 func (c *leasedConn) IsValid() bool {
-	inner, ok := c.Conn.(driver.Validator)
-	return c.isCurrent() && (!ok || inner.IsValid())
+	inner, validates := c.Conn.(driver.Validator)
+	_, resets := c.Conn.(driver.SessionResetter)
+	canceled := c.transaction != nil && c.transaction.Err() != nil
+	c.transaction = nil
+	// database/sql reuses the connection of a canceled transaction only if the driver has both methods.
+	if canceled && !(validates && resets) {
+		return false
+	}
+	return c.isCurrent() && (!validates || inner.IsValid())
 }
 
 // ResetSession is called when the connection leaves the pool.
@@ -140,6 +165,7 @@ func (c *leasedConn) PrepareContext(ctx context.Context, query string) (driver.S
 }
 
 func (c *leasedConn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx, error) {
+	c.transaction = ctx
 	if inner, ok := c.Conn.(driver.ConnBeginTx); ok {
 		return inner.BeginTx(ctx, options)
 	}

@@ -21,7 +21,8 @@ type databaseUser struct {
 }
 
 func (d *database) connector(user DatabaseCredential) (driver.Connector, error) {
-	return databaseUser{d, user.Username}, nil
+	// Close belongs to the connection.
+	return struct{ driver.Connector }{databaseUser{d, user.Username}}, nil
 }
 
 func (u databaseUser) record(event string) error {
@@ -66,4 +67,43 @@ func TestThePoolMovesToTheNextUserBetweenTransactions(t *testing.T) {
 	expectMessage(t, errorOf(db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})), "read-only")
 	_ = users.Close()
 	expectError(t, db.Ping(), ErrClosed)
+}
+
+// database/sql does this for a driver that cannot check its connections.
+func TestTheConnectionOfACanceledTransactionIsDiscarded(t *testing.T) {
+	users, _ := maintainUsers(t, newFake(t))
+	var d database
+	db := must(OpenDB(users, d.connector))
+	defer db.Close()
+	for _, commit := range []bool{true, false} {
+		canceled, cancel := context.WithCancel(ctx)
+		if tx := must(db.BeginTx(canceled, nil)); commit {
+			expect(t, tx.Commit(), nil)
+		}
+		cancel()
+		eventually(t, "the transaction ends", func() bool { return db.Stats().InUse == 0 })
+		must(db.Exec("next"))
+	}
+	expect(t, d.log, "[a:connect a:begin a:commit a:next a:begin a:rollback a:close a:connect a:next]")
+}
+
+// closingConnector counts the connectors that are open.
+type closingConnector struct {
+	driver.Connector
+	open *int
+}
+
+func (c closingConnector) Close() error { *c.open--; return nil }
+
+func TestTheDriversConnectorsAreClosed(t *testing.T) {
+	users, _ := maintainUsers(t, newFake(t))
+	open := 0
+	db := must(OpenDB(users, func(user DatabaseCredential) (driver.Connector, error) {
+		open++
+		return closingConnector{databaseUser{new(database), user.Username}, &open}, nil
+	}))
+	must(db.Exec("one"))
+	expect(t, open, 1)
+	expect(t, db.Close(), nil)
+	expect(t, open, 0)
 }

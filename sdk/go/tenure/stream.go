@@ -54,6 +54,10 @@ func (s *resumingStream) next(request, response proto.Message) (first bool, err 
 }
 
 func (s *resumingStream) receive(request, response proto.Message) (first bool, err error) {
+	// A canceled stream can still return buffered messages.
+	if err := s.ctx.Err(); err != nil {
+		return false, err
+	}
 	if s.stream != nil {
 		err := s.node.convert(streamError(s.stream.RecvMsg(response)), true)
 		if err == nil {

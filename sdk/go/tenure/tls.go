@@ -24,7 +24,7 @@ func (s *Session) NewTLSSource(ctx context.Context, request CertificateRequest) 
 	if err != nil {
 		return nil, err
 	}
-	trust, err := newTrustStore(ctx, certificates.scope, s.anonymous, request.mount())
+	trust, err := newTrustStore(ctx, certificates, s.anonymous, request.mount())
 	if err != nil {
 		_ = certificates.Close()
 		return nil, err
@@ -40,14 +40,28 @@ func (s *TLSSource) Certificates() *Handle[Certificate] { return s.certificates 
 
 // GetCertificate is for the field of that name in a configuration of your own, such as that of a
 // server that does not authenticate its clients.
-func (s *TLSSource) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	certificate, err := s.certificates.Wait(context.Background())
-	return certificate.TLS(), err
+func (s *TLSSource) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if hello == nil {
+		hello = &tls.ClientHelloInfo{}
+	}
+	return s.wait(hello.Context())
 }
 
 // GetClientCertificate is for the field of that name in a configuration of your own.
-func (s *TLSSource) GetClientCertificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-	return s.GetCertificate(nil)
+func (s *TLSSource) GetClientCertificate(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	if request == nil {
+		request = &tls.CertificateRequestInfo{}
+	}
+	return s.wait(request.Context())
+}
+
+// wait returns the certificate. ctx is nil if the caller is not a handshake.
+func (s *TLSSource) wait(ctx context.Context) (*tls.Certificate, error) {
+	if ctx == nil {
+		ctx = context.Background()
+	}
+	certificate, err := s.certificates.Wait(ctx)
+	return certificate.TLS(), err
 }
 
 // ServerConfig returns a configuration that requires a client certificate from the mount. If names

@@ -1,6 +1,7 @@
 package tenure
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -190,4 +191,42 @@ func TestABadCertificateOnOneNodeIsSkipped(t *testing.T) {
 	good := newFake(t).on("KvService/GetSecret", script{sealed}, secretVersion(1))
 	client := newClient(t, strings.Replace(bad.address, "http", "https", 1)+","+good.address)
 	expect(t, must(client.KV("").Get(ctx, "a")).Version, 1)
+}
+
+func TestACertificateIsReplacedWhenItsIssuerIsDeleted(t *testing.T) {
+	t.Parallel()
+	f := newFake(t)
+	mountPKI(f, time.Hour, newIdentity(nil, "deleted", time.Hour))
+	source := must(newSession(t, f).NewTLSSource(ctx, CertificateRequest{Role: "role"}))
+	mountPKI(f, time.Hour, newIdentity(nil, "next", time.Hour))
+	source.trust.wanted <- struct{}{}
+	eventually(t, "the certificate is replaced", func() bool {
+		return must(source.Certificates().Current()).Leaf.Issuer.CommonName == "next"
+	})
+	clientErr, serverErr := handshake(source.ClientConfig("service"), source.ServerConfig())
+	expect(t, []any{clientErr, serverErr, len(f.received("SecretsService/Write"))}, []any{nil, nil, 2})
+}
+
+func TestACanceledHandshakeStopsWaitingForACertificate(t *testing.T) {
+	t.Parallel()
+	f := newFake(t)
+	mountPKI(f, time.Hour, newIdentity(nil, "own", time.Hour))
+	source := must(newSession(t, f).NewTLSSource(ctx, CertificateRequest{Role: "role"}))
+	f.on("SecretsService/Write", script{hang})
+	current, _, _ := source.certificates.state()
+	current.lifetimes[0].invalidate()
+
+	canceled, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var waited error
+	config := &tls.Config{GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		cancel()
+		waited = errorOf(source.GetCertificate(hello))
+		return nil, waited
+	}}
+	client, server := net.Pipe()
+	defer client.Close()
+	go func() { _ = tls.Client(client, source.ClientConfig("service")).Handshake() }()
+	_ = tls.Server(server, config).HandshakeContext(canceled)
+	expectError(t, waited, context.Canceled)
 }

@@ -163,6 +163,10 @@ func (t *transport) retry(ctx context.Context, repeatable bool, send func(contex
 		case err.Reason == "" && t.scope.closed():
 			return fail(clientClosed())
 		case err.Reason == "" && ctx.Err() != nil:
+			// Leave a node that used up the whole deadline, or calls with short deadlines never would.
+			if count == 1 && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				t.failOver(n)
+			}
 			return fail(explain(ctx, last))
 		case err.untrusted:
 			untrusted = err

@@ -29,18 +29,22 @@ type trustStore struct {
 	next atomic.Pointer[chan struct{}]
 }
 
-func newTrustStore(ctx context.Context, owner *scope, client *Client, mount string) (*trustStore, error) {
-	t := &trustStore{scope: owner, client: client, mount: mount, wanted: make(chan struct{}, 1)}
+// newTrustStore returns a store that is refreshed until own, the handle of the local certificate, is closed.
+func newTrustStore(ctx context.Context, own *Handle[Certificate], client *Client, mount string) (*trustStore, error) {
+	t := &trustStore{scope: own.scope, client: client, mount: mount, wanted: make(chan struct{}, 1)}
 	if err := t.load(ctx); err != nil {
 		return nil, err
 	}
 	first := make(chan struct{})
 	t.next.Store(&first)
-	owner.spawn(func(ctx context.Context) {
+	t.scope.spawn(func(ctx context.Context) {
 		for sleep(ctx, trustRefreshInterval, t.wanted) {
 			next := make(chan struct{})
 			done := t.next.Swap(&next)
-			if err := t.load(ctx); err != nil && ctx.Err() == nil {
+			current, _, _ := own.state()
+			if err := t.load(ctx); err == nil {
+				t.replaceIfUntrusted(current)
+			} else if ctx.Err() == nil {
 				client.transport.log.Warn("failed to refresh the trusted CA certificates", "error", err)
 			}
 			close(*done)
@@ -48,6 +52,15 @@ func newTrustStore(ctx context.Context, owner *scope, client *Client, mount stri
 		}
 	})
 	return t, nil
+}
+
+// replaceIfUntrusted starts the replacement of a certificate whose issuer was deleted, because
+// peers reject it.
+func (t *trustStore) replaceIfUntrusted(certificate *entry[Certificate]) {
+	options := x509.VerifyOptions{Roots: t.roots.Load(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	if _, err := certificate.value.Leaf.Verify(options); errors.As(err, new(x509.UnknownAuthorityError)) {
+		certificate.lifetimes[0].markDue()
+	}
 }
 
 // load reads the issuers, which needs no token. They stay unchanged during an outage.
