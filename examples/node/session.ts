@@ -31,6 +31,7 @@ export class Session {
         return this.scheduleRenewal(ttlOf(auth));
       } catch (error) {
         if (!OUTAGE.includes((error as ServiceError).code)) throw error;
+        console.warn("failed to log in; retrying:", (error as ServiceError).message);
         await sleep(500);
       }
     }
