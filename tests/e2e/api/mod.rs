@@ -2,8 +2,10 @@
 
 mod compression;
 mod extreme_values;
+mod field_values;
 mod health;
 mod invalid_input;
+mod not_found;
 mod reflection;
 pub mod request_fields;
 mod request_ids;

@@ -20,6 +20,7 @@ fn routes_and_fields() {
         let root = cluster.root();
         let mut api = RoundRobinHttp::connect(&cluster, root.expose()).await?;
         settings_read_back_as_written(&mut api).await?;
+        responses_have_the_fields_that_typed_clients_require(&mut api).await?;
         names_can_contain_slashes(&mut api).await?;
         legacy_lease_paths_work(&mut api).await?;
         wrapped_secret_id_has_its_accessor(&cluster, &mut api).await?;
@@ -52,6 +53,30 @@ async fn settings_read_back_as_written(api: &mut RoundRobinHttp) -> TestResult {
         let expected = json!({ "data": settings }).to_string();
         api.check(("GET", path, "", 200, &expected)).await?;
     }
+    Ok(())
+}
+
+async fn responses_have_the_fields_that_typed_clients_require(
+    api: &mut RoundRobinHttp,
+) -> TestResult {
+    let (transit, plaintext) = (r#"{"type":"transit"}"#, r#"{"plaintext":"aGk="}"#);
+    api.check(("POST", "sys/mounts/team/keys", transit, 204, "")).await?;
+    for (method, path, body, mount_type) in [
+        ("POST", "team/keys/encrypt/a", plaintext, "transit"),
+        ("LIST", "team/keys/keys/", "", "transit"),
+        ("GET", "auth/approle/role/r", "", "approle"),
+        ("GET", "identity/entity/name/e", "", "identity"),
+    ] {
+        let expected = json!({ "mount_type": mount_type }).to_string();
+        api.check((method, path, body, 200, &expected)).await?;
+    }
+    let supported = r#"{"data":{"deprecation_status":"supported"}}"#;
+    for path in ["sys/mounts/team/keys", "sys/auth/approle"] {
+        api.check(("GET", path, "", 200, supported)).await?;
+    }
+    let status = api.send("GET", "sys/seal-status", "").await?;
+    let date = status.text("/build_date")?;
+    ensure!(date.parse::<prost_types::Timestamp>().is_ok(), "build_date: {date}");
     Ok(())
 }
 
