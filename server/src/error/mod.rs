@@ -260,3 +260,26 @@ impl From<Error> for Status {
         error_status_with_details(code, reason, &message, applied, metadata, retry_after)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn message_at(reason: &'static str, path: &str) -> String {
+        let error = Error::new(Code::NotFound, reason, "missing");
+        error.at_path(path).message
+    }
+
+    #[test]
+    fn only_errors_about_a_path_name_it() {
+        assert_eq!(message_at("NO_ROUTE", "a/b"), "missing (a/b)");
+        assert_eq!(message_at("TOKEN_NOT_FOUND", "a/b"), "missing");
+    }
+
+    #[test]
+    fn a_long_path_is_truncated_between_characters() {
+        let path = format!("a{}", "é".repeat(DENIAL_PART_BYTES_MAX));
+        let kept = "é".repeat((DENIAL_PART_BYTES_MAX - 1) / 2);
+        assert_eq!(message_at("NO_ROUTE", &path), format!("missing (a{kept})"));
+    }
+}

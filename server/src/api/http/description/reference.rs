@@ -3,8 +3,10 @@
 
 use std::{env, fmt::Write, fs, path::Path};
 
-use tenure_backends::fields::{Field, FieldKind};
-use tenure_core::types::ClusterVersion;
+use tenure_backends::{
+    fields::{Field, FieldKind},
+    help::released_version,
+};
 
 use super::{EndpointDescription, routes, schema::default_value};
 use crate::api::http::{Operation, route_table};
@@ -121,13 +123,8 @@ fn help(field: &Field) -> String {
     for name in field.legacy_names {
         write!(help, " Deprecated name: `{name}`.").unwrap();
     }
-    if field.min_cluster_version > ClusterVersion::V1 {
-        write!(
-            help,
-            " Needs cluster version {}.",
-            field.min_cluster_version.get()
-        )
-        .unwrap();
+    if let Some(version) = released_version(field.min_cluster_version) {
+        write!(help, " Requires cluster version {version}.").unwrap();
     }
     help
 }

@@ -1,7 +1,10 @@
 //! Converts field declarations to OpenAPI schemas.
 
 use serde_json::{Value, json};
-use tenure_backends::fields::{Field, FieldKind};
+use tenure_backends::{
+    fields::{Field, FieldKind},
+    help::released_version,
+};
 use tenure_core::types::ClusterVersion;
 
 /// Returns the schema of an object with these fields.
@@ -43,7 +46,7 @@ pub(super) fn query_parameters(fields: &[Field]) -> Vec<Value> {
 
 /// Records the cluster version that a field or backend needs, unless every cluster has it.
 pub(super) fn add_cluster_version(object: &mut Value, version: ClusterVersion) {
-    if version > ClusterVersion::V1 {
+    if let Some(version) = released_version(version) {
         object["x-tenure-cluster-version"] = version.get().into();
     }
 }
@@ -67,6 +70,7 @@ fn schemas_by_name(field: &Field) -> impl Iterator<Item = (&'static str, Value)>
 pub(super) fn default_value(field: &Field) -> Option<Value> {
     Some(match serde_json::from_str(field.default?).ok()? {
         Value::Number(seconds) if field.kind == FieldKind::Duration => format!("{seconds}s").into(),
+        Value::Number(number) if field.kind == FieldKind::Text => number.to_string().into(),
         value => value,
     })
 }

@@ -1,49 +1,67 @@
-//! Checks that each route reads exactly the fields that it declares.
+//! Checks that each route does what its field declarations say.
 
-use serde_json::json;
+use prost::Message;
+use serde_json::{Value, json};
 use tenure_backends::fields::{Field, FieldKind};
 
 use super::*;
 use crate::api::http::route_table::RouteEntry;
 
-/// Parses a request to a route, and returns its warnings.
-pub(super) fn parse(entry: &'static RouteEntry, input: Input) -> Result<Vec<String>, Error> {
+/// Parses a request to a route, and returns the encoded message and the warnings.
+pub(super) fn parse(
+    entry: &'static RouteEntry,
+    input: Input,
+) -> Result<(Vec<u8>, Vec<String>), Error> {
     let mut input = Input {
         declared: &entry.fields,
         unsupported: entry.route.unsupported,
         ..input
     };
-    match (entry.handler, entry.route.pattern) {
-        (Handler::Call(call), _) => drop((call.parse)(&mut input)?),
-        (_, "/v1/sys/init") => drop(sys::init_request(&input.fields)?),
-        (_, "/v1/sys/unseal") => drop(sys::unseal_request(&input.fields)?),
-        (_, "/v1/sys/storage/raft/join") => drop(sys::join_request(&input.fields)?),
-        _ => {}
-    }
-    input.review()
+    let message = match (entry.handler, entry.route.pattern) {
+        (Handler::Call(call), _) => (call.parse)(&mut input)?.encode().to_vec(),
+        (_, "/v1/sys/init") => sys::init_request(&input.fields)?.encode_to_vec(),
+        (_, "/v1/sys/unseal") => sys::unseal_request(&input.fields)?.encode_to_vec(),
+        (_, "/v1/sys/storage/raft/join") => sys::join_request(&input.fields)?.encode_to_vec(),
+        _ => Vec::new(),
+    };
+    Ok((message, input.review()?))
 }
 
-/// Returns whether a route rejects a value that has no field's type, and names the field.
-fn reads(entry: &'static RouteEntry, object: Option<&Field>, name: &str) -> bool {
+fn writes() -> impl Iterator<Item = &'static RouteEntry> {
+    let entries = route_table::table().iter();
+    entries.filter(|entry| entry.route.operation == Operation::Write)
+}
+
+/// Returns the fields of a route's body, and those of each nested object with that object.
+fn objects(entry: &RouteEntry) -> impl Iterator<Item = (Option<&Field>, &[Field])> {
+    let objects = entry.fields.iter().filter(|one| !one.members.is_empty());
+    let objects = objects.map(|object| (Some(object), object.members));
+    objects.chain([(None, &entry.fields[..])])
+}
+
+/// Parses a request that sets one field, and returns the encoded message.
+fn send(
+    entry: &'static RouteEntry,
+    object: Option<&Field>,
+    name: &str,
+    value: Value,
+) -> Result<Vec<u8>, Error> {
     // Fields without which some routes stop parsing.
     let mut body = json!({ "key": "00", "server_id": "a" });
     match object {
-        Some(object) => body[object.name][name] = json!([[]]),
-        None => body[name] = json!([[]]),
+        Some(object) => body[object.name][name] = value,
+        None => body[name] = value,
     }
     let mut input = input(entry.route.pattern, &body.to_string()).unwrap();
     input.captures.clear();
-    let is_type_error = |error: Error| error.message.starts_with(&format!("{name}: must be "));
-    parse(entry, input).is_err_and(is_type_error)
+    parse(entry, input).map(|(message, _)| message)
 }
 
 /// A field that is declared but not read would be ignored without a warning. One that is read but
 /// not declared would be missing from the documentation.
 #[test]
 fn routes_read_exactly_their_declared_fields() {
-    let entries = route_table::table().iter();
-    let writes = Vec::from_iter(entries.filter(|entry| entry.route.operation == Operation::Write));
-    let all_fields = writes.iter().flat_map(|entry| &entry.fields);
+    let all_fields = writes().flat_map(|entry| &entry.fields);
     let all_fields = all_fields.filter(|field| field.kind != FieldKind::Others);
     let all_fields = all_fields.flat_map(|field| std::iter::once(field).chain(field.members));
     let names = all_fields
@@ -51,18 +69,54 @@ fn routes_read_exactly_their_declared_fields() {
         .map(|field| field.name);
     let names = std::collections::BTreeSet::from_iter(names);
     assert!(names.len() > 80, "{}", names.len());
-    for entry in writes {
-        let objects = entry
-            .fields
-            .iter()
-            .filter(|field| !field.members.is_empty());
-        for object in objects.map(Some).chain([None]) {
-            let declared = object.map_or(&entry.fields[..], |object| object.members);
+    for entry in writes() {
+        for (object, declared) in objects(entry) {
             for name in &names {
+                // No field has this type.
+                let is_read = send(entry, object, name, json!([[]]))
+                    .is_err_and(|error| error.message.starts_with(&format!("{name}: must be ")));
                 let is_declared = declared.iter().any(|field| field.has_name(name));
-                let pattern = entry.route.pattern;
-                assert_eq!(reads(entry, object, name), is_declared, "{pattern} {name}");
+                assert_eq!(is_read, is_declared, "{} {name}", entry.route.pattern);
             }
         }
     }
+}
+
+/// A blank or malformed restriction is rejected, or reaches the call, which validates it. It is never
+/// parsed as if the field were empty or omitted.
+#[test]
+fn no_restriction_is_lost_in_parsing() {
+    let blank = json!([" ", "\n", "\u{a0}", ",", [""], [" ", ""], [null]]);
+    let malformed = json!([
+        [[]],
+        [{}],
+        {},
+        -2,
+        0.5,
+        4_294_967_296_u64,
+        "18446744073709551616",
+        "1ms"
+    ]);
+    let (mut checked, mut lost) = (0, Vec::new());
+    for entry in writes() {
+        for (object, declared) in objects(entry) {
+            let restricting = declared.iter().filter(|field| field.restricts);
+            for field in restricting.flat_map(Field::spellings) {
+                checked += 1;
+                let parsed = |value| send(entry, object, field.name, value).ok();
+                let unset = [Value::Null, json!("")].map(|value| parsed(value).unwrap());
+                let mut values = malformed.as_array().unwrap().clone();
+                // As in Vault, a token role drops the blank entries from its lists of names.
+                if field.kind != FieldKind::StringList {
+                    values.extend_from_slice(blank.as_array().unwrap());
+                }
+                for value in values {
+                    if parsed(value.clone()).is_some_and(|message| unset.contains(&message)) {
+                        lost.push(format!("{} {}={value}", entry.route.pattern, field.name));
+                    }
+                }
+            }
+        }
+    }
+    assert!(lost.is_empty() && checked > 50, "{checked}: {lost:#?}");
 }

@@ -81,7 +81,8 @@ fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outc
     let mut input = input(entry.route.pattern, &body.to_string()).ok().unwrap();
     input.captures = captures;
     input.query = QueryParams::from_query(&query).ok().unwrap();
-    declarations::parse(entry, input).map_err(|error| error.message)
+    let (_, warnings) = declarations::parse(entry, input).map_err(|error| error.message)?;
+    Ok(warnings)
 }
 
 /// Returns how an endpoint treats a field: "implemented", "ignored" or "rejected".
