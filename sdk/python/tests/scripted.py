@@ -35,14 +35,17 @@ USER = tenure.Userpass("ann", "canary")
 class ScriptedServer:
     """Plays the next script of a method for each call. The last script repeats."""
 
-    def __init__(self, test: unittest.TestCase, **scripts: list[list[Step]]) -> None:
+    def __init__(
+        self, test: unittest.TestCase, port: int = 0, /, **scripts: list[list[Step]]
+    ) -> None:
         self.scripts = scripts
         self.requests: dict[str, list[bytes]] = {name: [] for name in scripts}
         self.tokens: dict[str, list[str]] = {name: [] for name in scripts}
         self.calls: list[grpc.ServicerContext] = []
         handlers: list[Any] = [self]
         server = grpc.server(ThreadPoolExecutor(4), handlers)
-        self.address = f"http://127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+        port = server.add_insecure_port(f"127.0.0.1:{port}")
+        self.address = f"http://127.0.0.1:{port}"
         server.start()
         test.addCleanup(server.stop, 0)
 

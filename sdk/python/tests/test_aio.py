@@ -6,6 +6,7 @@ import asyncio
 import inspect
 import threading
 from collections.abc import Callable
+from typing import Any
 from unittest import IsolatedAsyncioTestCase, mock
 
 from grpc import StatusCode
@@ -30,6 +31,15 @@ class AsyncUserpass:
         request = auth_pb2.LoginUserpassRequest(username="ann", password="canary")
         response = await client.call(request, auth_pb2.LoginUserpassResponse)
         return tenure.TokenInfo.from_auth(response.auth)
+
+
+class HangingLogin:
+    def __init__(self) -> None:
+        self.task: asyncio.Task[object] | None = None
+
+    async def login(self, client: aio.Client) -> tenure.TokenInfo:
+        self.task = asyncio.current_task()
+        return await asyncio.Future[tenure.TokenInfo]()
 
 
 class AioTest(ScriptedTest, IsolatedAsyncioTestCase):
@@ -102,6 +112,23 @@ class AioTest(ScriptedTest, IsolatedAsyncioTestCase):
         await until(lambda: len(method.threads) > 4)
         self.assertEqual(set(method.threads), {threading.current_thread()})
         self.assertEqual(len(server.requests["LoginUserpass"]), 2)
+
+    async def test_an_async_auth_method_is_cancelled_with_its_caller(self) -> None:
+        async def interrupt(start: Any, stop: Callable[[asyncio.Task[object]], Any]) -> None:
+            method = HangingLogin()
+            caller = asyncio.create_task(start(method))
+            await until(lambda: method.task)
+            stop(caller)
+            await until(lambda: method.task and method.task.cancelled() and caller.done())
+            if not caller.cancelled():
+                self.assertIsInstance(caller.exception(), tenure.ClosedError)
+
+        client = self.connect(self.dead_address())
+        await asyncio.gather(
+            interrupt(client.login, asyncio.Task.cancel),
+            interrupt(client.session, asyncio.Task.cancel),
+        )
+        await interrupt(client.session, lambda _: client._caller.transport.close())
 
     async def test_a_handle_waits_for_a_replacement_and_yields_it(self) -> None:
         def user(name: str) -> credential_pb2.IssueDatabaseCredentialResponse:

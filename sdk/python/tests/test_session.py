@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
+import inspect
 import os
+import pickle
+import socket
+import subprocess
+import sys
 import tempfile
+import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from google.protobuf.duration_pb2 import Duration
 from grpc import StatusCode
 from scripted import (
     INVALID,
@@ -25,7 +33,7 @@ from scripted import (
 from support import TIMEOUT_S, eventually
 
 import tenure
-from tenure.v1 import auth_pb2, kv_pb2, secrets_pb2, token_pb2
+from tenure.v1 import auth_pb2, credential_pb2, kv_pb2, secrets_pb2, token_pb2
 
 WRONG: Failure = (StatusCode.INVALID_ARGUMENT, "WRONG_CREDENTIALS", "no")
 
@@ -123,6 +131,63 @@ class SessionTest(ScriptedTest):
         sent = map(auth_pb2.LoginAppRoleRequest.FromString, server.requests["LoginAppRole"])
         self.assertEqual([request.secret_id for request in sent], ["spent", "spent", "fresh"])
 
+    def test_a_rejected_login_is_also_an_invalid_token(self) -> None:
+        causes: dict[type[tenure.TenureError], Failure] = {
+            tenure.InvalidArgumentError: WRONG,
+            tenure.InvalidTokenError: INVALID,
+            tenure.TenureError: (StatusCode.INTERNAL, "INTERNAL", "maybe"),
+        }
+        for kind, failure in causes.items():
+            server = ScriptedServer(
+                self, LoginUserpass=[[login("a")], [failure]], GetSecret=[[INVALID]]
+            )
+            with self.subTest(kind), self.client(server.address).session(USER) as session:
+                with self.assertRaises(tenure.InvalidTokenError) as raised:
+                    session.client.kv.get("x")
+                self.assertRaises(tenure.InvalidTokenError, next, session.client.kv.watch("x"))
+                self.assertRaises(tenure.InvalidTokenError, session.track_secret, "x")
+                # Task queues and process pools pickle exceptions.
+                for error in (raised.exception, pickle.loads(pickle.dumps(raised.exception))):
+                    self.assertIsInstance(error, kind)
+                    self.assertIsInstance(error, tenure.InvalidTokenError)
+                    self.assertEqual((error.reason, error.maybe_applied), (failure[1], False))
+
+    def test_a_late_renewal_wakes_waiting_calls_and_handles(self) -> None:
+        """The token and the lease expire by the local clock while their renewals are in flight."""
+        user = credential_pb2.IssueDatabaseCredentialResponse(username="first")
+        user.lease.lease_id, user.lease.lease_duration.seconds = "first", 3600
+        server = ScriptedServer(
+            self,
+            LoginUserpass=[[login("a")]],
+            IssueDatabaseCredential=[[user]],
+            GetSecret=[[secret(1)]],
+        )
+        session = self.client(server.address).session(USER)
+        users = session.maintain_database_credential("orders")
+
+        def renew_late(worker: Any, lifetime: Any, wait: Callable[[], object]) -> None:
+            release = self.hang()
+
+            def renew(_: object) -> None:
+                lifetime._extend(time.monotonic(), 0)
+                release.wait()
+                lifetime._extend(time.monotonic(), 3600)
+
+            with mock.patch.object(lifetime, "renew_if_due", renew), ThreadPoolExecutor() as pool:
+                worker.wake()
+                eventually(lambda: not lifetime.is_valid())
+                waiting = pool.submit(wait)
+                eventually(lambda: worker.changed)
+                lifetime.renew_if_due = lambda _: None
+                release.set()
+                waiting.result(TIMEOUT_S / 4)
+
+        with self.subTest("token"):
+            worker = session._worker
+            renew_late(worker, worker.login.lifetime, lambda: session.client.kv.get("x"))
+        with self.subTest("lease"):
+            renew_late(users._worker, users._worker.lifetimes[0], users.wait)
+
     def test_only_logins_that_can_lock_out_are_held_back(self) -> None:
         accepted = secrets_pb2.WriteResponse(auth=token_pb2.Auth(client_token="a"))
         for field, is_resent in (("password", False), ("role_id", False), ("jwt", True)):
@@ -153,6 +218,34 @@ class SessionTest(ScriptedTest):
         session.client.kv.get("x")
         self.assertEqual(server.tokens["LookupSelf"], ["a", "b"])
 
+    def test_a_call_waits_for_a_token_file_that_was_unchanged_before(self) -> None:
+        old = token_pb2.TokenInfo(id="a", ttl=Duration(seconds=3600))
+        server = ScriptedServer(
+            self,
+            LookupSelf=[[token_pb2.LookupSelfResponse(token=old)]],
+            GetSecret=[[INVALID], [secret(1)]],
+        )
+        file = self.directory / "sink"
+        file.write_text("a")
+        self.enter(mock.patch("tenure._worker.Backoff.next", return_value=3600))
+        session = self.client(server.address).session(tenure.TokenFile(file))
+        # The token is close to its max TTL.
+        session._worker.login.lifetime._is_final = True
+        session._worker.wake()
+        eventually(lambda: not session._worker._retry.is_due())
+        self.assertIn("has no other", str(session.last_error))
+        new = token_pb2.LookupSelfResponse(token=token_pb2.TokenInfo(id="b"))
+        server.scripts["LookupSelf"] = [[new]]
+        file.write_text("b")
+        session.client.kv.get("x")
+        self.assertEqual(server.tokens["GetSecret"], ["a", "b"])
+
+    def test_blocking_methods_do_not_look_like_coroutines(self) -> None:
+        """Since Python 3.12, `Mock(spec=Client)` unwraps each method to decide that."""
+        for kind in (tenure.Client, tenure.Kv, tenure.Transit, tenure.Pki):
+            for name, method in inspect.getmembers(kind, inspect.isfunction):
+                self.assertFalse(inspect.iscoroutinefunction(inspect.unwrap(method)), name)
+
     def test_the_agent_and_the_token_file_are_used_only_on_request(self) -> None:
         node, agent = (ScriptedServer(self, GetSecret=[[secret(n)]]) for n in (1, 2))
 
@@ -171,6 +264,40 @@ class SessionTest(ScriptedTest):
         os.environ["TENURE_TOKEN"] = "variable"
         read(use_token_file=True)
         self.assertEqual(node.tokens["GetSecret"], ["", "vault", "tenure", "", "variable"])
+
+
+RECONNECTING_CLIENT = """
+import sys, tenure
+with tenure.Client(sys.argv[1], timeout=float(sys.argv[2])) as client:
+    try:
+        client.with_timeout(0.2).kv.get("x")
+    except tenure.TenureError:
+        print("failed", flush=True)
+    kv = client.kv
+    print(kv.get("x").version if sys.argv[3] == "get" else next(kv.watch("x")).revision)
+"""
+
+
+class ReconnectTest(ScriptedTest):
+    def test_an_idle_client_reaches_a_node_that_was_down(self) -> None:
+        """The client has its own process, because a server in this one would do its I/O."""
+        # Without this setting, gRPC's fallback poller succeeds by chance every few seconds.
+        environment = {**os.environ, "GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS": "0"}
+        for call in ("get", "watch"):
+            with self.subTest(call), socket.socket() as reserved:
+                reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+                reserved.bind(("127.0.0.1", 0))
+                port = reserved.getsockname()[1]
+                arguments = [RECONNECTING_CLIENT, f"http://127.0.0.1:{port}", str(TIMEOUT_S), call]
+                with subprocess.Popen(
+                    [sys.executable, "-c", *arguments], env=environment, stdout=subprocess.PIPE
+                ) as client:
+                    assert client.stdout is not None
+                    self.assertEqual(client.stdout.readline(), b"failed\n")
+                    ScriptedServer(
+                        self, port, GetSecret=[[secret(1)]], Watch=[[changes("x", 1, True)]]
+                    )
+                    self.assertEqual(client.stdout.read(), b"1\n")
 
 
 class GenericTest(ScriptedTest):

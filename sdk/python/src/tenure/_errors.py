@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Mapping
 
@@ -106,7 +107,11 @@ class DeadlineExceededError(TenureError):
 
 
 class InvalidTokenError(TenureError):
-    """The token is missing, unknown, expired or revoked."""
+    """The token is missing, unknown, expired or revoked.
+
+    If a session's new login was rejected, the error also has the class and attributes of that
+    rejection.
+    """
 
 
 class PermissionDeniedError(TenureError):
@@ -135,6 +140,33 @@ class ResourceExhaustedError(TenureError):
 
 class CompactedError(TenureError):
     """The changes that a watch requested have been deleted. Start one without a revision."""
+
+
+def as_invalid_token(cause: TenureError) -> TenureError:
+    """Returns a copy of a login's error that is also an `InvalidTokenError`, for an unsent call."""
+    error = _create_invalid_token(type(cause), cause.args)
+    vars(error).update(vars(cause), maybe_applied=False)
+    return error
+
+
+def _create_invalid_token(kind: type, args: tuple[object, ...]) -> TenureError:
+    combined = _with_invalid_token(kind)
+    # An application's own subclass may have another constructor.
+    return combined.__new__(combined, *args)
+
+
+@functools.cache
+def _with_invalid_token(kind: type[TenureError]) -> type[TenureError]:
+    if issubclass(kind, InvalidTokenError):
+        return kind
+    if kind is TenureError:
+        return InvalidTokenError
+
+    # `pickle` cannot find the class by its name.
+    def reduce(error: TenureError) -> tuple[object, ...]:
+        return _create_invalid_token, (kind, error.args), vars(error)
+
+    return type(kind.__name__, (kind, InvalidTokenError), {"__reduce__": reduce})
 
 
 _BY_REASON: dict[str, type[TenureError]] = {

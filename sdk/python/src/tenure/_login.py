@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import logging
 import math
 import threading
@@ -22,6 +21,7 @@ from ._errors import (
     InvalidTokenError,
     TenureError,
     UntrustedServerError,
+    as_invalid_token,
 )
 from ._lifetime import Lifetime
 from ._lockout import LockoutGuard
@@ -35,6 +35,14 @@ if TYPE_CHECKING:
     from ._client import Client
 
 log = logging.getLogger("tenure")
+
+
+class _NoNewTokenError(ConfigError):
+    """The auth method returned the current token. Calls wait, because it was not rejected."""
+
+    @property
+    def is_transient(self) -> bool:
+        return True
 
 
 class Login:
@@ -83,6 +91,8 @@ class LoginWorker(Worker):
         login.lifetime.renew_if_due(
             lambda timeout: login.client.with_timeout(timeout).renew_self().ttl or 0
         )
+        # A late renewal makes an expired token valid again.
+        self.changed.notify()
         if time.monotonic() >= login.lifetime.replace_at and self._retry.is_due():
             self._log_in_again()
         self.wake_dependents()
@@ -116,7 +126,7 @@ class LoginWorker(Worker):
     def _log_in(self, previous: Login | None) -> tuple[Login, RevocationWorker]:
         login = Login(self._client, self._method)
         if previous and previous.info.token == login.info.token and previous.lifetime.is_valid():
-            raise ConfigError("the token cannot be extended, and the auth method has no other")
+            raise _NoNewTokenError("the token cannot be extended, and the auth method has no other")
         # Start the watch before the token has leases, so that it misses no revocation.
         revocations = RevocationWorker(self, login)
         revocations.start("revocations")
@@ -174,10 +184,7 @@ class LoginWorker(Worker):
         if login.lifetime.is_valid() or not self.can_log_in:
             return login
         if error is not None and not error.is_transient:
-            rejection = copy.copy(error)
-            # The call itself was not sent.
-            rejection.maybe_applied = False
-            raise rejection from error.__cause__
+            raise as_invalid_token(error) from error.__cause__
         return None
 
     def login_timeout(self, timeout: float) -> DeadlineExceededError:
@@ -197,6 +204,9 @@ class LoginWorker(Worker):
         """Starts the next login if `error`, from a call with `login`, shows that it is invalid."""
         if isinstance(error, InvalidTokenError) and login.lifetime.is_valid():
             login.lifetime.invalidate()
+            if login is self.login:
+                # Calls are waiting now, so skip the backoff of earlier attempts.
+                self._retry.at = 0
             self.wake()
             self.wake_dependents()
 

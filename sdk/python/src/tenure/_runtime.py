@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import inspect
 import math
 import threading
 import time
@@ -172,4 +173,7 @@ def blocking(
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return run(method(self._calls, *args, **kwargs))
 
+    # `Mock(spec=...)` would follow `__wrapped__`, and take the method for a coroutine.
+    vars(call)["__signature__"] = inspect.signature(method)
+    del call.__wrapped__
     return call

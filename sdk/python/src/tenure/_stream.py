@@ -69,7 +69,8 @@ class ResumingStream(Generic[M]):
                 trust.record(error, is_last)
                 if is_last:
                     raise
-                self._closed.wait(delay)
+                with caller.transport.reconnecting():
+                    self._closed.wait(delay)
 
     def _wait_for_login(self, session: LoginWorker, deadline: float) -> Login:
         def attempt() -> Login | None:

@@ -5,6 +5,7 @@ A call that may have been applied is resent only if it is idempotent or has a re
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 import random
@@ -12,7 +13,7 @@ import threading
 import time
 import uuid
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, TypeVar
 from weakref import WeakSet
 
@@ -109,6 +110,22 @@ class Transport:
         if self.nodes[index] is failed:
             self._preferred = (index + 1) % len(self.nodes)
 
+    @contextlib.contextmanager
+    def reconnecting(self) -> Iterator[None]:
+        """Lets failed nodes reconnect during a backoff.
+
+        gRPC does network I/O only while a call waits, and calls to a failed node fail at once. So
+        without a call that waits for the connection, nearly every attempt to connect times out.
+        """
+        with contextlib.ExitStack() as checks:
+            for node in self.nodes:
+                if not node.is_responsive:
+                    # Another thread may have closed the channel.
+                    with contextlib.suppress(ValueError):
+                        check: Any = node.channel.unary_unary(_HEALTH_CHECK)
+                        checks.callback(check.future(b"", wait_for_ready=True).cancel)
+            yield
+
     def metadata(self, token: Secret | None) -> Metadata:
         # A partitioned node would wait for an active node in vain, so it must fail fast if the
         # client has another address.
@@ -148,7 +165,9 @@ class Transport:
                 trust.record(error, is_last)
                 if is_last:
                     raise with_time_limit(error, call.timeout) from None
-                await runtime.wait_for(self.closed.is_set, delay, self.on_close)
+                if delay:
+                    with self.reconnecting():
+                        await runtime.wait_for(self.closed.is_set, delay, self.on_close)
             else:
                 node.is_responsive = True
                 self._preferred = (first + attempts) % len(self.nodes)

@@ -85,6 +85,8 @@ class CredentialUpdater(HandleWorker[C]):
 
     def step(self) -> float:
         self._issued.lifetime.renew_if_due(self._issued.renew)
+        # A late renewal, of the lease or of its token, makes an expired credential valid again.
+        self.changed.notify()
         login = self.session.login
         if login is not self._attempted_with:
             self._attempted_with, self._retry = login, Retry()

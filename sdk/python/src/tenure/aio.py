@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from typing import Any, Concatenate, Generic, Protocol
+from typing import Any, Concatenate, Generic, Protocol, cast
 
 from . import _client, _handle, _session, _tls
 from ._auth import AuthMethod, TokenInfo
@@ -20,7 +21,7 @@ from ._errors import ConfigError, TenureError
 from ._kv import AsyncKv as Kv
 from ._pki import AsyncPki as Pki
 from ._pki import Certificate
-from ._runtime import ASYNCIO, P, T, in_thread
+from ._runtime import ASYNCIO, BLOCKING, P, Signal, T, in_thread, run
 from ._transit import AsyncTransit as Transit
 from ._watch import AsyncKvWatch as KvWatch
 
@@ -66,13 +67,20 @@ class Client(_client.BaseClient, Calls):
 
     async def login(self, method: AuthMethod | AsyncAuthMethod) -> TokenInfo:
         """Logs in once. Pass the token to `with_token`, or use `session` to stay logged in."""
-        client, adapted = _client.Client._sharing(self), _to_blocking(method)
-        return await in_thread(lambda: client.login(adapted))
+        if inspect.iscoroutinefunction(method.login):
+            return await cast(AsyncAuthMethod, method).login(self.with_token(None))
+        client = _client.Client._sharing(self)
+        return await in_thread(lambda: client.login(cast(AuthMethod, method)))
 
     async def session(self, method: AuthMethod | AsyncAuthMethod) -> Session:
         """Logs in, and returns a session that stays logged in. Raises if the first login fails."""
         client, adapted = _client.Client._sharing(self), _to_blocking(method)
-        return Session(await in_thread(lambda: client.session(adapted), _session.Session.close))
+        try:
+            return Session(await in_thread(lambda: client.session(adapted), _session.Session.close))
+        except asyncio.CancelledError:
+            if isinstance(adapted, _LoopLogin):
+                adapted.cancel()
+            raise
 
     async def close(self) -> None:
         """Closes the connections, and with them all copies, sessions, handles and watches."""
@@ -195,6 +203,12 @@ class _LoopLogin:
     def __init__(self, login: Callable[[Client], Awaitable[TokenInfo]]) -> None:
         self._login = login
         self._loop = asyncio.get_running_loop()
+        self._is_cancelled = False
+        self._changed = Signal()
+
+    def cancel(self) -> None:
+        self._is_cancelled = True
+        self._changed.notify()
 
     def login(self, client: _client.Client) -> TokenInfo:
         async def log_in() -> TokenInfo:
@@ -202,7 +216,18 @@ class _LoopLogin:
 
         if self._loop.is_closed():
             raise ConfigError("the event loop of the async auth method has been closed")
-        return asyncio.run_coroutine_threadsafe(log_in(), self._loop).result()
+        transport = client._caller.transport
+        future = asyncio.run_coroutine_threadsafe(log_in(), self._loop)
+        future.add_done_callback(lambda _: self._changed.notify())
+
+        def is_over() -> bool:
+            return future.done() or self._is_cancelled or transport.closed.is_set()
+
+        run(BLOCKING.wait_for(is_over, math.inf, self._changed, transport.on_close))
+        if future.cancel():
+            transport.check_open()
+            raise ConfigError("the async auth method was cancelled")
+        return future.result()
 
 
 def _to_blocking(method: Any) -> AuthMethod:
