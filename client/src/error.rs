@@ -118,6 +118,13 @@ impl Error {
         may_retry(Idempotency::Repeatable, self) || self.reason() == Some("RATE_LIMITED")
     }
 
+    /// Returns whether the server rejected the call itself, so that repeating it is pointless.
+    pub(crate) fn is_permanent(&self) -> bool {
+        !self.is_outage()
+            && (self.is_rejection()
+                || matches!(self.code(), Code::Unauthenticated | Code::Unimplemented))
+    }
+
     /// Returns the human-readable message.
     pub fn message(&self) -> &str {
         &self.0.message

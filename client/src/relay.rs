@@ -131,7 +131,7 @@ impl Client {
         let relayed = client.call(Scope::Cluster, idempotency, (), send).await;
         let mut relayed =
             relayed.or_else(|error| take_from_slot(&last_error_response).ok_or(error))?;
-        if repeatable && attempts.load(Ordering::Relaxed) > 1 && is_denial(&relayed) {
+        if repeatable && attempts.load(Ordering::Relaxed) > 1 && relayed.is_denial() {
             let maybe = HeaderValue::from_static("maybe");
             relayed.headers.insert(APPLIED_HEADER, maybe);
         }
@@ -306,9 +306,13 @@ async fn read_response(response: Response<Body>) -> Result<Relayed, Status> {
     Ok(relayed)
 }
 
-fn is_denial(relayed: &Relayed) -> bool {
-    relayed.status == StatusCode::FORBIDDEN
-        || error_status(relayed).is_some_and(|status| status.code() == Code::Unauthenticated)
+impl Relayed {
+    /// Returns whether the response may be due to an invalid token. Over HTTP, that includes a
+    /// policy's denial, which has the same status.
+    pub fn is_denial(&self) -> bool {
+        self.status == StatusCode::FORBIDDEN
+            || error_status(self).is_some_and(|status| status.code() == Code::Unauthenticated)
+    }
 }
 
 fn error_status(relayed: &Relayed) -> Option<Status> {

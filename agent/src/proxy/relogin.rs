@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, StatusCode};
+use http::Request;
 use tenure_client::{APPLIED_HEADER, INVALID_TOKEN, Relayed};
 use tenure_edge::listen::Deadline;
 use tokio::time::{Instant, timeout_at};
-use tonic::Code;
 
 use super::config::TokenUse;
-use super::{Proxy, ProxyMode, grpc, request_token};
+use super::{Proxy, ProxyMode, request_token};
 use crate::limits::FORWARD_MS_MAX;
 use crate::session::Session;
 
@@ -23,7 +22,7 @@ impl Proxy {
             return self.execute_once(request, mode).await;
         };
         let response = self.execute_once(request.clone(), mode).await;
-        if !is_denied(&response) || !is_invalid(&session, deadline(&request)).await {
+        if !response.is_denial() || !is_invalid(&session, deadline(&request)).await {
             return response;
         }
         let is_rejected = |current: &Session| current.has_same_token(&session);
@@ -69,12 +68,6 @@ pub(super) fn deadline<T>(request: &Request<T>) -> Instant {
     let latest = Instant::now() + Duration::from_millis(FORWARD_MS_MAX);
     let own = request.extensions().get::<Deadline>();
     own.map_or(latest, |own| own.0.min(latest))
-}
-
-fn is_denied(response: &Relayed) -> bool {
-    let status = grpc::response_status(response);
-    response.status == StatusCode::FORBIDDEN
-        || status.is_some_and(|status| status.code() == Code::Unauthenticated)
 }
 
 /// Looks up the session's token, because HTTP reports an invalid token like a policy's denial.

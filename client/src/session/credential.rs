@@ -4,13 +4,14 @@ use std::{convert::Infallible, future::pending, sync::Arc};
 
 use tenure_proto::v1;
 use tokio::{sync::broadcast, time::Instant};
+use tonic::Code;
 
 use super::{
     Session,
     handle::{Handle, Publisher},
     lifetime::Lifetime,
     task::Backoff,
-    token::Token,
+    token::{Revocation, Token},
 };
 use crate::{
     call::Client,
@@ -173,7 +174,7 @@ struct Lease {
     id: String,
     lifetime: Arc<Lifetime>,
     owner: Arc<Token>,
-    invalid_leases: broadcast::Receiver<String>,
+    invalid_leases: broadcast::Receiver<Revocation>,
 }
 
 impl Lease {
@@ -214,12 +215,40 @@ impl Lease {
                 .unwrap_or_default())
         });
         let revocation = async {
-            // The owner holds the sender, so an error only means that IDs were skipped.
-            while self.invalid_leases.recv().await.ok().as_ref() != Some(id) {}
+            wait_for_revocation(id, &mut self.invalid_leases, || {
+                owner.client.lookup_lease(id)
+            })
+            .await;
             self.lifetime.invalidate();
         };
         tokio::join!(renewals, revocation);
         pending().await
+    }
+}
+
+/// Returns once the lease is revoked. If its report may have been missed, the lease is looked up.
+async fn wait_for_revocation<F: Future<Output = Result<v1::LeaseInfo, Error>>>(
+    id: &str,
+    revocations: &mut broadcast::Receiver<Revocation>,
+    look_up: impl Fn() -> F,
+) {
+    loop {
+        match revocations.recv().await {
+            Ok(Revocation::Lease(revoked)) if revoked == id => return,
+            Ok(Revocation::Lease(_)) => continue,
+            // The owner holds the sender, so an error only means that reports were skipped.
+            Ok(Revocation::Unknown) | Err(_) => {}
+        }
+        let mut backoff = Backoff::default();
+        loop {
+            match look_up().await {
+                // A revoked lease has no time left until its credential has been deleted.
+                Ok(lease) if lease.ttl.is_some_and(|ttl| to_std_duration(ttl).is_zero()) => return,
+                Err(error) if error.code() == Code::NotFound => return,
+                Err(error) if !error.is_permanent() => backoff.wait_after(&error).await,
+                _ => break,
+            }
+        }
     }
 }
 
@@ -280,6 +309,52 @@ async fn obtain_replacement<I: Issuer>(
         tokio::select! {
             () = backoff.wait_after(&error) => {}
             () = session.replaced(&token) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::RefCell, future::ready, time::Duration};
+
+    use tokio::time::timeout;
+    use tonic::Status;
+
+    use super::*;
+
+    /// Returns whether the lease counts as revoked. Each lookup yields a TTL or an error.
+    async fn is_revoked(reports: &[Revocation], lookups: &[Result<i64, Code>]) -> bool {
+        let (sender, mut receiver) = broadcast::channel(1);
+        for report in reports {
+            assert!(sender.send(report.clone()).is_ok());
+        }
+        let lookups = RefCell::new(lookups.iter());
+        let look_up = || {
+            ready(match *lookups.borrow_mut().next().unwrap() {
+                Ok(seconds) => Ok(v1::LeaseInfo {
+                    ttl: Some(prost_types::Duration { seconds, nanos: 0 }),
+                    ..Default::default()
+                }),
+                Err(code) => Err(Error::from_status(&Status::new(code, "scripted"), "node")),
+            })
+        };
+        let revocation = wait_for_revocation("mine", &mut receiver, look_up);
+        timeout(Duration::from_secs(600), revocation).await.is_ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_is_looked_up_if_its_revocation_may_have_been_missed() {
+        let lease = |id: &str| Revocation::Lease(id.to_owned());
+        assert!(is_revoked(&[lease("mine")], &[]).await);
+        assert!(!is_revoked(&[lease("other")], &[]).await);
+        for gap in [
+            vec![Revocation::Unknown],
+            vec![lease("mine"), lease("other")],
+        ] {
+            assert!(is_revoked(&gap, &[Ok(0)]).await);
+            assert!(is_revoked(&gap, &[Err(Code::Internal), Err(Code::NotFound)]).await);
+            assert!(!is_revoked(&gap, &[Ok(60)]).await);
+            assert!(!is_revoked(&gap, &[Err(Code::PermissionDenied)]).await);
         }
     }
 }

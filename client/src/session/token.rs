@@ -24,6 +24,15 @@ pub(super) struct LoginState {
     pub(super) error: Option<Error>,
 }
 
+/// A report from the watch of a token's leases.
+#[derive(Clone)]
+pub(super) enum Revocation {
+    /// The lease with this ID has expired or was revoked.
+    Lease(String),
+    /// The watch has opened after a gap, in which any lease may have been revoked.
+    Unknown,
+}
+
 /// The token from one login.
 pub(super) struct Token {
     pub(super) secret: Arc<Secret>,
@@ -31,7 +40,7 @@ pub(super) struct Token {
     pub(super) client: Client,
     pub(super) lifetime: Arc<Lifetime>,
     /// Publishes the IDs of the token's leases as they expire or are revoked.
-    pub(super) invalid_leases: broadcast::Sender<String>,
+    pub(super) invalid_leases: broadcast::Sender<Revocation>,
     accessor: String,
 }
 
@@ -110,19 +119,23 @@ impl Token {
     async fn watch_revocations(&self, mut watch: Watch) {
         let mut backoff = Backoff::default();
         loop {
+            let has_gap = watch.revision().is_none();
             match watch.next().await {
                 Ok(message) => {
                     backoff = Backoff::default();
+                    if has_gap {
+                        let _ = self.invalid_leases.send(Revocation::Unknown);
+                    }
                     for event in message.events {
                         if let Some(Subject::LeaseId(id)) = event.subject {
                             // Fails only if no handle has a lease.
-                            let _ = self.invalid_leases.send(id);
+                            let _ = self.invalid_leases.send(Revocation::Lease(id));
                         }
                     }
                     continue;
                 }
                 Err(error) if error.is_compacted() => watch = self.new_watch(),
-                Err(error) if error.is_outage() => {}
+                Err(error) if !error.is_permanent() => {}
                 Err(error) => {
                     tracing::debug!(%error, "stopped watching the token for revocations");
                     return self.check_error(&error);

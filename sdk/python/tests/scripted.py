@@ -51,8 +51,8 @@ class ScriptedServer:
 
     def service(self, details: grpc.HandlerCallDetails) -> Any:
         name = details.method.rpartition("/")[2]
-        if "LeaseService" in details.method:
-            return None
+        if details.method.endswith("LeaseService/Watch"):
+            name = "WatchLeases"
 
         def play(request: bytes, context: grpc.ServicerContext) -> Iterator[bytes]:
             scripts = self.scripts[name]

@@ -33,7 +33,7 @@ from scripted import (
 from support import TIMEOUT_S, eventually
 
 import tenure
-from tenure.v1 import auth_pb2, credential_pb2, kv_pb2, secrets_pb2, token_pb2
+from tenure.v1 import auth_pb2, credential_pb2, kv_pb2, lease_pb2, secrets_pb2, token_pb2
 
 WRONG: Failure = (StatusCode.INVALID_ARGUMENT, "WRONG_CREDENTIALS", "no")
 
@@ -151,6 +151,44 @@ class SessionTest(ScriptedTest):
                     self.assertIsInstance(error, kind)
                     self.assertIsInstance(error, tenure.InvalidTokenError)
                     self.assertEqual((error.reason, error.maybe_applied), (failure[1], False))
+
+    def test_a_lease_that_was_revoked_during_a_gap_in_the_watch_is_replaced(self) -> None:
+        users: list[list[Step]] = []
+        for name in ("first", "second"):
+            user = credential_pb2.IssueDatabaseCredentialResponse(username=name)
+            user.lease.lease_id, user.lease.lease_duration.seconds = name, 3600
+            users.append([user])
+        progress = lease_pb2.WatchResponse(revision=1)
+        internal: Failure = (StatusCode.INTERNAL, "INTERNAL", "no")
+        compacted: Failure = (StatusCode.OUT_OF_RANGE, "COMPACTED", "no")
+        revoked = lease_pb2.LookupLeaseResponse(lease=lease_pb2.LeaseInfo(ttl=Duration()))
+        results: list[Step] = [revoked, (StatusCode.NOT_FOUND, "LEASE_NOT_FOUND", "no")]
+        for result in results:
+            gap = self.hang()
+            server = ScriptedServer(
+                self,
+                LoginUserpass=[[login("a")]],
+                IssueDatabaseCredential=users.copy(),
+                WatchLeases=[
+                    [progress, gap, internal],
+                    [compacted],
+                    [progress, progress, self.hang()],
+                ],
+                LookupLease=[[internal], [result]],
+            )
+            session = self.client(server.address).session(USER)
+            handle = session.maintain_database_credential("orders")
+            gap.set()
+            self.wait_for_user(handle, "second")
+
+    def wait_for_user(self, handle: tenure.Handle[tenure.DatabaseCredential], name: str) -> None:
+        def is_current() -> bool:
+            try:
+                return handle.current().username == name
+            except tenure.TenureError:
+                return False
+
+        eventually(is_current)
 
     def test_a_late_renewal_wakes_waiting_calls_and_handles(self) -> None:
         """The token and the lease expire by the local clock while their renewals are in flight."""

@@ -19,8 +19,8 @@ from ._errors import (
     ConfigError,
     DeadlineExceededError,
     InvalidTokenError,
+    NotFoundError,
     TenureError,
-    UntrustedServerError,
     as_invalid_token,
 )
 from ._lifetime import Lifetime
@@ -35,6 +35,16 @@ if TYPE_CHECKING:
     from ._client import Client
 
 log = logging.getLogger("tenure")
+
+# The codes with which the server rejects a call itself, so that repeating it is pointless.
+_REJECTIONS = (
+    StatusCode.NOT_FOUND,
+    StatusCode.PERMISSION_DENIED,
+    StatusCode.INVALID_ARGUMENT,
+    StatusCode.FAILED_PRECONDITION,
+    StatusCode.UNAUTHENTICATED,
+    StatusCode.UNIMPLEMENTED,
+)
 
 
 class _NoNewTokenError(ConfigError):
@@ -63,6 +73,8 @@ class Login:
         self.lifetime = Lifetime(requested_at, self.info.ttl, self.info.renewable)
         # The leases of the handles, by ID.
         self.leases: MutableMapping[str, Lifetime] = WeakValueDictionary()
+        # Held to add to `leases` or to iterate over it.
+        self.leases_lock = threading.Lock()
 
 
 class LoginWorker(Worker):
@@ -245,6 +257,8 @@ class RevocationWorker(Worker):
         )
         # Set once the first attempt to open the stream has succeeded or failed.
         self.has_tried = threading.Event()
+        # The leases that may have been revoked, or lost in a restore, while there was no watch.
+        self._unchecked: list[tuple[str, Lifetime]] = []
 
     def step(self) -> float:
         try:
@@ -252,7 +266,7 @@ class RevocationWorker(Worker):
         except TenureError as error:
             if isinstance(error, CompactedError):
                 self._request.ClearField("start_revision")
-            elif not (error.is_transient or isinstance(error, UntrustedServerError)):
+            elif error.code in _REJECTIONS or isinstance(error, ClosedError):
                 if not isinstance(error, ClosedError):
                     log.debug("stopped watching the token for revocations: %s", error)
                 self._session.check_error(self._login, error)
@@ -261,12 +275,34 @@ class RevocationWorker(Worker):
             return self._retry.at
         finally:
             self.has_tried.set()
+        if not self._request.HasField("start_revision"):
+            with self._login.leases_lock:
+                self._unchecked = list(self._login.leases.items())
         self._request.start_revision, self._retry = message.revision + 1, Retry()
         for event in message.events:
             if lifetime := self._login.leases.get(event.lease_id):
                 lifetime.invalidate()
                 self._session.wake_dependents()
+        self._check_leases()
         return 0
+
+    def _check_leases(self) -> None:
+        """Looks up the unchecked leases. After a failure, the watch's next message resumes this."""
+        while self._unchecked and not self.is_stopped:
+            lease_id, lifetime = self._unchecked[-1]
+            request = lease_pb2.LookupLeaseRequest(lease_id=lease_id)
+            try:
+                lease = self._login.client.call(request, lease_pb2.LookupLeaseResponse).lease
+                # A revoked lease has no time left until its credential has been deleted.
+                is_revoked = lease.HasField("ttl") and not lease.ttl.ToNanoseconds()
+            except TenureError as error:
+                if error.code not in _REJECTIONS:
+                    return
+                is_revoked = isinstance(error, NotFoundError)
+            self._unchecked.pop()
+            if is_revoked:
+                lifetime.invalidate()
+                self._session.wake_dependents()
 
     def stop(self) -> None:
         super().stop()

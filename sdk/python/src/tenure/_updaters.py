@@ -56,7 +56,8 @@ class _Issued(Generic[C]):
         # A certificate without a lease outlives its token.
         self.lifetimes = (self.lifetime, owner.lifetime) if lease else (self.lifetime,)
         if lease:
-            owner.leases[lease.id] = self.lifetime
+            with owner.leases_lock:
+                owner.leases[lease.id] = self.lifetime
 
     def renew(self, timeout: float) -> float:
         return self.owner.client.with_timeout(timeout).renew_lease(self.lease_id).ttl
