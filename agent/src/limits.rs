@@ -52,6 +52,10 @@ pub const TEMPLATE_WATCH_RETRY_MS_MAX: u64 = 300_000;
 pub const TEMPLATE_CHANGE_MS_MIN: u64 = 25;
 /// Time that the `exec` child process has to exit before it is killed.
 pub const EXEC_STOP_MS_MAX: u64 = 30_000;
+/// Time that the child's process group has to exit after it was killed.
+pub const EXEC_KILL_MS_MAX: u64 = 2_000;
+/// Interval between checks whether the child's process group has exited.
+pub const EXEC_GROUP_POLL_MS: u64 = 50;
 /// Maximum size of an environment variable's name and value. Linux allows 128 KiB, including the `=`
 /// and the terminator.
 pub const VARIABLE_BYTES_MAX: usize = (128 << 10) - 2;
@@ -63,6 +67,13 @@ pub const RUN_LEASE_EXPIRY_MS: u64 = 1_200;
 pub const RUN_TOKENS_MAX: usize = 4;
 /// Maximum interval between checks for other credentials, after a login was rejected.
 pub const REJECTED_LOGIN_POLL_MS_MAX: u64 = 30_000;
+/// Delays before rejected credentials are resent by an agent that has not logged in yet. The
+/// failures stay below the default lockout threshold of five.
+pub const REJECTED_LOGIN_EARLY_RETRIES_MS: [u64; 2] = [5_000, 30_000];
+/// Minimum delay before any other resend. By default, failed logins count for 15 minutes.
+pub const REJECTED_LOGIN_RETRY_MS_MIN: u64 = 16 * 60_000;
+/// Those resends occur at multiples of this period on the wall clock.
+pub const REJECTED_LOGIN_RETRY_PERIOD_MS: u64 = 17 * 60_000;
 /// Timeout of the agent's own calls, including retries. Longer than a failover.
 pub const CLUSTER_CALL_MS_MAX: u64 = 20_000;
 /// Time that the agent's tasks have to stop at shutdown.

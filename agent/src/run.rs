@@ -158,6 +158,7 @@ async fn run_logged(
         Ok(())
     });
 
+    let reloads = Arc::default();
     // Bind before logging in, so that a failed bind does not waste a secret ID, and the listeners
     // are ready by the time a token is visible.
     if let Some(auto_auth) = &config.auto_auth {
@@ -176,6 +177,7 @@ async fn run_logged(
             sink_tokens: publish_sink_token,
             relogin: proxy.relogin(),
             requires_first_login: false,
+            reloads: Arc::clone(&reloads),
         };
         tasks
             .serving
@@ -217,6 +219,7 @@ async fn run_logged(
         logs,
         clients: publish_client,
         templates: publish_templates,
+        reloads,
     };
     systemd::notify_ready();
     let mut result = tasks

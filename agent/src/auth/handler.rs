@@ -1,20 +1,19 @@
 //! Keeps the agent logged in. It renews the token, and logs in again before the token expires or as
 //! soon as it is revoked. An unreachable server never causes a valid token to be discarded.
 
-use std::collections::HashSet;
 use std::convert::Infallible;
 use std::future::pending;
-use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tenure_client::proto;
 use tenure_client::{Client, Error, ErrorKind, INVALID_TOKEN, RenewalEvent, Renewer, Secret};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 use super::config::MethodConfig;
 use super::methods::LoginCredentials;
+use super::rejected::RejectedCredentials;
 use super::resume;
 use super::revocation::wait_until_revoked;
 use crate::limits::{REJECTED_LOGIN_POLL_MS_MAX, RELOGIN_TTL_DIVISOR, UNWRAP_POLL_MS};
@@ -35,11 +34,9 @@ pub(crate) struct AuthHandler {
     pub relogin: Relogin,
     /// Whether a failure of the first login is fatal, even without `exit_on_err`.
     pub requires_first_login: bool,
+    /// Notified on SIGHUP, which retries a failed login at once.
+    pub reloads: Arc<Notify>,
 }
-
-/// Keyed hashes of the secret IDs and passwords that the server rejected. Sending one again would
-/// count towards the lockout of its role or user.
-type Rejected = HashSet<u64>;
 
 /// The result of a login.
 enum Login {
@@ -80,7 +77,7 @@ impl AuthHandler {
         tracing::info!("starting auth handler");
         let (min, max) = (self.method.min_backoff, self.method.max_backoff);
         let mut backoff = Backoff::new(min, max);
-        let (mut previous, mut rejected) = (None, Rejected::new());
+        let (mut previous, mut rejected) = (None, RejectedCredentials::default());
         loop {
             let withdraw =
                 renew_previous_token(self.sessions.clone(), self.relogin.clone(), previous.take());
@@ -121,9 +118,11 @@ impl AuthHandler {
     }
 
     /// Logs in, retrying until it succeeds. Does not publish the token.
-    async fn log_in(&mut self, rejected: &mut Rejected) -> Result<Login, String> {
+    async fn log_in(&mut self, rejected: &mut RejectedCredentials) -> Result<Login, String> {
         let mut backoff = Backoff::new(self.method.min_backoff, self.method.max_backoff);
+        let reloads = Arc::clone(&self.reloads);
         loop {
+            let reloaded = reloads.notified();
             tracing::info!("authenticating");
             let client = self.clients.borrow_and_update().clone();
             let problem = match self.try_login(&client, rejected).await {
@@ -156,14 +155,17 @@ impl AuthHandler {
                 wait = wait.min(Duration::from_millis(REJECTED_LOGIN_POLL_MS_MAX));
             }
             tracing::error!(error = problem, backoff = ?wait, "error authenticating");
-            sleep(wait).await;
+            tokio::select! {
+                () = sleep(wait) => {}
+                () = reloaded => rejected.clear(),
+            }
         }
     }
 
     async fn try_login(
         &mut self,
         client: &Client,
-        rejected: &mut Rejected,
+        rejected: &mut RejectedCredentials,
     ) -> Result<Login, String> {
         let error_text = |error: Error| error.to_string();
         let (path, data) = match self.method.method.credentials(client).await? {
@@ -177,18 +179,20 @@ impl AuthHandler {
         };
         let path = format!("{}/{path}", self.method.mount);
         let client = self.method.method.connect(client)?;
-        let hash = rejected.hasher().hash_one((&path, data.as_slice()));
-        if rejected.contains(&hash) {
-            return Err(
-                "the server rejected these credentials (WRONG_CREDENTIALS); waiting for \
-                 others, because resending them could cause a lockout"
-                    .to_owned(),
-            );
+        let hash = rejected.hash(&path, data.as_slice());
+        if let Some(delay) = rejected.delay(hash) {
+            return Err(format!(
+                "the server rejected these credentials (WRONG_CREDENTIALS); waiting for others, \
+                 because resending them could cause a lockout. They are retried in {} s, or when \
+                 `tenure agent` receives SIGHUP",
+                delay.as_secs()
+            ));
         }
+        let is_first_login = self.sink_tokens.borrow().is_none();
         let has_lockout = self.method.method.has_lockout();
         let mut error_text = |error: Error| {
             if has_lockout && error.reason() == Some("WRONG_CREDENTIALS") {
-                rejected.insert(hash);
+                rejected.insert(hash, is_first_login);
             }
             error.to_string()
         };

@@ -4,6 +4,7 @@
 pub mod config;
 mod handler;
 pub mod methods;
+mod rejected;
 mod resume;
 mod revocation;
 

@@ -27,11 +27,13 @@ const REMOVAL_KEYS: [(&str, &str); 2] = [
 ];
 
 /// The variables from which the `aws` method can take credentials.
-const AWS_VARIABLES: [&str; 5] = [
+const AWS_VARIABLES: [&str; 7] = [
     "AWS_ACCESS_KEY_ID",
     "AWS_SECRET_ACCESS_KEY",
     "AWS_SESSION_TOKEN",
+    "AWS_SECURITY_TOKEN",
     "AWS_CONTAINER_AUTHORIZATION_TOKEN",
+    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
 ];
 
@@ -74,7 +76,9 @@ impl Login {
         };
         let mut keys = Map::new();
         for (_, key, name) in VARIABLES.iter().filter(|(method, ..)| method == kind) {
-            if let Some((variable, _)) = env.get(name) {
+            // `Environment::get` omits tokens.
+            let mut variables = PREFIXES.iter().map(|prefix| format!("{prefix}{name}"));
+            if let Some(variable) = variables.find(|variable| env.get_exact(variable).is_some()) {
                 keys.insert(
                     (*key).to_owned(),
                     json!(format!("{VARIABLE_SCHEME}{variable}")),
@@ -124,5 +128,44 @@ impl Login {
             variables.extend(PREFIXES.map(|prefix| format!("{prefix}{name}")));
         }
         variables
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn method(kind: &str) -> Login {
+        Login::Method {
+            kind: kind.to_owned(),
+            mount: None,
+            settings: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_token_variable_replaces_its_file() {
+        for (kind, variable) in [
+            ("github", "TENURE_AUTH_GITHUB_TOKEN"),
+            ("token_file", "VAULT_TOKEN"),
+        ] {
+            let configure = |value| {
+                let env = Environment::from_pairs([(variable, value)], None);
+                method(kind).configure(&Options::default(), &env).map(drop)
+            };
+            assert_eq!(configure("token"), Ok(()), "{kind}");
+            assert!(configure("").is_err(), "{kind}");
+        }
+    }
+
+    #[test]
+    fn the_aws_method_hides_all_its_tokens() {
+        let hidden = method("aws").credential_variables();
+        for name in [
+            "AWS_SECURITY_TOKEN",
+            "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+        ] {
+            assert!(hidden.iter().any(|hidden| hidden == name), "{name}");
+        }
     }
 }

@@ -25,7 +25,7 @@ use crate::auth::config::MethodConfig;
 use crate::config::{AgentConfig, ClusterConfig, Options};
 use crate::limits::CERTIFICATES_RELOAD_MS;
 use crate::proxy::Proxy;
-use crate::template::{Bindings, EnvironmentError, EnvironmentSource, Program, supervise};
+use crate::template::{Bindings, EnvironmentError, EnvironmentSource, Exit, Program, supervise};
 
 const LOG: &str = "tenure_agent::run";
 
@@ -66,12 +66,21 @@ fn invalid(error: impl ToString) -> LaunchError {
     LaunchError::Invalid(error.to_string())
 }
 
-/// Runs the program until it exits, and returns its exit code. Must be called on the main thread.
+/// Runs the program until it exits, and returns its exit code. If Ctrl-C ended the program, this
+/// process dies of the same signal instead. Must be called on the main thread.
 ///
 /// # Errors
 /// See [`LaunchError`].
 pub fn run(launch: Launch) -> Result<u8, LaunchError> {
-    let inherited = std::env::vars_os().map(|(name, _)| name).collect();
+    let hidden_variables = launch.login.credential_variables();
+    let inherited = std::env::vars_os()
+        .map(|(name, _)| name)
+        .filter(|name| {
+            !hidden_variables
+                .iter()
+                .any(|hidden| name == hidden.as_str())
+        })
+        .collect();
     let bindings = Bindings::parse(&launch.env, &launch.env_all, inherited).map_err(invalid)?;
     let program = Program {
         path: program::resolve(
@@ -81,7 +90,7 @@ pub fn run(launch: Launch) -> Result<u8, LaunchError> {
                 .map_or("".as_ref(), OsString::as_os_str),
         )?,
         words: launch.command,
-        hidden_variables: launch.login.credential_variables(),
+        hidden_variables,
         is_attached: true,
         restart_on_change: launch.restart,
         stop_signal: Signal::TERM,
@@ -100,10 +109,12 @@ pub fn run(launch: Launch) -> Result<u8, LaunchError> {
     }
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().map_err(invalid)?;
-    let code = runtime.block_on(run_and_revoke(&config, method, bindings, program, &metrics));
+    let exit = runtime.block_on(run_and_revoke(&config, method, bindings, program, &metrics));
     runtime.shutdown_background();
     logs.flush();
-    Ok(u8::try_from(code?).unwrap_or(1))
+    let exit = exit?;
+    exit.propagate_interrupt();
+    Ok(u8::try_from(exit.code).unwrap_or(1))
 }
 
 async fn run_and_revoke(
@@ -112,7 +123,7 @@ async fn run_and_revoke(
     bindings: Bindings,
     program: Program,
     metrics: &Metrics,
-) -> Result<i32, LaunchError> {
+) -> Result<Exit, LaunchError> {
     let (publish_client, clients) = watch::channel(config.cluster.client().map_err(invalid)?);
     let (publish_session, sessions) = watch::channel(None);
     let (publish_variables, variables) = watch::channel(None);
@@ -127,6 +138,8 @@ async fn run_and_revoke(
         sink_tokens: watch::Sender::new(None),
         relogin: proxy.relogin(),
         requires_first_login: true,
+        // SIGHUP belongs to the program.
+        reloads: Arc::default(),
     };
     let environment = EnvironmentSource {
         bindings,
@@ -140,7 +153,7 @@ async fn run_and_revoke(
     let never = CancellationToken::new();
     let result = tokio::select! {
         biased;
-        code = supervise(program, variables, never.clone()) => code.map_err(LaunchError::NotExecutable),
+        exit = supervise(program, variables, never.clone()) => exit.map_err(LaunchError::NotExecutable),
         Err(problem) = handler.run() => Err(LaunchError::Request(format!("failed to log in: {problem}"))),
         Err(error) = environment.run() => Err(match error {
             EnvironmentError::Read(problem) => LaunchError::Request(format!("failed to read {problem}")),
@@ -155,6 +168,8 @@ async fn run_and_revoke(
             )
         } => match never {},
     };
+    // No login follows, so no request may wait for one.
+    proxy.relogin().fail();
     // This stops the renewals.
     drop(proxy);
     ledger.revoke_all().await;

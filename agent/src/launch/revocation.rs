@@ -121,33 +121,42 @@ impl Ledger {
     pub async fn revoke_all(&self) {
         let revoking = async {
             self.requests.close();
-            self.requests.wait().await;
             self.note_session();
-            let Issued { mut leases, logins } = std::mem::take(&mut *self.issued());
-            // A batch token has no accessor, and cannot be revoked.
-            for login in logins
-                .iter()
-                .rev()
-                .filter(|login| !login.accessor.is_empty())
-            {
-                match unless_gone(login.client.revoke_self().await.map(drop)) {
-                    Ok(()) => leases.retain(|_, owner| !owner.has_same_token(login)),
-                    Err(error) => {
-                        tracing::warn!(target: LOG, %error, "failed to revoke the token; it expires with its TTL")
-                    }
-                }
+            // A request can outlast the time limit, so it must not delay the other revocations.
+            let has_requests = !self.requests.is_empty();
+            self.revoke_recorded().await;
+            if has_requests {
+                self.requests.wait().await;
+                self.revoke_recorded().await;
             }
-            join_all(leases.iter().map(async |(lease, owner)| {
-                if let Err(error) = unless_gone(revoke_lease(&owner.client, lease).await) {
-                    tracing::warn!(target: LOG, lease, %error, "failed to revoke a lease; it expires with its TTL");
-                }
-            }))
-            .await;
         };
         let limit = Duration::from_millis(RUN_REVOCATION_MS_MAX);
         if timeout(limit, revoking).await.is_err() {
             tracing::warn!(target: LOG, "timed out revoking leases and tokens; they expire with their TTLs");
         }
+    }
+
+    async fn revoke_recorded(&self) {
+        let Issued { mut leases, logins } = std::mem::take(&mut *self.issued());
+        // A batch token has no accessor, and cannot be revoked.
+        for login in logins
+            .iter()
+            .rev()
+            .filter(|login| !login.accessor.is_empty())
+        {
+            match unless_gone(login.client.revoke_self().await.map(drop)) {
+                Ok(()) => leases.retain(|_, owner| !owner.has_same_token(login)),
+                Err(error) => {
+                    tracing::warn!(target: LOG, %error, "failed to revoke the token; it expires with its TTL")
+                }
+            }
+        }
+        join_all(leases.iter().map(async |(lease, owner)| {
+            if let Err(error) = unless_gone(revoke_lease(&owner.client, lease).await) {
+                tracing::warn!(target: LOG, lease, %error, "failed to revoke a lease; it expires with its TTL");
+            }
+        }))
+        .await;
     }
 }
 

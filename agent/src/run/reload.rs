@@ -9,7 +9,7 @@ use tenure_client::Client;
 use tenure_edge::config::{ConfigError, Environment};
 use tenure_edge::listen::TlsReload;
 use tenure_edge::telemetry::LogHandle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::config::{AgentConfig, Options};
 use crate::template::config::TemplateConfig;
@@ -27,6 +27,8 @@ pub(super) struct Reloader {
     pub certificate_mtimes: Vec<Option<SystemTime>>,
     /// The listeners' certificates.
     pub certificates: Vec<TlsReload>,
+    /// Notifies the auth handler of each reload.
+    pub reloads: Arc<Notify>,
 }
 
 impl Reloader {
@@ -44,6 +46,7 @@ impl Reloader {
             }
         }
         self.rebuild_client();
+        self.reloads.notify_waiters();
     }
 
     /// Rebuilds the client if its certificate files changed, since they can be rotated without a

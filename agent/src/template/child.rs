@@ -3,6 +3,7 @@
 //! does.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::fs::File;
 use std::os::unix::process::ExitStatusExt as _;
@@ -11,7 +12,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use rustix::process::{Pid, Signal};
+use rustix::process::{Pid, Signal, getpid};
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{Signal as Signals, SignalKind, signal};
 use tokio::sync::watch;
@@ -19,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::command::{process_group_id, signal_group};
 use super::config::Exec;
+use super::group::wait_or_kill;
 use super::os;
 use super::terminal::Terminal;
 use crate::limits::EXEC_STOP_MS_MAX;
@@ -26,7 +28,7 @@ use crate::limits::EXEC_STOP_MS_MAX;
 /// The rendered environment variables. They are published only once all are available.
 pub(crate) type Variables = BTreeMap<String, OsString>;
 
-const LOG: &str = "tenure_agent::exec::server";
+pub(super) const LOG: &str = "tenure_agent::exec::server";
 
 /// Signals that request termination.
 const TERMINATING: [Signal; 3] = [Signal::INT, Signal::QUIT, Signal::TERM];
@@ -71,12 +73,37 @@ impl From<Exec> for Program {
     }
 }
 
-/// Runs the child process until it exits or the agent stops, and returns its exit code.
+/// The result of supervising a program.
+pub(crate) struct Exit {
+    /// The exit code, or 128 plus the signal number, as in a shell.
+    pub code: i32,
+    /// The keyboard signal that killed the program, and whether this process group missed it.
+    interrupt: Option<(Signal, bool)>,
+}
+
+impl Exit {
+    fn from_code(code: i32) -> Self {
+        Self {
+            code,
+            interrupt: None,
+        }
+    }
+
+    /// Dies of the keyboard signal that killed the program, if any. A shell stops its script only if
+    /// it receives the signal and its command dies of it.
+    pub fn propagate_interrupt(&self) {
+        if let Some((signal, includes_group)) = self.interrupt {
+            os::die_of(signal, includes_group);
+        }
+    }
+}
+
+/// Runs the child process until it exits or the agent stops.
 pub(crate) async fn supervise(
     program: Program,
     mut variables: watch::Receiver<Option<Variables>>,
     stop: CancellationToken,
-) -> Result<i32, String> {
+) -> Result<Exit, String> {
     let mut supervisor = Supervisor::new(program)
         .map_err(|error| format!("failed to install signal handlers: {error}"))?;
     let (is_attached, restarts) = (
@@ -86,28 +113,31 @@ pub(crate) async fn supervise(
     loop {
         let current = tokio::select! {
             biased;
-            () = stop.cancelled() => return Ok(0),
-            signal = supervisor.next_fatal_signal(), if is_attached => return Ok(128 + signal.as_raw()),
+            () = stop.cancelled() => return Ok(Exit::from_code(0)),
+            signal = supervisor.next_fatal_signal(), if is_attached => return Ok(Exit::from_code(128 + signal.as_raw())),
             rendered = variables.wait_for(Option::is_some) => match rendered {
                 Ok(rendered) => rendered.clone().unwrap_or_default(),
-                Err(_) => return Ok(0),
+                Err(_) => return Ok(Exit::from_code(0)),
             },
         };
         variables.mark_unchanged();
         let mut child = supervisor.start(current)?;
         tracing::info!(target: LOG, "started the child process: pid={}", child.id().unwrap_or_default());
+        let group = process_group_id(&child);
         tokio::select! {
-            exited = supervisor.forward_signals_until_exit(&mut child, &stop) => return exited,
+            exited = supervisor.forward_signals_until_exit(&mut child, group, &stop) => return exited,
             () = wait_for_restart(&mut variables, restarts) => {}
         }
         // A program that is shutting down must not come back.
-        if supervisor.has_sent_sigterm {
+        if supervisor.is_terminating {
+            tracing::info!(target: LOG, "an environment variable changed, but the child process is stopping");
             return supervisor
-                .forward_signals_until_exit(&mut child, &stop)
+                .forward_signals_until_exit(&mut child, group, &stop)
                 .await;
         }
         tracing::info!(target: LOG, "an environment variable changed; restarting the child process");
-        terminate(&mut child, Some(supervisor.program.stop_signal)).await?;
+        signal_group(group, supervisor.program.stop_signal);
+        wait_for_group(&mut child, group).await?;
         if let Some(terminal) = &mut supervisor.terminal {
             terminal.reclaim();
         }
@@ -118,15 +148,19 @@ struct Supervisor {
     program: Program,
     signals: Vec<(Signal, Signals)>,
     terminal: Option<Terminal>,
-    has_sent_sigterm: bool,
+    /// Whether the child was sent a terminating signal, other than for a restart.
+    is_terminating: bool,
+    /// Whether this process adopts orphans, and has no other children than them and the program.
+    is_init: bool,
 }
 
 impl Supervisor {
     fn new(program: Program) -> std::io::Result<Self> {
         let terminal = program.is_attached.then(Terminal::open).flatten();
-        let job_control = [Signal::TSTP, Signal::CHILD].into_iter();
+        let is_init = program.is_attached && getpid().is_init();
         let signals = (TERMINATING.into_iter().chain(FORWARDED))
-            .chain(job_control.filter(|_| terminal.is_some()))
+            .chain(terminal.is_some().then_some(Signal::TSTP))
+            .chain((terminal.is_some() || is_init).then_some(Signal::CHILD))
             // With a handler, the child would not inherit the effect of `nohup`.
             .filter(|number| {
                 !(program.is_attached && *number == Signal::HUP && os::is_ignored(*number))
@@ -137,7 +171,8 @@ impl Supervisor {
             program,
             signals,
             terminal,
-            has_sent_sigterm: false,
+            is_terminating: false,
+            is_init,
         })
     }
 
@@ -162,43 +197,72 @@ impl Supervisor {
             .map_err(|error| format!("{}: {error}", program.path.display()))
     }
 
-    /// Forwards signals until the child exits.
+    /// Forwards signals until the child exits. After a terminating signal, this includes its group.
     async fn forward_signals_until_exit(
         &mut self,
         child: &mut Child,
+        group: Option<Pid>,
         stop: &CancellationToken,
-    ) -> Result<i32, String> {
-        let mut termination_sent = false;
-        loop {
-            let group = process_group_id(child);
-            tokio::select! {
-                status = child.wait() => return status.map(exit_code).map_err(|error| error.to_string()),
-                signal = self.next_signal() => termination_sent |= self.forward(group, signal),
-                () = stop.cancelled() => {
-                    // The signal that stopped the agent may not have been forwarded yet.
-                    while let Some(signal) = self.next_signal().now_or_never() {
-                        termination_sent |= self.forward(group, signal);
-                    }
-                    return terminate(child, (!termination_sent).then_some(Signal::TERM)).await;
-                }
+    ) -> Result<Exit, String> {
+        tokio::select! {
+            _ = child.wait() => {}
+            () = stop.cancelled() => {}
+            never = self.forward_signals(group) => match never {},
+        }
+        if stop.is_cancelled() {
+            // The signal that stopped the agent may not have been forwarded yet.
+            self.forward_signals(group).now_or_never();
+            if !self.is_terminating {
+                self.forward(group, Signal::TERM);
             }
+        }
+        let status = match self.is_terminating {
+            true => tokio::select! {
+                status = wait_for_group(child, group) => status?,
+                never = self.forward_signals(group) => match never {},
+            },
+            false => child.wait().await.map_err(|error| error.to_string())?,
+        };
+        Ok(Exit {
+            code: exit_code(status),
+            interrupt: self.interrupt(status),
+        })
+    }
+
+    /// Returns the value of [`Exit::interrupt`].
+    fn interrupt(&self, status: ExitStatus) -> Option<(Signal, bool)> {
+        let terminal = self.terminal.as_ref()?;
+        let signal = Signal::from_named_raw(status.signal()?)?;
+        // The terminal signals only its foreground group.
+        let is_typed = match self.is_terminating {
+            true => terminal.is_foreground(),
+            false => terminal.is_lent(),
+        };
+        (is_typed && matches!(signal, Signal::INT | Signal::QUIT))
+            .then_some((signal, !self.is_terminating))
+    }
+
+    async fn forward_signals(&mut self, group: Option<Pid>) -> Infallible {
+        loop {
+            let signal = self.next_signal().await;
+            self.forward(group, signal);
         }
     }
 
-    /// Forwards a signal, and returns whether it requests termination.
-    fn forward(&mut self, group: Option<Pid>, signal: Signal) -> bool {
-        match (&mut self.terminal, group) {
-            (Some(terminal), Some(group)) if signal == Signal::CHILD => {
-                terminal.follow_suspension(group)
-            }
-            (Some(terminal), Some(group)) if signal == Signal::CONT => {
+    fn forward(&mut self, group: Option<Pid>, signal: Signal) {
+        if signal == Signal::CHILD && self.is_init {
+            os::reap_adopted_children(group);
+        }
+        match (self.terminal.as_mut().zip(group), signal) {
+            (Some((terminal, group)), Signal::CHILD) => terminal.follow_suspension(group),
+            (None, Signal::CHILD) => {}
+            (Some((terminal, group)), Signal::CONT) => {
                 terminal.lend(group);
                 signal_group(Some(group), signal);
             }
             _ => signal_group(group, signal),
         }
-        self.has_sent_sigterm |= signal == Signal::TERM;
-        TERMINATING.contains(&signal)
+        self.is_terminating |= TERMINATING.contains(&signal);
     }
 
     async fn next_signal(&mut self) -> Signal {
@@ -241,22 +305,10 @@ async fn wait_for_restart(variables: &mut watch::Receiver<Option<Variables>>, re
     }
 }
 
-/// Sends `signal` and waits for the child to exit, killing it after a timeout.
-async fn terminate(child: &mut Child, signal: Option<Signal>) -> Result<i32, String> {
-    let group = process_group_id(child);
-    if let Some(signal) = signal {
-        signal_group(group, signal);
-    }
-    let timeout = Duration::from_millis(EXEC_STOP_MS_MAX);
-    let status = match tokio::time::timeout(timeout, child.wait()).await {
-        Ok(status) => status,
-        Err(_) => {
-            tracing::warn!(target: LOG, "the child process did not exit within {} s; killing it", timeout.as_secs());
-            signal_group(group, Signal::KILL);
-            child.wait().await
-        }
-    };
-    status.map(exit_code).map_err(|error| error.to_string())
+/// Waits for the child and its group to exit, killing them after a timeout.
+async fn wait_for_group(child: &mut Child, group: Option<Pid>) -> Result<ExitStatus, String> {
+    let status = wait_or_kill(child, group, Duration::from_millis(EXEC_STOP_MS_MAX)).await;
+    status.map_err(|error| error.to_string())
 }
 
 /// Returns the exit code, or 128 plus the signal number, as shells do.

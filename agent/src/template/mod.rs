@@ -14,6 +14,7 @@ mod config_tests;
 mod environment;
 mod fetch;
 mod file;
+mod group;
 mod job;
 pub mod keys;
 pub mod language;
@@ -28,7 +29,7 @@ mod tests;
 mod watcher;
 
 pub(crate) use bindings::Bindings;
-pub(crate) use child::{Program, supervise};
+pub(crate) use child::{Exit, Program, supervise};
 pub(crate) use environment::{EnvironmentError, EnvironmentSource};
 pub use fetch::Upstream;
 pub use run::{RenderExit, TemplateError, run, validate};

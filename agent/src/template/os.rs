@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::{mem, ptr};
 
 use rustix::process::{
-    Signal, getpgrp, kill_current_process_group, set_parent_process_death_signal,
+    Pid, Signal, WaitOptions, getpgrp, getpid, kill_current_process_group, kill_process,
+    set_parent_process_death_signal, waitpid,
 };
 use rustix::termios::tcsetpgrp;
 use tokio::process::Command;
@@ -48,6 +49,39 @@ pub(super) fn suspend_job(signal: Signal) {
         libc::sigaction(signal.as_raw(), &raw const default, &raw mut previous);
         let _ = kill_current_process_group(signal);
         libc::sigaction(signal.as_raw(), &raw const previous, ptr::null_mut());
+    }
+}
+
+/// Sends `signal` to this process or its whole group, with the default action restored.
+pub(super) fn die_of(signal: Signal, includes_group: bool) {
+    // SAFETY: A zeroed `sigaction` selects the default action.
+    unsafe {
+        let default = mem::zeroed();
+        libc::sigaction(signal.as_raw(), &raw const default, ptr::null_mut());
+    }
+    let _ = match includes_group {
+        true => kill_current_process_group(signal),
+        false => kill_process(getpid(), signal),
+    };
+}
+
+/// Reaps the children that have exited, up to `program`, whose status its owner collects.
+pub(super) fn reap_adopted_children(program: Option<Pid>) {
+    loop {
+        // SAFETY: Zero is a valid `siginfo_t`, and its process ID stays zero if no child has exited.
+        let pid = unsafe {
+            let mut info: libc::siginfo_t = mem::zeroed();
+            libc::waitid(
+                libc::P_ALL,
+                0,
+                &raw mut info,
+                libc::WEXITED | libc::WNOHANG | libc::WNOWAIT,
+            );
+            Pid::from_raw(info.si_pid())
+        };
+        if pid.is_none() || pid == program || waitpid(pid, WaitOptions::NOHANG).is_err() {
+            return;
+        }
     }
 }
 

@@ -92,7 +92,9 @@ pub async fn run<U: Upstream>(
     let has_exec = exec.is_some();
     let child = async {
         match exec {
-            Some(exec) => supervise(exec.into(), variables, stop_child.clone()).await,
+            Some(exec) => supervise(exec.into(), variables, stop_child.clone())
+                .await
+                .map(|exit| exit.code),
             None => std::future::pending().await,
         }
     };

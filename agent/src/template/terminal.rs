@@ -36,7 +36,11 @@ impl Terminal {
         })
     }
 
-    fn is_foreground(&self) -> bool {
+    pub fn is_lent(&self) -> bool {
+        self.is_lent
+    }
+
+    pub fn is_foreground(&self) -> bool {
         tcgetpgrp(&self.device) == Ok(getpgrp())
     }
 

@@ -146,6 +146,70 @@ fn only_a_usable_change_restarts_the_program() {
 }
 
 #[test]
+fn a_restart_and_an_exit_wait_for_the_whole_process_group() {
+    let server = DevServer::start();
+    let printed = server.run_with_jobs(
+        r#"tenure kv put secret/app k=one >/dev/null
+           echo 'trap "sleep 1; echo stop $A >>seen; exit" TERM; echo start $A >>seen
+             for _ in $(seq 600); do sleep 0.1; done' >server
+           tenure run -restart -env A=secret/app#k -- sh -c 'sh server; echo done' &
+           wait_for grep one seen
+           tenure kv put secret/app k=two >/dev/null; wait_for grep two seen
+           kill $!; wait $! || cat seen"#,
+    );
+    assert_eq!(printed, "start one\nstop one\nstart two\nstop two\n");
+}
+
+#[test]
+fn an_interrupted_program_is_not_restarted() {
+    let server = DevServer::start();
+    let printed = server.run_with_jobs(
+        r#"tenure kv put secret/app k=one >/dev/null
+           tenure run -log-level=info -restart -env A=secret/app#k -- sh -c 'trap "touch interrupted" INT
+             echo $A >>seen; until test -e finish; do sleep 0.1; done' 2>log &
+           wait_for grep one seen; kill -INT $!; wait_for test -e interrupted
+           tenure kv put secret/app k=two >/dev/null; wait_for grep 'variable changed' log
+           touch finish; wait $!; cat seen"#,
+    );
+    assert_eq!(printed, "one\n");
+}
+
+#[test]
+fn a_hidden_variable_does_not_count_as_inherited() {
+    let server = DevServer::start();
+    server.run("tenure kv put secret/app TOKEN=stored");
+    let run = "VAULT_TOKEN=mine tenure run -env-all VAULT_=secret/app -- printenv VAULT_TOKEN";
+    assert_eq!(server.run(run), "stored\n");
+}
+
+#[test]
+fn a_pending_request_does_not_delay_the_revocation_of_the_token() {
+    let server = DevServer::start();
+    server.run(APPROLE);
+    server.run_with_jobs(
+        r#"python3 -c 'import pathlib, socket, time
+listener = socket.create_server(("127.0.0.1", 0))
+pathlib.Path("port").write_text(str(listener.getsockname()[1]))
+connection = listener.accept(); pathlib.Path("connected").touch(); time.sleep(120)' >/dev/null 2>&1 &
+           database=$!; wait_for test -s port
+           echo 'path "database/creds/*" { capabilities = ["read"] }' | tenure policy write app -
+           tenure secrets enable database
+           tenure write database/config/silent plugin_name=postgresql-database-plugin allowed_roles=app \
+             verify_connection=false username=u password=p \
+             connection_url="postgresql://{{username}}:{{password}}@127.0.0.1:$(cat port)/db?sslmode=disable"
+           tenure write database/roles/app db_name=silent creation_statements='CREATE ROLE "{{name}}"'
+           TENURE_ROLE_ID=app TENURE_SECRET_ID=$(cat secret-id) \
+             tenure run -env A=database/creds/app#username -- true &
+           wait_for test -e connected; kill $!
+           is_revoked() { test "$(tenure list -format=json auth/token/accessors | grep -c '"')" = 1; }
+           wait_for is_revoked
+           # The command is still waiting for its request.
+           grep -q '^State:.[^Z]' /proc/$!/status
+           kill $database; wait $! || test $? = 143"#,
+    );
+}
+
+#[test]
 fn the_program_gets_the_terminal() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/dev_server/terminal.py");
     DevServer::start().run(&format!(

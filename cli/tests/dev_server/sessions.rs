@@ -62,6 +62,23 @@ fn an_agent_with_a_spent_secret_id_does_not_lock_out_its_role() {
 }
 
 #[test]
+fn an_agent_retries_rejected_credentials_at_its_start_and_on_sighup() {
+    let server = DevServer::start();
+    server.run(APPROLE);
+    server.run("tenure write auth/approle/role/app secret_id_num_uses=1; echo late >secret-id");
+    let register = "wait_for grep 'waiting for others' log
+         tenure write auth/approle/role/app/custom-secret-id secret_id=late >/dev/null";
+    let start = AGENT
+        .replace(">log", ">>log")
+        .replace("wait_for test -s", &format!("{register}\nwait_for test -s"));
+    let script = format!(
+        "{start}cp token old; : >log; revoke; {register}
+         kill -HUP $!; wait_for sh -c '! cmp old token'; get"
+    );
+    assert_eq!(server.run_with_jobs(&script), "200 ");
+}
+
+#[test]
 fn generic_commands_print_raw_bodies_and_the_details_of_a_list() {
     let server = DevServer::start();
     server.run(

@@ -52,5 +52,12 @@ try:
     expect(f"sh -c '{RUN} | cat; read line; echo script $line'\n", "two foreground False")
     expect("d\n", "read d")
     expect("quit\ne\n", "script e")
+    # Ctrl-C that kills the program also stops the calling script, even in a pipeline.
+    sleeper = "tenure run -env A=secret/app#k -- sh -c 'echo $A; exec sleep 600'"
+    for command in (sleeper, sleeper + " | cat"):
+        Path("script").write_text(f"{command}\necho survived\n")
+        expect("bash script\n", "two")
+        assert "survived" not in expect("\x03", "prompt>")
+        expect("echo code $?\n", "code 130")
 finally:
     os.kill(shell, signal.SIGHUP)
