@@ -105,10 +105,11 @@ test-dist: dist #: S=dist the quick start from the tarball, the Debian package a
 test-clients: build #: S=clients third-party clients, such as OpenTofu with the Vault provider; needs micromamba
 	tests/clients/run $(TENURE) $(CLIENTS)
 
-test-sdks: build test-setup #: S=sdks the session scenarios and each guide's service against a real cluster; SDKS=go selects one SDK
+test-sdks: test-setup #: S=sdks the session scenarios and each guide's service against a real cluster; SDKS=go selects one SDK
+	$(CARGO) build --locked --workspace --all-targets
 	$(if $(filter python%,$(or $(SDKS),python)),.ci/python-examples python >/dev/null)
 	.ci/isolated tests/sdk/run $(TENURE) $(SDKS)
-	.ci/isolated tests/sdk/services $(TENURE) $(SDKS)
+	$(if $(filter-out rust,$(or $(SDKS),all)),.ci/isolated tests/sdk/services $(TENURE) $(filter-out rust,$(SDKS)))
 	$(if $(filter python%,$(or $(SDKS),python)),.ci/isolated tests/sdk/recipes $(TENURE))
 
 test-go-latest: build test-setup #: S=go-latest the Go SDK's tests and scenarios with a current Go; needs micromamba or TENURE_TEST_GO

@@ -491,6 +491,23 @@ async fn tls_is_verified_against_the_given_certificate() {
     let error = wrong_ca.build().unwrap().lookup_self().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Connect, "{error}");
 
+    // With retries and another node that is down, calls and watches still fail after one round.
+    let patient = (builder().address(dead_address()).ca_pem(other.cert.pem()))
+        .deadline(Duration::from_secs(600))
+        .retry_window(Duration::from_secs(600));
+    let (patient, start) = (patient.build().unwrap(), Instant::now());
+    let mut watch = patient.watch(proto::WatchRequest::default());
+    for error in [
+        patient.lookup_self().await.unwrap_err(),
+        patient.create_token(request()).await.unwrap_err(),
+        watch.next().await.unwrap_err(),
+    ] {
+        assert!(error.is_untrusted_certificate() && !error.is_transient());
+        assert!(error.message().contains("CA certificate"), "{error}");
+        assert_eq!(error.applied(), Applied::No);
+    }
+    assert!(start.elapsed() < Duration::from_secs(60));
+
     let wrong_name = builder().ca_pem(server_cert.cert.pem());
     let error = wrong_name.build().unwrap().lookup_self().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Connect, "{error}");

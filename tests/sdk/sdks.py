@@ -42,6 +42,14 @@ def python(tools: str, *arguments: str) -> Build:
     return build
 
 
+def rust(binary: Path) -> list[str]:
+    """The workspace's build includes the driver. Building it alone would select other features."""
+    program = binary.with_name("sdk_driver")
+    if not program.exists():
+        raise SystemExit(f"{program} is missing; run `.ci/cargo build --workspace --all-targets`")
+    return [str(program)]
+
+
 PYTHON_DRIVER = str(ROOT / "tests/sdk/drivers/python.py")
 PYTHON_SERVICE = "sdk/python/examples/aio_service.py"
 
@@ -50,6 +58,7 @@ DRIVERS: dict[str, Build] = {
     "go": go("tests/sdk/drivers/go"),
     "python": python("python-sdk", PYTHON_DRIVER, "blocking"),
     "python-aio": python("python-sdk", PYTHON_DRIVER, "asyncio"),
+    "rust": rust,
 }
 
 # The services of tests/sdk/services.
