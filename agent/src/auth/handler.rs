@@ -395,8 +395,9 @@ fn log_renewal_event(event: RenewalEvent) {
     match event {
         RenewalEvent::Renewed { warnings, .. } => {
             tracing::info!("renewed auth token");
+            // A capped TTL is routine, and `tenure run` shares standard error with its program.
             for warning in warnings {
-                tracing::warn!(warning, "the server returned a warning for the renewal");
+                tracing::info!(warning, "the server returned a warning for the renewal");
             }
         }
         RenewalEvent::Failing { error, .. } => {

@@ -1,6 +1,7 @@
 //! The Rust and Python SDKs against real servers: typed calls, sessions and handles.
 
 mod python;
+mod run;
 mod rust;
 mod services;
 
