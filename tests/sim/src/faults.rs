@@ -153,12 +153,14 @@ impl Injector {
     pub async fn inject_for(&self, length: Duration, faults: &[Fault], heal: &CancellationToken) {
         let repeatable: Vec<_> = faults.iter().filter(|fault| !fault.is_costly()).collect();
         let inject = async {
+            let gap = || random().millis(0..=world().plan.fault_gap_ms_max);
             let mut fault = faults[0];
+            sleep(gap().min(length * 2 / 3)).await;
             loop {
-                sleep(random().millis(0..=world().plan.fault_gap_ms_max)).await;
                 let longest_ms = random().pick(&[300, 1_500, 4_000, 4_000]);
                 self.start(fault, random().millis(50..=longest_ms), heal);
                 fault = *random().pick(&repeatable);
+                sleep(gap()).await;
             }
         };
         tokio::select! {

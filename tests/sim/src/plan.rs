@@ -22,8 +22,6 @@ pub struct Plan {
     pub stalls_per_thousand: u64,
     /// The share of the pause points that are enabled.
     pub pause_points_percent: u64,
-    /// How often an enabled pause point suspends a task.
-    pub pause_percent: u64,
     /// How long faults are injected.
     pub length: Duration,
     /// The longest time between the start of two faults.
@@ -66,12 +64,11 @@ impl Plan {
             snapshot_threshold_bytes,
             trailing_logs,
             latency_max: Duration::from_millis(random.pick(&[1, 10, 40])),
-            disk_ms_max: random.pick(&[0, 2, 10, 40]),
+            disk_ms_max: random.pick(&[0, 5, 20, 40]),
             stalls_per_thousand: random.pick(&[0, 0, 5, 20]),
-            pause_points_percent: random.pick(&[0, 30, 60, 100]),
-            pause_percent: random.pick(&[5, 20, 50]),
+            pause_points_percent: random.pick(&[0, 20, 40, 40, 70]),
             length,
-            fault_gap_ms_max: random.pick(&[800, 2_000, 3_000]),
+            fault_gap_ms_max: random.pick(&[1_000, 2_500, 6_000]),
             faults,
             workloads,
             restores,

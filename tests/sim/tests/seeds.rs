@@ -34,7 +34,7 @@ fn injected_bugs_still_apply() {
     let patches: Vec<_> = files
         .filter(|path| path.extension() == Some("patch".as_ref()))
         .collect();
-    assert!(patches.len() >= 7, "{patches:?}");
+    assert!(patches.len() >= 8, "{patches:?}");
     for patch in patches {
         let mut git = Command::new("git");
         git.current_dir(package.join("../.."))

@@ -23,11 +23,29 @@ const ACTIVATED: &str = "node activated";
 /// Code that reads the clock this often while no time passes is in a busy loop.
 const CLOCK_READS_MAX: u32 = 20_000;
 
+/// How a pause point behaves on one node, for a whole run. Nodes differ, so that one can fall behind.
+struct PausePoint {
+    /// How often it suspends a task.
+    percent: u64,
+    ms_max: u64,
+}
+
+impl PausePoint {
+    fn new(random: &Random) -> Self {
+        let percent = match random.chance(world().plan.pause_points_percent) {
+            true => random.pick(&[10, 50, 100, 100]),
+            false => 0,
+        };
+        let ms_max = random.pick(&[0, 10, 100, 200]);
+        Self { percent, ms_max }
+    }
+}
+
 /// Serves each call for the machine that is running.
 pub struct Platform {
     random: Random,
-    /// Whether each pause point is enabled in this run.
-    pause_points: RefCell<BTreeMap<&'static str, bool>>,
+    /// The pause points, by node and name.
+    pause_points: RefCell<BTreeMap<(usize, &'static str), PausePoint>>,
     /// The time of the last clock read, and the number of reads at that time.
     clock_reads: Cell<(Duration, u32)>,
 }
@@ -97,14 +115,14 @@ impl Simulation for Platform {
             world.last_active.set(world.running.get());
             world.count("path", ACTIVATED);
         }
-        let is_enabled = *(self.pause_points.borrow_mut().entry(name))
-            .or_insert_with(|| random.chance(world.plan.pause_points_percent));
-        if !is_enabled || !random.chance(world.plan.pause_percent) {
+        let mut points = self.pause_points.borrow_mut();
+        let point = points.entry((world.running.get(), name));
+        let point = point.or_insert_with(|| PausePoint::new(random));
+        if !random.chance(point.percent) {
             return None;
         }
         world.count("pause", name);
-        let ms_max = random.pick(&[0, 0, 5, 5, 30, 30, 30, 150]);
-        Some(Box::pin(suspend_for(random.millis(0..=ms_max))))
+        Some(Box::pin(suspend_for(random.millis(0..=point.ms_max))))
     }
 
     fn reached(&self, name: &'static str) {

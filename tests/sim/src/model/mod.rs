@@ -85,10 +85,15 @@ pub struct Model {
 impl Model {
     /// Checks the whole history. No call may be in progress.
     pub fn check(&self) -> Result<(), Violation> {
+        self.check_calls()?;
+        self.events.check()
+    }
+
+    /// Like [`Self::check`], but allows the watches to be behind.
+    pub fn check_calls(&self) -> Result<(), Violation> {
         self.sequences.check()?;
         self.lifetimes.check()?;
-        self.quota.check()?;
-        self.events.check()
+        self.quota.check()
     }
 }
 

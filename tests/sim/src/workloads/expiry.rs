@@ -23,7 +23,7 @@ pub fn start(load: &'static Load) {
 }
 
 async fn race_with_expiry(load: &Load) -> Option<()> {
-    let ttl_ms = random().pick(&[1_000, 2_000]);
+    let ttl_ms = random().pick(&[1_000, 1_000, 2_000]);
     let mut extended_at = Instant::now();
     let target = if random().chance(60) {
         Target::Token(load.create_token(None, Some(ttl_ms)).await?)
@@ -35,11 +35,13 @@ async fn race_with_expiry(load: &Load) -> Option<()> {
         extended_at = Instant::now();
         Target::Lease(load.grant_lease(&owner, Some(ttl_ms)).await?)
     };
-    for _ in 0..random().between(1..=2) {
-        // Each offset counts from 300 ms before the expiry.
-        let window = extended_at + Duration::from_millis(ttl_ms - 300);
-        let at = |offset_ms| window + random().millis(offset_ms);
-        extended_at = at(0..=350);
+    for _ in 0..random().between(1..=3) {
+        // How close a call must come to meet the expiry depends on the latency of the run.
+        let expiry = extended_at + Duration::from_millis(ttl_ms);
+        let spread_ms = random().pick(&[30, 100, 300]);
+        let before = || expiry - random().millis(0..=spread_ms);
+        let after = |ms_max| expiry + random().millis(0..=ms_max);
+        extended_at = before();
         let renew = async {
             load.stop
                 .run_until_cancelled(sleep_until(extended_at))
@@ -55,8 +57,8 @@ async fn race_with_expiry(load: &Load) -> Option<()> {
             load.stop.run_until_cancelled(sleep_until(at)).await?;
             Some(target.revoke(load).await)
         };
-        let revocations = random().chance(15).then(|| revoke(at(0..=350)));
-        let lookups = [at(300..=400), at(300..=800)].map(look_up);
+        let revocations = random().chance(15).then(|| revoke(before()));
+        let lookups = [after(20), after(spread_ms)].map(look_up);
         tokio::join!(renew, join_all(lookups), join_all(revocations));
         if target.is_known_invalid() {
             break;

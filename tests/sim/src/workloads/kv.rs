@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use tenure_proto::v1;
 use tokio::{task::spawn_local, time::sleep};
 
-use super::{Load, Workload};
+use super::{Load, Workload, expect_from_watch};
 use crate::{
     client::{Client, Reply, encode},
     model::{Span, Write},
@@ -158,18 +158,24 @@ fn record_event(event: &v1::KvEvent) {
     (model().sequences).saw(key, Span::until(world().now()), version, value);
 }
 
-/// Reads the secrets on every node, and waits until the watch has received those versions.
+/// Reads the secrets on every node.
 pub async fn finish(load: &Load) {
     if !world().plan.workloads.contains(&Workload::Secrets) {
         return;
     }
-    for (index, key) in KEYS.into_iter().enumerate() {
+    for key in KEYS {
         let reads = (0..world().plan.nodes).map(|node| settle(load.client, node, key));
         for (span, version, value) in join_all(reads).await {
             model().sequences.saw(key, span, version, value);
         }
-        while WATCHED.with(|watched| watched[index].get()) < model().sequences.reached(key) {
-            sleep(Duration::from_millis(100)).await;
-        }
+    }
+}
+
+/// Waits until the watch has received the last version of each secret.
+pub async fn wait_for_watch() {
+    for (index, key) in KEYS.into_iter().enumerate() {
+        let last = model().sequences.reached(key);
+        let has_arrived = || WATCHED.with(|watched| watched[index].get()) >= last;
+        expect_from_watch(format_args!("version {last} of {key}"), has_arrived).await;
     }
 }

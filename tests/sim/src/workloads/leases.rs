@@ -1,7 +1,5 @@
 //! Leases that are granted, renewed and revoked, and the watchers that follow all leases.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use tenure_proto::v1::{self, LeaseEventKind, lease_event::Subject};
 use tokio::{task::spawn_local, time::sleep};
@@ -9,6 +7,7 @@ use tokio::{task::spawn_local, time::sleep};
 use super::{
     Load,
     calls::{LEASE_PREFIX, Lease},
+    expect_from_watch,
 };
 use crate::{
     client::encode,
@@ -122,8 +121,6 @@ pub async fn wait_for_watchers(load: &Load, leases: &[Lease]) {
 }
 
 async fn wait_for_event(path: &str, kind: EventKind) {
-    world().trace(format_args!("waiting for the event {kind:?} of {path}"));
-    while !model().events.is_delivered(path, kind) {
-        sleep(Duration::from_millis(50)).await;
-    }
+    let has_arrived = || model().events.is_delivered(path, kind);
+    expect_from_watch(format_args!("{kind:?} for the lease {path}"), has_arrived).await;
 }

@@ -12,22 +12,24 @@ mod sessions;
 mod trees;
 mod uses;
 
-use std::{cell::RefCell, ops::RangeInclusive, time::Duration};
+use std::{cell::RefCell, fmt, ops::RangeInclusive, time::Duration};
 
 use futures_util::future::join_all;
 use tenure_proto::v1;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::calls::{Lease, Token};
 pub use self::kv::put_request;
 use crate::{
     client::Client,
-    world::{random, world},
+    world::{model, random, world},
 };
 
 /// The policy of the workloads' tokens.
 const POLICY: &str = "worker";
+/// The time within which a watch must catch up, once all faults are repaired.
+const WATCH_DELAY_MAX: Duration = Duration::from_secs(15);
 
 /// A kind of workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +135,10 @@ impl Load {
             kv::finish(self),
             quota::finish(self),
         );
+        // A lost write would also keep the watches waiting, so report it first.
+        let checked = model().check_calls();
+        checked.unwrap_or_else(|problem| world().fail(problem));
+        kv::wait_for_watch().await;
         leases::wait_for_watchers(self, &leases).await;
     }
 
@@ -158,6 +164,17 @@ impl Load {
     async fn wait(&self, ms: RangeInclusive<u64>) -> bool {
         let sleep = sleep(random().millis(ms));
         self.stop.run_until_cancelled(sleep).await.is_some()
+    }
+}
+
+/// Waits until a watch has received something, and ends the run if it does not.
+async fn expect_from_watch(what: fmt::Arguments<'_>, has_arrived: impl Fn() -> bool) {
+    let deadline = Instant::now() + WATCH_DELAY_MAX;
+    while !has_arrived() {
+        if Instant::now() > deadline {
+            world().fail(format_args!("a watch never received {what}"));
+        }
+        sleep(Duration::from_millis(50)).await;
     }
 }
 

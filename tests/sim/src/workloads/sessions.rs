@@ -1,6 +1,8 @@
-//! Services that hold a short-lived token and a lease. Each renews its token through any node, renews
-//! its lease over `KeepAlive`, and watches its own leases. A stream that closes with `INVALID_TOKEN`
+//! A service that holds a short-lived token and a lease. It renews its token through any node, renews
+//! its lease over `KeepAlive`, and watches its own leases on every node. A stream that closes with `INVALID_TOKEN`
 //! counts as a final statement about the token.
+
+use std::ops::RangeInclusive;
 
 use futures_util::StreamExt as _;
 use prost::Message as _;
@@ -18,38 +20,29 @@ use crate::{
     world::{model, random, world},
 };
 
-const TOKEN_TTL_MS: u64 = 2_000;
 const LEASE_TTL_MS: u64 = 3_000;
 
 pub fn start(load: &'static Load) {
-    for _ in 0..2 {
-        load.spawn(async move {
-            while load.wait(0..=300).await {
-                run_session(load).await;
-            }
-        });
-    }
+    load.spawn(async move {
+        while load.wait(0..=300).await {
+            run_session(load).await;
+        }
+    });
 }
 
 /// Runs until the token is invalid.
 async fn run_session(load: &'static Load) -> Option<()> {
-    let token = load.create_token(None, Some(TOKEN_TTL_MS)).await?;
+    let ttl_ms = random().pick(&[1_000, 1_000, 2_000]);
+    let token = load.create_token(None, Some(ttl_ms)).await?;
     let lease = load.grant_lease(&token, Some(LEASE_TTL_MS)).await?;
-    let continues = async |wait_ms| {
-        load.wait(wait_ms).await && !model().lifetimes.is_known_invalid(token.subject)
-    };
+    for node in 0..world().plan.nodes {
+        load.spawn(keep_watching(load, node, token.clone()));
+    }
+    let continues = |wait_ms| continues(load, &token, wait_ms);
     let renew = async {
-        while continues(200..=600).await {
+        while continues(ttl_ms / 10..=ttl_ms / 3).await {
             let token = token.clone();
             load.spawn(async move { load.renew_token(&token).await });
-        }
-    };
-    let watch = async {
-        while continues(0..=300).await {
-            let start = world().now();
-            if let Some(failure) = load.stop.run_until_cancelled(watch(load, &token)).await {
-                record_close(load, &token, start, &failure).await;
-            }
         }
     };
     let keep_alive = async {
@@ -60,8 +53,23 @@ async fn run_session(load: &'static Load) -> Option<()> {
             }
         }
     };
-    tokio::join!(renew, watch, keep_alive);
+    tokio::join!(renew, keep_alive);
     Some(())
+}
+
+/// Sleeps, and returns whether the session is still running.
+async fn continues(load: &Load, token: &Token, wait_ms: RangeInclusive<u64>) -> bool {
+    load.wait(wait_ms).await && !model().lifetimes.is_known_invalid(token.subject)
+}
+
+async fn keep_watching(load: &Load, node: usize, token: Token) {
+    while continues(load, &token, 0..=300).await {
+        let start = world().now();
+        let watch = watch(load, node, &token);
+        if let Some(failure) = load.stop.run_until_cancelled(watch).await {
+            record_close(load, &token, start, &failure).await;
+        }
+    }
 }
 
 async fn record_close(load: &Load, token: &Token, opened: Moment, failure: &Failure) {
@@ -72,8 +80,8 @@ async fn record_close(load: &Load, token: &Token, opened: Moment, failure: &Fail
 }
 
 /// Keeps a watch open until it fails.
-async fn watch(load: &Load, token: &Token) -> Failure {
-    let (node, request) = (world().any_node(), encode([v1::WatchRequest::default()]));
+async fn watch(load: &Load, node: usize, token: &Token) -> Failure {
+    let request = encode([v1::WatchRequest::default()]);
     let opened = load
         .client
         .open::<v1::WatchRequest>(node, &token.id, request);
