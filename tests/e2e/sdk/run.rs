@@ -86,8 +86,8 @@ async fn follow_leases(
 
     process.terminate();
     assert_eq!(process.wait_exit(CALL_TIMEOUT)?.code(), Some(143));
-    let error = fixture.root.lookup_lease(&lease).await.unwrap_err();
-    assert_eq!(error.reason(), Some("LEASE_NOT_FOUND"), "{}", process.log_tail(20));
+    // The count covers valid leases. A revoked one can be looked up until its user is dropped.
+    assert_eq!(count_leases(fixture, role).await?, 0, "{}", process.log_tail(20));
     Ok(())
 }
 
