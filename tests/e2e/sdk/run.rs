@@ -40,8 +40,7 @@ fn leases_are_renewed_replaced_and_revoked() {
         command.args(["-env", "A=secret/missing#key", "--", "true"]);
         let mut process = Process::spawn(command, &scenario.logs(), "missing")?;
         assert_eq!(process.wait_exit(CALL_TIMEOUT)?.code(), Some(2));
-        assert_eq!(count_leases(&fixture, "orders").await?, 0);
-        Ok(())
+        wait_for_no_leases(&fixture, "orders").await
     });
 }
 
@@ -86,9 +85,20 @@ async fn follow_leases(
 
     process.terminate();
     assert_eq!(process.wait_exit(CALL_TIMEOUT)?.code(), Some(143));
-    // The count covers valid leases. A revoked one can be looked up until its user is dropped.
-    assert_eq!(count_leases(fixture, role).await?, 0, "{}", process.log_tail(20));
-    Ok(())
+    // A revoked lease has no expiry time, and stays listed until its user is dropped.
+    match fixture.root.lookup_lease(&lease).await {
+        Ok(info) => assert_eq!(info.expire_time, None, "{role}: {}", process.log_tail(20)),
+        Err(error) => assert_eq!(error.reason(), Some("LEASE_NOT_FOUND")),
+    }
+    wait_for_no_leases(fixture, role).await
+}
+
+async fn wait_for_no_leases(fixture: &Fixture, role: &str) -> TestResult {
+    Ok(wait_until("the role has no leases", CALL_TIMEOUT, async || {
+        let is_empty = count_leases(fixture, role).await? == 0;
+        Ok::<_, Failure>(is_empty.then_some(()).ok_or("a lease is left")?)
+    })
+    .await?)
 }
 
 /// Waits until the program's start with this index has a user that can log in.
