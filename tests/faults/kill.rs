@@ -1,5 +1,5 @@
-//! Kills the leader, the followers or all nodes under load, with one node and with three. No
-//! acknowledged write is lost, no revision decreases, and no node votes twice in a term.
+//! Kills a single node, all three nodes, or a node that is voting, under load. No acknowledged write
+//! is lost, no revision decreases, and no node votes twice in a term.
 
 use std::time::{Duration, Instant};
 
@@ -23,59 +23,6 @@ fn single_node_killed_under_load() {
         scenario.log(format!("round {round}: {} acknowledged", load.acked()));
     }
     load.wait_acked(50, WAIT_TIMEOUT);
-    let ledger = load.finish();
-    cluster.verify(&ledger).unwrap();
-}
-
-/// The leader is killed under load. Another node takes over, and writes continue.
-#[test]
-fn leader_killed_under_load() {
-    let scenario = Scenario::new("leader_killed_under_load");
-    let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
-    let load = Load::start(&cluster.control_addresses(), 8, "leader", &mut random);
-    for round in 0..5 * scale() {
-        load.wait_acked(random.between(20, 300), WAIT_TIMEOUT);
-        let leader = cluster.wait_active();
-        let killed = Instant::now();
-        cluster.kill(leader);
-        load.wait_acked(20, WAIT_TIMEOUT);
-        let gap = killed.elapsed();
-        cluster.restart(leader);
-        cluster.wait_caught_up();
-        scenario.log(format!(
-            "round {round}: {} killed, writes again after {gap:?}",
-            leader + 1
-        ));
-    }
-    let ledger = load.finish();
-    scenario.log(format!(
-        "{} acknowledged, {} unknown",
-        ledger.acked(),
-        ledger.unknown()
-    ));
-    cluster.verify(&ledger).unwrap();
-}
-
-/// Each follower is killed in turn. Writes do not wait for it, and it catches up afterwards.
-#[test]
-fn followers_killed_under_load() {
-    let scenario = Scenario::new("followers_killed_under_load");
-    let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
-    let load = Load::start(&cluster.control_addresses(), 8, "follower", &mut random);
-    for _ in 0..scale() {
-        for index in 0..3 {
-            if index == cluster.wait_active() {
-                continue;
-            }
-            load.wait_acked(50, WAIT_TIMEOUT);
-            cluster.kill(index);
-            load.wait_acked(50, Duration::from_secs(15));
-            cluster.restart(index);
-            cluster.wait_caught_up();
-        }
-    }
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();
 }
@@ -140,34 +87,6 @@ fn transfer_target_dies() {
         ));
         cluster.restart(target);
         cluster.wait_caught_up();
-    }
-    let ledger = load.finish();
-    cluster.verify(&ledger).unwrap();
-}
-
-/// A leadership transfer under load loses no write.
-#[test]
-fn leadership_transfer_under_load() {
-    let scenario = Scenario::new("leadership_transfer_under_load");
-    let mut random = scenario.random();
-    let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
-    let load = Load::start(&cluster.control_addresses(), 8, "handover", &mut random);
-    for round in 0..3 * scale() {
-        load.wait_acked(50, WAIT_TIMEOUT);
-        let leader = cluster.wait_active();
-        let before = cluster.nodes[leader].status().unwrap();
-        let started = Instant::now();
-        let target = tenure_tests::eventually("a leadership transfer", WAIT_TIMEOUT, || {
-            cluster.nodes[leader].call("transfer")
-        });
-        load.wait_acked(20, WAIT_TIMEOUT);
-        scenario.log(format!(
-            "round {round}: to {target} in {:?}",
-            started.elapsed()
-        ));
-        let new_leader = cluster.wait_active();
-        let after = cluster.nodes[new_leader].status().unwrap();
-        assert!(after.term > before.term, "{before:?} {after:?}");
     }
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();

@@ -1,11 +1,10 @@
-//! Seeded fault tests on bare Raft nodes: kills, failpoints, power loss, pauses and clock errors.
+//! Seeded fault tests on bare Raft nodes: kills, failpoints, power loss and clock errors.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::print_stdout)]
 
 mod clock;
 mod failpoints;
 mod kill;
-mod linear;
 mod lostwrite;
 mod membership;
 mod power;

@@ -119,13 +119,7 @@ impl Control {
         parse_number(self.call(&format!("put {key} {value}"))?)
     }
 
-    /// Writes `new` if the key holds `expected`. `None` requires the key to be absent.
-    pub fn cas(&mut self, key: &str, expected: Option<&str>, new: &str) -> Result<u64, CallError> {
-        parse_number(self.call(&format!("cas {key} {} {new}", expected.unwrap_or("-")))?)
-    }
-
-    /// Reads a key. `command` is `get` (leader lease), `getri` (ReadIndex) or `getlocal` (local
-    /// state, not linearizable).
+    /// Reads a key. `command` is `get` (leader lease) or `getri` (ReadIndex).
     pub fn read(&mut self, command: &str, key: &str) -> Result<Option<String>, CallError> {
         self.call(&format!("{command} {key}"))
             .map(|response| parse_value(&response))

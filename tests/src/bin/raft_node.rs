@@ -23,7 +23,7 @@ use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES, Timing};
 use tenure_raft::reads::{Consistency, ReadError};
 use tenure_raft::state::NoObserver;
 use tenure_raft::tls::PeerTlsOptions;
-use tenure_raft::txn::{Op, ReadSet, Txn};
+use tenure_raft::txn::{Op, Txn};
 use tenure_raft::view::View;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -292,10 +292,8 @@ impl Service {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
             ["put", key, value] => self.put(key, value).await,
-            ["cas", key, expected, new] => self.cas(key, expected, new).await,
             ["get", key] => self.get(key, Consistency::Lease).await,
             ["getri", key] => self.get(key, Consistency::Quorum).await,
-            ["getlocal", key] => format_record(&self.node.view().map_err(read_error)?, key),
             ["dump"] => self.dump().await,
             ["status"] => Ok(self.status()),
             ["time"] => {
@@ -402,35 +400,6 @@ impl Service {
             ops: vec![op],
             ..Txn::default()
         };
-        Ok(self.submit(txn).await?.to_string())
-    }
-
-    async fn cas(&self, key: &str, expected: &str, new: &str) -> Result<String, String> {
-        let read = self.node.read(Consistency::Lease, deadline()).await;
-        let (view, _) = read.map_err(read_error)?;
-        let name = storage_key(key);
-        let found = view.get(&name).map_err(rejected)?;
-        let value = found
-            .as_ref()
-            .map(|record| String::from_utf8_lossy(&record.value));
-        if value.as_deref().unwrap_or("-") != expected {
-            return Err(format!("conflict {}", value.as_deref().unwrap_or("-")));
-        }
-        let txn = Txn {
-            read_revision: view.revision(),
-            reads: ReadSet {
-                keys: vec![name.clone()],
-                ranges: Vec::new(),
-            },
-            ops: vec![Op::Put {
-                key: name,
-                value: Bytes::copy_from_slice(new.as_bytes()),
-                create_revision: found.map(|record| record.create_revision),
-            }],
-            ..Txn::default()
-        };
-        // The view pins a RocksDB snapshot, so release it before the commit.
-        drop(view);
         Ok(self.submit(txn).await?.to_string())
     }
 
