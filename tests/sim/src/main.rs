@@ -8,6 +8,7 @@
 //! - [`model`] checks what the clients saw.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
+#![allow(clippy::disallowed_methods, reason = "its processes open no sockets")]
 
 mod client;
 mod faults;

@@ -31,7 +31,7 @@ pub async fn start_cluster(client: &'static Client) {
     };
     client.set_root(keys.root_token);
     let unseal = v1::UnsealRequest {
-        share: keys.shares.concat().into(),
+        share: keys.shares.concat(),
         ..Default::default()
     };
     for node in 0..world().plan.nodes {

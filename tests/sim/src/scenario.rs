@@ -66,6 +66,7 @@ async fn repair(client: &Client, injector: &Injector, heal: &CancellationToken) 
         .then(|| injector.start(fault, STEP_TIME_MAX * 2, &heal_last))
         .flatten();
     heal.cancel();
+    world().is_repairing.set(true);
     if let Some(disabled) = disabled {
         let healthy = (0..world().plan.nodes).filter(|node| *node != disabled);
         step(

@@ -57,6 +57,8 @@ pub struct World {
     pub running: Cell<usize>,
     /// The node that became active last.
     pub last_active: Cell<usize>,
+    /// Whether the faults have ended. Long pauses end with them, or a node might never catch up.
+    pub is_repairing: Cell<bool>,
     /// The true time since the start.
     pub elapsed: Cell<Duration>,
     /// Actions for the main loop to take between two steps.
@@ -79,6 +81,7 @@ impl World {
             network: Network::new(plan.nodes + 1),
             running: Cell::new(plan.nodes),
             last_active: Cell::default(),
+            is_repairing: Cell::default(),
             elapsed: Cell::default(),
             actions: RefCell::default(),
             model: RefCell::default(),

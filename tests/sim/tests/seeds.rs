@@ -1,5 +1,7 @@
 //! Runs the simulator on fixed seeds, and checks that its injected bugs still apply.
 
+#![allow(clippy::disallowed_methods, reason = "its processes open no sockets")]
+
 use std::{fs, path::Path, process::Command};
 
 /// Runs the simulator, which must succeed, and returns its report.

@@ -20,6 +20,8 @@ use crate::{
 
 /// The pause point that a node passes when it becomes active.
 const ACTIVATED: &str = "node activated";
+/// The longest pause once the faults have ended.
+const HEALTHY_PAUSE_MS_MAX: u64 = 2;
 /// Code that reads the clock this often while no time passes is in a busy loop.
 const CLOCK_READS_MAX: u32 = 20_000;
 
@@ -122,7 +124,11 @@ impl Simulation for Platform {
             return None;
         }
         world.count("pause", name);
-        Some(Box::pin(suspend_for(random.millis(0..=point.ms_max))))
+        let ms_max = match world.is_repairing.get() {
+            true => point.ms_max.min(HEALTHY_PAUSE_MS_MAX),
+            false => point.ms_max,
+        };
+        Some(Box::pin(suspend_for(random.millis(0..=ms_max))))
     }
 
     fn reached(&self, name: &'static str) {

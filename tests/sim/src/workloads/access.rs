@@ -42,7 +42,7 @@ fn write_group(name: &str, members: &str) -> v1::WriteRequest {
     let data = format!(r#"{{"policies": ["{GATE}"], "member_entity_ids": [{members}]}}"#);
     v1::WriteRequest {
         path: format!("identity/group/name/{name}"),
-        data: data.into_bytes().into(),
+        data: data.into_bytes(),
         ..Default::default()
     }
 }

@@ -190,7 +190,7 @@ fn policy_request(name: &str, path: &str, capabilities: &str) -> v1::WritePolicy
 pub async fn flood(client: &Client) {
     let grant = v1::GrantLeaseRequest {
         path: "flood".to_owned(),
-        payload: vec![0; 64 << 10].into(),
+        payload: vec![0; 64 << 10],
         ttl: calls::duration(Some(1_000)),
         ..Default::default()
     };
