@@ -124,6 +124,14 @@ mod tests {
                 r#""b, a"|[" a"]"#,
                 r#"["b,a"]"#,
             ),
+            (field(StringList), "[]", r#"[]|""|" "|[""]|",""#, r#""a""#),
+            (field(StringList), "\"\"", r#"[]|""|[" "]"#, r#""a""#),
+            (
+                field(StringList),
+                r#"["a", "b"]"#,
+                r#""b,a,"|["a"," ","b"]"#,
+                r#""a,""#,
+            ),
             (
                 field(StringList).split_entries(),
                 r#""a""#,

@@ -181,24 +181,27 @@ fn is_equivalent(rule: &Value<'_>, parsed: &ParsedParameter<'_>, items: ListMatc
     if parsed.normalization == Normalization::Verbatim {
         return matches(rule, value);
     }
+    // Endpoints drop blank entries, so adding one must not get a list past a denial.
+    let is_dropped = |item: &Value<'_>| matches!(items, ListMatch::Any) && *item == Value::from("");
     match (&parsed.normalization.normalize(rule), value) {
         (Value::List(rule), Value::List(items)) => {
             // Compare as sets, ignoring order and duplicates.
             let is_subset = |subset: &[Value<'_>], superset: &[Value<'_>]| {
                 subset
                     .iter()
+                    .filter(|item| !is_dropped(item))
                     .all(|one| superset.iter().any(|other| one == other))
             };
             is_subset(rule, items) && is_subset(items, rule)
         }
         (rule, Value::List(values)) => match (items, values.as_slice()) {
+            (ListMatch::Any, []) => is_dropped(rule),
             (ListMatch::Any, values) => values.iter().any(|item| matches(rule, item)),
             (ListMatch::Only, [item]) => matches(rule, item),
             (ListMatch::Only, _) => false,
         },
-        (Value::List(rule), value) => {
-            rule.iter().all(|rule| matches(rule, value)) && !rule.is_empty()
-        }
+        (Value::List(rule), value) if rule.is_empty() => is_dropped(value),
+        (Value::List(rule), value) => rule.iter().all(|rule| matches(rule, value)),
         (rule, value) => matches(rule, value),
     }
 }
