@@ -9,9 +9,9 @@
 // Policies grant operations on a secrets engine at `sys/mounts/<path>`. Operations on an auth
 // method require `sudo` and are granted at `sys/auth/<path>`, where the path omits "auth/".
 //
-// Settings that are only stored and returned, such as `seal_wrap` and `local`, require cluster
-// version 4. Until it is raised, a value other than the default fails with FAILED_PRECONDITION and
-// reason CLUSTER_VERSION_TOO_LOW.
+// After an upgrade, some settings need a raise of the cluster version; docs/operations/upgrades.md
+// lists them. Until then, a value other than the default fails with FAILED_PRECONDITION and reason
+// CLUSTER_VERSION_TOO_LOW.
 //
 // See token.proto for authentication, error details and the errors common to all calls.
 
@@ -618,7 +618,7 @@ type MountRequest struct {
 	AllowedResponseHeaders []string `protobuf:"bytes,14,rep,name=allowed_response_headers,json=allowedResponseHeaders,proto3" json:"allowed_response_headers,omitempty"`
 	// Vault's `force_no_cache` flag. It is stored and returned, and has no effect: reads are never stale.
 	ForceNoCache bool `protobuf:"varint,15,opt,name=force_no_cache,json=forceNoCache,proto3" json:"force_no_cache,omitempty"`
-	// Matches an auth method's entity aliases in any case. Requires cluster version 5.
+	// Matches an auth method's entity aliases in any case.
 	CaseInsensitiveAliases bool `protobuf:"varint,16,opt,name=case_insensitive_aliases,json=caseInsensitiveAliases,proto3" json:"case_insensitive_aliases,omitempty"`
 }
 
@@ -950,8 +950,7 @@ type TuneMountRequest struct {
 	// Header names, at most 256 bytes in total. They are stored and returned; no backend sets response headers.
 	AllowedResponseHeaders *Texts `protobuf:"bytes,15,opt,name=allowed_response_headers,json=allowedResponseHeaders,proto3" json:"allowed_response_headers,omitempty"`
 	// Matches an auth method's entity aliases in any case. Enabling it fails if two aliases differ
-	// only in case, and disabling it fails if an alias has an upper-case letter. Requires cluster
-	// version 5.
+	// only in case, and disabling it fails if an alias has an upper-case letter.
 	CaseInsensitiveAliases *bool `protobuf:"varint,16,opt,name=case_insensitive_aliases,json=caseInsensitiveAliases,proto3,oneof" json:"case_insensitive_aliases,omitempty"`
 }
 

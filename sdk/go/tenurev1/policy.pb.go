@@ -57,10 +57,10 @@ type WritePolicyRequest struct {
 	// The policy in HCL or JSON, optionally base64-encoded. At most 262,144 bytes.
 	Policy string `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
 	// Lets an identity value with a slash fill a templated path. Otherwise such a rule grants nothing,
-	// and denies each path on which it would have restricted access. Requires cluster version 5.
+	// and denies each path on which it would have restricted access.
 	AllowSlashesInIdentityTemplates bool `protobuf:"varint,3,opt,name=allow_slashes_in_identity_templates,json=allowSlashesInIdentityTemplates,proto3" json:"allow_slashes_in_identity_templates,omitempty"`
 	// Lets `*` and `+` in an identity value act as wildcards in a templated path. Otherwise they are
-	// ordinary characters. Requires cluster version 5.
+	// ordinary characters.
 	AllowWildcardsInIdentityTemplates bool `protobuf:"varint,4,opt,name=allow_wildcards_in_identity_templates,json=allowWildcardsInIdentityTemplates,proto3" json:"allow_wildcards_in_identity_templates,omitempty"`
 }
 
