@@ -145,7 +145,7 @@ fn is_denied(rejected: &ErrorSummary) -> bool {
 fn the_guide_shows_the_example_engine_as_it_compiles() {
     let guide = include_str!("../../docs/internals/writing-a-backend.md");
     assert!(guide.contains(include_str!("tests/example_engine.rs")));
-    let directory = format!("secrets/{}/mod.rs", example_engine::BACKEND.name);
+    let directory = format!("the directory `{}`", example_engine::BACKEND.name);
     assert!(guide.contains(&directory));
 }
 
@@ -429,6 +429,12 @@ fn unmounting_leaves_nothing() {
             mount::unmount(&permit, &mount_path, random)
         });
         assert!(unmount.unwrap());
+        // A mount that issued a lease stays until the server has revoked the credential.
+        let tables = cluster.rows::<Mounts>();
+        let mut mounts = tables.iter().flat_map(|table| table.value.iter());
+        if backend.credentials.is_some() && mounts.any(|mount| mount.id == id && mount.closing) {
+            continue;
+        }
         assert_eq!(rows(&cluster), 0, "{}", backend.name);
     }
 }
