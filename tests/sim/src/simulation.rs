@@ -57,8 +57,12 @@ pub enum Action {
 
 /// Returns the directory of the run in the process `pid`, in memory if possible.
 pub fn directory(pid: u32) -> PathBuf {
-    let parent = match Path::new("/dev/shm") {
-        memory if memory.is_dir() => memory.to_owned(),
+    // A container's is often only 64 MiB.
+    let memory = Path::new("/dev/shm");
+    let parent = match rustix::fs::statvfs(memory) {
+        Ok(volume) if volume.f_blocks.saturating_mul(volume.f_frsize) >= 1 << 30 => {
+            memory.to_owned()
+        }
         _ => std::env::temp_dir(),
     };
     parent.join(format!("tenure-sim-{pid}"))
@@ -66,6 +70,8 @@ pub fn directory(pid: u32) -> PathBuf {
 
 /// Runs a seed and exits the process. Returns only if the run could not start.
 pub fn run(options: Options) -> io::Result<()> {
+    // A killed run with the same process ID may have left its files.
+    let _ = std::fs::remove_dir_all(directory(std::process::id()));
     logs::install(options.log);
     let default_hook = std::panic::take_hook();
     // The server catches some panics, but every one is a failure.
