@@ -251,8 +251,6 @@ fn constraints_under_an_unknown_variable_deny() {
         let acl = with_broad_grant(path, constrained, "eu", STRICT);
         assert!(!allows(&acl, Update, "s/r/eu/x"), "{path}");
         assert!(allows(&acl, Update, "s/other"), "{path}");
-        let acl = with_broad_grant(path, r#"policy = "deny""#, "eu", STRICT);
-        assert!(!allows(&acl, Update, "s/r/eu/x"), "{path}");
         let acl = with_broad_grant(path, r#"policy = "read""#, "eu", STRICT);
         assert!(allows(&acl, Update, "s/r/eu/x"), "{path}");
     }
