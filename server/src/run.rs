@@ -244,7 +244,7 @@ async fn run_server(
     let control = control.listen()?;
     let stop = CancellationToken::new();
     let mut tasks = JoinSet::new();
-    let listeners = listen(&config, &services, &node, &metrics, &stop, &mut tasks).await?;
+    let mut listeners = listen(&config, &services, &node, &metrics, &stop, &mut tasks).await?;
     if let Some(pod) = config.service_registration.clone() {
         let problems = Arc::clone(&problems);
         tasks.spawn(registration::run(
@@ -335,6 +335,13 @@ async fn run_server(
     );
     if let Some(dev) = dev {
         dev::set_up(&sealer, &pipeline, &config, dev).await?;
+    }
+    // Only now, so that a dev server does not report healthy before `secret/` is mounted.
+    for listener in &mut listeners {
+        listener.start().map_err(|source| RunError::Io {
+            what: "start the client listener",
+            source,
+        })?;
     }
 
     let (result, listeners) = match control {

@@ -24,15 +24,15 @@ pub(super) struct RunningListener {
 }
 
 impl RunningListener {
-    /// Serves clients until `stop` is cancelled.
-    pub fn start(
+    /// Wraps a bound listener. Connections wait in its backlog until [`Self::start`].
+    pub fn new(
         address: ListenAddress,
         listener: ClientListener,
         router: ApiRouter,
         edge: Edge,
         stop: CancellationToken,
-    ) -> std::io::Result<Self> {
-        let mut running = Self {
+    ) -> Self {
+        Self {
             address,
             stop_accepting: stop.child_token(),
             stop,
@@ -40,9 +40,12 @@ impl RunningListener {
             router,
             edge,
             tasks: TaskTracker::new(),
-        };
-        running.serve_with(running.listener.limits().clone())?;
-        Ok(running)
+        }
+    }
+
+    /// Serves clients until `stop` is cancelled.
+    pub fn start(&mut self) -> std::io::Result<()> {
+        self.serve_with(self.listener.limits().clone())
     }
 
     /// Returns the handle for reloading the certificate, or `None` if TLS is disabled.

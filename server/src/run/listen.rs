@@ -26,7 +26,8 @@ use crate::{
     },
 };
 
-/// Binds the listeners and serves them until `stop` is cancelled.
+/// Binds the listeners, and serves health checks and metrics until `stop` is cancelled. The caller
+/// starts the client listeners.
 pub(super) async fn listen(
     config: &Config,
     services: &Arc<Services>,
@@ -82,11 +83,8 @@ pub(super) async fn listen(
             listener.unauthenticated_access,
         );
         let address = listener.edge.address.clone();
-        let served = RunningListener::start(address, bound, router, edge.clone(), stop.clone());
-        listeners.push(served.map_err(|source| RunError::Io {
-            what: "start the client listener",
-            source,
-        })?);
+        let client = RunningListener::new(address, bound, router, edge.clone(), stop.clone());
+        listeners.push(client);
         if let Some(address) = listener.edge.health_address {
             let bound = HealthListener::bind(address).await?;
             tracing::info!(address = %bound.address(), "listening for health checks without TLS");

@@ -32,12 +32,14 @@ impl DevServer {
         command.arg(format!("-dev-root-token-id={ROOT}"));
         command.env("HOME", &home).env("TMPDIR", &home);
         let process = Process::spawn(command, &scenario.logs(), "dev")?;
-        let http = wait_until("secret/ is mounted", WAIT_TIMEOUT, async || {
+        let mut http = wait_until("the dev server is healthy", WAIT_TIMEOUT, async || {
             let mut http = Http::plain(socket, ROOT).await?;
-            http.request("GET", "sys/mounts/secret", "").await?.must_be(200)?;
+            http.request("GET", "sys/health", "").await?.must_be(200)?;
             TestResult::Ok(http)
         })
         .await?;
+        // Scripts use `secret/` as soon as the server is healthy.
+        http.request("GET", "sys/mounts/secret", "").await?.must_be(200)?;
         let address = format!("http://{socket}");
         let grpc = Client::builder().addresses([address.as_str()]);
         let grpc = grpc.token(Secret::new(ROOT.to_owned())).build()?;
