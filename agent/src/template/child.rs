@@ -49,7 +49,7 @@ pub(crate) struct Program {
     pub words: Vec<OsString>,
     /// The variables that it must not inherit.
     pub hidden_variables: Vec<String>,
-    /// Whether this process only stands in for the program. The program then gets the terminal, and
+    /// Whether this process is only a wrapper of the program. The program then gets the terminal, and
     /// does not outlive this process. The supervisor must run on the main thread.
     pub is_attached: bool,
     pub restart_on_change: bool,

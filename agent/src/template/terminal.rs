@@ -72,7 +72,7 @@ impl Terminal {
             return;
         };
         let needs_terminal = signal == Signal::TTIN || signal == Signal::TTOU;
-        // Whoever sent SIGSTOP to a child without the terminal also continues it.
+        // If the child lacks the terminal, the sender of SIGSTOP must continue it.
         if signal == Signal::STOP && !self.is_lent {
             return;
         }

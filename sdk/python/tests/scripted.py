@@ -98,7 +98,7 @@ def login(token: str) -> Message:
 
 class ScriptedTest(unittest.TestCase):
     def enter(self, manager: AbstractContextManager[T, Any]) -> T:
-        """Stands in for `enterContext`, which needs Python 3.11."""
+        """Replaces `enterContext`, which needs Python 3.11."""
         value = manager.__enter__()
         self.addCleanup(manager.__exit__, None, None, None)
         return value
