@@ -74,6 +74,7 @@ const SECRET_MESSAGES: &[&str] = &[
     ".tenure.v1.WatchRequest",
     ".tenure.v1.WritePolicyRequest",
     ".tenure.v1.ReadPolicyResponse",
+    ".tenure.v1.CheckPolicyRequest",
     ".tenure.v1.GetCapabilitiesRequest",
     ".tenure.v1.GrantLeaseRequest",
     ".tenure.v1.ReadRequest",

@@ -56,6 +56,10 @@ redacted_debug! {
     ReadPolicyResponse: (policy) (
         name, allow_slashes_in_identity_templates, allow_wildcards_in_identity_templates
     );
+    CheckPolicyRequest: (policy, paths, accessor) (
+        name, allow_slashes_in_identity_templates, allow_wildcards_in_identity_templates,
+        other_policies
+    );
     GetCapabilitiesRequest: (target, paths) (explain);
     ReadRequest: (data) (path, request_id);
     ReadResponse: (data) (

@@ -820,6 +820,13 @@ impl v1::cluster_service_server::ClusterService for Fake {
         }))
     }
 
+    async fn get_active_node_metrics(
+        &self,
+        _request: Request<v1::GetActiveNodeMetricsRequest>,
+    ) -> Result<Response<v1::GetActiveNodeMetricsResponse>, Status> {
+        Err(Status::unimplemented("the SDK does not call this method"))
+    }
+
     async fn get_metrics(
         &self,
         request: Request<v1::GetMetricsRequest>,

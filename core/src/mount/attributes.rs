@@ -9,6 +9,8 @@ use crate::{
 
 /// The value of `listing_visibility` that describes Vault's default behaviour.
 const HIDDEN: &str = "hidden";
+/// The value of `listing_visibility` that lists a mount even without a token.
+pub(super) const UNAUTH: &str = "unauth";
 
 /// A change to the attributes of a mount. `None` keeps the current value.
 #[derive(Clone, Debug, Default)]
@@ -58,7 +60,7 @@ pub(super) fn storable_attributes(
     view: &View<'_>,
     mut attributes: MountAttributes,
 ) -> Result<MountAttributes, MountError> {
-    if !["", HIDDEN, "unauth"].contains(&attributes.listing_visibility.as_str()) {
+    if !["", HIDDEN, UNAUTH].contains(&attributes.listing_visibility.as_str()) {
         return Err(MountError::argument(
             "listing_visibility",
             "must be hidden or unauth",

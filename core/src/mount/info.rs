@@ -2,6 +2,7 @@
 
 use super::{
     ManageMounts, MountError, MountKind,
+    attributes::UNAUTH,
     built_in::{BUILT_IN, INSIDE_SYSTEM, built_in},
     route::resolve_mount,
 };
@@ -52,10 +53,10 @@ pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountEr
     let mut mounts = all_mounts(permit.context)?;
     match permit.action {
         ManageMounts::ListAuth => mounts.retain(|info| info.mount.kind() == MountKind::Auth),
-        ManageMounts::ListVisible => return visible(permit, mounts),
+        ManageMounts::ListVisible => return visible(permit, mounts, is_public),
         ManageMounts::DescribeApi => {
             mounts.retain(|info| !info.mount.closing);
-            mounts = visible(permit, mounts)?;
+            mounts = visible(permit, mounts, |_| false)?;
             for path in INSIDE_SYSTEM {
                 let mount = built_in(permit.context.view, path)?;
                 mounts.push(MountInfo::new(mount, permit.context.ttl));
@@ -66,17 +67,36 @@ pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountEr
     Ok(mounts)
 }
 
-/// Returns those of `mounts` in which the caller has a capability.
+/// Lists the mounts whose `listing_visibility` is `unauth`, sorted by path. This needs no token, so
+/// the caller must disclose only their path, type, description and options.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn list_public(context: Context<'_>) -> Result<Vec<MountRecord>, MountError> {
+    let table = context.cache.mounts.singleton(context.view)?;
+    let mounts = table.iter().flat_map(|table| table.iter());
+    let mut mounts: Vec<MountRecord> = mounts.filter(|mount| is_public(mount)).cloned().collect();
+    mounts.sort_by(|one, other| one.path.as_str().cmp(other.path.as_str()));
+    Ok(mounts)
+}
+
+fn is_public(mount: &MountRecord) -> bool {
+    mount.attributes.listing_visibility == UNAUTH && !mount.closing
+}
+
+/// Returns those of `mounts` in which the caller has a capability, or that `is_exempt` accepts.
 fn visible(
     permit: &Permit<'_, ManageMounts>,
     mounts: Vec<MountInfo>,
+    is_exempt: fn(&MountRecord) -> bool,
 ) -> Result<Vec<MountInfo>, MountError> {
     let lookups = mounts
         .iter()
         .map(|info| lookup_by_path_action(&info.mount.path, Some(&info.mount)));
     let allowed = allowed(permit.context, &permit.caller, lookups)?;
     let visible = mounts.into_iter().zip(allowed);
-    let visible = visible.filter_map(|(info, allowed)| allowed.then_some(info));
+    let visible =
+        visible.filter_map(|(info, allowed)| (allowed || is_exempt(&info.mount)).then_some(info));
     Ok(visible.map(MountInfo::without_previous_path).collect())
 }
 

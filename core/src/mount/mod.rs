@@ -23,7 +23,7 @@ pub use change::{
     waits_for_credentials,
 };
 pub use error::{MountError, MountPrecondition};
-pub use info::{MountInfo, list, lookup_action, read};
+pub use info::{MountInfo, list, list_public, lookup_action, read};
 pub use kind::MountKind;
 pub use route::{Route, SharedMount, mount_for_path, route};
 

@@ -55,6 +55,15 @@ pub fn record(view: &View<'_>, name: &PolicyName) -> Result<Option<PolicyRecord>
     })
 }
 
+/// Parses a stored policy, under its name and with its template options.
+pub(super) fn parse_stored(record: &PolicyRecord) -> Result<Policy, ReadError> {
+    let policy = parse(&record.text).map_err(|_| ReadError::Malformed {
+        table: Policies::NAME,
+    })?;
+    let policy = policy.with_template_options(record.templates);
+    Ok(policy.named(record.name.clone()))
+}
+
 /// Returns whether the policy exists.
 ///
 /// # Errors
@@ -241,14 +250,8 @@ impl AclCache {
                 (shared, shared_rules) = (Some(large), Some(Arc::clone(&compiled.rules)));
             }
         }
-        let mut parsed = Vec::new();
-        for record in &records {
-            let policy = parse(&record.text).map_err(|_| ReadError::Malformed {
-                table: Policies::NAME,
-            })?;
-            let policy = policy.with_template_options(record.templates);
-            parsed.push(policy.named(record.name.clone()));
-        }
+        let parsed: Result<Vec<_>, _> = records.iter().map(parse_stored).collect();
+        let parsed = parsed?;
         let own: Vec<_> = parsed.iter().collect();
         let rows = policies.iter().map(|name| policy_key(view.barrier(), name));
         let rows: Vec<_> = rows.collect();

@@ -2,7 +2,7 @@
 //! existing tokens immediately, because each request reads the policies from its own view.
 
 use super::{
-    DecidingRule, EffectiveRule, Operation, PolicyError,
+    Acl, DecidingRule, EffectiveRule, Operation, Policy, PolicyError,
     acl_cache::{policy_key, record},
     decode_base64, parse,
 };
@@ -11,14 +11,15 @@ use crate::{
     cluster_version::{self, ClusterVersion},
     random::Random,
     state::{
-        Policies, PolicyRecord, ReadError, Row, RowCounts, Table, Txn, key_of, range_of, successor,
+        Policies, PolicyRecord, ReadError, Row, RowCounts, Table, Txn, View, key_of, range_of,
+        successor,
     },
     token::{
         Action, ErrorKind, MissingPrivilege, Permit, Plan, RequiredAccess, TokenError, TokenTarget,
         allowed, lookup_target,
     },
     types::{
-        PolicyName,
+        PolicyName, PolicySet,
         limits::{CAPABILITY_PATHS_MAX, PAGE_ROWS_MAX, POLICIES_STORED_MAX},
     },
 };
@@ -155,43 +156,11 @@ pub fn write(
     permit: &Permit<'_, WritePolicy>,
     random: &mut dyn Random,
 ) -> Result<Plan<Vec<String>>, ManagePolicyError> {
-    let WritePolicy(PolicyRecord {
-        name,
-        text,
-        templates,
-    }) = permit.action();
-    if name.is_root() {
-        return Err(ManagePolicyError::BuiltIn("root", "written"));
-    }
-    if *name == PolicyName::response_wrapping() {
-        return Err(ManagePolicyError::BuiltIn("response-wrapping", "written"));
-    }
-    if text.is_empty() {
-        return Err(ManagePolicyError::Empty);
-    }
-    // This is unambiguous: HCL and JSON policies contain braces or quotes, so they are never valid
-    // base64.
-    let text = decode_base64(text).unwrap_or_else(|_| text.clone());
-    let policy = parse(&text)?;
-    policy.check_restrictions_apply()?;
+    let WritePolicy(requested) = permit.action();
     let view = permit.context().view;
-    let slashes = (templates.allow_slashes).then_some("allow_slashes_in_identity_templates");
-    let wildcards = (templates.allow_wildcards).then_some("allow_wildcards_in_identity_templates");
-    for (version, feature) in [
-        (ClusterVersion::V3, policy.v3_feature),
-        (ClusterVersion::V5, slashes.or(wildcards)),
-    ] {
-        if let Some(feature) = feature {
-            cluster_version::require(view, version, feature).map_err(TokenError::from)?;
-        }
-    }
+    let (record, policy) = validate(view, requested)?;
     let barrier = view.barrier();
-    let key = policy_key(barrier, name);
-    let record = PolicyRecord {
-        name: name.clone(),
-        text,
-        templates: *templates,
-    };
+    let key = policy_key(barrier, &record.name);
     let mut txn = Txn::default();
     match view.get::<Policies>(&key)? {
         None => {
@@ -212,8 +181,50 @@ pub fn write(
     }
     Ok(Plan {
         txn,
-        response: policy.warnings,
+        response: policy.warnings(),
     })
+}
+
+/// Checks that a policy may be stored. Returns the record to store, and its parsed text.
+pub(super) fn validate(
+    view: &View<'_>,
+    requested: &PolicyRecord,
+) -> Result<(PolicyRecord, Policy), ManagePolicyError> {
+    let PolicyRecord {
+        name,
+        text,
+        templates,
+    } = requested;
+    if name.is_root() {
+        return Err(ManagePolicyError::BuiltIn("root", "written"));
+    }
+    if *name == PolicyName::response_wrapping() {
+        return Err(ManagePolicyError::BuiltIn("response-wrapping", "written"));
+    }
+    if text.is_empty() {
+        return Err(ManagePolicyError::Empty);
+    }
+    // This is unambiguous: HCL and JSON policies contain braces or quotes, so they are never valid
+    // base64.
+    let text = decode_base64(text).unwrap_or_else(|_| text.clone());
+    let policy = parse(&text)?;
+    policy.check_restrictions_apply()?;
+    let slashes = (templates.allow_slashes).then_some("allow_slashes_in_identity_templates");
+    let wildcards = (templates.allow_wildcards).then_some("allow_wildcards_in_identity_templates");
+    for (version, feature) in [
+        (ClusterVersion::V3, policy.v3_feature),
+        (ClusterVersion::V5, slashes.or(wildcards)),
+    ] {
+        if let Some(feature) = feature {
+            cluster_version::require(view, version, feature).map_err(TokenError::from)?;
+        }
+    }
+    let record = PolicyRecord {
+        name: name.clone(),
+        text,
+        templates: *templates,
+    };
+    Ok((record, policy))
 }
 
 /// Returns a stored or built-in policy. The text of `root` is empty.
@@ -322,13 +333,26 @@ pub fn capabilities(
     let context = permit.context();
     if explain {
         let policies = entry.record().policies.union(&entry.identity_policies());
-        let read = policies.iter().cloned().map(ReadPolicy);
-        let readable = allowed(context, permit.caller(), read)?;
-        if !readable.into_iter().all(|readable| readable) {
-            return Err(TokenError::from(MissingPrivilege::NoPolicyRead).into());
-        }
+        require_readable(permit, &policies)?;
     }
-    let acl = entry.acl(context)?;
+    Ok(reports(&entry.acl(context)?, paths, explain))
+}
+
+/// Fails unless the caller may read all of `policies`.
+pub(super) fn require_readable(
+    permit: &Permit<'_, ShowCapabilities>,
+    policies: &PolicySet,
+) -> Result<(), TokenError> {
+    let read = policies.iter().cloned().map(ReadPolicy);
+    let readable = allowed(permit.context(), permit.caller(), read)?;
+    match readable.into_iter().all(|readable| readable) {
+        true => Ok(()),
+        false => Err(MissingPrivilege::NoPolicyRead.into()),
+    }
+}
+
+/// Returns the capabilities that `acl` grants on each path.
+pub(super) fn reports(acl: &Acl, paths: &[String], explain: bool) -> Vec<CapabilityReport> {
     let results = paths.iter().map(|path| {
         let path = path.strip_prefix('/').unwrap_or(path);
         CapabilityReport {
@@ -336,7 +360,7 @@ pub fn capabilities(
             rule: explain.then(|| acl.deciding_rule(path)),
         }
     });
-    Ok(results.collect())
+    results.collect()
 }
 
 /// Returns the merged rules of the caller's policies, or `None` for a root token.

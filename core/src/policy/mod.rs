@@ -1,5 +1,5 @@
-//! Policies: text → [`Policy`] → [`Acl`] → [`Decision`]. Evaluation is pure; only `acl_cache` and
-//! `manage` access stored state. `Debug` output never includes rules or parameters.
+//! Policies: text → [`Policy`] → [`Acl`] → [`Decision`]. Evaluation is pure; only `acl_cache`,
+//! `draft` and `manage` access stored state. `Debug` output never includes rules or parameters.
 //!
 //! ```text
 //! parse(text) ─▶ Policy ─┐
@@ -29,6 +29,7 @@ mod builtin;
 mod capability;
 mod constraints;
 mod decide;
+mod draft;
 mod error;
 mod explain;
 mod ignored;
@@ -52,6 +53,7 @@ pub use acl_cache::{AclCache, exists, policy_key};
 pub use builtin::{DEFAULT_POLICY_TEXT, RESPONSE_WRAPPING_POLICY_TEXT};
 pub use capability::{Capability, CapabilitySet, Operation};
 pub use decide::{Decision, DenyReason, Permit};
+pub use draft::{Diagnostic, DraftReport, check_draft};
 pub use error::{PolicyError, PolicyErrorKind};
 pub use explain::DecidingRule;
 pub use manage::{

@@ -178,9 +178,11 @@ fn add_rule(
         );
     }
     let location = format!("{}: path {:?}", path.at, path.text);
-    policy
-        .warnings
-        .extend(warnings.iter().map(|note| format!("{location}: {note}")));
+    policy.warnings.extend(
+        warnings
+            .iter()
+            .map(|note| (path.at, format!("{location}: {note}"))),
+    );
     policy.rules.push(rule);
     if policy.rules.len() > POLICY_PATHS_V2_MAX {
         policy.v3_feature = Some("a policy with more than 4,096 paths");

@@ -8,6 +8,7 @@ use super::ignored::IgnoredPath;
 use super::requirements::Requirements;
 use super::template::PathTemplate;
 use super::wrapping::WrappingBounds;
+use crate::hcl::Position;
 use crate::state::TemplateOptions;
 use crate::types::{PolicyName, UnixMillis};
 
@@ -27,8 +28,8 @@ pub struct Policy {
     pub(super) root: bool,
     pub(super) rules: Vec<Rule>,
     pub(super) templates: TemplateOptions,
-    /// Warnings for the policy's author.
-    pub(super) warnings: Vec<String>,
+    /// Warnings for the policy's author, each with the position of its rule.
+    pub(super) warnings: Vec<(Position, String)>,
     /// The paths in the text on which no rule ever applies.
     pub(super) ignored: Vec<IgnoredPath>,
     /// A feature of the text that a node of cluster version 2 cannot parse, if there is one.
@@ -77,8 +78,8 @@ impl Policy {
 
     /// Returns warnings for the policy's author about ignored text and rules that cannot grant
     /// anything.
-    pub fn warnings(&self) -> &[String] {
-        &self.warnings
+    pub fn warnings(&self) -> Vec<String> {
+        self.warnings.iter().map(|(_, text)| text.clone()).collect()
     }
 
     /// Returns whether any path depends on the caller's identity.

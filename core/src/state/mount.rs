@@ -59,8 +59,9 @@ pub struct MountRecord {
     pub attributes: MountAttributes,
 }
 
-/// Vault mount settings that have no effect in Tenure. They are stored because Terraform replaces a
-/// mount, and so deletes its secrets, when some of them read back differently.
+/// Vault mount settings that have no effect in Tenure, except for `listing_visibility`. They are
+/// stored because Terraform replaces a mount, and so deletes its secrets, when some of them read
+/// back differently.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MountAttributes {
     /// Vault's additional encryption by the seal.
@@ -71,7 +72,7 @@ pub struct MountAttributes {
     pub external_entropy_access: bool,
     /// Vault's switch for its storage cache.
     pub force_no_cache: bool,
-    /// Whether Vault's UI lists the mount before login: "hidden", "unauth" or empty.
+    /// Whether the mount is listed before login: "hidden", "unauth" or empty.
     pub listing_visibility: String,
     /// Request headers that Vault passes to a plugin.
     pub passthrough_request_headers: Vec<String>,

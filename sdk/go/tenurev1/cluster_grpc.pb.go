@@ -49,6 +49,10 @@ type ClusterServiceClient interface {
 	// Returns the metrics of the node that receives the call, which must be unsealed. Requires `read`
 	// on `sys/metrics`.
 	GetMetrics(ctx context.Context, in *GetMetricsRequest, opts ...grpc.CallOption) (*GetMetricsResponse, error)
+	// Returns the metrics and problems of the active node, which is the only one that reports on
+	// scheduled snapshots and the revocation backlog. Any node accepts the call. Requires `read` on
+	// `sys/metrics`.
+	GetActiveNodeMetrics(ctx context.Context, in *GetActiveNodeMetricsRequest, opts ...grpc.CallOption) (*GetActiveNodeMetricsResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -131,6 +135,15 @@ func (c *clusterServiceClient) GetMetrics(ctx context.Context, in *GetMetricsReq
 	return out, nil
 }
 
+func (c *clusterServiceClient) GetActiveNodeMetrics(ctx context.Context, in *GetActiveNodeMetricsRequest, opts ...grpc.CallOption) (*GetActiveNodeMetricsResponse, error) {
+	out := new(GetActiveNodeMetricsResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/GetActiveNodeMetrics", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility
@@ -167,6 +180,10 @@ type ClusterServiceServer interface {
 	// Returns the metrics of the node that receives the call, which must be unsealed. Requires `read`
 	// on `sys/metrics`.
 	GetMetrics(context.Context, *GetMetricsRequest) (*GetMetricsResponse, error)
+	// Returns the metrics and problems of the active node, which is the only one that reports on
+	// scheduled snapshots and the revocation backlog. Any node accepts the call. Requires `read` on
+	// `sys/metrics`.
+	GetActiveNodeMetrics(context.Context, *GetActiveNodeMetricsRequest) (*GetActiveNodeMetricsResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -197,6 +214,9 @@ func (UnimplementedClusterServiceServer) RaiseClusterVersion(context.Context, *R
 }
 func (UnimplementedClusterServiceServer) GetMetrics(context.Context, *GetMetricsRequest) (*GetMetricsResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method GetMetrics not implemented")
+}
+func (UnimplementedClusterServiceServer) GetActiveNodeMetrics(context.Context, *GetActiveNodeMetricsRequest) (*GetActiveNodeMetricsResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method GetActiveNodeMetrics not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 
@@ -355,6 +375,24 @@ func _ClusterService_GetMetrics_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_GetActiveNodeMetrics_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetActiveNodeMetricsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).GetActiveNodeMetrics(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.ClusterService/GetActiveNodeMetrics",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).GetActiveNodeMetrics(ctx, req.(*GetActiveNodeMetricsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 var _ClusterService_serviceDesc = grpc.ServiceDesc{
 	ServiceName: "tenure.v1.ClusterService",
 	HandlerType: (*ClusterServiceServer)(nil),
@@ -390,6 +428,10 @@ var _ClusterService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetMetrics",
 			Handler:    _ClusterService_GetMetrics_Handler,
+		},
+		{
+			MethodName: "GetActiveNodeMetrics",
+			Handler:    _ClusterService_GetActiveNodeMetrics_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

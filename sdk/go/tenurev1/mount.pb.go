@@ -46,7 +46,9 @@ const (
 	MountListing_MOUNT_LISTING_UNSPECIFIED MountListing = 0
 	// Auth methods. Requires `read` on `sys/auth`.
 	MountListing_MOUNT_LISTING_AUTH MountListing = 1
-	// The mounts in which the caller has any capability. Available to every valid token.
+	// The mounts in which the caller has any capability, and those whose `listing_visibility` is
+	// "unauth". Available to every valid token. A call without a token returns only the latter, with
+	// only their `path`, `type`, `description` and `options`.
 	MountListing_MOUNT_LISTING_VISIBLE MountListing = 2
 )
 
@@ -332,7 +334,7 @@ type MountInfo struct {
 	Local bool `protobuf:"varint,14,opt,name=local,proto3" json:"local,omitempty"`
 	// Vault's `external_entropy_access` flag. It is stored and returned, and has no effect.
 	ExternalEntropyAccess bool `protobuf:"varint,15,opt,name=external_entropy_access,json=externalEntropyAccess,proto3" json:"external_entropy_access,omitempty"`
-	// "hidden", "unauth" or empty. It is stored and returned, and has no effect: listing mounts requires a token.
+	// "hidden", "unauth" or empty. With "unauth", the mount is listed even without a token: see MountListing.
 	ListingVisibility string `protobuf:"bytes,16,opt,name=listing_visibility,json=listingVisibility,proto3" json:"listing_visibility,omitempty"`
 	// Header names, at most 256 bytes in total. They are stored and returned; no backend reads request headers.
 	PassthroughRequestHeaders []string `protobuf:"bytes,17,rep,name=passthrough_request_headers,json=passthroughRequestHeaders,proto3" json:"passthrough_request_headers,omitempty"`
@@ -610,7 +612,7 @@ type MountRequest struct {
 	Local bool `protobuf:"varint,10,opt,name=local,proto3" json:"local,omitempty"`
 	// Vault's `external_entropy_access` flag. It is stored and returned, and has no effect.
 	ExternalEntropyAccess bool `protobuf:"varint,11,opt,name=external_entropy_access,json=externalEntropyAccess,proto3" json:"external_entropy_access,omitempty"`
-	// "hidden", "unauth" or empty. It is stored and returned, and has no effect: listing mounts requires a token.
+	// "hidden", "unauth" or empty. With "unauth", the mount is listed even without a token: see MountListing.
 	ListingVisibility string `protobuf:"bytes,12,opt,name=listing_visibility,json=listingVisibility,proto3" json:"listing_visibility,omitempty"`
 	// Header names, at most 256 bytes in total. They are stored and returned; no backend reads request headers.
 	PassthroughRequestHeaders []string `protobuf:"bytes,13,rep,name=passthrough_request_headers,json=passthroughRequestHeaders,proto3" json:"passthrough_request_headers,omitempty"`
@@ -943,7 +945,7 @@ type TuneMountRequest struct {
 	Local *bool `protobuf:"varint,11,opt,name=local,proto3,oneof" json:"local,omitempty"`
 	// Vault's `external_entropy_access` flag. It is stored and returned, and has no effect.
 	ExternalEntropyAccess *bool `protobuf:"varint,12,opt,name=external_entropy_access,json=externalEntropyAccess,proto3,oneof" json:"external_entropy_access,omitempty"`
-	// "hidden", "unauth" or empty. It is stored and returned, and has no effect: listing mounts requires a token.
+	// "hidden", "unauth" or empty. With "unauth", the mount is listed even without a token: see MountListing.
 	ListingVisibility *string `protobuf:"bytes,13,opt,name=listing_visibility,json=listingVisibility,proto3,oneof" json:"listing_visibility,omitempty"`
 	// Header names, at most 256 bytes in total. They are stored and returned; no backend reads request headers.
 	PassthroughRequestHeaders *Texts `protobuf:"bytes,14,opt,name=passthrough_request_headers,json=passthroughRequestHeaders,proto3" json:"passthrough_request_headers,omitempty"`

@@ -35,6 +35,12 @@ type PolicyServiceClient interface {
 	// `sys/capabilities-accessor`. `explain` also requires `read` on `sys/policies/acl/<name>` for
 	// each of the token's policies.
 	GetCapabilities(ctx context.Context, in *GetCapabilitiesRequest, opts ...grpc.CallOption) (*GetCapabilitiesResponse, error)
+	// Validates a draft policy without storing it, and returns the capabilities that it would grant.
+	// A draft that WritePolicy would reject is not an error: the response describes the problem.
+	// Requires `update` on `sys/capabilities-self`, or with `accessor`, on
+	// `sys/capabilities-accessor`. Also requires `read` on `sys/policies/acl/<name>` for each stored
+	// policy that is combined with the draft.
+	CheckPolicy(ctx context.Context, in *CheckPolicyRequest, opts ...grpc.CallOption) (*CheckPolicyResponse, error)
 	// Returns the merged rules of the caller's policies, including those of its entity. Requires
 	// `read` on `sys/internal/ui/resultant-acl`, which the `default` policy grants.
 	GetEffectiveRules(ctx context.Context, in *GetEffectiveRulesRequest, opts ...grpc.CallOption) (*GetEffectiveRulesResponse, error)
@@ -93,6 +99,15 @@ func (c *policyServiceClient) GetCapabilities(ctx context.Context, in *GetCapabi
 	return out, nil
 }
 
+func (c *policyServiceClient) CheckPolicy(ctx context.Context, in *CheckPolicyRequest, opts ...grpc.CallOption) (*CheckPolicyResponse, error) {
+	out := new(CheckPolicyResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.PolicyService/CheckPolicy", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *policyServiceClient) GetEffectiveRules(ctx context.Context, in *GetEffectiveRulesRequest, opts ...grpc.CallOption) (*GetEffectiveRulesResponse, error) {
 	out := new(GetEffectiveRulesResponse)
 	err := c.cc.Invoke(ctx, "/tenure.v1.PolicyService/GetEffectiveRules", in, out, opts...)
@@ -124,6 +139,12 @@ type PolicyServiceServer interface {
 	// `sys/capabilities-accessor`. `explain` also requires `read` on `sys/policies/acl/<name>` for
 	// each of the token's policies.
 	GetCapabilities(context.Context, *GetCapabilitiesRequest) (*GetCapabilitiesResponse, error)
+	// Validates a draft policy without storing it, and returns the capabilities that it would grant.
+	// A draft that WritePolicy would reject is not an error: the response describes the problem.
+	// Requires `update` on `sys/capabilities-self`, or with `accessor`, on
+	// `sys/capabilities-accessor`. Also requires `read` on `sys/policies/acl/<name>` for each stored
+	// policy that is combined with the draft.
+	CheckPolicy(context.Context, *CheckPolicyRequest) (*CheckPolicyResponse, error)
 	// Returns the merged rules of the caller's policies, including those of its entity. Requires
 	// `read` on `sys/internal/ui/resultant-acl`, which the `default` policy grants.
 	GetEffectiveRules(context.Context, *GetEffectiveRulesRequest) (*GetEffectiveRulesResponse, error)
@@ -148,6 +169,9 @@ func (UnimplementedPolicyServiceServer) DeletePolicy(context.Context, *DeletePol
 }
 func (UnimplementedPolicyServiceServer) GetCapabilities(context.Context, *GetCapabilitiesRequest) (*GetCapabilitiesResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method GetCapabilities not implemented")
+}
+func (UnimplementedPolicyServiceServer) CheckPolicy(context.Context, *CheckPolicyRequest) (*CheckPolicyResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method CheckPolicy not implemented")
 }
 func (UnimplementedPolicyServiceServer) GetEffectiveRules(context.Context, *GetEffectiveRulesRequest) (*GetEffectiveRulesResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method GetEffectiveRules not implemented")
@@ -255,6 +279,24 @@ func _PolicyService_GetCapabilities_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _PolicyService_CheckPolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckPolicyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PolicyServiceServer).CheckPolicy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.PolicyService/CheckPolicy",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PolicyServiceServer).CheckPolicy(ctx, req.(*CheckPolicyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _PolicyService_GetEffectiveRules_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetEffectiveRulesRequest)
 	if err := dec(in); err != nil {
@@ -296,6 +338,10 @@ var _PolicyService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetCapabilities",
 			Handler:    _PolicyService_GetCapabilities_Handler,
+		},
+		{
+			MethodName: "CheckPolicy",
+			Handler:    _PolicyService_CheckPolicy_Handler,
 		},
 		{
 			MethodName: "GetEffectiveRules",

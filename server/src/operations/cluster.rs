@@ -18,6 +18,7 @@ use zeroize::Zeroizing;
 use super::{
     UnauthenticatedCall,
     convert::{page_rows, page_start, page_token, timestamp, ttl},
+    seal::problem_to_proto,
 };
 use crate::{
     error::Error,
@@ -127,6 +128,42 @@ impl Call for v1::GetMetricsRequest {
             Ok(Some(v1::GetMetricsResponse { text }))
         }))
     }
+}
+
+impl Call for v1::GetActiveNodeMetricsRequest {
+    const ACCESS: Access = Access::Write;
+    type Action = Administer;
+
+    fn action(&self) -> Result<Administer, Error> {
+        Ok(Administer::ShowMetrics)
+    }
+
+    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
+        Some(Box::pin(async move {
+            let instance = context.instance;
+            let text = instance.metrics.edge.encode();
+            let text = text.map_err(|_| Error::internal("failed to encode the metrics"))?;
+            let problems = instance.problems.all().into_iter();
+            Ok(Some(v1::GetActiveNodeMetricsResponse {
+                node_id: instance.state.node.id().unwrap_or_default(),
+                text: without_histograms(&text),
+                problems: problems.map(problem_to_proto).collect(),
+            }))
+        }))
+    }
+}
+
+/// Removes the histograms, which make up most of the text.
+fn without_histograms(metrics: &str) -> String {
+    let mut is_histogram = false;
+    let lines = metrics.split_inclusive('\n').filter(|line| {
+        if line.starts_with("# TYPE ") || line.starts_with("# EOF") {
+            is_histogram = line.ends_with(" histogram\n");
+        }
+        // A family's help precedes its type.
+        !is_histogram && !line.starts_with("# HELP ")
+    });
+    lines.collect()
 }
 
 impl Call for v1::GetClusterStatusRequest {

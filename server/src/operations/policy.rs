@@ -3,12 +3,12 @@
 use tenure_core::{
     barrier::NameHash,
     policy::{
-        self, DecidingRule, DeletePolicy, ListPolicies, ReadPolicy, ShowCapabilities,
-        ShowEffectiveRules, WritePolicy,
+        self, CapabilityReport, DecidingRule, DeletePolicy, Diagnostic, ListPolicies, ReadPolicy,
+        ShowCapabilities, ShowEffectiveRules, WritePolicy,
     },
     state::{PolicyRecord, TemplateOptions},
     token::{Permit, TokenTarget},
-    types::PolicyName,
+    types::{PolicyName, PolicySet},
 };
 use tenure_proto::v1::{self, get_capabilities_request};
 
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope},
+    pipeline::{Access, Call, Planned, Scope, run_blocking},
     random::SystemRandom,
 };
 
@@ -146,14 +146,49 @@ impl Call for v1::GetCapabilitiesRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let result = policy::capabilities(permit, self.explain)?;
-        let paths = self.paths.iter().zip(result);
-        let paths = paths.map(|(path, result)| v1::PathCapabilities {
-            path: path.clone(),
-            capabilities: result.capabilities.into_iter().map(str::to_owned).collect(),
-            rule: result.rule.map(rule_to_proto),
-        });
         Ok(Planned::read_only(v1::GetCapabilitiesResponse {
-            paths: paths.collect(),
+            paths: reports_to_proto(&self.paths, result),
+        }))
+    }
+}
+
+impl Call for v1::CheckPolicyRequest {
+    const ACCESS: Access = Access::Read;
+    type Action = ShowCapabilities;
+
+    fn action(&self) -> Result<ShowCapabilities, Error> {
+        let target = match self.accessor.as_str() {
+            "" => TokenTarget::Caller,
+            accessor => by_accessor(accessor)?,
+        };
+        Ok(ShowCapabilities(target, self.paths.clone()))
+    }
+
+    fn plan(
+        &self,
+        permit: &Permit<'_, ShowCapabilities>,
+        _scope: &Scope<'_>,
+    ) -> Result<Planned<Self::Answer>, Error> {
+        let draft = PolicyRecord {
+            name: parse_name(&self.name)?,
+            text: self.policy.clone(),
+            templates: TemplateOptions {
+                allow_slashes: self.allow_slashes_in_identity_templates,
+                allow_wildcards: self.allow_wildcards_in_identity_templates,
+            },
+        };
+        let others = PolicySet::parse(self.other_policies.iter().map(String::as_str))
+            .map_err(|error| Error::invalid_argument(format!("other_policies: {error}")))?;
+        // This compiles the policies without the cache, which can take a while.
+        let report = run_blocking(|| policy::check_draft(permit, &draft, &others))?;
+        Ok(Planned::read_only(v1::CheckPolicyResponse {
+            error: report.error.map(diagnostic_to_proto),
+            warnings: report
+                .warnings
+                .into_iter()
+                .map(diagnostic_to_proto)
+                .collect(),
+            paths: reports_to_proto(&self.paths, report.paths),
         }))
     }
 }
@@ -182,6 +217,24 @@ impl Call for v1::GetEffectiveRulesRequest {
             root,
             rules: rules.collect(),
         }))
+    }
+}
+
+fn reports_to_proto(paths: &[String], reports: Vec<CapabilityReport>) -> Vec<v1::PathCapabilities> {
+    let reports = paths.iter().zip(reports);
+    let reports = reports.map(|(path, report)| v1::PathCapabilities {
+        path: path.clone(),
+        capabilities: report.capabilities.into_iter().map(str::to_owned).collect(),
+        rule: report.rule.map(rule_to_proto),
+    });
+    reports.collect()
+}
+
+fn diagnostic_to_proto(diagnostic: Diagnostic) -> v1::PolicyDiagnostic {
+    v1::PolicyDiagnostic {
+        message: diagnostic.message,
+        line: diagnostic.at.map(|at| at.line),
+        column: diagnostic.at.map(|at| at.column),
     }
 }
 

@@ -178,7 +178,7 @@ fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealSta
     }
 }
 
-fn problem_to_proto(problem: Problem) -> v1::Problem {
+pub(super) fn problem_to_proto(problem: Problem) -> v1::Problem {
     v1::Problem {
         kind: problem.kind.to_owned(),
         text: problem.text,

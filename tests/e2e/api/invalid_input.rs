@@ -61,6 +61,7 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
     "GetGenerateRoot",
     "CancelGenerateRoot",
     "GetMetrics",
+    "GetActiveNodeMetrics",
     "ListVersions",
     "ListSecrets",
 ];

@@ -168,7 +168,7 @@ impl<C: HttpCall> Unary for C {
 
 /// Marks requests that have no `HttpCall` routes. The routes of the calls that a sealed node serves
 /// are in `sys::UNAUTHENTICATED_ROUTES`, and a login over HTTP is a write to a path in the auth
-/// method's mount.
+/// method's mount. The last two are served only over gRPC.
 macro_rules! served_elsewhere {
     ($($request:ident),*) => {$(
         impl Unary for v1::$request {
@@ -184,7 +184,9 @@ served_elsewhere!(
     GetSealStatusRequest,
     UnsealRequest,
     JoinRequest,
-    LoginRequest
+    LoginRequest,
+    CheckPolicyRequest,
+    GetActiveNodeMetricsRequest
 );
 
 macro_rules! route_entries {

@@ -224,6 +224,7 @@ const UNCONSTRAINED_FIELDS: &str = "
     ReadPolicyRequest name
     ListPoliciesRequest page_size page_token
     DeletePolicyRequest name
+    CheckPolicyRequest name
     ReadRateLimitRequest name
     ListRateLimitsRequest page_size page_token
     DeleteRateLimitRequest name

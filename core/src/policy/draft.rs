@@ -1,0 +1,102 @@
+//! Validates and evaluates a policy that is not stored. A draft never enters the ACL cache, so it
+//! cannot affect authorization.
+
+use super::{
+    Acl, CapabilityReport, ManagePolicyError, Policy, ShowCapabilities,
+    acl_cache::{parse_stored, record},
+    manage::{reports, require_readable, validate},
+};
+use crate::{
+    hcl::Position,
+    state::PolicyRecord,
+    token::{Permit, TokenError, TokenTarget, lookup_target},
+    types::{PolicySet, limits::CAPABILITY_PATHS_MAX},
+};
+
+/// An error or a warning about a draft. It has no `Debug`, because the message may quote the draft.
+pub struct Diagnostic {
+    /// The message, as writing the policy would return it.
+    pub message: String,
+    /// The position in the text, unless the message is about the whole policy.
+    pub at: Option<Position>,
+}
+
+/// The result of checking a draft.
+#[derive(Default)]
+pub struct DraftReport {
+    /// The reason why the draft cannot be stored. If it is set, the other fields are empty.
+    pub error: Option<Diagnostic>,
+    /// The parser's warnings.
+    pub warnings: Vec<Diagnostic>,
+    /// The capabilities and the deciding rule for each of the action's paths.
+    pub paths: Vec<CapabilityReport>,
+}
+
+/// Validates `draft`, and evaluates it together with the stored policies `others`. If the action
+/// names a token other than the caller, that token's policies and entity apply too. The draft
+/// replaces a stored policy with its name.
+///
+/// # Errors
+/// There are too many paths, the token does not exist, or the caller may not read all of the stored
+/// policies.
+pub fn check_draft(
+    permit: &Permit<'_, ShowCapabilities>,
+    draft: &PolicyRecord,
+    others: &PolicySet,
+) -> Result<DraftReport, ManagePolicyError> {
+    let ShowCapabilities(target, paths) = permit.action();
+    if paths.len() > CAPABILITY_PATHS_MAX {
+        return Err(ManagePolicyError::Paths);
+    }
+    let context = permit.context();
+    let (mut stored, mut template_values) = (others.clone(), None);
+    if !matches!(target, TokenTarget::Caller) {
+        let entry = lookup_target(permit, target)?;
+        stored =
+            PolicySet::union_all([others, &entry.record().policies, &entry.identity_policies()]);
+        template_values = entry.identity();
+    }
+    require_readable(permit, &stored)?;
+    let policy = match validate(context.view, draft) {
+        Ok((_, policy)) => policy,
+        Err(error) => return rejection(error),
+    };
+    let warnings = policy.warnings.iter().map(|(at, message)| Diagnostic {
+        message: message.clone(),
+        at: Some(*at),
+    });
+    let warnings = warnings.collect();
+    let policy = policy.with_template_options(draft.templates);
+    let mut policies = vec![policy.named(draft.name.clone())];
+    for name in stored.iter().filter(|name| **name != draft.name) {
+        if name.is_root() {
+            policies.push(Policy::root());
+        } else if let Some(record) = record(context.view, name)? {
+            policies.push(parse_stored(&record)?);
+        }
+    }
+    // A token's policies are merged in this order.
+    policies.sort_by(|one, other| one.name().cmp(&other.name()));
+    let policies: Vec<_> = policies.iter().collect();
+    let acl = Acl::compile(&policies, template_values.as_ref(), context.now);
+    Ok(DraftReport {
+        error: None,
+        warnings,
+        paths: reports(&acl, paths, true),
+    })
+}
+
+/// Converts an error about the draft to a report. Other errors, such as failed reads, stay errors.
+fn rejection(error: ManagePolicyError) -> Result<DraftReport, ManagePolicyError> {
+    let (message, at) = match &error {
+        ManagePolicyError::Text(cause) => (cause.to_string(), cause.at),
+        ManagePolicyError::Empty
+        | ManagePolicyError::BuiltIn(..)
+        | ManagePolicyError::Token(TokenError::VersionTooLow(_)) => (error.to_string(), None),
+        _ => return Err(error),
+    };
+    Ok(DraftReport {
+        error: Some(Diagnostic { message, at }),
+        ..DraftReport::default()
+    })
+}
