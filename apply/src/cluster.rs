@@ -1,0 +1,73 @@
+//! The only way in which this crate reaches a cluster: requests of Vault's HTTP API. Each is
+//! authorized and audited like any other client's.
+
+pub use futures_util::future::BoxFuture;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use zeroize::Zeroizing;
+
+const ESCAPED_IN_PATHS: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.');
+
+/// A connection to a cluster, with a token.
+pub trait Cluster: Sync {
+    /// Sends a request. It must not resend a write that may have been applied.
+    ///
+    /// The error describes why there is no response, and contains no secret.
+    fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>>;
+}
+
+/// The operation of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// Reads an object.
+    Get,
+    /// Lists the names under a path.
+    List,
+    /// Writes an object.
+    Post,
+    /// Deletes an object.
+    Delete,
+}
+
+impl Method {
+    /// Returns the HTTP method to use with [`Request::target`].
+    pub fn http_name(self) -> &'static str {
+        match self {
+            Self::Get | Self::List => "GET",
+            Self::Post => "POST",
+            Self::Delete => "DELETE",
+        }
+    }
+}
+
+/// A request. Does not implement `Debug` because it may hold secrets.
+pub struct Request {
+    /// The operation.
+    pub method: Method,
+    /// The path after `/v1/`, without percent-encoding.
+    pub path: String,
+    /// A JSON object for a write, and otherwise empty.
+    pub body: Zeroizing<String>,
+}
+
+impl Request {
+    /// Returns the encoded path and query of the URL, such as `/v1/sys/policies/acl?list=true`.
+    pub fn target(&self) -> String {
+        let path = utf8_percent_encode(&self.path, ESCAPED_IN_PATHS);
+        match self.method {
+            Method::List => format!("/v1/{path}?list=true"),
+            _ => format!("/v1/{path}"),
+        }
+    }
+}
+
+/// An HTTP response. Does not implement `Debug` because it may hold secrets.
+pub struct Response {
+    /// The status code.
+    pub status: u16,
+    /// The whole body.
+    pub body: Zeroizing<Vec<u8>>,
+}
