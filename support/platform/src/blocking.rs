@@ -90,7 +90,7 @@ pub fn spawn_worker(
     }
     spawn_thread(name, move || {
         let polled = pin!(worker).poll(&mut Context::from_waker(Waker::noop()));
-        debug_assert!(polled.is_ready(), "a worker thread awaited a task");
+        assert!(polled.is_ready(), "a worker thread awaited a task");
     })
 }
 
