@@ -19,6 +19,7 @@ pub(super) enum Domain {
     Fingerprint = 5,
     TokenLease = 6,
     AuditDevice = 7,
+    SelfInitToken = 8,
 }
 
 /// An HMAC-SHA256 key.

@@ -181,6 +181,23 @@ impl Barrier {
         self.tokens.token(id)
     }
 
+    /// Derives the root token of a self-initialization from its stored seed.
+    pub fn self_init_token(&self, seed: &[u8; 32]) -> TokenId {
+        /// HMAC in counter mode.
+        struct Stream<'a>(&'a HashKey, &'a [u8], u64);
+        impl Random for Stream<'_> {
+            fn fill(&mut self, bytes: &mut [u8]) {
+                for chunk in bytes.chunks_mut(32) {
+                    self.2 += 1;
+                    let parts = [self.1, &self.2.to_be_bytes()];
+                    let block = Zeroizing::new(self.0.hash(Domain::SelfInitToken, &parts));
+                    chunk.copy_from_slice(&block[..chunk.len()]);
+                }
+            }
+        }
+        TokenId::issue(&mut Stream(&self.tokens, seed, 0))
+    }
+
     /// Returns the hash of an accessor.
     pub fn accessor_hash(&self, accessor: &Accessor) -> AccessorHash {
         self.tokens.accessor(accessor)

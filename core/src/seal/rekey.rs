@@ -161,6 +161,11 @@ pub fn rekey(
     }
     if let Some(backup) = &candidate.backup {
         txn.insert::<SharesBackups>(barrier, &candidate.kind, backup, random)?;
+    } else if let Some(old) = view.get::<SharesBackups>(&candidate.kind)?
+        && old.value.nonce == SharesBackup::SELF_INIT_NONCE
+    {
+        // Nobody asked for this backup, so nobody would expect it to hold outdated shares.
+        txn.delete::<SharesBackups>(&candidate.kind);
     }
     match candidate.kind {
         ShareKind::Recovery => txn.insert::<RecoveryKeys>(barrier, &(), key, random)?,

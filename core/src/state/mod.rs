@@ -12,6 +12,7 @@
 //! | 4 | [`ExpirationHolds`] | fixed | from a restore until expiration is resumed |
 //! | 5 | [`RotationConfigs`] | fixed | from the first change |
 //! | 6 | [`ShareDigestSets`] | fixed | from init |
+//! | 12 | [`SelfInits`] | fixed | from self-initialization until the cluster is configured |
 //! | 16 | [`Tokens`] | token hash | until the token is cleaned up |
 //! | 17 | [`Accessors`] | accessor hash | same as its token |
 //! | 18 | [`TokenChildren`] | parent hash, child hash | same as the child |
@@ -39,7 +40,7 @@
 //! | 56 | [`RootKeysBefore`] | barrier term | a fixed number of rotations |
 //! | 57 | [`StoredRootKeys`] | fixed | while the cluster uses auto-unseal |
 //! | 58 | [`RecoveryKeys`] | fixed | while the cluster uses auto-unseal |
-//! | 59 | [`SharesBackups`] | share kind | from a rekey with backup until deleted |
+//! | 59 | [`SharesBackups`] | share kind | from a rekey with backup, or self-initialization, until deleted |
 //! | 60 | [`Events`] | revision | limited by age and total size |
 //! | 61 | [`EventMarks`] | revision | same as its segment of events |
 //! | 62 | [`EventFloor`] | fixed | from the first deletion of events |
@@ -110,6 +111,7 @@ mod seal_config;
 mod secret;
 mod secret_event;
 mod secret_name;
+mod self_init;
 mod share_digests;
 mod shares_backup;
 mod store;
@@ -172,6 +174,7 @@ pub use seal_config::{SealConfig, SealConfigs};
 pub use secret::{SecretKey, SecretRecord, Secrets};
 pub use secret_event::{SecretChange, SecretEvent, SecretEvents, SecretOperation};
 pub use secret_name::{SecretNameKey, SecretNameRecord, SecretNames};
+pub use self_init::{PendingSelfInit, SelfInitRequest, SelfInits};
 pub use share_digests::{ShareDigestSets, ShareDigests};
 pub use shares_backup::{EncryptedShare, SharesBackup, SharesBackups};
 pub use store::{Store, StoreError, StoredRecord};

@@ -24,6 +24,11 @@ pub struct SharesBackup {
     pub shares: Vec<EncryptedShare>,
 }
 
+impl SharesBackup {
+    /// The nonce of the recovery shares that self-initialization stored.
+    pub const SELF_INIT_NONCE: &'static str = "self-init";
+}
+
 /// A share that was encrypted to a PGP key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncryptedShare {

@@ -28,6 +28,7 @@ mod revocations;
 mod revoke;
 mod role;
 mod role_policies;
+mod self_init;
 mod spend;
 mod tidy;
 mod token_lease;
@@ -65,6 +66,7 @@ pub use role::{
     ManageRoles, RoleChange, RoleNames, delete_role, list_roles, read_role, role_exists, write_role,
 };
 pub use role_policies::matches_glob;
+pub use self_init::{has_self_init_root, self_init_root};
 pub use spend::spend_use;
 pub use tidy::{TidyAction, pending_cleanup_count};
 pub(crate) use token_lease::{key_of_token_lease, lease_id_of, revoke_entry as revoke_token_entry};

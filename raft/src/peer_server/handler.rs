@@ -6,8 +6,8 @@ use bytes::Bytes;
 use openraft::Raft;
 use tenure_admission::ClientNetwork;
 use tenure_proto::internal::{
-    ChallengeResponse, FollowerState, HandOverRequest, HandOverResponse, JoinRequest, JoinResponse,
-    PeerStatusResponse, ReadIndexResponse,
+    ChallengeResponse, FollowerState, HandOverRequest, HandOverResponse, InitStatusRequest,
+    InitStatusResponse, JoinRequest, JoinResponse, PeerStatusResponse, ReadIndexResponse,
 };
 use tonic::{Status, async_trait};
 
@@ -76,6 +76,16 @@ pub trait PeerHandler: Send + Sync + 'static {
     ) -> Result<HandOverResponse, Status>;
     /// Returns a join challenge for the node that holds `peer_key`.
     async fn challenge(&self, peer_key: Bytes) -> Result<ChallengeResponse, Status>;
+    /// Reports to the holder of `peer_key` whether this node belongs to a cluster.
+    async fn init_status(
+        &self,
+        _peer_key: Bytes,
+        _request: InitStatusRequest,
+    ) -> Result<InitStatusResponse, Status> {
+        Err(Status::unimplemented(
+            "this node reports no initialization status",
+        ))
+    }
     /// Handles a join request from the holder of `peer_key`. If member `from_member` forwarded it,
     /// the joining node's key is in the request.
     async fn join(

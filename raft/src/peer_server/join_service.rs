@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_admission::{ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tenure_proto::internal::{
-    ChallengeRequest, ChallengeResponse, JoinRequest, JoinResponse,
-    join_service_server::JoinService,
+    ChallengeRequest, ChallengeResponse, InitStatusRequest, InitStatusResponse, JoinRequest,
+    JoinResponse, join_service_server::JoinService,
 };
 use tonic::{Extensions, Request, Response, Status};
 
@@ -62,6 +62,16 @@ impl JoinService for Service {
             .challenge(peer_key(request.extensions())?)
             .await?;
         Ok(Response::new(challenge))
+    }
+
+    async fn init_status(
+        &self,
+        request: Request<InitStatusRequest>,
+    ) -> Result<Response<InitStatusResponse>, Status> {
+        let _slot = self.acquire_slot(request.extensions())?;
+        let key = peer_key(request.extensions())?;
+        let status = self.handler.init_status(key, request.into_inner()).await?;
+        Ok(Response::new(status))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
