@@ -99,6 +99,7 @@ const SECRET_MESSAGES: &[&str] = &[
     ".tenure.v1.StartGenerateRootResponse",
     ".tenure.v1.UpdateGenerateRootRequest",
     ".tenure.v1.UpdateGenerateRootResponse",
+    ".tenure.v1.UpdateRecoveryUnsealSetupRequest",
     ".tenure.v1.CreateJoinTokenResponse",
     ".tenure.v1.JoinRequest",
     ".tenure.v1.KvSecret",

@@ -150,7 +150,10 @@ fn send_file<R: Read>(
         parts.blocking_send(part).is_ok()
     };
     let mut file = open()?;
-    if !send(Part::Options(v1::RestoreOptions { force })) {
+    if !send(Part::Options(v1::RestoreOptions {
+        force,
+        recover: false,
+    })) {
         return Ok(());
     }
     loop {

@@ -74,6 +74,7 @@ impl Client {
             share: share.to_vec(),
             reset: false,
             migrate: false,
+            recover: false,
         })
         .await
     }
@@ -84,6 +85,7 @@ impl Client {
             share: share.to_vec(),
             reset: false,
             migrate: true,
+            recover: false,
         })
         .await
     }
@@ -94,6 +96,7 @@ impl Client {
             share: Vec::new(),
             reset: true,
             migrate: false,
+            recover: false,
         })
         .await
     }

@@ -79,7 +79,7 @@ redacted_debug! {
     LookupWrappingRequest: (token) ();
     RewrapRequest: (token) ();
     InitResponse: (shares, root_token, recovery_shares) ();
-    UnsealRequest: (share) (reset, migrate);
+    UnsealRequest: (share) (reset, migrate, recover);
     UpdateRekeyRequest: (share) (target, nonce);
     UpdateRekeyResponse: (shares) (status, complete, in_doubt);
     VerifyRekeyRequest: (share) (target, nonce);
@@ -87,6 +87,7 @@ redacted_debug! {
     StartGenerateRootResponse: (otp) (status);
     UpdateGenerateRootRequest: (share) (nonce);
     UpdateGenerateRootResponse: (encoded_token) (status, complete);
+    UpdateRecoveryUnsealSetupRequest: (share) (nonce);
     CreateJoinTokenResponse: (join_token) (expire_time);
     JoinRequest: (join_token) (peer_addresses);
     KvSecret: (data, json) (version, create_time, delete_time, custom_metadata);

@@ -291,6 +291,7 @@ impl Fake {
             storage_type: "raft".into(),
             recovery_seal: false,
             migration: false,
+            recovery_unseal: false,
             join_error: String::new(),
             problems: Vec::new(),
             ha: Some(v1::HaStatus {

@@ -18,6 +18,12 @@ pub enum SealError {
     /// The cluster has no shares of this kind.
     #[error("{0}")]
     NoSuchShares(&'static str),
+    /// The recovery shares cannot unseal, because that was not enabled beforehand.
+    #[error(
+        "recovery unseal is not enabled, so the recovery keys cannot replace the seal's key; it \
+         can be enabled only while the cluster is unsealed"
+    )]
+    RecoveryUnsealDisabled,
     /// There is no backup of the shares.
     #[error("no backup of the encrypted shares exists")]
     NoBackup,

@@ -3,7 +3,7 @@
 //! **Invariant:** the shares reconstruct the same key before and after. That key serves as the root
 //! key under a Shamir seal, and as the recovery key under auto-unseal.
 
-use super::{SealError, ShareQuorum, rekey::replace_root_key, shared_key};
+use super::{SealError, ShareQuorum, recovery, rekey::replace_root_key, shared_key};
 use crate::{
     barrier::RootKey,
     cluster_version::{self, ClusterVersion},
@@ -35,6 +35,19 @@ pub fn check_can_migrate(view: &View<'_>) -> Result<(), SealError> {
     Ok(checked?)
 }
 
+/// Checks that every cluster member runs a release that can unseal with this type of provider.
+///
+/// # Errors
+/// The cluster version has not been raised.
+pub fn check_can_migrate_to(view: &View<'_>, provider: &str) -> Result<(), SealError> {
+    let feature = match provider {
+        "gcpckms" => "migration to seal \"gcpckms\"",
+        "azurekeyvault" => "migration to seal \"azurekeyvault\"",
+        _ => return Ok(()),
+    };
+    Ok(cluster_version::require(view, ClusterVersion::V5, feature)?)
+}
+
 /// Plans the migration to `seal`. It invalidates every earlier [`ShareQuorum`], including `quorum`.
 ///
 /// # Errors
@@ -56,10 +69,13 @@ pub fn migrate(
             replace_root_key(view, &mut txn, &key_from_shares, random)?;
             txn.delete::<StoredRootKeys>(&());
             txn.delete::<RecoveryKeys>(&());
+            recovery::remove(view, &mut txn)?;
             (ShareKind::Recovery, ShareKind::Root)
         }
         NewSeal::Provider(root, stored) => {
+            check_can_migrate_to(view, &stored.provider)?;
             replace_root_key(view, &mut txn, root, random)?;
+            recovery::rewrap(view, &mut txn, &key_from_shares, root, random)?;
             txn.insert_plain::<StoredRootKeys>(&(), stored)?;
             txn.insert::<RecoveryKeys>(barrier, &(), &key_from_shares, random)?;
             (ShareKind::Root, ShareKind::Recovery)

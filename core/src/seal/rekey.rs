@@ -3,8 +3,9 @@
 //! once the rekey commits.
 
 use super::{
-    SealError, ShareQuorum,
+    SealError, ShareQuorum, recovery,
     rotate::{open_keyring, root_key_copy_terms},
+    shared_key,
 };
 use crate::{
     barrier::{
@@ -168,8 +169,14 @@ pub fn rekey(
         txn.delete::<SharesBackups>(&candidate.kind);
     }
     match candidate.kind {
-        ShareKind::Recovery => txn.insert::<RecoveryKeys>(barrier, &(), key, random)?,
-        ShareKind::Root => replace_root_key(view, &mut txn, key, random)?,
+        ShareKind::Recovery => {
+            txn.insert::<RecoveryKeys>(barrier, &(), key, random)?;
+            recovery::rewrap(view, &mut txn, key, &open_keyring(view)?.0, random)?;
+        }
+        ShareKind::Root => {
+            replace_root_key(view, &mut txn, key, random)?;
+            recovery::rewrap(view, &mut txn, &shared_key(view)?, key, random)?;
+        }
     }
     Ok(txn)
 }
@@ -183,14 +190,25 @@ pub(super) fn replace_root_key(
     random: &mut dyn Random,
 ) -> Result<(), SealError> {
     let barrier = view.barrier();
-    let (_, keyring) = open_keyring(view)?;
-    txn.insert_plain::<Keyrings>(&(), &keyring.seal(key, random)?.into())?;
-    txn.insert::<RootKeys>(barrier, &(), key, random)?;
+    write_root_key(view, txn, key, random)?;
     for term in root_key_copy_terms(view)? {
         let storage_key = key_of::<RootKeysBefore>(&term);
         let plaintext = RootKeys::encode(key);
         let copy = barrier.seal_under(term, &storage_key, &plaintext, random)?;
         txn.insert_plain::<RootKeysBefore>(&term, &copy.into())?;
     }
+    Ok(())
+}
+
+/// Adds the writes that make `key` the root key, without the copies under earlier barrier keys.
+pub(super) fn write_root_key(
+    view: &View<'_>,
+    txn: &mut Txn,
+    key: &RootKey,
+    random: &mut dyn Random,
+) -> Result<(), SealError> {
+    let (_, keyring) = open_keyring(view)?;
+    txn.insert_plain::<Keyrings>(&(), &keyring.seal(key, random)?.into())?;
+    txn.insert::<RootKeys>(view.barrier(), &(), key, random)?;
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! The cipher of the `static` seal provider, which encrypts the root key with a 32-byte key that is
-//! available to the node. The caller supplies that key.
+//! available to the node. The caller supplies that key. Recovery unseal uses the same cipher with
+//! another context.
 
 use zeroize::Zeroizing;
 
@@ -28,10 +29,19 @@ pub fn seal_stored(
     root: &RootKey,
     random: &mut dyn Random,
 ) -> Result<Vec<u8>, StaticSealError> {
+    encrypt_root_key(key.expose(), CONTEXT, root, random)
+}
+
+pub(super) fn encrypt_root_key(
+    key: &[u8; KEY_BYTES],
+    context: &[u8],
+    root: &RootKey,
+    random: &mut dyn Random,
+) -> Result<Vec<u8>, StaticSealError> {
     let nonce: [u8; NONCE_BYTES] = array(random);
     let mut out = nonce.to_vec();
-    AeadKey::new(key.expose())
-        .and_then(|key| key.seal(&nonce, CONTEXT, root.expose(), &mut out))
+    AeadKey::new(key)
+        .and_then(|key| key.seal(&nonce, context, root.expose(), &mut out))
         .map_err(|_| StaticSealError)?;
     Ok(out)
 }
@@ -44,11 +54,19 @@ pub fn open_stored(
     key: &Secret<[u8; KEY_BYTES]>,
     sealed: &[u8],
 ) -> Result<RootKey, StaticSealError> {
+    decrypt_root_key(key.expose(), CONTEXT, sealed)
+}
+
+pub(super) fn decrypt_root_key(
+    key: &[u8; KEY_BYTES],
+    context: &[u8],
+    sealed: &[u8],
+) -> Result<RootKey, StaticSealError> {
     let (nonce, ciphertext) = sealed
         .split_first_chunk::<NONCE_BYTES>()
         .ok_or(StaticSealError)?;
-    let opened: Zeroizing<Vec<u8>> = AeadKey::new(key.expose())
-        .and_then(|key| key.open(nonce, CONTEXT, ciphertext))
+    let opened: Zeroizing<Vec<u8>> = AeadKey::new(key)
+        .and_then(|key| key.open(nonce, context, ciphertext))
         .map_err(|_| StaticSealError)?;
     RootKey::from_slice(&opened).ok_or(StaticSealError)
 }

@@ -515,3 +515,113 @@ fn migration_needs_the_current_shares_and_cluster_version_2() {
     let result = cluster.migrate(&quorum, &seal);
     assert!(matches!(result, Err(SealError::Stale)));
 }
+
+impl TestCluster {
+    fn with_provider() -> Self {
+        let mut cluster = Self::new(1);
+        let seal = cluster.new_provider_seal();
+        cluster.migrate(&cluster.quorum(), &seal).unwrap();
+        cluster
+    }
+
+    fn quorum(&self) -> ShareQuorum {
+        self.verify_quorum(&self.shares).unwrap()
+    }
+
+    fn enable_recovery_unseal(&mut self) -> Result<(), SealError> {
+        let quorum = self.quorum();
+        let view = View::new(&self.store, &self.active);
+        let txn = recovery::enable(&view, &quorum, &mut self.random)?;
+        self.commit(txn);
+        Ok(())
+    }
+
+    fn install(&mut self, candidate: &CandidateKey) {
+        let (quorum, now) = (self.quorum(), UnixMillis::new(5));
+        let view = View::new(&self.store, &self.active);
+        let txn = rekey(&view, &quorum, candidate, now, &mut self.random).unwrap();
+        self.commit(txn);
+    }
+
+    fn is_recovered_by(&self, shares: &[Share]) -> bool {
+        let key = RootKey::from_slice(shamir::combine(shares).unwrap().expose()).unwrap();
+        let root = recovery::recover_root_key(&self.store, &key);
+        root.is_ok_and(|root| self.is_unsealed_by(root.expose()))
+    }
+}
+
+#[test]
+fn recovery_unseal_follows_every_key_change() {
+    let mut cluster = TestCluster::with_provider();
+    assert!(!cluster.is_recovered_by(&cluster.shares));
+    cluster.enable_recovery_unseal().unwrap();
+    cluster.rotate();
+    assert!(cluster.is_recovered_by(&cluster.shares));
+
+    let NewSeal::Provider(root, stored) = cluster.new_provider_seal() else {
+        unreachable!()
+    };
+    cluster.install(&CandidateKey::from_provider(root, stored));
+    assert!(cluster.is_recovered_by(&cluster.shares));
+
+    let (candidate, shares) =
+        CandidateKey::generate(ShareKind::Recovery, 3, 2, &mut cluster.random).unwrap();
+    cluster.install(&candidate);
+    let old_shares = std::mem::replace(&mut cluster.shares, shares);
+    assert!(cluster.is_recovered_by(&cluster.shares) && !cluster.is_recovered_by(&old_shares));
+
+    let seal = cluster.new_provider_seal();
+    cluster.migrate(&cluster.quorum(), &seal).unwrap();
+    assert!(cluster.is_recovered_by(&cluster.shares));
+    cluster
+        .migrate(&cluster.quorum(), &NewSeal::Shamir)
+        .unwrap();
+    assert!(!recovery::is_enabled(&cluster.store).unwrap());
+    let result = cluster.enable_recovery_unseal();
+    assert!(matches!(result, Err(SealError::NoSuchShares(_))));
+}
+
+#[test]
+fn keys_from_before_disabling_do_not_open_the_later_state() {
+    let mut cluster = TestCluster::with_provider();
+    cluster.enable_recovery_unseal().unwrap();
+    let oldest = cluster.caught_up_barrier(&cluster.active).unwrap();
+    cluster.rotate();
+    cluster.write();
+    let old = follow(&cluster.store, &cluster.active).unwrap();
+
+    let view = View::new(&cluster.store, &cluster.active);
+    let txn = recovery::prepare_disable(&view, UnixMillis::new(6), &mut cluster.random);
+    cluster.commit(txn.unwrap().unwrap());
+    assert!(cluster.is_recovered_by(&cluster.shares));
+    let NewSeal::Provider(root, stored) = cluster.new_provider_seal() else {
+        unreachable!()
+    };
+    let view = View::new(&cluster.store, &cluster.active);
+    let txn = recovery::disable(&view, &root, &stored, &mut cluster.random);
+    cluster.commit(txn.unwrap().unwrap());
+
+    assert!(!cluster.is_recovered_by(&cluster.shares));
+    assert!(cluster.is_unsealed_by(root.expose()) && !cluster.is_unsealed_by(old.root.expose()));
+    for barrier in [oldest, Barrier::new(&old.keyring).unwrap()] {
+        assert!(cluster.caught_up_barrier(&barrier).is_err());
+    }
+    cluster.assert_reads_all(&cluster.active);
+}
+
+#[test]
+fn recovery_unseal_and_new_providers_need_cluster_version_5() {
+    let mut cluster = TestCluster::with_provider();
+    for (version, is_allowed) in [(ClusterVersion::V4, false), (ClusterVersion::V5, true)] {
+        cluster.store.set_cluster_version(version);
+        assert_eq!(cluster.enable_recovery_unseal().is_ok(), is_allowed);
+        for provider in ["gcpckms", "azurekeyvault"] {
+            let mut seal = cluster.new_provider_seal();
+            if let NewSeal::Provider(_, stored) = &mut seal {
+                provider.clone_into(&mut stored.provider);
+            }
+            let result = cluster.migrate(&cluster.quorum(), &seal);
+            assert_eq!(result.is_ok(), is_allowed);
+        }
+    }
+}

@@ -13,6 +13,7 @@
 //! | 5 | [`RotationConfigs`] | fixed | from the first change |
 //! | 6 | [`ShareDigestSets`] | fixed | from init |
 //! | 12 | [`SelfInits`] | fixed | from self-initialization until the cluster is configured |
+//! | 9 | [`RecoverableRootKeys`] | fixed | while recovery unseal is enabled |
 //! | 16 | [`Tokens`] | token hash | until the token is cleaned up |
 //! | 17 | [`Accessors`] | accessor hash | same as its token |
 //! | 18 | [`TokenChildren`] | parent hash, child hash | same as the child |
@@ -100,6 +101,7 @@ mod mount;
 mod policy;
 mod rate_limits;
 mod read_set;
+mod recoverable_root_key;
 mod recovery_key;
 mod restore_mark;
 mod root_key;
@@ -163,6 +165,7 @@ pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLock
 pub use policy::{Policies, PolicyRecord, TemplateOptions};
 pub use rate_limits::{RateLimitRecord, RateLimits, RateLimitsRecord};
 pub use read_set::{ReadMark, ViewReadSet};
+pub use recoverable_root_key::RecoverableRootKeys;
 pub use recovery_key::RecoveryKeys;
 pub use restore_mark::RestoreMarks;
 pub use root_key::RootKeys;

@@ -679,6 +679,11 @@ fn stored_encoding_is_stable() {
         hex::encode(ShareDigestSets::encode(&digests)),
         format!("08011220{}1a20{}", "07".repeat(32), DIGEST_OF_SEVENS)
     );
+    assert_eq!(hex::encode(key_of::<RecoverableRootKeys>(&())), "0209");
+    assert_eq!(
+        hex::encode(RecoverableRootKeys::encode(&vec![7, 8])),
+        "080112020708"
+    );
     assert_eq!(hex::encode(key_of::<RecoveryKeys>(&())), "023a");
     let recovery = RootKey::from_slice(&[7; 32]).unwrap();
     assert_eq!(

@@ -48,6 +48,10 @@ pub enum Administer {
     Rekey(ShareKind, QuorumStep),
     /// Perform one step of generating a root token from a quorum of shares.
     GenerateRoot(QuorumStep),
+    /// Read the recovery unseal setting, or perform one step of enabling it.
+    RecoveryUnseal(QuorumStep),
+    /// Disable recovery unseal.
+    DisableRecoveryUnseal,
 }
 
 /// The kinds of key shares that can be rekeyed.
@@ -168,6 +172,14 @@ impl Action for Administer {
                 QuorumStep::Update => "sys/generate-root/update",
                 _ => "sys/generate-root/attempt",
             }),
+            Self::RecoveryUnseal(step) => step.required_access(match step {
+                QuorumStep::Show => "sys/recovery-unseal",
+                QuorumStep::Update => "sys/recovery-unseal/update",
+                _ => "sys/recovery-unseal/attempt",
+            }),
+            Self::DisableRecoveryUnseal => {
+                RequiredAccess::new(Operation::Delete, "sys/recovery-unseal").root_protected()
+            }
         }
     }
 }

@@ -151,6 +151,9 @@ impl From<SealError> for Error {
             SealError::WrongShares => (Code::InvalidArgument, "WRONG_SHARES"),
             SealError::Stale => (Code::Aborted, "SHARES_CHANGED"),
             SealError::NoSuchShares(_) => (Code::FailedPrecondition, "NO_SUCH_SHARES"),
+            SealError::RecoveryUnsealDisabled => {
+                (Code::FailedPrecondition, "RECOVERY_UNSEAL_DISABLED")
+            }
             SealError::NoBackup => (Code::NotFound, "NO_BACKUP"),
             SealError::Version(_) => (Code::FailedPrecondition, VersionTooLow::REASON),
             SealError::Rotation(_) => return Self::invalid_argument(error.to_string()),

@@ -67,6 +67,7 @@ mod lease_list;
 mod mount;
 mod policy;
 mod quota;
+mod recovery_unseal;
 mod refused;
 mod seal;
 mod secrets;

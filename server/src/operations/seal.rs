@@ -148,6 +148,7 @@ fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealSta
         recovery_seal: status.provider.is_some(),
         r#type: status.provider.unwrap_or_else(|| "shamir".to_owned()),
         migration: status.migration,
+        recovery_unseal: false,
         initialized: status.initialized,
         sealed: status.sealed,
         shares: status.shares.into(),

@@ -242,6 +242,22 @@ impl HttpClient {
         body_max: usize,
         time_limit: Duration,
     ) -> Result<StatusAndBody, SendError> {
+        let response = self.request_with_headers(outgoing, delivery, body_max, time_limit);
+        let (head, body) = response.await?.into_parts();
+        Ok((head.status.as_u16(), body))
+    }
+
+    /// Like [`Self::request_up_to`], but also returns the response's headers.
+    ///
+    /// # Errors
+    /// A header is invalid, or no complete response arrived.
+    pub async fn request_with_headers(
+        &self,
+        outgoing: &HttpsRequest,
+        delivery: Delivery,
+        body_max: usize,
+        time_limit: Duration,
+    ) -> Result<Response<Zeroizing<Vec<u8>>>, SendError> {
         let body = Bytes::from_owner(outgoing.body.clone());
         let request = build_request(outgoing.method, &outgoing.url, &outgoing.headers, body)?;
         let response = self.send(request, delivery, body_max, time_limit);
@@ -249,7 +265,7 @@ impl HttpClient {
         let mut body = body.aggregate();
         let mut bytes = Zeroizing::new(vec![0; body.remaining()]);
         body.copy_to_slice(&mut bytes);
-        Ok((head.status.as_u16(), bytes))
+        Ok(Response::from_parts(head, bytes))
     }
 
     /// Sends a request and reads a response of at most `body_max` bytes, all within `time_limit`.

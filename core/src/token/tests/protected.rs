@@ -39,6 +39,8 @@ fn is_protected(action: Administer) -> bool {
         | Administer::ResumeExpiration
         | Administer::Rotate
         | Administer::Rekey(..)
+        | Administer::RecoveryUnseal(..)
+        | Administer::DisableRecoveryUnseal
         | Administer::GenerateRoot(..) => true,
         Administer::ShowMembers
         | Administer::ShowHa
@@ -82,6 +84,27 @@ fn administration() -> Vec<(&'static str, &'static str, Administer)> {
         ("sys/rotate", "update", Rotate),
         ("sys/key-status", "read", ShowKeyStatus),
         ("sys/rotate/config", "read", ShowRotationConfig),
+        (
+            "sys/recovery-unseal",
+            "read",
+            RecoveryUnseal(QuorumStep::Show),
+        ),
+        ("sys/recovery-unseal", "delete", DisableRecoveryUnseal),
+        (
+            "sys/recovery-unseal/attempt",
+            "update",
+            RecoveryUnseal(QuorumStep::Start),
+        ),
+        (
+            "sys/recovery-unseal/attempt",
+            "delete",
+            RecoveryUnseal(QuorumStep::Cancel),
+        ),
+        (
+            "sys/recovery-unseal/update",
+            "update",
+            RecoveryUnseal(QuorumStep::Update),
+        ),
     ];
     for (step, capability, [root, recovery, generate]) in steps() {
         cases.push((root, capability, Rekey(ShareKind::Root, step)));

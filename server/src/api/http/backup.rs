@@ -71,7 +71,10 @@ async fn restore(
     body: Body,
     force: bool,
 ) -> Result<Reply, Status> {
-    let options = v1::RestoreOptions { force };
+    let options = v1::RestoreOptions {
+        force,
+        recover: false,
+    };
     let request = caller.request(());
     services.pipeline.admit(&request, &options)?;
     let context = Context::from_request(&request, caller.options(ListWindow::default()))?;

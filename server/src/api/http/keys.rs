@@ -55,7 +55,11 @@ fn target(input: &Input) -> i32 {
 
 /// Formats a response with or without the envelope, depending on the route.
 pub fn route_reply(fields: Value, input: &Input) -> Reply {
-    let enveloped_prefixes = ["/v1/sys/rotate/", "/v1/sys/generate-root-token/"];
+    let enveloped_prefixes = [
+        "/v1/sys/rotate/",
+        "/v1/sys/generate-root-token/",
+        "/v1/sys/recovery-unseal",
+    ];
     match fields {
         Value::Object(fields)
             if enveloped_prefixes

@@ -28,6 +28,7 @@ mod ocsp;
 mod policies;
 mod query;
 mod quotas;
+mod recovery_unseal;
 mod reply;
 mod rotate;
 mod route;

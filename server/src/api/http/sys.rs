@@ -327,6 +327,7 @@ pub(super) fn unseal_request(fields: &Fields) -> Result<v1::UnsealRequest, Error
         share,
         reset,
         migrate,
+        recover: false,
     })
 }
 

@@ -124,7 +124,7 @@ pub async fn early_key_shares(node: &mut Node, limit: usize) -> TestResult {
     node.cluster.add_node().await?;
     node.cluster.restart(0).await?;
     let share = [7; 33];
-    let request = UnsealRequest { share: share.to_vec(), reset: false, migrate: false };
+    let request = UnsealRequest { share: share.to_vec(), ..UnsealRequest::default() };
     let call = Call::grpc(&request).post("sys/unseal", &json!({ "key": hex::encode(share) }));
     for protocol in Protocol::ALL {
         let mut pending = spawn_requests(&[node.new_client(protocol)], &call, limit + EXCESS);
