@@ -76,6 +76,27 @@ type KeyServiceClient interface {
 	// Cancels root token generation. Requires `delete` and `sudo` on `sys/generate-root/attempt`.
 	// [open]
 	CancelGenerateRoot(ctx context.Context, in *CancelGenerateRootRequest, opts ...grpc.CallOption) (*CancelGenerateRootResponse, error)
+	// Returns whether recovery unseal is enabled, and the progress of enabling it. Recovery unseal
+	// lets a quorum of recovery shares migrate the cluster, or a snapshot of it, to a new seal after
+	// the seal's key is lost (see `UnsealRequest.recover`). Requires `read` and `sudo` on
+	// `sys/recovery-unseal`.
+	GetRecoveryUnseal(ctx context.Context, in *GetRecoveryUnsealRequest, opts ...grpc.CallOption) (*GetRecoveryUnsealResponse, error)
+	// Starts enabling recovery unseal. Once it is enabled, a quorum of recovery key holders can
+	// decrypt the cluster's disks and snapshots without the seal provider. Fails with
+	// FAILED_PRECONDITION if an attempt is in progress, the cluster does not use auto-unseal, or the
+	// cluster version is too low. Requires `update` and `sudo` on `sys/recovery-unseal/attempt`.
+	StartRecoveryUnsealSetup(ctx context.Context, in *StartRecoveryUnsealSetupRequest, opts ...grpc.CallOption) (*StartRecoveryUnsealSetupResponse, error)
+	// Submits one recovery share. Reaching the threshold enables recovery unseal. Fails with
+	// INVALID_ARGUMENT in the same cases as UpdateRekey. Requires `update` and `sudo` on
+	// `sys/recovery-unseal/update`.
+	UpdateRecoveryUnsealSetup(ctx context.Context, in *UpdateRecoveryUnsealSetupRequest, opts ...grpc.CallOption) (*UpdateRecoveryUnsealSetupResponse, error)
+	// Cancels the attempt to enable recovery unseal. Requires `delete` and `sudo` on
+	// `sys/recovery-unseal/attempt`.
+	CancelRecoveryUnsealSetup(ctx context.Context, in *CancelRecoveryUnsealSetupRequest, opts ...grpc.CallOption) (*CancelRecoveryUnsealSetupResponse, error)
+	// Disables recovery unseal, rotates the barrier key and replaces the root key. Succeeds, and
+	// changes no key, if it is not enabled. Fails with UNAVAILABLE if the seal provider cannot encrypt
+	// the new root key. Requires `delete` and `sudo` on `sys/recovery-unseal`.
+	DisableRecoveryUnseal(ctx context.Context, in *DisableRecoveryUnsealRequest, opts ...grpc.CallOption) (*DisableRecoveryUnsealResponse, error)
 }
 
 type keyServiceClient struct {
@@ -239,6 +260,51 @@ func (c *keyServiceClient) CancelGenerateRoot(ctx context.Context, in *CancelGen
 	return out, nil
 }
 
+func (c *keyServiceClient) GetRecoveryUnseal(ctx context.Context, in *GetRecoveryUnsealRequest, opts ...grpc.CallOption) (*GetRecoveryUnsealResponse, error) {
+	out := new(GetRecoveryUnsealResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.KeyService/GetRecoveryUnseal", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keyServiceClient) StartRecoveryUnsealSetup(ctx context.Context, in *StartRecoveryUnsealSetupRequest, opts ...grpc.CallOption) (*StartRecoveryUnsealSetupResponse, error) {
+	out := new(StartRecoveryUnsealSetupResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.KeyService/StartRecoveryUnsealSetup", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keyServiceClient) UpdateRecoveryUnsealSetup(ctx context.Context, in *UpdateRecoveryUnsealSetupRequest, opts ...grpc.CallOption) (*UpdateRecoveryUnsealSetupResponse, error) {
+	out := new(UpdateRecoveryUnsealSetupResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.KeyService/UpdateRecoveryUnsealSetup", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keyServiceClient) CancelRecoveryUnsealSetup(ctx context.Context, in *CancelRecoveryUnsealSetupRequest, opts ...grpc.CallOption) (*CancelRecoveryUnsealSetupResponse, error) {
+	out := new(CancelRecoveryUnsealSetupResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.KeyService/CancelRecoveryUnsealSetup", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keyServiceClient) DisableRecoveryUnseal(ctx context.Context, in *DisableRecoveryUnsealRequest, opts ...grpc.CallOption) (*DisableRecoveryUnsealResponse, error) {
+	out := new(DisableRecoveryUnsealResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.KeyService/DisableRecoveryUnseal", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // KeyServiceServer is the server API for KeyService service.
 // All implementations must embed UnimplementedKeyServiceServer
 // for forward compatibility
@@ -302,6 +368,27 @@ type KeyServiceServer interface {
 	// Cancels root token generation. Requires `delete` and `sudo` on `sys/generate-root/attempt`.
 	// [open]
 	CancelGenerateRoot(context.Context, *CancelGenerateRootRequest) (*CancelGenerateRootResponse, error)
+	// Returns whether recovery unseal is enabled, and the progress of enabling it. Recovery unseal
+	// lets a quorum of recovery shares migrate the cluster, or a snapshot of it, to a new seal after
+	// the seal's key is lost (see `UnsealRequest.recover`). Requires `read` and `sudo` on
+	// `sys/recovery-unseal`.
+	GetRecoveryUnseal(context.Context, *GetRecoveryUnsealRequest) (*GetRecoveryUnsealResponse, error)
+	// Starts enabling recovery unseal. Once it is enabled, a quorum of recovery key holders can
+	// decrypt the cluster's disks and snapshots without the seal provider. Fails with
+	// FAILED_PRECONDITION if an attempt is in progress, the cluster does not use auto-unseal, or the
+	// cluster version is too low. Requires `update` and `sudo` on `sys/recovery-unseal/attempt`.
+	StartRecoveryUnsealSetup(context.Context, *StartRecoveryUnsealSetupRequest) (*StartRecoveryUnsealSetupResponse, error)
+	// Submits one recovery share. Reaching the threshold enables recovery unseal. Fails with
+	// INVALID_ARGUMENT in the same cases as UpdateRekey. Requires `update` and `sudo` on
+	// `sys/recovery-unseal/update`.
+	UpdateRecoveryUnsealSetup(context.Context, *UpdateRecoveryUnsealSetupRequest) (*UpdateRecoveryUnsealSetupResponse, error)
+	// Cancels the attempt to enable recovery unseal. Requires `delete` and `sudo` on
+	// `sys/recovery-unseal/attempt`.
+	CancelRecoveryUnsealSetup(context.Context, *CancelRecoveryUnsealSetupRequest) (*CancelRecoveryUnsealSetupResponse, error)
+	// Disables recovery unseal, rotates the barrier key and replaces the root key. Succeeds, and
+	// changes no key, if it is not enabled. Fails with UNAVAILABLE if the seal provider cannot encrypt
+	// the new root key. Requires `delete` and `sudo` on `sys/recovery-unseal`.
+	DisableRecoveryUnseal(context.Context, *DisableRecoveryUnsealRequest) (*DisableRecoveryUnsealResponse, error)
 	mustEmbedUnimplementedKeyServiceServer()
 }
 
@@ -359,6 +446,21 @@ func (UnimplementedKeyServiceServer) UpdateGenerateRoot(context.Context, *Update
 }
 func (UnimplementedKeyServiceServer) CancelGenerateRoot(context.Context, *CancelGenerateRootRequest) (*CancelGenerateRootResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method CancelGenerateRoot not implemented")
+}
+func (UnimplementedKeyServiceServer) GetRecoveryUnseal(context.Context, *GetRecoveryUnsealRequest) (*GetRecoveryUnsealResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method GetRecoveryUnseal not implemented")
+}
+func (UnimplementedKeyServiceServer) StartRecoveryUnsealSetup(context.Context, *StartRecoveryUnsealSetupRequest) (*StartRecoveryUnsealSetupResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method StartRecoveryUnsealSetup not implemented")
+}
+func (UnimplementedKeyServiceServer) UpdateRecoveryUnsealSetup(context.Context, *UpdateRecoveryUnsealSetupRequest) (*UpdateRecoveryUnsealSetupResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method UpdateRecoveryUnsealSetup not implemented")
+}
+func (UnimplementedKeyServiceServer) CancelRecoveryUnsealSetup(context.Context, *CancelRecoveryUnsealSetupRequest) (*CancelRecoveryUnsealSetupResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method CancelRecoveryUnsealSetup not implemented")
+}
+func (UnimplementedKeyServiceServer) DisableRecoveryUnseal(context.Context, *DisableRecoveryUnsealRequest) (*DisableRecoveryUnsealResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method DisableRecoveryUnseal not implemented")
 }
 func (UnimplementedKeyServiceServer) mustEmbedUnimplementedKeyServiceServer() {}
 
@@ -679,6 +781,96 @@ func _KeyService_CancelGenerateRoot_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KeyService_GetRecoveryUnseal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRecoveryUnsealRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyServiceServer).GetRecoveryUnseal(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.KeyService/GetRecoveryUnseal",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyServiceServer).GetRecoveryUnseal(ctx, req.(*GetRecoveryUnsealRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KeyService_StartRecoveryUnsealSetup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartRecoveryUnsealSetupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyServiceServer).StartRecoveryUnsealSetup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.KeyService/StartRecoveryUnsealSetup",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyServiceServer).StartRecoveryUnsealSetup(ctx, req.(*StartRecoveryUnsealSetupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KeyService_UpdateRecoveryUnsealSetup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateRecoveryUnsealSetupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyServiceServer).UpdateRecoveryUnsealSetup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.KeyService/UpdateRecoveryUnsealSetup",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyServiceServer).UpdateRecoveryUnsealSetup(ctx, req.(*UpdateRecoveryUnsealSetupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KeyService_CancelRecoveryUnsealSetup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelRecoveryUnsealSetupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyServiceServer).CancelRecoveryUnsealSetup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.KeyService/CancelRecoveryUnsealSetup",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyServiceServer).CancelRecoveryUnsealSetup(ctx, req.(*CancelRecoveryUnsealSetupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KeyService_DisableRecoveryUnseal_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DisableRecoveryUnsealRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyServiceServer).DisableRecoveryUnseal(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.KeyService/DisableRecoveryUnseal",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyServiceServer).DisableRecoveryUnseal(ctx, req.(*DisableRecoveryUnsealRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 var _KeyService_serviceDesc = grpc.ServiceDesc{
 	ServiceName: "tenure.v1.KeyService",
 	HandlerType: (*KeyServiceServer)(nil),
@@ -750,6 +942,26 @@ var _KeyService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelGenerateRoot",
 			Handler:    _KeyService_CancelGenerateRoot_Handler,
+		},
+		{
+			MethodName: "GetRecoveryUnseal",
+			Handler:    _KeyService_GetRecoveryUnseal_Handler,
+		},
+		{
+			MethodName: "StartRecoveryUnsealSetup",
+			Handler:    _KeyService_StartRecoveryUnsealSetup_Handler,
+		},
+		{
+			MethodName: "UpdateRecoveryUnsealSetup",
+			Handler:    _KeyService_UpdateRecoveryUnsealSetup_Handler,
+		},
+		{
+			MethodName: "CancelRecoveryUnsealSetup",
+			Handler:    _KeyService_CancelRecoveryUnsealSetup_Handler,
+		},
+		{
+			MethodName: "DisableRecoveryUnseal",
+			Handler:    _KeyService_DisableRecoveryUnseal_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
