@@ -12,8 +12,8 @@
 //! | 4 | [`ExpirationHolds`] | fixed | from a restore until expiration is resumed |
 //! | 5 | [`RotationConfigs`] | fixed | from the first change |
 //! | 6 | [`ShareDigestSets`] | fixed | from init |
-//! | 12 | [`SelfInits`] | fixed | from self-initialization until the cluster is configured |
 //! | 9 | [`RecoverableRootKeys`] | fixed | while recovery unseal is enabled |
+//! | 12 | [`SelfInits`] | fixed | from self-initialization until the cluster is configured |
 //! | 16 | [`Tokens`] | token hash | until the token is cleaned up |
 //! | 17 | [`Accessors`] | accessor hash | same as its token |
 //! | 18 | [`TokenChildren`] | parent hash, child hash | same as the child |

@@ -6,13 +6,35 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The variable name prefixes, in order of precedence.
 const PREFIXES: [&str; 3] = ["TENURE_", "BAO_", "VAULT_"];
 /// The prefixes of the seal variables that Vault and OpenBao accept besides their own.
-const SEAL_PREFIXES: [&str; 2] = ["AWSKMS_WRAPPER_", "TRANSIT_WRAPPER_"];
+const SEAL_PREFIXES: [&str; 4] = [
+    "AWSKMS_WRAPPER_",
+    "AZUREKEYVAULT_WRAPPER_",
+    "GCPCKMS_WRAPPER_",
+    "TRANSIT_WRAPPER_",
+];
+/// The prefixes of the cloud variables that seals read. Others of these clouds may hold secrets.
+const CLOUD_PREFIXES: [&str; 14] = [
+    "AZURE_AD_RESOURCE",
+    "AZURE_AUTHORITY_HOST",
+    "AZURE_CLIENT_CERTIFICATE_PATH",
+    "AZURE_CLIENT_ID",
+    "AZURE_CLIENT_SECRET",
+    "AZURE_ENVIRONMENT",
+    "AZURE_FEDERATED_TOKEN_FILE",
+    "AZURE_POD_IDENTITY_AUTHORITY_HOST",
+    "AZURE_TENANT_ID",
+    "GCE_METADATA_HOST",
+    "GOOGLE_APPLICATION_CREDENTIALS",
+    "GOOGLE_CREDENTIALS",
+    "GOOGLE_PROJECT",
+    "GOOGLE_REGION",
+];
 
 /// The environment variables and host name available to a configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     variables: BTreeMap<String, String>,
-    /// The names of the variables that hold a token or a seal key.
+    /// The names of the variables that hold a token, a seal key or cloud credentials.
     secrets: BTreeSet<String>,
     host_name: Option<String>,
 }
@@ -22,7 +44,7 @@ impl Environment {
     pub fn from_process() -> Self {
         let mut environment = Self::default();
         for (name, value) in std::env::vars_os() {
-            let mut prefixes = PREFIXES.iter().chain(&SEAL_PREFIXES);
+            let mut prefixes = PREFIXES.iter().chain(&SEAL_PREFIXES).chain(&CLOUD_PREFIXES);
             if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
                 && prefixes.any(|prefix| name.starts_with(prefix))
             {
@@ -54,7 +76,12 @@ impl Environment {
         if value.is_empty() {
             return;
         }
-        if name.ends_with("_TOKEN") || name.contains("_STATIC_SEAL_") && name.ends_with("_KEY") {
+        let is_secret = name.ends_with("_TOKEN")
+            || name.starts_with("AZURE_CLIENT_SECRET")
+            || name.contains("_STATIC_SEAL_") && name.ends_with("_KEY")
+            // Google's tools accept a key file's content in place of its path.
+            || name.starts_with("GOOGLE_") && value.trim_start().starts_with('{');
+        if is_secret {
             self.secrets.insert(name.to_owned());
         } else {
             self.variables.insert(name.to_owned(), value.to_owned());
