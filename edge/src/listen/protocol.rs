@@ -5,10 +5,11 @@ use http::{Method, Request, header::CONTENT_TYPE};
 use super::methods::Methods;
 
 /// The endpoints that accept a streamed upload of unlimited size.
-const UPLOAD_ENDPOINTS: [(Protocol, &str); 3] = [
+const UPLOAD_ENDPOINTS: [(Protocol, &str); 4] = [
     (Protocol::Grpc, "/tenure.v1.BackupService/RestoreSnapshot"),
     (Protocol::Http, "/v1/sys/storage/raft/snapshot"),
     (Protocol::Http, "/v1/sys/storage/raft/snapshot-force"),
+    (Protocol::Http, "/v1/sys/storage/raft/snapshot-recover"),
 ];
 
 /// The two protocols that share a port.
