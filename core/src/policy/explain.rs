@@ -35,6 +35,19 @@ impl Acl {
         self.describe_rule(path.trim_start_matches('/'), path.ends_with('/'))
     }
 
+    /// Returns whether the deciding rules of both ACLs restrict requests to `path` in the same way,
+    /// apart from their capabilities.
+    pub fn has_same_constraints(&self, other: &Self, path: &str) -> bool {
+        let constraints = |acl: &Self| {
+            let grant = acl.grant(path, path.ends_with('/')).cloned();
+            Grant {
+                capabilities: CapabilitySet::default(),
+                ..grant.unwrap_or_default()
+            }
+        };
+        constraints(self) == constraints(other)
+    }
+
     /// Returns the rule that decides on `operation` at `path`.
     pub(crate) fn rule_for_operation(&self, path: &str, operation: Operation) -> DecidingRule {
         match operation.is_list() && !path.ends_with('/') {

@@ -17,9 +17,12 @@ pub(super) struct IgnoredPath {
 }
 
 impl Policy {
+    /// Checks that no restriction is lost on an ignored path, as a write of the policy does.
+    ///
+    /// # Errors
     /// Fails if the rule of an ignored path has constraints, or grants less than the rule of this
     /// policy that applies in its place.
-    pub(super) fn check_restrictions_apply(&self) -> Result<(), PolicyError> {
+    pub fn check_restrictions_apply(&self) -> Result<(), PolicyError> {
         if self.ignored.is_empty() {
             return Ok(());
         }
