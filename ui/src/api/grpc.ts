@@ -1,0 +1,112 @@
+// The gRPC-Web client, for the calls and streams that the HTTP API lacks.
+import type { DescService } from "@bufbuild/protobuf";
+import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
+import { type Client, createClient, type Interceptor } from "@connectrpc/connect";
+import { createGrpcWebTransport } from "@connectrpc/connect-web";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { backoffMilliseconds, sleep, visible } from "../lib/async";
+import { useStore } from "../lib/store";
+import { type ApiError, toApiError } from "./errors";
+import { session, tokenRejected } from "./session";
+
+const MAX_RETRIES = 6;
+/** The server sends a message every five seconds, so a longer silence means a dead connection. */
+const STREAM_SILENCE_MILLISECONDS = 20_000;
+
+/** Adds the token, and retries idempotent unary calls through a failover. */
+const authenticate: Interceptor = (next) => async (call) => {
+  const current = session.value;
+  if (current) call.header.set("x-vault-token", current.token);
+  const signal = current ? AbortSignal.any([call.signal, current.signal]) : call.signal;
+  const repeatable = !call.stream && call.method.idempotency !== MethodOptions_IdempotencyLevel.IDEMPOTENCY_UNKNOWN;
+  for (let attempt = 0; ; attempt += 1) {
+    try {
+      return await next({ ...call, signal });
+    } catch (cause) {
+      const error = toApiError(cause);
+      if (error.kind === "unauthenticated") tokenRejected(current?.token);
+      if (!repeatable || !error.transient || signal.aborted || attempt === MAX_RETRIES) throw cause;
+      await sleep(backoffMilliseconds(attempt), signal);
+    }
+  }
+};
+
+const transport = createGrpcWebTransport({ baseUrl: location.origin, interceptors: [authenticate] });
+
+/** Returns a client, as in `client(KvService)`. Convert its errors with `toApiError`. */
+export function client<Service extends DescService>(service: Service): Client<Service> {
+  return createClient(service, transport);
+}
+
+export interface Watcher<Message> {
+  /** Opens the stream. `startRevision` is set when it resumes. */
+  open: (startRevision: bigint | undefined, signal: AbortSignal) => AsyncIterable<Message>;
+  onMessage: (message: Message) => void;
+  /** Called when a stream starts again without a position, so that changes may have been missed. */
+  onReset?: () => void;
+}
+
+export interface WatchState {
+  status: "connecting" | "live" | "reconnecting" | "paused" | "failed";
+  error?: ApiError;
+}
+
+/**
+ * Follows a stream of revisions until `inputs` change, and resumes it after a failure. The stream is
+ * closed while the tab is hidden: over HTTP/1.1, all tabs share six connections.
+ */
+export function useWatch<Message extends { revision: bigint }>(watcher: Watcher<Message> | undefined, inputs: unknown[]): WatchState {
+  const [state, setState] = useState<WatchState>({ status: "connecting" });
+  const latest = useRef(watcher);
+  latest.current = watcher;
+  const position = useRef({ opened: false, revision: 0n });
+  const active = useStore(visible) && watcher !== undefined;
+  useEffect(() => void (position.current = { opened: false, revision: 0n }), inputs);
+  useEffect(() => {
+    if (!active) return setState({ status: "paused" });
+    const stop = new AbortController();
+    const cursor = position.current;
+    const token = session.value?.token;
+    const follow = async (onLive: () => void) => {
+      const silence = new AbortController();
+      const arm = () => setTimeout(() => silence.abort(), STREAM_SILENCE_MILLISECONDS);
+      let timer = arm();
+      if (cursor.opened && cursor.revision === 0n) latest.current?.onReset?.();
+      cursor.opened = true;
+      try {
+        const start = cursor.revision === 0n ? undefined : cursor.revision + 1n;
+        for await (const message of latest.current?.open(start, AbortSignal.any([stop.signal, silence.signal])) ?? []) {
+          if (stop.signal.aborted) return;
+          clearTimeout(timer);
+          timer = arm();
+          if (message.revision > cursor.revision) cursor.revision = message.revision;
+          onLive();
+          latest.current?.onMessage(message);
+        }
+      } finally {
+        clearTimeout(timer);
+        silence.abort();
+      }
+    };
+    const run = async () => {
+      setState({ status: "connecting" });
+      let failures = 0;
+      const onLive = () => {
+        failures = 0;
+        setState((previous) => (previous.status === "live" ? previous : { status: "live" }));
+      };
+      while (!stop.signal.aborted) {
+        const error = await follow(onLive).then(() => undefined, toApiError);
+        if (stop.signal.aborted) return;
+        if (error?.kind === "unauthenticated") tokenRejected(token);
+        if (error?.reason === "COMPACTED") cursor.revision = 0n;
+        else if (error && !error.transient) return setState({ status: "failed", error });
+        setState({ status: "reconnecting", error });
+        await sleep(backoffMilliseconds(failures++), stop.signal);
+      }
+    };
+    void run();
+    return () => stop.abort();
+  }, [active, ...inputs]);
+  return state;
+}

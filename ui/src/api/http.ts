@@ -1,0 +1,105 @@
+// The HTTP API client. Paths are given unencoded and without "/v1/".
+import { backoffMilliseconds, randomId, sleep } from "../lib/async";
+import { isObject, parseJson, stringifyJson } from "../lib/json";
+import { encodePath, encodeQuery, type Query } from "../lib/router";
+import { ApiError, type ErrorKind, networkError, orElse } from "./errors";
+import { session, tokenRejected } from "./session";
+
+/** How long a request is retried, which covers an election. */
+const RETRY_MILLISECONDS = 15_000;
+
+export type Method = "GET" | "POST" | "PATCH" | "DELETE";
+
+export interface Options {
+  query?: Query;
+  /** A value to encode, or a string of JSON to send as it is. */
+  body?: unknown;
+  headers?: Record<string, string>;
+  signal?: AbortSignal;
+  /** Replaces the session's token. An empty string sends none. */
+  token?: string;
+  /** Whether repeating the request is harmless. By default, only a GET is. */
+  idempotent?: boolean;
+  /** Sends a request ID, which makes retries safe. Paths under sys/ and auth/ accept none. */
+  deduplicate?: boolean;
+}
+
+/** The envelope of most responses. */
+export interface Envelope<T = Record<string, unknown>> {
+  data: T;
+  auth?: ({ client_token: string } & Record<string, unknown>) | null;
+  wrap_info?: Record<string, unknown> | null;
+  warnings?: string[] | null;
+  lease_id?: string;
+  lease_duration?: number;
+}
+
+async function responseError(response: Response): Promise<ApiError> {
+  const body: unknown = await response.json().catch(() => undefined);
+  const errors = isObject(body) && Array.isArray(body.errors) ? body.errors.map(String) : [];
+  // Vault's format for several errors is "2 errors occurred:\n\t* one\n\t* two".
+  const message = errors.join("\n").replace(/^\d+ errors? occurred:\s*/, "").replace(/^\s*\* /gm, "").trim();
+  const { status } = response;
+  let kind: ErrorKind = "invalid";
+  if (status === 403) kind = /^invalid token/m.test(message) ? "unauthenticated" : "denied";
+  else if (status === 404) kind = "not-found";
+  else if ([429, 502, 503, 504].includes(status)) kind = "unavailable";
+  return new ApiError(kind, message || (status === 404 ? "Nothing exists at this path." : `The server responded with status ${status}.`));
+}
+
+/** Sends a request, retries it while that is safe, and returns a successful response. */
+export async function send(method: Method, path: string, options: Options = {}): Promise<Response> {
+  // The browser would resolve these segments, and so address another path than the one displayed.
+  if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new ApiError("invalid", 'A path cannot contain "." or ".." as a segment.');
+  const token = options.token ?? session.value?.token;
+  const signal = AbortSignal.any([options.signal, session.value?.signal].filter((each) => each !== undefined));
+  const headers = new Headers({ "X-Vault-Request": "true", ...options.headers });
+  if (token) headers.set("X-Vault-Token", token);
+  if (options.deduplicate) headers.set("X-Tenure-Request-Id", randomId());
+  const body = options.body === undefined || typeof options.body === "string" ? options.body : stringifyJson(options.body);
+  if (body !== undefined) headers.set("Content-Type", method === "PATCH" ? "application/merge-patch+json" : "application/json");
+  const url = `/v1/${encodePath(path)}${encodeQuery(options.query ?? {})}`;
+  const repeatable = options.deduplicate ?? options.idempotent ?? method === "GET";
+  const deadline = Date.now() + RETRY_MILLISECONDS;
+  for (let attempt = 0; ; attempt += 1) {
+    const response = await fetch(url, { method, headers, body, signal, cache: "no-store", redirect: "error" }).catch(() => undefined);
+    if (response?.ok) return response;
+    const error = response ? await responseError(response) : networkError();
+    if (error.kind === "unauthenticated") tokenRejected(token);
+    const unapplied = response?.status === 429 || response?.headers.get("X-Tenure-Applied") === "no";
+    if (error.transient && !repeatable && !unapplied) throw new ApiError(error.kind, `${error.message}\nThe request may have been applied.`);
+    if (!error.transient || response?.status === 429 || signal.aborted || Date.now() > deadline) throw error;
+    await sleep(backoffMilliseconds(attempt), signal);
+  }
+}
+
+/** Returns the parsed body of a response. An empty body becomes `{ data: {} }`. */
+export async function request<T = Envelope>(method: Method, path: string, options?: Options): Promise<T> {
+  const text = await (await send(method, path, options)).text();
+  return (text === "" ? { data: {} } : parseJson(text)) as T;
+}
+
+/** Returns the `data` of a GET. */
+export async function read<T = Record<string, unknown>>(path: string, options?: Options): Promise<T> {
+  return (await request<Envelope<T>>("GET", path, options)).data;
+}
+
+export function write<T = Record<string, unknown>>(path: string, body: unknown = {}, options?: Options): Promise<Envelope<T>> {
+  return request("POST", path, { ...options, body });
+}
+
+export function remove(path: string, options?: Options): Promise<Envelope> {
+  return request("DELETE", path, options);
+}
+
+export interface Listing<Info = Record<string, unknown>> {
+  keys: string[];
+  key_info?: Record<string, Info>;
+}
+
+/** Lists a path. An empty directory, which the API reports as 404, has no keys. */
+export async function list<Info = Record<string, unknown>>(path: string, options?: Options): Promise<Listing<Info>> {
+  const query = options?.query?.scan ? options.query : { ...options?.query, list: "true" };
+  const listing = await orElse(read<Partial<Listing<Info>>>(path, { ...options, query }), undefined, "not-found");
+  return { ...listing, keys: listing?.keys ?? [] };
+}

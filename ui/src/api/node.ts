@@ -1,0 +1,31 @@
+// The seal status of the node that serves the page.
+import { Store } from "../lib/store";
+
+const TIMEOUT_MILLISECONDS = 10_000;
+
+export interface SealStatus {
+  type: string;
+  initialized: boolean;
+  sealed: boolean;
+  t: number;
+  n: number;
+  progress: number;
+  migration: boolean;
+  recovery_seal: boolean;
+  cluster_name?: string;
+  tenure_version: string;
+}
+
+export const node = new Store<{ seal?: SealStatus; unreachable: boolean }>({ unreachable: false });
+
+let latestRequest = 0;
+
+export async function refreshNode(): Promise<void> {
+  const request = ++latestRequest;
+  const seal = await fetch("/v1/sys/seal-status", { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MILLISECONDS) })
+    .then((response) => (response.ok ? (response.json() as Promise<SealStatus>) : undefined))
+    .catch(() => undefined);
+  if (seal && request !== latestRequest && node.value.seal) return;
+  const next = { seal: seal ?? node.value.seal, unreachable: !seal };
+  if (JSON.stringify(next) !== JSON.stringify(node.value)) node.set(next);
+}

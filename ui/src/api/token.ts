@@ -1,0 +1,91 @@
+// Describes the session's token, and ends the session when the token expires.
+import { Store } from "../lib/store";
+import { ApiError, orElse } from "./errors";
+import { read, write } from "./http";
+import { endSession, session, startSession } from "./session";
+
+/** The longest delay that setTimeout accepts. */
+const MAX_TIMER_MILLISECONDS = 2 ** 31 - 1;
+
+interface Lookup {
+  accessor: string;
+  display_name: string;
+  policies: string[];
+  identity_policies?: string[];
+  expire_time: string | null;
+  ttl: number;
+  creation_ttl: number;
+  num_uses: number;
+  renewable: boolean;
+  type: string;
+}
+
+export interface TokenInfo {
+  accessor: string;
+  name: string;
+  policies: string[];
+  /** By this browser's clock, in milliseconds. Undefined if the token does not expire. */
+  expiresAt?: number;
+  creationTtlSeconds: number;
+  renewable: boolean;
+  batch: boolean;
+}
+
+/** Undefined until the lookup succeeds, which needs the `default` policy. */
+export const tokenInfo = new Store<TokenInfo | undefined>(undefined);
+
+let expiryTimer: ReturnType<typeof setTimeout> | undefined;
+session.subscribe(() => {
+  clearTimeout(expiryTimer);
+  tokenInfo.set(undefined);
+});
+
+const lookUp = (token?: string) => orElse(read<Lookup>("auth/token/lookup-self", { token }), undefined, "denied");
+
+function record(lookup: Lookup): void {
+  // The TTL is rounded down to seconds.
+  const remaining = (lookup.ttl + 1) * 1000;
+  tokenInfo.set({
+    accessor: lookup.accessor,
+    name: lookup.display_name,
+    policies: [...new Set([...lookup.policies, ...(lookup.identity_policies ?? [])])],
+    expiresAt: lookup.expire_time ? Date.now() + remaining : undefined,
+    creationTtlSeconds: lookup.creation_ttl,
+    renewable: lookup.renewable,
+    batch: lookup.type === "batch",
+  });
+  clearTimeout(expiryTimer);
+  if (lookup.expire_time && remaining < MAX_TIMER_MILLISECONDS) expiryTimer = setTimeout(expire, remaining);
+}
+
+/** Ends the session, unless the server promptly reports that another client has renewed the token. */
+function expire(): void {
+  expiryTimer = setTimeout(() => endSession("Your token has expired. Sign in again."), 2000);
+  refreshToken();
+}
+
+/** Looks the token up again. A revoked token ends the session. */
+export function refreshToken(): void {
+  const current = session.value;
+  lookUp().then(
+    (lookup) => lookup && session.value === current && record(lookup),
+    () => undefined, // The next refresh tries again.
+  );
+}
+
+/** Verifies a token and starts a session with it. */
+export async function signIn(token: string): Promise<void> {
+  if (!/^[\x21-\x7e]+$/.test(token)) throw new ApiError("invalid", "A token consists of printable ASCII characters, without spaces.");
+  const lookup = await orElse(lookUp(token), null, "unauthenticated");
+  if (lookup === null) throw new ApiError("invalid", "The token is unknown, expired or revoked.");
+  if (lookup && lookup.num_uses !== 0) {
+    throw new ApiError("invalid", "This token has a use limit, which the console would exhaust. Use a token without one.");
+  }
+  startSession(token);
+  if (lookup) record(lookup);
+}
+
+export async function renewToken(): Promise<void> {
+  await write("auth/token/renew-self", {}, { idempotent: true });
+  refreshToken();
+}

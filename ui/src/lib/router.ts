@@ -1,0 +1,93 @@
+// Maps URLs under /ui/ to views. A URL may contain names, but never a token or a secret value.
+import { useEffect } from "preact/hooks";
+import { Store, useStore } from "./store";
+
+const BASE = "/ui/";
+
+export interface Route {
+  /** The first segment, which selects the screen. */
+  section: string;
+  /** The decoded rest of the path, with its trailing slash if it has one. */
+  path: string;
+  query: URLSearchParams;
+}
+
+export type Query = Record<string, string | number | undefined>;
+
+function decode(text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}
+
+function currentRoute(): Route {
+  const [section = "", ...rest] = location.pathname.slice(BASE.length).split("/").map(decode);
+  return { section, path: rest.join("/"), query: new URLSearchParams(location.search) };
+}
+
+const route = new Store(currentRoute());
+let routeUrl = location.href;
+let unsavedForms = 0;
+
+export function useRoute(): Route {
+  return useStore(route);
+}
+
+/** Percent-encodes each segment of a path. */
+export function encodePath(path: string): string {
+  return path.split("/").map(encodeURIComponent).join("/");
+}
+
+/** Returns a query string with its "?", without the empty parameters. */
+export function encodeQuery(query: Query): string {
+  const pairs = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
+  const text = new URLSearchParams(pairs.map(([name, value]) => [name, String(value)])).toString();
+  return text && `?${text}`;
+}
+
+/** Returns the URL of a view, as in `href("secrets", "secret/app", { tab: "history" })`. */
+export function href(section: string, path = "", query: Query = {}): string {
+  return BASE + section + (path && `/${encodePath(path)}`) + encodeQuery(query);
+}
+
+function publish(): void {
+  routeUrl = location.href;
+  route.set(currentRoute());
+}
+
+export function navigate(url: string, options: { replace?: boolean } = {}): void {
+  if (options.replace) history.replaceState(null, "", url);
+  else history.pushState(null, "", url);
+  publish();
+}
+
+/** Changes parameters of the current view without adding a history entry. */
+export function setQuery(changes: Query): void {
+  navigate(location.pathname + encodeQuery({ ...Object.fromEntries(route.value.query), ...changes }), { replace: true });
+}
+
+/** While `unsaved` is true, asks before a link, the back button or a reload leaves the view. */
+export function useUnsavedWarning(unsaved: boolean): void {
+  useEffect(() => {
+    if (!unsaved) return;
+    unsavedForms += 1;
+    return () => void (unsavedForms -= 1);
+  }, [unsaved]);
+}
+
+const mayLeave = () => unsavedForms === 0 || confirm("Discard your unsaved changes?");
+
+addEventListener("beforeunload", (event) => unsavedForms > 0 && event.preventDefault());
+addEventListener("popstate", () => (mayLeave() ? publish() : history.pushState(null, "", routeUrl)));
+
+// Plain <a href> elements navigate without a page load.
+addEventListener("click", (event) => {
+  const link = event.target instanceof Element ? event.target.closest("a") : null;
+  const modified = event.button !== 0 || event.metaKey || event.ctrlKey || event.shiftKey || event.altKey;
+  if (!link || modified || event.defaultPrevented || link.target || link.download) return;
+  if (link.origin !== location.origin || !link.pathname.startsWith(BASE)) return;
+  event.preventDefault();
+  if (link.href !== location.href && mayLeave()) navigate(link.href);
+});

@@ -1,0 +1,91 @@
+// The signed-in user's token: its details, renewal and sign-out.
+import { useState } from "preact/hooks";
+import { useCan } from "../api/capabilities";
+import { write } from "../api/http";
+import { endSession } from "../api/session";
+import { refreshToken, renewToken, tokenInfo } from "../api/token";
+import { Badge, Button, SelectField } from "../components/controls";
+import { ConfirmDialog, Dialog } from "../components/dialog";
+import { Icon } from "../components/icon";
+import { ErrorNotice, Notice } from "../components/states";
+import { CliCommand, Countdown, Facts } from "../components/values";
+import { cli } from "../lib/command";
+import { useAction, useInterval, useNow } from "../lib/hooks";
+import { useStore } from "../lib/store";
+import { theme } from "./theme";
+
+const LOOKUP_INTERVAL_MILLISECONDS = 30_000;
+const EXPIRY_WARNING_MILLISECONDS = 120_000;
+const THEMES = [["system", "Same as the system"], ["light", "Light"], ["dark", "Dark"]] as const;
+
+function AccountDialog({ onClose }: { onClose: () => void }) {
+  const info = useStore(tokenInfo);
+  const currentTheme = useStore(theme);
+  const can = useCan(["auth/token/renew-self", "auth/token/revoke-self"]);
+  const renewal = useAction();
+  const [revoking, setRevoking] = useState(false);
+  if (revoking) {
+    const revoke = () => write("auth/token/revoke-self").then(() => endSession("Your token was revoked."));
+    return (
+      <ConfirmDialog title="Revoke your token?" action="Revoke and sign out" danger command={cli("token revoke", { self: true })} run={revoke} onClose={onClose}>
+        <p>This also revokes the tokens and leases that were created with it.</p>
+      </ConfirmDialog>
+    );
+  }
+  const renewable = info?.renewable && can("auth/token/renew-self", "update");
+  return (
+    <Dialog title="Your session" onClose={onClose}>
+      {info ? (
+        <Facts
+          facts={[
+            ["Name", info.name],
+            ["Policies", <span class="row">{info.policies.map((name) => <Badge key={name}>{name}</Badge>)}</span>],
+            ["Expires in", <Countdown until={info.expiresAt} />],
+            info.accessor !== "" && ["Accessor", <code>{info.accessor}</code>],
+          ]}
+        />
+      ) : (
+        <Notice>Your token's policies do not allow it to look itself up.</Notice>
+      )}
+      <SelectField label="Theme" value={currentTheme} options={THEMES} onInput={(value) => theme.set(value)} />
+      <CliCommand command={cli(renewable ? "token renew" : "token lookup")} />
+      <ErrorNotice error={renewal.error} />
+      <div class="row end">
+        {!info?.batch && can("auth/token/revoke-self", "update") && <Button onClick={() => setRevoking(true)}>Revoke token</Button>}
+        {renewable && <Button busy={renewal.busy} onClick={() => renewal.run(renewToken)}>Renew token</Button>}
+      </div>
+    </Dialog>
+  );
+}
+
+export function Account() {
+  const info = useStore(tokenInfo);
+  const [open, setOpen] = useState(false);
+  useInterval(refreshToken, LOOKUP_INTERVAL_MILLISECONDS);
+  return (
+    <div class="account">
+      <button type="button" class="account-button" title="Your session" onClick={() => setOpen(true)}>
+        <Icon name="user" />
+        <span class="truncate">
+          {info?.name ?? "Your session"}
+          {info?.expiresAt !== undefined && <small><Countdown until={info.expiresAt} /> left</small>}
+        </span>
+      </button>
+      <Button variant="quiet" icon="auth" label="Sign out" onClick={() => endSession()} />
+      {open && <AccountDialog onClose={() => setOpen(false)} />}
+    </div>
+  );
+}
+
+/** Warns shortly before the token expires. The console never renews it unasked. */
+export function ExpiryWarning() {
+  const info = useStore(tokenInfo);
+  const now = useNow();
+  const renewal = useAction();
+  if (info?.expiresAt === undefined || info.expiresAt - now > EXPIRY_WARNING_MILLISECONDS) return null;
+  return (
+    <Notice tone="warning" actions={info.renewable && <Button busy={renewal.busy} onClick={() => renewal.run(renewToken)}>Renew token</Button>}>
+      Your token is about to expire, which signs you out and discards unsaved changes. {renewal.error?.message}
+    </Notice>
+  );
+}

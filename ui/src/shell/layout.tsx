@@ -1,0 +1,85 @@
+// The navigation and the frame around the screens of a signed-in user.
+import type { ComponentChildren } from "preact";
+import { useEffect, useErrorBoundary, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useCan } from "../api/capabilities";
+import { toApiError } from "../api/errors";
+import { node } from "../api/node";
+import { Button } from "../components/controls";
+import { Icon } from "../components/icon";
+import { Page } from "../components/page";
+import { Empty, ErrorState, Notice } from "../components/states";
+import { href, navigate, useRoute } from "../lib/router";
+import { useStore } from "../lib/store";
+import { SCREENS } from "../screens";
+import { Account, ExpiryWarning } from "./account";
+
+function Navigation({ section }: { section: string }) {
+  const can = useCan(SCREENS.flatMap((screen) => screen.needs?.map(([path]) => path) ?? []));
+  const shown = SCREENS.filter((screen) => screen.needs?.some(([path, capability]) => can(path, capability)) ?? true);
+  return (
+    <nav aria-label="Main">
+      {shown.map((screen, index) => (
+        <div key={screen.section}>
+          {screen.group !== shown[index - 1]?.group && <div class="nav-group">{screen.group}</div>}
+          <a href={href(screen.section)} aria-current={screen.section === section ? "page" : undefined}>
+            <Icon name={screen.icon} />
+            {screen.title}
+          </a>
+        </div>
+      ))}
+    </nav>
+  );
+}
+
+/** Confines a rendering error to its screen. */
+function Boundary({ children }: { children: ComponentChildren }) {
+  const [error, reset] = useErrorBoundary((cause) => reportError(cause)) as [unknown, () => void];
+  return <>{error ? <ErrorState error={toApiError(error)} retry={reset} /> : children}</>;
+}
+
+function focusSearch(event: KeyboardEvent): void {
+  const typing = event.target instanceof Element && event.target.closest("input, textarea, select, dialog");
+  const search = document.querySelector<HTMLElement>("main input[type=search]");
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || typing || !search) return;
+  event.preventDefault();
+  search.focus();
+}
+
+export function Layout() {
+  const route = useRoute();
+  const { seal, unreachable } = useStore(node);
+  const [menuOpen, setMenuOpen] = useState(false);
+  const main = useRef<HTMLElement>(null);
+  useEffect(() => {
+    addEventListener("keydown", focusSearch);
+    return () => removeEventListener("keydown", focusSearch);
+  }, []);
+  useLayoutEffect(() => {
+    // "vault" starts the URLs of Vault's console, which may be bookmarked.
+    if (route.section === "" || route.section === "vault") navigate(href("secrets"), { replace: true });
+    if (!main.current?.contains(document.activeElement)) main.current?.focus();
+  }, [route.section, route.path]);
+  useLayoutEffect(() => setMenuOpen(false), [route]);
+  const Screen = SCREENS.find((screen) => screen.section === route.section)?.component;
+  return (
+    <div class="layout">
+      <button type="button" class="skip button" onClick={() => main.current?.focus()}>Skip to content</button>
+      <aside class={menuOpen ? "sidebar open" : "sidebar"}>
+        <div class="brand">
+          <img src="/ui/icon.svg" alt="" width={26} height={26} />
+          <span class="truncate">Tenure<small>{seal?.cluster_name}</small></span>
+          <Button variant="quiet" icon={menuOpen ? "close" : "menu"} label="Menu" expanded={menuOpen} onClick={() => setMenuOpen(!menuOpen)} />
+        </div>
+        <Navigation section={route.section} />
+        <Account />
+      </aside>
+      <main ref={main} tabIndex={-1}>
+        {unreachable && <Notice tone="warning">This node is not responding. The console reconnects when it is back.</Notice>}
+        <ExpiryWarning />
+        <Boundary key={route.section}>
+          {Screen ? <Screen route={route} /> : <Page title="Page not found"><Empty title="The console has no page at this address" /></Page>}
+        </Boundary>
+      </main>
+    </div>
+  );
+}
