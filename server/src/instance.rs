@@ -7,6 +7,7 @@ use crate::{
     audit::Audit,
     problems::Problems,
     seal::{Attempts, Sealer, ShareRateLimiter},
+    self_init::Founding,
     state::State,
     telemetry::NodeMetrics,
 };
@@ -17,6 +18,8 @@ pub struct Instance {
     pub state: State,
     /// This node's seal.
     pub sealer: Arc<Sealer>,
+    /// Guards initialization, if the node has a `self_init` stanza.
+    pub founding: Option<Arc<Founding>>,
     /// Rekey and generate-root attempts in progress.
     pub attempts: Attempts,
     /// The rate limit for key share submissions.

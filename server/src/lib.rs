@@ -25,6 +25,7 @@ pub mod recover;
 pub mod requester;
 pub mod run;
 pub mod seal;
+pub mod self_init;
 pub mod state;
 pub mod streams;
 pub mod telemetry;

@@ -56,6 +56,7 @@ use crate::{
     seal::{
         Attempts, ConfiguredSeals, ProviderHealth, SealJoinGate, Sealer, ShareRateLimiter, rotation,
     },
+    self_init::{self, Applier, Configurator, FileApplier, Founding},
     state::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, State, StateObserver, WatchIndex},
     streams::Streams,
     telemetry::NodeMetrics,
@@ -65,16 +66,20 @@ use crate::{
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration =
     Duration::from_millis(limits::LEADERSHIP_TRANSFER_MS_MAX);
 
-/// Runs a server with these configuration files or directories until SIGTERM or SIGINT.
+/// Runs a server with these configuration files or directories until SIGTERM or SIGINT. `applier`
+/// applies the files of a `self_init` stanza.
 ///
 /// # Errors
 /// See [`RunError`].
-pub fn serve(paths: &[PathBuf]) -> Result<(), RunError> {
+pub fn serve(paths: &[PathBuf], applier: Arc<dyn FileApplier>) -> Result<(), RunError> {
     // Only test builds have failpoints.
     let _failpoints = fail::has_failpoints().then(fail::FailScenario::setup);
     let config = Config::load(paths, &Environment::from_process())?;
     let temporary_data = config.storage.temporary.clone();
-    with_runtime(temporary_data, run(config, paths.to_vec(), None))
+    with_runtime(
+        temporary_data,
+        run(config, paths.to_vec(), None, Some(applier)),
+    )
 }
 
 /// Runs a development server until SIGTERM or SIGINT.
@@ -88,7 +93,7 @@ pub fn dev(dev: Dev) -> Result<(), RunError> {
     })?;
     let config = config.dev_with(&dev.config)?;
     let temporary_data = config.storage.temporary.clone();
-    with_runtime(temporary_data, run(config, Vec::new(), Some(dev)))
+    with_runtime(temporary_data, run(config, Vec::new(), Some(dev), None))
 }
 
 /// Runs a server on the caller's runtime until `stop` is cancelled. It installs no signal handlers
@@ -99,7 +104,13 @@ pub fn serve_until(
     stop: CancellationToken,
 ) -> LocalBoxFuture<'static, Result<(), RunError>> {
     let metrics = Arc::new(Metrics::new());
-    Box::pin(run_server(config, None, metrics, Control::Token(stop)))
+    Box::pin(run_server(
+        config,
+        None,
+        None,
+        metrics,
+        Control::Token(stop),
+    ))
 }
 
 /// Runs `main` on a new runtime. `data` is dropped last, because a store that is still closing
@@ -121,7 +132,12 @@ fn with_runtime(
     result
 }
 
-async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Result<(), RunError> {
+async fn run(
+    mut config: Config,
+    paths: Vec<PathBuf>,
+    dev: Option<Dev>,
+    applier: Applier,
+) -> Result<(), RunError> {
     let metrics = Arc::new(Metrics::new());
     let logs = install_logs(config.log, &metrics).map_err(|source| RunError::Io {
         what: "set up logging",
@@ -137,7 +153,7 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
         paths,
         logs: Arc::clone(&logs),
     };
-    let result = run_server(config, dev, metrics, control).await;
+    let result = run_server(config, dev, applier, metrics, control).await;
     if let Err(error) = &result {
         tracing::error!(%error, "server is exiting with an error");
     }
@@ -148,6 +164,7 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
 async fn run_server(
     config: Config,
     dev: Option<Dev>,
+    applier: Applier,
     metrics: Arc<Metrics>,
     control: Control,
 ) -> Result<(), RunError> {
@@ -164,11 +181,14 @@ async fn run_server(
     let pipeline_slot: Arc<OnceLock<Arc<Pipeline>>> = Arc::default();
     let receiver = ForwardReceiver(Arc::clone(&pipeline_slot)).service();
     let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
-    let gate = SealJoinGate::new(
+    let mut gate = SealJoinGate::new(
         Arc::clone(&keys),
         Arc::clone(&seals),
         config.storage.join_token_required,
     );
+    if let Some(self_init) = &config.self_init {
+        gate.set_founder(self_init.founder.as_str());
+    }
     let node = Node::start(
         node_config(&config),
         Arc::new(StateObserver {
@@ -212,7 +232,10 @@ async fn run_server(
     let audit = Arc::new(Audit::default());
     audit.configure(config.audit.clone()).await;
     let attempts = Attempts::new(state.clone(), seals, Arc::clone(&share_rate));
+    let founding = Founding::new(&config, node.clone(), Arc::clone(&sealer), applier.clone());
+    let founding = founding.map(Arc::new);
     let instance = Arc::new(Instance {
+        founding: founding.clone(),
         state: state.clone(),
         sealer: Arc::clone(&sealer),
         attempts: attempts.clone(),
@@ -254,6 +277,20 @@ async fn run_server(
             stop.clone(),
         ));
     }
+    if let Some(founding) = founding {
+        let (problems, stopped) = (Arc::clone(&problems), stop.clone());
+        tasks.spawn(async move {
+            stopped.run_until_cancelled(founding.run(&problems)).await;
+        });
+    }
+    if let Some(claim) = config.claim.clone() {
+        let record = self_init::record_claim(claim, state.clone(), Arc::clone(&problems));
+        let stopped = stop.clone();
+        tasks.spawn(async move {
+            stopped.run_until_cancelled(record).await;
+        });
+    }
+    let configurator = Configurator::new(&config, Arc::clone(&services), applier);
     let certificates = listeners
         .iter()
         .filter_map(|listener| Some((listener.address.to_string(), listener.tls()?)))
@@ -284,6 +321,7 @@ async fn run_server(
                     shared_handle.cancelled().await;
                     attempts.clear();
                 });
+                configurator.start(deactivated.clone());
                 versions::start(state.clone(), deactivated.clone());
                 rotation::start(state.clone(), Arc::clone(&problems), deactivated.clone());
                 credentials::start(state.clone(), Arc::clone(&credentials), deactivated.clone());

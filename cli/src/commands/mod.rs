@@ -26,6 +26,7 @@ mod quota;
 mod read;
 mod reconnect;
 mod run;
+mod self_init;
 mod server;
 mod status;
 mod token;

@@ -1,12 +1,12 @@
 //! `tenure server`. All logic is in the server crate.
 
-use std::{io::Write, path::PathBuf};
+use std::{io::Write, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tenure_server::{Dev, DevReady, RunError, config::DevOptions};
 
-use super::dev_cluster;
+use super::{dev_cluster, self_init::Applier};
 use crate::{
     env::Env,
     failure::{Failure, code},
@@ -77,7 +77,7 @@ pub(crate) fn run(args: &ServerArgs) -> Result<u8, Failure> {
     }
     match (args.dev, args.config.is_empty()) {
         (true, _) => tenure_server::dev(dev_settings(args)?).map_err(failed)?,
-        (false, false) => tenure_server::serve(&args.config).map_err(failed)?,
+        (false, false) => tenure_server::serve(&args.config, Arc::new(Applier)).map_err(failed)?,
         (false, true) => {
             return Err(Failure::local(
                 "Error: specify a configuration file with -config, or use -dev",

@@ -3,7 +3,11 @@
 //! reused. A wiped node that rejoins under the same name replaces its old ID once it has caught up
 //! (see `membership`).
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use prost::Message;
@@ -139,7 +143,10 @@ impl Node {
                 .challenge(with_join_timeout(wire::ChallengeRequest {}))
                 .await
             {
-                Ok(response) => return Ok(response.into_inner().challenge),
+                Ok(response) => {
+                    self.shared.found_cluster.store(true, Ordering::Release);
+                    return Ok(response.into_inner().challenge);
+                }
                 Err(status) => last_error = last_error.most_informative(to_join_error(status)),
             }
         }

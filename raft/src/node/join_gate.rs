@@ -35,6 +35,20 @@ pub trait JoinGate: Send + Sync + 'static {
     ) -> Option<Bytes>;
     /// Called after a node was admitted with this proof.
     fn admitted(&self, _member: &Member, _proof: &wire::ChallengeProof) {}
+    /// Returns the authenticated response of this node, `name`, while it is uninitialized. The keys
+    /// are those at the two ends of the connection.
+    ///
+    /// # Errors
+    /// This node cannot authenticate the response.
+    async fn prove_uninitialized(
+        &self,
+        _caller_key: &[u8],
+        _own_key: &[u8],
+        _name: &str,
+        _request: &wire::InitStatusRequest,
+    ) -> Result<wire::InitStatusResponse, Status> {
+        Err(Status::failed_precondition("it has no seal provider"))
+    }
 }
 
 /// A gate that rejects challenges, so that nodes can join only by token. For a store without

@@ -11,6 +11,7 @@ mod admit;
 mod background;
 mod cluster_version;
 mod duplicate;
+mod init_status;
 mod join;
 mod join_gate;
 mod join_token;
@@ -162,6 +163,8 @@ pub(crate) struct Shared {
     core: OnceLock<Core>,
     /// Serializes bootstrap and join.
     initializing: tokio::sync::Mutex<()>,
+    /// Set once a cluster has sent this process a join challenge.
+    found_cluster: AtomicBool,
     unsealed: AtomicBool,
     transferring: AtomicBool,
     active: ArcSwapOption<Active>,

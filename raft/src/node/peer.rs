@@ -160,6 +160,14 @@ impl PeerHandler for Node {
         })
     }
 
+    async fn init_status(
+        &self,
+        peer_key: Bytes,
+        request: wire::InitStatusRequest,
+    ) -> Result<wire::InitStatusResponse, Status> {
+        self.report_init_status(peer_key, request).await
+    }
+
     async fn join(
         &self,
         peer_key: Bytes,

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// ID of the node that bootstraps a cluster. Later IDs are allocated through the log.
-const FIRST_NODE_ID: NodeId = 1;
+pub(super) const FIRST_NODE_ID: NodeId = 1;
 
 impl Node {
     /// Opens the data directory, listens on the peer port, and starts Raft if the node belongs to a
@@ -61,6 +61,7 @@ impl Node {
                 observer,
                 core: OnceLock::new(),
                 initializing: tokio::sync::Mutex::default(),
+                found_cluster: AtomicBool::new(false),
                 unsealed: AtomicBool::new(false),
                 transferring: AtomicBool::new(false),
                 active: ArcSwapOption::empty(),

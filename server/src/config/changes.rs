@@ -23,6 +23,8 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
         telemetry: TelemetryConfig { prometheus_address },
         audit: _,
         service_registration,
+        self_init,
+        claim,
         snapshot_schedules,
         warnings: _,
     } = new;
@@ -38,6 +40,10 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
     changed.record("telemetry: prometheus_address", prometheus);
     let registration = old.service_registration != *service_registration;
     changed.record("service_registration", registration);
+    changed.record(
+        "self_init",
+        old.self_init != *self_init || old.claim != *claim,
+    );
     let schedules = old.snapshot_schedules != *snapshot_schedules;
     changed.record("snapshot_auto", schedules);
     compare_storage(&mut changed, &old.storage, storage);

@@ -43,6 +43,11 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
             "K8S_POD_NAME" => draft.registration.as_mut().map_or(Ok(()), |stanza| {
                 apply_override(&mut stanza.pod_name, object_name(text), &origin)
             }),
+            "K8S_CLAIM" => apply_override(
+                &mut draft.self_init.claim_name_env,
+                object_name(text),
+                &origin,
+            ),
             "SEAL_TYPE" => {
                 seal::select(text, origin, env, &mut draft.seal, &mut draft.warnings)?;
                 continue;

@@ -7,12 +7,14 @@ mod aws_seal;
 mod changes;
 pub mod defaults;
 mod env;
+mod initialize;
 pub mod keys;
 mod listener;
 mod read;
 mod registration;
 mod seal;
 mod seal_variables;
+mod self_init;
 mod settings;
 mod snapshots;
 mod storage;
@@ -33,9 +35,11 @@ use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 pub use audit::{AuditConfig, AuditDevice};
 pub use aws_seal::AwsKmsSeal;
 pub use changes::{matching_listeners, needs_restart};
+pub use initialize::{EvalType, Expression, InitializeRequest, InitializeStanza, Source};
 pub use listener::{Listener, UnauthenticatedAccess};
 pub use registration::PodRegistration;
 pub use seal::{KeySource, SealStanza, SealStanzas, StaticSeal, TransitSeal};
+pub use self_init::{ClaimLocation, ConfigurationFiles, RecoveryRecipients, SelfInitConfig};
 pub use settings::{Config, TelemetryConfig};
 pub use snapshots::{S3Storage, SnapshotSchedule, SnapshotStorage};
 pub use storage::{RaftTiming, RetryJoin, StorageConfig, TemporaryData};
@@ -116,6 +120,8 @@ impl Config {
             telemetry: TelemetryConfig::default(),
             audit: AuditConfig::default(),
             service_registration: None,
+            self_init: None,
+            claim: None,
             snapshot_schedules: Vec::new(),
             warnings: vec![
                 "dev mode: TLS is disabled, there is one key share, and all data is deleted \

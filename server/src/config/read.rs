@@ -14,7 +14,7 @@ use tenure_edge::config::{
 use super::storage::{self, StorageDraft};
 use super::{
     AuditConfig, AuditDevice, Config, Listener, SealStanzas, SnapshotSchedule, TelemetryConfig,
-    audit, defaults, keys, listener, registration, seal, snapshots,
+    audit, defaults, keys, listener, registration, seal, self_init, snapshots,
 };
 
 /// The settings read so far from files and the environment.
@@ -36,6 +36,7 @@ pub(super) struct Draft {
     pub api_audit_creation: Option<Configured<bool>>,
     pub audit_prefixing: Option<Configured<bool>>,
     pub registration: Option<registration::Draft>,
+    pub self_init: self_init::Draft,
     pub snapshot_schedules: Vec<SnapshotSchedule>,
     pub node_id_env: Option<Configured<NodeName>>,
     pub path_env: Option<Configured<PathBuf>>,
@@ -72,6 +73,7 @@ impl Draft {
         overwrite(&mut self.api_audit_creation, later.api_audit_creation);
         overwrite(&mut self.audit_prefixing, later.audit_prefixing);
         overwrite(&mut self.registration, later.registration);
+        self.self_init.merge(later.self_init);
         self.snapshot_schedules.extend(later.snapshot_schedules);
     }
 
@@ -123,6 +125,7 @@ impl Draft {
         let storage = storage.build(path, node_id, env)?;
         let service_registration =
             (self.registration).and_then(|stanza| stanza.build(&mut self.warnings));
+        let (self_init, claim) = self.self_init.build(&storage, &self.seal)?;
         let standard = LogFormat::Standard;
         Ok(Config {
             storage,
@@ -144,6 +147,8 @@ impl Draft {
             },
             audit,
             service_registration,
+            self_init,
+            claim,
             snapshot_schedules: snapshots::check(self.snapshot_schedules)?,
             warnings: self.warnings,
             listeners,
@@ -156,6 +161,7 @@ impl Draft {
             ("listener", !self.listeners.is_empty()),
             ("storage", self.storage.is_some()),
             ("seal", self.seal != SealStanzas::default()),
+            ("self_init or initialize", self.self_init.is_set()),
             ("api_addr", self.api_addr.is_some()),
             ("cluster_addr", self.cluster_addr.is_some()),
         ] {
@@ -372,6 +378,7 @@ pub(super) fn read(
         let schedule = snapshots::read(name, section, &mut draft.warnings)?;
         draft.snapshot_schedules.push(schedule);
     }
+    draft.self_init = self_init::Draft::read(&mut top, &mut draft.warnings)?;
     draft.api_audit_creation = top.parse("unsafe_allow_api_audit_creation", as_bool)?;
     draft.audit_prefixing = top.parse("allow_audit_log_prefixing", as_bool)?;
     if let Some(section) = top.stanza("telemetry")? {

@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use tenure_edge::config::{ApiUrl, HostPort, LogConfig};
 
-use super::{AuditConfig, Listener, PodRegistration, SealStanzas, SnapshotSchedule, StorageConfig};
+use super::{
+    AuditConfig, ClaimLocation, Listener, PodRegistration, SealStanzas, SelfInitConfig,
+    SnapshotSchedule, StorageConfig,
+};
 
 /// A node's validated configuration.
 #[derive(Clone, Debug)]
@@ -39,6 +42,10 @@ pub struct Config {
     pub audit: AuditConfig,
     /// The `service_registration "kubernetes"` stanza.
     pub service_registration: Option<PodRegistration>,
+    /// The `self_init` and `initialize` stanzas.
+    pub self_init: Option<SelfInitConfig>,
+    /// The one-time claim, which `self_init` consumes and every member records.
+    pub claim: Option<ClaimLocation>,
     /// The `snapshot_auto` stanzas.
     pub snapshot_schedules: Vec<SnapshotSchedule>,
     /// Warnings about ignored or unsafe settings, to log once telemetry is initialized.

@@ -2,6 +2,7 @@
 
 mod real_world;
 mod seal_variables;
+mod self_init;
 mod snapshots;
 
 use super::*;
@@ -231,7 +232,6 @@ fn invalid_input_is_rejected_with_key_and_line() {
             top("audit \"file\" \"a\" {}"),
             "audit \"file\": file_path: file_path is required",
         ),
-        (top("initialize \"a\" {}"), "initialize: not supported"),
         (
             top("seal \"azurekeyvault\" { }"),
             "only seal \"static\", seal \"transit\" and seal \"awskms\"",

@@ -10,6 +10,7 @@ pub mod driver;
 #[doc(hidden)]
 pub mod fuzz;
 pub mod https;
+pub mod kubernetes_api;
 #[cfg(test)]
 pub(crate) mod mock_server;
 pub mod mysql;

@@ -19,3 +19,9 @@ pub async fn read() -> Option<ServiceAccount> {
         ca_certificates: ca_certificates.unwrap_or_default(),
     })
 }
+
+/// Returns this pod's namespace, or `None` if it has no service account mounted.
+pub async fn namespace() -> Option<String> {
+    let namespace = read_to_string(Path::new(SERVICE_ACCOUNT_DIR).join("namespace")).await;
+    Some(namespace.ok()?.trim().to_owned())
+}

@@ -1,30 +1,18 @@
 //! Kubernetes service registration: keeps Vault's state labels on this node's pod up to date, so
 //! that Services can select the active node or the standbys. It never delays serving.
 
-use std::{env, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
-use tenure_backends::external_call::HttpsRequest;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use zeroize::Zeroizing;
 
 use super::MONITOR_INTERVAL;
-use crate::{
-    config::PodRegistration,
-    effects::{
-        https::{Delivery, EgressPolicy, request},
-        service_account,
-    },
-    problems::Problems,
-    state::State,
-};
+use crate::{config::PodRegistration, effects::kubernetes_api, problems::Problems, state::State};
 
 /// The labels on this node's pod may be out of date.
 const FAILING: &str = "service_registration_failing";
 
-/// Timeout of one request to the Kubernetes API.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before the first retry. It doubles up to [`RETRY_DELAY_MAX`].
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
@@ -126,34 +114,8 @@ async fn follow_state(
 }
 
 async fn patch(pod: &PodRegistration, labels: Labels) -> Result<(), String> {
-    let api = api_url()?;
-    let account = service_account::read().await;
-    let account = account.ok_or("the pod has no service account token mounted")?;
-    let header = |name: &str, value: String| (name.to_owned(), Zeroizing::new(value));
-    let outgoing = HttpsRequest {
-        method: "PATCH",
-        url: format!(
-            "{api}/api/v1/namespaces/{}/pods/{}",
-            pod.namespace, pod.pod_name
-        ),
-        headers: vec![
-            header(
-                "authorization",
-                format!("Bearer {}", account.token.as_str()),
-            ),
-            header("content-type", "application/merge-patch+json".to_owned()),
-        ],
-        body: Zeroizing::new(labels.to_patch().to_string().into_bytes()),
-        ca_certs: account.ca_certificates,
-    };
-    let response = request(
-        &outgoing,
-        EgressPolicy::HttpsOnly,
-        Delivery::Repeatable,
-        REQUEST_TIMEOUT,
-    )
-    .await;
-    let (status, _) = response.map_err(|error| error.problem)?;
+    let path = format!("namespaces/{}/pods/{}", pod.namespace, pod.pod_name);
+    let (status, _) = kubernetes_api::send(&path, Some(&labels.to_patch())).await?;
     let hint = match status {
         200 => return Ok(()),
         401 => "; the service account token is not valid",
@@ -162,15 +124,4 @@ async fn patch(pod: &PodRegistration, labels: Labels) -> Result<(), String> {
         _ => "",
     };
     Err(format!("the Kubernetes API responded {status}{hint}"))
-}
-
-/// Returns the URL of the Kubernetes API, from the variables that every container has.
-fn api_url() -> Result<String, String> {
-    let variable = |name| env::var(name).map_err(|_| format!("{name} is not set"));
-    let host = variable("KUBERNETES_SERVICE_HOST")?;
-    let port = variable("KUBERNETES_SERVICE_PORT")?;
-    Ok(match host.contains(':') {
-        true => format!("https://[{host}]:{port}"),
-        false => format!("https://{host}:{port}"),
-    })
 }

@@ -27,7 +27,7 @@ impl UnauthenticatedCall for v1::InitRequest {
         _remote: Option<SocketAddr>,
     ) -> Result<v1::InitResponse, Error> {
         // A separate task finishes initialization even if the caller disconnects.
-        let sealer = Arc::clone(&instance.sealer);
+        let (sealer, founding) = (Arc::clone(&instance.sealer), instance.founding.clone());
         let plan = InitPlan {
             shares: self.secret_shares,
             threshold: self.secret_threshold,
@@ -37,7 +37,12 @@ impl UnauthenticatedCall for v1::InitRequest {
             recovery_pgp_keys: self.recovery_pgp_keys,
             root_token_pgp_key: self.root_token_pgp_key,
         };
-        let initialized = tokio::spawn(async move { sealer.init(plan).await });
+        let initialized = tokio::spawn(async move {
+            match founding {
+                Some(founding) => founding.init_manually(plan).await,
+                None => sealer.init(plan).await,
+            }
+        });
         let initialized = initialized
             .await
             .map_err(|_| Error::internal("initialization was interrupted"))??;

@@ -20,7 +20,9 @@ use tenure_core::{
     state::{ShareDigests, StoredRootKey},
     types::{Secret, UnixMillis, limits::CHALLENGE_WINDOW_MS},
 };
-use tenure_proto::internal::{ChallengeProof, JoinChallenge};
+use tenure_proto::internal::{
+    ChallengeProof, InitStatusRequest, InitStatusResponse, JoinChallenge,
+};
 use tenure_raft::{
     node::{ChallengeSolver, JoinError, JoinGate},
     peer_server::async_trait,
@@ -32,6 +34,7 @@ use tonic::Status;
 use super::{
     Keys, Unsealed,
     configured::ConfiguredSeals,
+    peer_check::UninitializedProver,
     provider::{SealProvider, decrypt_stored_key},
 };
 use crate::random::SystemRandom;
@@ -62,6 +65,7 @@ pub struct SealJoinGate {
     join_token_required: bool,
     /// The most recent request to the provider.
     last_request: Mutex<Option<ProviderRequest>>,
+    uninitialized: UninitializedProver,
 }
 
 /// A request to the provider, which all callers share. Its value is `None` while it is in progress.
@@ -139,7 +143,13 @@ impl SealJoinGate {
             seals,
             join_token_required,
             last_request: Mutex::default(),
+            uninitialized: UninitializedProver::default(),
         }
+    }
+
+    /// Sets the founder that this node reports to a peer that is about to initialize a cluster.
+    pub fn set_founder(&mut self, founder: &str) {
+        founder.clone_into(&mut self.uninitialized.founder);
     }
 
     async fn provider_key(&self) -> Result<ProviderKey, Status> {
@@ -263,6 +273,19 @@ impl JoinGate for SealJoinGate {
         let response = parse_response(&proof.answer)?;
         let proof = join_key.prove(&response, cluster_id, membership);
         Some(Bytes::copy_from_slice(&proof))
+    }
+
+    async fn prove_uninitialized(
+        &self,
+        caller_key: &[u8],
+        own_key: &[u8],
+        name: &str,
+        request: &InitStatusRequest,
+    ) -> Result<InitStatusResponse, Status> {
+        let (provider, keys) = (self.seals.provider.as_deref(), (caller_key, own_key));
+        self.uninitialized
+            .prove(provider, keys, name, request)
+            .await
     }
 
     fn admitted(&self, member: &Member, proof: &ChallengeProof) {

@@ -1,6 +1,7 @@
 //! Initializes a cluster with this node as its first member. It generates the root key, the key
 //! shares and the first root token, and returns the shares and the token once. The node stays
-//! sealed.
+//! sealed. A self-initialization returns neither: it stores the encrypted shares and a pending
+//! marker instead.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,10 +10,11 @@ use tenure_core::{
     barrier::{Barrier, Keyring, RootKey, shamir},
     cache::Cache,
     state::{
-        Keyrings, RecoveryKeys, RootKeys, SealConfig, SealConfigs, ShareDigestSets, ShareDigests,
-        StoredRootKey, StoredRootKeys, Txn, View, read_plain,
+        EncryptedShare, Keyrings, PendingSelfInit, RecoveryKeys, RootKeys, SealConfig, SealConfigs,
+        ShareDigestSets, ShareDigests, SharesBackup, SharesBackups, StoredRootKey, StoredRootKeys,
+        Txn, View, read_plain,
     },
-    token::{self, Revocations, TtlConfig},
+    token::{self, Revocations, ShareKind, TtlConfig},
     types::{Secret, TokenId, UnixMillis},
 };
 use tenure_raft::{
@@ -66,6 +68,25 @@ pub struct InitPlan {
     pub recovery_pgp_keys: Vec<Vec<u8>>,
     /// The OpenPGP public key to encrypt the root token to, or empty for none.
     pub root_token_pgp_key: Vec<u8>,
+}
+
+/// Decides whether this node may initialize a cluster.
+#[tonic::async_trait]
+pub trait InitGuard: Sync {
+    /// Called before the node bootstraps Raft, unless it already has, and again before it commits
+    /// the initial state.
+    ///
+    /// # Errors
+    /// The node must not continue.
+    async fn authorize(&self) -> Result<(), Error>;
+}
+
+/// Who initializes the cluster.
+enum Initiator {
+    /// An operator, who may have chosen the root token.
+    Operator(Option<TokenId>),
+    /// The node itself.
+    Founder,
 }
 
 /// A validated [`InitPlan`], with its PGP keys parsed.
@@ -136,6 +157,19 @@ impl InitPlan {
 }
 
 impl ValidatedInitPlan {
+    /// Returns the backup of encrypted shares, or `None` if the shares are not encrypted.
+    fn backup(&self, shares: &[Secret<Vec<u8>>]) -> Option<SharesBackup> {
+        let shares = self.pgp.iter().zip(shares);
+        let shares = shares.map(|(key, share)| EncryptedShare {
+            fingerprint: key.fingerprint().to_owned(),
+            message: share.expose().clone(),
+        });
+        (!self.pgp.is_empty()).then(|| SharesBackup {
+            nonce: SharesBackup::SELF_INIT_NONCE.to_owned(),
+            shares: shares.collect(),
+        })
+    }
+
     /// Returns the root token, encrypted if a PGP key was given.
     fn encode_root_token(&self, token: &TokenId) -> Result<Secret<String>, Error> {
         let text = token.expose();
@@ -167,9 +201,47 @@ impl Sealer {
         plan: InitPlan,
         root_token: Option<TokenId>,
     ) -> Result<InitKeys, Error> {
+        self.initialize(plan, Initiator::Operator(root_token), None)
+            .await
+    }
+
+    /// As [`Sealer::init`], if `guard` allows it.
+    ///
+    /// # Errors
+    /// As [`Sealer::init`], or the guard's error.
+    pub async fn init_guarded(
+        &self,
+        plan: InitPlan,
+        guard: &dyn InitGuard,
+    ) -> Result<InitKeys, Error> {
+        self.initialize(plan, Initiator::Operator(None), Some(guard))
+            .await
+    }
+
+    /// Initializes the cluster with a pending marker, if `guard` allows it. Recovery shares are
+    /// stored if the plan has PGP keys, and are otherwise discarded.
+    ///
+    /// # Errors
+    /// As [`Sealer::init_guarded`].
+    pub async fn self_init(&self, plan: InitPlan, guard: &dyn InitGuard) -> Result<(), Error> {
+        let initialized = self.initialize(plan, Initiator::Founder, Some(guard));
+        initialized.await.map(drop)
+    }
+
+    /// Returns whether this node's state contains an initialized cluster.
+    pub fn is_initialized(&self) -> bool {
+        matches!(self.config(), Ok(Some(_)))
+    }
+
+    async fn initialize(
+        &self,
+        plan: InitPlan,
+        initiator: Initiator,
+        guard: Option<&dyn InitGuard>,
+    ) -> Result<InitKeys, Error> {
         let (shares, threshold) = plan.validate(self.seals.provider.is_some())?;
         let _guard = self.submitted_shares.lock().await;
-        if self.share_config()?.is_some() {
+        if self.share_config()?.is_some() || self.node.has_joined() {
             return Err(already_initialized());
         }
         let has_provider = self.seals.provider.is_some();
@@ -181,25 +253,40 @@ impl Sealer {
             Some(provider) => Some(encrypt_and_verify(provider.as_ref(), &root).await?),
             None => None,
         };
+        if let Some(guard) = guard.filter(|_| !self.node.is_initialized()) {
+            guard.authorize().await?;
+        }
         // The node may have found a cluster to join while it waited.
         if self.share_config()?.is_some() {
             return Err(already_initialized());
         }
         match self.node.bootstrap().await {
-            // `Initialized` means that the node is already a Raft member, of a cluster whose
-            // initialization did not complete.
+            Err(StartError::Initialized) if self.node.has_joined() => {
+                return Err(already_initialized());
+            }
+            // Otherwise, `Initialized` means that the node is already a Raft member, of a cluster
+            // whose initialization did not complete.
             Ok(()) | Err(StartError::Initialized) => {}
             Err(error) => {
                 tracing::error!(%error, "failed to bootstrap the cluster");
                 return Err(Error::internal("failed to bootstrap the cluster"));
             }
         }
+        fail::fail_point!("init::after_bootstrap", |_| std::process::abort());
         // Let Raft lead and commit briefly, by telling it that this node is unsealed. The server
         // itself stays sealed throughout.
         self.node.set_unsealed(true).await;
-        let created = self
-            .commit_initial_state(&validated_plan, root, stored, root_token)
-            .await;
+        let created = async {
+            self.lead_empty_cluster().await?;
+            if let Some(guard) = guard {
+                guard.authorize().await?;
+            }
+            fail::fail_point!("init::before_commit", |_| std::process::abort());
+            self.commit_initial_state(&validated_plan, root, stored, initiator)
+                .await
+        }
+        .await;
+        fail::fail_point!("init::after_commit", |_| std::process::abort());
         self.node.set_unsealed(false).await;
         if created.is_ok() {
             tracing::info!(shares, threshold, "the cluster is initialized");
@@ -207,14 +294,8 @@ impl Sealer {
         created
     }
 
-    async fn commit_initial_state(
-        &self,
-        plan: &ValidatedInitPlan,
-        root: RootKey,
-        stored: Option<StoredRootKey>,
-        root_token: Option<TokenId>,
-    ) -> Result<InitKeys, Error> {
-        let (shares, threshold) = (plan.shares, plan.threshold);
+    /// Becomes active, and checks that no earlier attempt has committed the initial state.
+    async fn lead_empty_cluster(&self) -> Result<(), Error> {
         let deadline = Instant::now() + ELECTION_WAIT;
         while self.node.activate().await.is_err() {
             if Instant::now() >= deadline {
@@ -222,6 +303,22 @@ impl Sealer {
             }
             sleep(Duration::from_millis(20)).await;
         }
+        // This term's first entry has been applied, so the local state is current.
+        match self.config()? {
+            Some(_) => Err(already_initialized()),
+            None => Ok(()),
+        }
+    }
+
+    async fn commit_initial_state(
+        &self,
+        plan: &ValidatedInitPlan,
+        root: RootKey,
+        stored: Option<StoredRootKey>,
+        initiator: Initiator,
+    ) -> Result<InitKeys, Error> {
+        let (shares, threshold) = (plan.shares, plan.threshold);
+        let deadline = Instant::now() + ELECTION_WAIT;
         let now = UnixMillis::new(self.node.cluster_time_ms());
         let keyring = Keyring::generate(now, &mut SystemRandom);
         let auto_unseal = stored.map(|stored| (stored, RootKey::generate(&mut SystemRandom)));
@@ -248,10 +345,13 @@ impl Sealer {
             txn.insert_plain::<StoredRootKeys>(&(), stored)?;
             txn.insert::<RecoveryKeys>(&barrier, &(), recovery, &mut SystemRandom)?;
         }
+        if let (Initiator::Founder, Some(backup)) = (&initiator, plan.backup(&key_shares)) {
+            let kind = ShareKind::Recovery;
+            txn.insert::<SharesBackups>(&barrier, &kind, &backup, &mut SystemRandom)?;
+        }
         let (reads, root_token) = {
             let state = StateView(self.node.view()?);
             let view = View::new(&state, &barrier);
-            // This term's first entry has been applied, so the local state is current.
             if read_plain::<SealConfigs>(&state, &())?.is_some() {
                 return Err(already_initialized());
             }
@@ -267,12 +367,20 @@ impl Sealer {
                 client_certificates: &[],
                 wrap_ttl: None,
             };
-            let created = token::create_root(context, root_token, &mut SystemRandom)?;
-            txn.append(created.txn);
-            (
-                view.into_reads(),
-                plan.encode_root_token(&created.response.id)?,
-            )
+            let (created, root_token) = match initiator {
+                Initiator::Operator(id) => {
+                    let plan = token::create_root(context, id, &mut SystemRandom)?;
+                    (plan.txn, plan.response.id)
+                }
+                // The same transaction raises the cluster version, which the marker requires.
+                Initiator::Founder => {
+                    let pending = PendingSelfInit::default();
+                    let plan = token::self_init_root(context, pending, &mut SystemRandom)?;
+                    (plan.txn, plan.response)
+                }
+            };
+            txn.append(created);
+            (view.into_reads(), plan.encode_root_token(&root_token)?)
         };
         let mut txn = transaction(reads, txn, &barrier)?;
         txn.raise_cluster_version = Some(CLUSTER_VERSION);

@@ -14,6 +14,7 @@ mod init;
 mod join;
 mod migration;
 mod open;
+mod peer_check;
 mod pgp;
 mod provider;
 mod provider_health;
@@ -46,7 +47,7 @@ pub use self::{
     },
     configured::ConfiguredSeals,
     gate::SealJoinGate,
-    init::{InitKeys, InitPlan},
+    init::{InitGuard, InitKeys, InitPlan},
     join::resolve_peer_addresses,
     provider_health::ProviderHealth,
     share_rate::{ShareRateLimiter, parse_client_ip},

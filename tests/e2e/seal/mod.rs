@@ -5,5 +5,6 @@ mod join_after_rekey;
 pub mod keys;
 pub mod migration;
 mod pgp;
+mod self_init;
 mod shamir;
 pub mod transit;

@@ -19,14 +19,14 @@ use crate::http_client::Http;
 use crate::{TestResult, run};
 
 /// A share holder with an OpenPGP key pair.
-struct Holder {
+pub struct Holder {
     pair: SignedSecretKey,
-    binary: Vec<u8>,
-    armored: Vec<u8>,
+    pub binary: Vec<u8>,
+    pub armored: Vec<u8>,
 }
 
 impl Holder {
-    fn new() -> TestResult<Self> {
+    pub fn new() -> TestResult<Self> {
         let mut subkey = SubkeyParamsBuilder::default();
         let subkey = subkey
             .key_type(KeyType::ECDH(ECCCurve::Curve25519Legacy))
@@ -47,11 +47,11 @@ impl Holder {
         Ok(Self { pair, binary, armored: armored? })
     }
 
-    fn fingerprint(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         format!("{:x}", self.pair.fingerprint())
     }
 
-    fn base64(&self) -> String {
+    pub fn base64(&self) -> String {
         STANDARD.encode(&self.binary)
     }
 
@@ -65,7 +65,7 @@ impl Holder {
     }
 
     /// Decrypts a share.
-    fn decrypt_share(&self, message: &Value) -> TestResult<Vec<u8>> {
+    pub fn decrypt_share(&self, message: &Value) -> TestResult<Vec<u8>> {
         Ok(hex::decode(self.decrypt(message)?)?)
     }
 

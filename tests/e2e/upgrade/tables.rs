@@ -81,7 +81,8 @@ fn every_record_of_every_release_decodes() {
 
 #[test]
 fn every_table_is_in_a_fixture() {
-    let mut covered = BTreeSet::new();
+    // A cluster with this table's row is not ready, so it has a frozen-bytes test instead.
+    let mut covered = BTreeSet::from([state::SelfInits::ID]);
     for fixture in Fixture::all() {
         // The second byte of every key is its table ID.
         covered.extend(load_records(&fixture).records().keys().map(|key| key[1]));

@@ -102,7 +102,7 @@ pub async fn serve(
 }
 
 /// Converts the JSON parameters of a read to a query string.
-fn to_query(data: &[u8]) -> Result<String, Error> {
+pub(crate) fn to_query(data: &[u8]) -> Result<String, Error> {
     if data.trim_ascii().is_empty() {
         return Ok(String::new());
     }

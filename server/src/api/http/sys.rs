@@ -25,7 +25,9 @@ use super::{
     sys_fields::{health as parameter, init, join, unseal},
     time, unsupported,
 };
-use crate::{api::Services, audit::BLOCKED, error::Error, operations::UnauthenticatedCall};
+use crate::{
+    api::Services, audit::BLOCKED, error::Error, operations::UnauthenticatedCall, self_init,
+};
 
 /// The `active_time` that Vault and OpenBao report for a node that is not active.
 const NEVER: &str = "0001-01-01T00:00:00Z";
@@ -110,6 +112,8 @@ enum NodeHealth {
     NoQuorum,
     /// No audit device is writable, so calls are rejected.
     Unaudited,
+    /// The cluster has initialized itself, and is not configured yet.
+    Unconfigured,
     /// Removed from the cluster.
     Removed,
     Standby,
@@ -157,7 +161,7 @@ impl NodeHealth {
             Self::Uninitialized => uninitialized,
             Self::Sealed => sealed,
             // These states cannot be overridden, because the node cannot serve requests.
-            Self::NoQuorum | Self::Unaudited => 503,
+            Self::NoQuorum | Self::Unaudited | Self::Unconfigured => 503,
             Self::Removed => removed,
             Self::Standby if query.is_true(parameter::STANDBY_OK.name) => active,
             Self::Standby => standby,
@@ -169,9 +173,13 @@ impl NodeHealth {
 
 async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
     let status = status(&services).await?;
-    let can_serve = services.pipeline.state.node.can_serve_reads();
+    let node = &services.pipeline.state.node;
+    let can_serve = node.can_serve_reads();
     let node_health = match NodeHealth::from_status(&status) {
         NodeHealth::Active | NodeHealth::Standby if !can_serve => NodeHealth::NoQuorum,
+        NodeHealth::Active | NodeHealth::Standby if self_init::is_pending(node) == Some(true) => {
+            NodeHealth::Unconfigured
+        }
         node_health => node_health,
     };
     let code = node_health.code(&input.query)?;

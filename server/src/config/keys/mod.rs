@@ -6,6 +6,7 @@ mod listener;
 mod registration;
 mod seal;
 mod seal_variables;
+mod self_init;
 mod snapshots;
 mod storage;
 mod top;
@@ -17,6 +18,7 @@ pub use listener::{LISTENER, SOCKET};
 pub use registration::SERVICE_REGISTRATION;
 pub use seal::{SEAL_AWSKMS, SEAL_SHAMIR, SEAL_STATIC, SEAL_TRANSIT, TELEMETRY};
 pub use seal_variables::{SEAL_VARIABLES, SealVariable};
+pub use self_init::{CLAIM_FILE, CLAIM_KUBERNETES, INITIALIZE, INITIALIZE_REQUEST, SELF_INIT};
 pub use snapshots::SNAPSHOT_AUTO;
 pub use storage::{INMEM, PERFORMANCE, RAFT, RETRY_JOIN};
 pub use top::{TOP, VARIABLES};
@@ -39,6 +41,11 @@ pub const TABLES: &[&KeyTable] = &[
     &AUDIT_OPTIONS,
     &SNAPSHOT_AUTO,
     &SERVICE_REGISTRATION,
+    &SELF_INIT,
+    &CLAIM_KUBERNETES,
+    &CLAIM_FILE,
+    &INITIALIZE,
+    &INITIALIZE_REQUEST,
 ];
 
 /// An environment variable that overrides the files. Each can have the prefix `TENURE_`, `BAO_` or

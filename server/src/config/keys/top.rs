@@ -64,6 +64,18 @@ pub const TOP: KeyTable = KeyTable {
             "Labels this node's Kubernetes pod with its state.",
         ),
         key(
+            "self_init",
+            ValueType::Stanza,
+            no_default,
+            "Makes a new cluster initialize and configure itself.",
+        ),
+        key(
+            "initialize",
+            ValueType::Stanza,
+            no_default,
+            "Requests that configure a new cluster, as in OpenBao. Requires `self_init`.",
+        ),
+        key(
             "unsafe_allow_api_audit_creation",
             ValueType::Flag,
             default_false,
@@ -268,13 +280,6 @@ const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
         Rejected("randomness always comes from the operating system"),
     ),
     (
-        "initialize",
-        Rejected(
-            "initialize with `tenure operator init`, then create policies and mounts \
-             through the API",
-        ),
-    ),
-    (
         "ha_storage",
         Rejected("storage \"raft\" is always highly available; remove this stanza"),
     ),
@@ -327,5 +332,9 @@ pub const VARIABLES: &[Variable] = &[
     Variable {
         name: "K8S_POD_NAME",
         key: "service_registration \"kubernetes\": pod_name",
+    },
+    Variable {
+        name: "K8S_CLAIM",
+        key: "self_init: claim \"kubernetes\": name",
     },
 ];
