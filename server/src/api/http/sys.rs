@@ -268,6 +268,7 @@ async fn leader(services: Arc<Services>) -> Result<Reply, Status> {
         | NodeHealth::NoQuorum
         | NodeHealth::Removed
         | NodeHealth::Standby
+        | NodeHealth::Unconfigured
         | NodeHealth::Active => {}
     }
     let ha = status.ha.unwrap_or_default();
