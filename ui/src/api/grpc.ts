@@ -4,6 +4,7 @@ import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { type Client, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { TokenService } from "../gen/tenure/v1/token_pb";
 import { backoffMilliseconds, sleep, visible } from "../lib/async";
 import { useStore } from "../lib/store";
 import { type ApiError, toApiError } from "./errors";
@@ -15,7 +16,7 @@ const STREAM_SILENCE_MILLISECONDS = 20_000;
 
 /** Adds the token, and retries idempotent unary calls through a failover. */
 const authenticate: Interceptor = (next) => async (call) => {
-  const current = session.value;
+  const current = call.header.has("x-vault-token") ? undefined : session.value;
   if (current) call.header.set("x-vault-token", current.token);
   const signal = current ? AbortSignal.any([call.signal, current.signal]) : call.signal;
   const repeatable = !call.stream && call.method.idempotency !== MethodOptions_IdempotencyLevel.IDEMPOTENCY_UNKNOWN;
@@ -36,6 +37,17 @@ const transport = createGrpcWebTransport({ baseUrl: location.origin, interceptor
 /** Returns a client, as in `client(KvService)`. Convert its errors with `toApiError`. */
 export function client<Service extends DescService>(service: Service): Client<Service> {
   return createClient(service, transport);
+}
+
+let lastCheck: { token: string; invalid: Promise<boolean> } | undefined;
+
+/** Returns whether a token is unknown, expired or revoked. HTTP reports that like any other denial. */
+export function isInvalidToken(token: string): Promise<boolean> {
+  if (lastCheck?.token === token) return lastCheck.invalid;
+  const lookup = client(TokenService).lookupSelf({}, { headers: { "x-vault-token": token } });
+  const invalid = lookup.then(() => false, (error) => toApiError(error).kind === "unauthenticated");
+  lastCheck = { token, invalid };
+  return invalid.finally(() => (lastCheck = undefined));
 }
 
 export interface Watcher<Message> {

@@ -3,6 +3,7 @@ import { backoffMilliseconds, randomId, sleep } from "../lib/async";
 import { isObject, parseJson, stringifyJson } from "../lib/json";
 import { encodePath, encodeQuery, type Query } from "../lib/router";
 import { ApiError, type ErrorKind, networkError, orElse } from "./errors";
+import { isInvalidToken } from "./grpc";
 import { session, tokenRejected } from "./session";
 
 /** How long a request is retried, which covers an election. */
@@ -22,6 +23,8 @@ export interface Options {
   idempotent?: boolean;
   /** Sends a request ID, which makes retries safe. Paths under sys/ and auth/ accept none. */
   deduplicate?: boolean;
+  /** Returns a 404 response instead of failing. */
+  allowNotFound?: boolean;
 }
 
 /** The envelope of most responses. */
@@ -34,14 +37,14 @@ export interface Envelope<T = Record<string, unknown>> {
   lease_duration?: number;
 }
 
-async function responseError(response: Response): Promise<ApiError> {
+async function responseError(response: Response, token: string | undefined): Promise<ApiError> {
   const body: unknown = await response.json().catch(() => undefined);
   const errors = isObject(body) && Array.isArray(body.errors) ? body.errors.map(String) : [];
   // Vault's format for several errors is "2 errors occurred:\n\t* one\n\t* two".
   const message = errors.join("\n").replace(/^\d+ errors? occurred:\s*/, "").replace(/^\s*\* /gm, "").trim();
   const { status } = response;
   let kind: ErrorKind = "invalid";
-  if (status === 403) kind = /^invalid token/m.test(message) ? "unauthenticated" : "denied";
+  if (status === 403) kind = token && (await isInvalidToken(token)) ? "unauthenticated" : "denied";
   else if (status === 404) kind = "not-found";
   else if ([429, 502, 503, 504].includes(status)) kind = "unavailable";
   return new ApiError(kind, message || (status === 404 ? "Nothing exists at this path." : `The server responded with status ${status}.`));
@@ -63,8 +66,8 @@ export async function send(method: Method, path: string, options: Options = {}):
   const deadline = Date.now() + RETRY_MILLISECONDS;
   for (let attempt = 0; ; attempt += 1) {
     const response = await fetch(url, { method, headers, body, signal, cache: "no-store", redirect: "error" }).catch(() => undefined);
-    if (response?.ok) return response;
-    const error = response ? await responseError(response) : networkError();
+    if (response?.ok || (response?.status === 404 && options.allowNotFound)) return response;
+    const error = response ? await responseError(response, token) : networkError();
     if (error.kind === "unauthenticated") tokenRejected(token);
     const unapplied = response?.status === 429 || response?.headers.get("X-Tenure-Applied") === "no";
     if (error.transient && !repeatable && !unapplied) throw new ApiError(error.kind, `${error.message}\nThe request may have been applied.`);

@@ -66,6 +66,13 @@ export function Field({ label, hint, error, children }: FieldProps) {
   );
 }
 
+export type Option = string | readonly [value: string, label: string];
+
+export function Options({ options }: { options: readonly Option[] }) {
+  const pairs = options.map((option) => (typeof option === "string" ? ([option, option] as const) : option));
+  return <>{pairs.map(([value, label]) => <option key={value} value={value}>{label}</option>)}</>;
+}
+
 interface TextFieldProps extends Omit<FieldProps, "children"> {
   value: string;
   onInput: (value: string) => void;
@@ -77,7 +84,7 @@ interface TextFieldProps extends Omit<FieldProps, "children"> {
   /** Makes the field a textarea. */
   rows?: number;
   autocomplete?: string;
-  suggestions?: readonly string[];
+  suggestions?: readonly Option[];
 }
 
 export function TextField({ label, hint, error, onInput, secret, rows, suggestions, ...rest }: TextFieldProps) {
@@ -95,7 +102,7 @@ export function TextField({ label, hint, error, onInput, secret, rows, suggestio
           ) : (
             <input {...shared} {...attributes} type="text" list={suggestions && `${attributes.id}-list`} />
           )}
-          {suggestions && <datalist id={`${attributes.id}-list`}>{suggestions.map((each) => <option key={each} value={each} />)}</datalist>}
+          {suggestions && <datalist id={`${attributes.id}-list`}><Options options={suggestions} /></datalist>}
           {secret && <Button variant="quiet" icon={revealed ? "eyeOff" : "eye"} label={revealed ? "Hide input" : "Show input"} onClick={() => setRevealed(!revealed)} />}
         </div>
       )}
@@ -106,17 +113,16 @@ export function TextField({ label, hint, error, onInput, secret, rows, suggestio
 interface SelectFieldProps extends Omit<FieldProps, "children"> {
   value: string;
   onInput: (value: string) => void;
-  options: readonly (string | readonly [value: string, label: string])[];
+  options: readonly Option[];
   required?: boolean;
 }
 
 export function SelectField({ value, onInput, options, required, ...field }: SelectFieldProps) {
-  const pairs = options.map((option) => (typeof option === "string" ? ([option, option] as const) : option));
   return (
     <Field {...field}>
       {(attributes) => (
         <select {...attributes} value={value} required={required} onChange={(event) => onInput(event.currentTarget.value)}>
-          {pairs.map(([key, label]) => <option key={key} value={key}>{label}</option>)}
+          <Options options={options} />
         </select>
       )}
     </Field>
@@ -143,6 +149,17 @@ export function SearchBox({ label, value, onInput }: { label: string; value: str
       <Icon name="search" />
       <input {...PRIVATE_INPUT} type="search" aria-label={label} placeholder={label} value={value} onInput={(event) => onInput(event.currentTarget.value)} />
       <kbd aria-hidden="true">/</kbd>
+    </div>
+  );
+}
+
+/** A choice between a few modes of one view. */
+export function Segments<T extends string>(props: { label: string; value: T; options: readonly (readonly [T, string])[]; onInput: (value: T) => void }) {
+  return (
+    <div class="segments" role="group" aria-label={props.label}>
+      {props.options.map(([value, label]) => (
+        <button key={value} type="button" aria-pressed={value === props.value} onClick={() => props.onInput(value)}>{label}</button>
+      ))}
     </div>
   );
 }

@@ -44,11 +44,12 @@ export function Mask() {
 }
 
 /** A value that is not in the document until it is revealed. Change `key` to apply a new `revealed`. */
-export function SecretValue({ name, value, revealed: initially = false }: { name: string; value: string; revealed?: boolean }) {
+export function SecretValue({ name, value, revealed: initially = false, badge }: { name: string; value: string; revealed?: boolean; badge?: ComponentChildren }) {
   const [revealed, setRevealed] = useState(initially);
   return (
     <div class="value">
       {!revealed ? <Mask /> : value === "" ? <span class="muted">Empty</span> : <code translate={false}>{value}</code>}
+      {badge}
       <Button variant="quiet" icon={revealed ? "eyeOff" : "eye"} label={`${revealed ? "Hide" : "Reveal"} ${name}`} onClick={() => setRevealed(!revealed)} />
       <CopyButton text={value} label={`Copy ${name}`} />
     </div>

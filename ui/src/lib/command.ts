@@ -8,14 +8,15 @@ export function quote(word: string): string {
   return `$'${word.replace(/[\p{Cc}'\\!]/gu, escape)}'`;
 }
 
-export type Flags = Record<string, string | number | bigint | boolean | undefined>;
+export type Flags = Record<string, string | number | bigint | boolean | undefined | string[]>;
 
 /**
  * Returns a command line, as in `cli("kv get", { version: 2 }, path)`. `subcommand` must be a
- * constant. Flags that are undefined, false or empty are left out.
+ * constant. Flags that are undefined, false or empty are left out, and a list repeats its flag.
  */
 export function cli(subcommand: string, flags: Flags = {}, ...operands: string[]): string {
   const words = Object.entries(flags)
+    .flatMap(([name, value]) => [value].flat().map((each) => [name, each] as const))
     .filter(([, value]) => value !== undefined && value !== false && value !== "")
     .map(([name, value]) => (value === true ? `-${name}` : `-${name}=${quote(String(value))}`));
   if (operands.some((operand) => /^-./s.test(operand))) words.push("--");

@@ -3,6 +3,9 @@ import type { ComponentType } from "preact";
 import type { Capability } from "../api/capabilities";
 import type { IconName } from "../components/icon";
 import type { Route } from "../lib/router";
+import { AuthMethods, Engines, Identity, System, Tools } from "./generated";
+import { Secrets } from "./secrets";
+import { Compare } from "./secrets/compare";
 
 export interface Screen {
   /** The first segment of the screen's URLs. */
@@ -17,8 +20,22 @@ export interface Screen {
 
 export const SCREENS: readonly Screen[] = [
   // Secrets
+  { section: "secrets", title: "Secrets", group: "Secrets", icon: "key", component: Secrets },
+  { section: "compare", title: "Compare", group: "Secrets", icon: "compare", component: Compare },
+  { section: "engines", title: "Engines", group: "Secrets", icon: "engine", component: Engines },
 
   // Access
+  { section: "auth", title: "Auth methods", group: "Access", icon: "auth", component: AuthMethods },
+  { section: "identity", title: "Identity", group: "Access", icon: "user", component: Identity, needs: [["identity/entity/name/", "list"], ["identity/group/name/", "list"]] },
 
   // System
+  { section: "tools", title: "Tools", group: "System", icon: "lock", component: Tools },
+  {
+    section: "settings",
+    title: "Settings",
+    group: "System",
+    icon: "tools",
+    component: System,
+    needs: [["sys/quotas/rate-limit/", "list"], ["sys/quotas/lease-count/", "list"], ["sys/policies/password/", "list"], ["sys/audit", "read"]],
+  },
 ];

@@ -8,6 +8,7 @@ import { ErrorState, Loading } from "../components/states";
 import { Toasts } from "../components/toast";
 import { useInterval } from "../lib/hooks";
 import { useStore } from "../lib/store";
+import { Sealed } from "../screens/entry/sealed";
 import { SignIn } from "../screens/entry/sign-in";
 import { Layout } from "./layout";
 
@@ -21,6 +22,7 @@ function Content() {
   useInterval(refresh, SEAL_POLL_MILLISECONDS);
   useEffect(() => void (current && seal?.sealed === false && !tokenInfo.value && refreshToken()), [current, seal?.sealed]);
   if (!seal) return <main>{unreachable ? <ErrorState error={networkError()} retry={refresh} /> : <Loading />}</main>;
+  if (seal.sealed || !seal.initialized) return <Sealed seal={seal} />;
   return current ? <Layout /> : <SignIn />;
 }
 

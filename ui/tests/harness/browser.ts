@@ -9,7 +9,7 @@ const DESKTOP = { width: 1280, height: 800 };
 const PHONE = { width: 390, height: 800 };
 /** Only for --dist. Otherwise, the server's own policy applies. */
 const DEVELOPMENT_CSP =
-  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; require-trusted-types-for 'script'; trusted-types 'none'";
+  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
 /** Text that runs a script or adds an element if a page treats it as HTML. */
 export const MARKUP = `<img src=x onerror=alert(1)><b id="injected">&amp;`;
@@ -66,6 +66,19 @@ export function field(scope: Page | Locator, label: string): Locator {
 
 export function clipboard(page: Page): Promise<string> {
   return page.evaluate(() => navigator.clipboard.readText());
+}
+
+/** Returns the first CLI command within `scope`. */
+export function commandIn(scope: Page | Locator): Promise<string> {
+  return scope.locator(".command code").first().textContent().then((text) => text ?? "");
+}
+
+/** Returns everything that the page holds in its document, its controls, its URL and its storage. */
+export function everythingIn(page: Page): Promise<string> {
+  return page.evaluate(() => {
+    const values = [...document.querySelectorAll<HTMLInputElement>("input, textarea")].map((each) => each.value);
+    return JSON.stringify([document.documentElement.outerHTML, values, location.href, document.cookie, localStorage, sessionStorage]);
+  });
 }
 
 /** Makes the page behave as in a background tab, or in the foreground again. */

@@ -62,7 +62,7 @@ export class Context {
   /** Opens `/ui/<path>` and signs in with a token. */
   async signIn(token: string, path: string, node?: Node): Promise<Page> {
     const page = await this.visit(path, node);
-    await control(page, "Token").or(field(page, "Token")).first().click();
+    await control(page, "Token").click();
     await field(page, "Token").fill(token);
     await control(page, "Sign in").click();
     await control(page, "Sign out").waitFor();

@@ -1,7 +1,7 @@
 // Starts real servers on loopback, and sends them requests as the root token.
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, openSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -203,6 +203,15 @@ export class Cluster {
   async tokenWith(name: string, policy: string, options: object = {}): Promise<string> {
     await this.write(`sys/policies/acl/${name}`, { policy });
     return (await this.write("auth/token/create", { policies: [name], display_name: name, ...options })).auth.client_token;
+  }
+
+  /** Runs a command that the console offers in Bash, in a directory that has `files`, and returns its output. */
+  shell(command: string, files: Record<string, string> = {}): string {
+    const cwd = mkdtempSync(join(scratch, "shell-"));
+    symlinkSync(this.binary, join(cwd, "tenure"));
+    for (const [name, content] of Object.entries(files)) writeFileSync(join(cwd, name), content);
+    const env = { PATH: `${cwd}:${process.env.PATH}`, HOME: cwd, TENURE_ADDR: this.nodes[0].url, TENURE_TOKEN: this.rootToken };
+    return execFileSync("bash", ["-c", command], { cwd, env, encoding: "utf8" });
   }
 
   /** Calls `task` for each index below `count`, 32 at a time. */

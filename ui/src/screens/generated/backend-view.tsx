@@ -1,0 +1,136 @@
+// The tabs of a mount or of a system area, and the routing between their views.
+import type { ComponentChildren } from "preact";
+import { Badge, Button, SearchBox, Tabs } from "../../components/controls";
+import { type Crumb, Page } from "../../components/page";
+import { Empty, Loading } from "../../components/states";
+import { Table } from "../../components/table";
+import { cli } from "../../lib/command";
+import { matcher } from "../../lib/format";
+import { href, type Query, type Route, setQuery } from "../../lib/router";
+import { type Call, useAllowed } from "./access";
+import { type Section, sections, type Task } from "./catalog";
+import { createCall, ItemList, NewItem } from "./collection";
+import { Item } from "./item";
+import { SettingCard } from "./settings";
+import type { Backend } from "./backend";
+import type { Operation } from "./openapi";
+import { slug, type TabContext } from "./tab-context";
+import { callOf, TaskView } from "./task";
+
+const ALL_OPERATIONS = "All operations";
+const VERBS = { GET: "Read", LIST: "List", POST: "Write", PATCH: "Patch", DELETE: "Delete" };
+/** Writes that are confirmed first, like every delete. */
+const DESTRUCTIVE = /revoke|destroy|^seal$|step-down|remove-peer|rotate-root|trim|raise|restore/;
+/** Logins have their own page, and snapshots are too large for a form. */
+const UNLISTED = /(^|\/)login|^oidc\/|snapshot|^internal\//;
+
+/** Returns the calls of which the token must be allowed one to see the section. */
+function callsOf(backend: Backend, section: Section): Call[] {
+  const tasks = (section.tasks ?? []).map((task) => callOf(backend, task));
+  const readAndWrite = (path: string) => [callOf(backend, { path, method: "GET" }), callOf(backend, { path })];
+  if ("settings" in section) return [...tasks, ...section.settings.flatMap(({ path }) => readAndWrite(path))];
+  if (!("list" in section)) return tasks;
+  return [...tasks, callOf(backend, { path: section.list, method: "LIST" }), ...readAndWrite(section.item), ...(section.itemTasks ?? []).map((task) => callOf(backend, task))];
+}
+
+function TaskPage({ tab, task, operation, title = task.title }: { tab: TabContext; task: Task; operation: Operation; title?: string }) {
+  return <Page title={title} crumbs={tab.crumbs}><TaskView key={title} backend={tab.backend} operation={operation} task={task} /></Page>;
+}
+
+function Operations({ tab }: { tab: TabContext }) {
+  const { backend, query, link } = tab;
+  const listed = backend.operations.filter(({ template }) => !UNLISTED.test(template));
+  const allowed = useAllowed(backend, listed.map((operation) => [operation]));
+  const id = ({ method, template }: Operation) => `${method} ${template}`;
+  const selected = listed.find((operation) => id(operation) === query.get("operation"));
+  if (selected) {
+    const { method, shape, template } = selected;
+    const task = { title: VERBS[method], path: shape, method, danger: method === "DELETE" || (method === "POST" && DESTRUCTIVE.test(template)) };
+    return <TaskPage tab={tab} task={task} operation={selected} title={`${task.title} ${backend.prefix}${template}`} />;
+  }
+  const search = query.get("q") ?? "";
+  const matches = matcher(search);
+  const content = (
+    <>
+      <SearchBox label="Filter operations" value={search} onInput={(q) => setQuery({ q })} />
+      <Table
+        label="Operations"
+        rows={listed.filter((operation) => allowed([operation]) && matches(`${VERBS[operation.method]} ${operation.template} ${operation.summary}`))}
+        rowKey={id}
+        columns={[
+          { title: "Action", width: "84px", cell: ({ method }) => <Badge tone={method === "DELETE" ? "danger" : "neutral"}>{VERBS[method]}</Badge> },
+          { title: "Path", cell: (operation) => <a class="name mono" href={link({ operation: id(operation) })} aria-label={`${VERBS[operation.method]} ${operation.template}`}>{operation.template || "/"}</a> },
+          { title: "Description", width: "55%", optional: true, cell: ({ summary }) => <span class="muted" title={summary}>{summary.replaceAll("`", "")}</span> },
+        ]}
+        empty={allowed.ready ? <Empty title={search ? "Nothing matches" : "Your token allows no operations here"} /> : <Loading />}
+      />
+    </>
+  );
+  return <>{tab.frame(content, cli("path-help", {}, backend.prefix))}</>;
+}
+
+function SectionView({ tab, section, allowed }: { tab: TabContext; section: Section; allowed: (call: Call) => boolean }) {
+  const { backend, query } = tab;
+  const item = query.get("item");
+  if ("list" in section && item) return <Item key={item} tab={tab} collection={section} name={item} />;
+  const isTool = !("list" in section) && !("settings" in section);
+  const task = section.tasks?.find(({ title }) => isTool || slug(title) === query.get("task"));
+  const operation = task && callOf(backend, task)[0];
+  if (task && operation) {
+    return isTool ? <>{tab.frame(<TaskView backend={backend} operation={operation} task={task} />)}</> : <TaskPage tab={tab} task={task} operation={operation} />;
+  }
+  if ("list" in section) {
+    const [creator] = query.has("new") ? createCall({ tab, collection: section }) : [];
+    return creator ? <NewItem tab={tab} collection={section} operation={creator} /> : <ItemList tab={tab} collection={section} />;
+  }
+  const settings = "settings" in section ? section.settings : [];
+  const tasks = (section.tasks ?? []).filter((each) => allowed(callOf(backend, each)));
+  const content = (
+    <>
+      {tasks.length > 0 && <div class="row end">{tasks.map(({ title }) => <Button key={title} href={tab.link({ task: slug(title) })}>{title}</Button>)}</div>}
+      {settings.map((setting) => <SettingCard key={setting.path} tab={tab} backend={backend} setting={setting} />)}
+    </>
+  );
+  return <>{tab.frame(content, settings.map(({ path }) => cli("read", {}, backend.prefix + path)).join("\n"))}</>;
+}
+
+interface Props {
+  route: Route;
+  backend: Backend;
+  /** The backend's key in the catalog. */
+  kind: string;
+  title: string;
+  crumbs?: Crumb[];
+  badges?: ComponentChildren;
+  description?: string;
+  actions?: ComponentChildren;
+  withoutOperations?: boolean;
+  /** Renders a last tab with the mount's own settings. */
+  mountTab?: (tab: TabContext) => ComponentChildren;
+}
+
+export function BackendView({ route, backend, kind, withoutOperations, mountTab, ...page }: Props) {
+  const all = sections(kind, backend);
+  const allowed = useAllowed(backend, all.flatMap((section) => callsOf(backend, section)));
+  if (!allowed.ready) return <Loading />;
+  const shown = all.filter((section) => callsOf(backend, section).some(allowed));
+  const titles = [...shown.map(({ title }) => title), ...(withoutOperations ? [] : [ALL_OPERATIONS]), ...(mountTab ? ["Mount"] : [])];
+  const current = titles.find((title) => slug(title) === route.query.get("tab")) ?? titles[0];
+  if (current === undefined) return <Page {...page}><Empty icon="lock" title="Your token allows no operations here" /></Page>;
+  const linkTo = (title: string, query?: Query) => href(route.section, route.path, { tab: slug(title), ...query });
+  const tab: TabContext = {
+    backend,
+    query: route.query,
+    link: (query) => linkTo(current, query),
+    crumbs: [...(page.crumbs ?? []), [page.title.replace(/\/$/, ""), href(route.section, route.path)], [current, linkTo(current)]],
+    frame: (content, command) => (
+      <Page {...page} commands={[command !== undefined && [current, command]]}>
+        <Tabs label={page.title} tabs={titles.map((title) => ({ label: title, href: linkTo(title), current: title === current }))} />
+        {content}
+      </Page>
+    ),
+  };
+  const section = shown.find(({ title }) => title === current);
+  if (section) return <SectionView key={current} tab={tab} section={section} allowed={allowed} />;
+  return current === ALL_OPERATIONS ? <Operations tab={tab} /> : <>{mountTab?.(tab)}</>;
+}

@@ -1,0 +1,88 @@
+// Reads the endpoints and field declarations of a backend from the server's OpenAPI document.
+import type { Method } from "../../api/http";
+
+export interface Schema {
+  $ref?: string;
+  type?: "string" | "integer" | "number" | "boolean" | "array" | "object";
+  format?: string;
+  description?: string;
+  default?: unknown;
+  enum?: string[];
+  items?: Schema;
+  properties?: Record<string, Schema>;
+  additionalProperties?: Schema | boolean;
+  required?: string[];
+  deprecated?: boolean;
+  writeOnly?: boolean;
+  "x-tenure-sensitive"?: boolean;
+}
+
+interface OperationObject {
+  summary?: string;
+  parameters?: { name: string; required?: boolean; schema: Schema }[];
+  requestBody?: { content: Record<string, { schema: Schema }> };
+}
+
+export interface OpenApi {
+  paths: Record<string, Partial<Record<Lowercase<Method>, OperationObject>> & { "x-vault-sudo"?: boolean }>;
+  components: { schemas: Record<string, Schema> };
+}
+
+export interface FieldSpec extends Omit<Schema, "required"> {
+  /** A nested field has a dot in its name. */
+  name: string;
+  required: boolean;
+}
+
+export interface Operation {
+  method: Method | "LIST";
+  /** The path within the backend, such as "roles/{name}". */
+  template: string;
+  /** The template with "{}" for each parameter. */
+  shape: string;
+  parameters: string[];
+  summary: string;
+  fields: FieldSpec[];
+  /** Whether the body is any JSON object instead of declared fields. */
+  freeform: boolean;
+  sudo: boolean;
+}
+
+const PARAMETER = /\{([^}]*)\}/g;
+
+function flatten({ properties = {}, required = [] }: Schema, prefix = ""): FieldSpec[] {
+  return Object.entries(properties).flatMap(([name, schema]) => {
+    if (schema.deprecated) return [];
+    return schema.properties ? flatten(schema, `${prefix}${name}.`) : [{ ...schema, name: prefix + name, required: required.includes(name) }];
+  });
+}
+
+/** Returns the operations whose paths start with `prefix`. */
+export function operations(document: OpenApi, prefix: string): Operation[] {
+  return Object.entries(document.paths).flatMap(([path, item]) => {
+    if (!path.startsWith(prefix)) return [];
+    const template = path.slice(prefix.length);
+    const parameters = Array.from(template.matchAll(PARAMETER), ([, name = ""]) => name);
+    return (["GET", "POST", "PATCH", "DELETE"] as const).flatMap((method): Operation[] => {
+      const declared = item[method.toLowerCase() as Lowercase<Method>];
+      if (!declared) return [];
+      const content = Object.entries(declared.requestBody?.content ?? {});
+      const reference = content.find(([type]) => type.endsWith("json"))?.[1].schema;
+      if (content.length > 0 && !reference) return []; // Takes a file.
+      const body = document.components.schemas[reference?.$ref?.split("/").pop() ?? ""] ?? reference ?? {};
+      const query = (declared.parameters ?? []).map(({ name, schema, required = false }) => ({ ...schema, name, required }));
+      const lists = method === "GET" && template.endsWith("/");
+      const fields = [...flatten(body), ...query.filter(({ name, deprecated }) => !deprecated && name !== "list" && name !== "scan")];
+      return [{
+        method: lists ? "LIST" : method,
+        template,
+        shape: template.replace(PARAMETER, "{}"),
+        parameters,
+        summary: declared.summary ?? "",
+        fields: fields.filter(({ name }) => !parameters.includes(name)),
+        freeform: body.additionalProperties === true && !body.properties,
+        sudo: item["x-vault-sudo"] ?? false,
+      }];
+    });
+  });
+}

@@ -1,0 +1,121 @@
+// Creates and edits a secret. Every save is reviewed as a diff, and uses check-and-set.
+import { useState } from "preact/hooks";
+import { loadCan } from "../../api/capabilities";
+import { ApiError } from "../../api/errors";
+import { Button, Form, TextField } from "../../components/controls";
+import { ConfirmDialog } from "../../components/dialog";
+import { Card, Page } from "../../components/page";
+import { ErrorNotice, Notice } from "../../components/states";
+import { toast } from "../../components/toast";
+import { CliCommand } from "../../components/values";
+import { cli } from "../../lib/command";
+import { useAction } from "../../lib/hooks";
+import { navigate, useUnsavedWarning } from "../../lib/router";
+import { Diff } from "./diff";
+import { DraftRows } from "./draft-rows";
+import { blankDraft, diffFields, type Draft, draftProblem, type Fields, fromDrafts, mergeFields, toDraft } from "./fields";
+import { type KvPath, sameState, type Secret, writeSecret } from "./kv";
+
+const putCommand = (path: KvPath, version: number) => cli("kv put", { cas: path.versioned && version }, path.full, "@secret.json");
+const isConflict = (error: unknown) => error instanceof ApiError && error.reason === "CAS_MISMATCH";
+const toDrafts = (fields?: Fields) => (fields?.size ? [...fields].map(toDraft) : [blankDraft()]);
+const isValid = (drafts: Draft[]) => !drafts.some((draft) => draftProblem(draft, drafts));
+
+export function NewSecret({ folder }: { folder: KvPath }) {
+  const [name, setName] = useState("");
+  const [drafts, setDrafts] = useState(toDrafts);
+  const action = useAction();
+  const path = folder.child(name);
+  const fields = fromDrafts(drafts);
+  const nameProblem = /^\/|\/\/|\/$/.test(name) ? "A name cannot start or end with a slash, or have two in a row." : undefined;
+  useUnsavedWarning(fields.size > 0);
+  const create = async () => {
+    const can = await loadCan([path.api("data")]);
+    await writeSecret(path, fields, { version: 0 }, can(path.api("data"), "read")).catch((error: unknown) => {
+      throw isConflict(error) ? new ApiError("invalid", `${path.full} already exists. Open it to change it.`) : error;
+    });
+    toast(`Created ${path.full}`);
+    navigate(path.href(), { replace: true });
+  };
+  const valid = !nameProblem && isValid(drafts);
+  return (
+    <Page title="New secret" crumbs={folder.child("new").crumbs()}>
+      <Form onSubmit={() => valid && action.run(create)}>
+        <div class="narrow">
+          <TextField label="Name" hint={`Under ${folder.full}. Slashes create folders.`} error={nameProblem} value={name} onInput={setName} required autofocus />
+        </div>
+        <Card title="Fields"><DraftRows drafts={drafts} onChange={setDrafts} /></Card>
+        <ErrorNotice error={action.error} />
+        <div class="row">
+          <Button submit variant="primary" busy={action.busy} disabled={!valid}>Create secret</Button>
+          <Button href={folder.href()}>Cancel</Button>
+        </div>
+        <CliCommand command={putCommand(name ? path : folder.child("NAME"), 0)} />
+      </Form>
+    </Page>
+  );
+}
+
+interface EditorProps {
+  path: KvPath;
+  /** The secret's current state, which changes while the editor is open if someone else saves. */
+  latest: Secret;
+  mayRead: boolean;
+  reload: () => void;
+}
+
+export function Editor({ path, latest, mayRead, reload }: EditorProps) {
+  const [base, setBase] = useState(latest);
+  const [drafts, setDrafts] = useState(() => toDrafts(latest.fields));
+  const [step, setStep] = useState<"editing" | "reviewing" | "saving">("editing");
+  const fields = fromDrafts(drafts);
+  const changed = diffFields(base.fields, fields).some(({ change }) => change !== "same");
+  useUnsavedWarning(changed);
+  // While saving, the watch may report the editor's own write.
+  const outdated = step !== "saving" && !sameState(base, latest);
+  const { merged, overridden } = mergeFields(base.fields, fields, latest.fields ?? base.fields);
+  const rebase = (onto?: Fields) => {
+    setDrafts(toDrafts(onto));
+    setBase(latest);
+    setStep("editing");
+  };
+  const save = async () => {
+    setStep("saving");
+    try {
+      await writeSecret(path, fields, base, mayRead);
+    } catch (error) {
+      setStep("reviewing");
+      throw error;
+    } finally {
+      reload();
+    }
+    toast(path.versioned ? `Saved version ${base.version + 1}` : "Saved");
+    navigate(path.href(), { replace: true });
+  };
+  const ready = changed && isValid(drafts) && !outdated;
+  return (
+    <div class="stack">
+      {!mayRead && <Notice tone="warning">Your token cannot read this secret. Saving replaces all of its fields.</Notice>}
+      {outdated && (
+        <Card title="Their changes">
+          <Notice tone="warning" actions={<><Button onClick={() => rebase(latest.fields)}>Discard mine</Button><Button variant="primary" disabled={!isValid(drafts)} onClick={() => rebase(merged)}>Merge my changes</Button></>}>
+            Someone else {mayRead && !latest.fields ? "deleted this secret" : path.versioned ? `saved version ${latest.version}` : "changed this secret"} while you were editing.
+            {overridden.length > 0 && ` You both changed ${overridden.join(", ")}; merging keeps yours.`}
+          </Notice>
+          {mayRead && <Diff before={base.fields} after={latest.fields} labels={["When you started", "Now"]} />}
+        </Card>
+      )}
+      <Card title={base.fields && path.versioned ? `Editing version ${base.version}` : "Fields"}><DraftRows drafts={drafts} onChange={setDrafts} /></Card>
+      <div class="row">
+        <Button variant="primary" disabled={!ready} onClick={() => setStep("reviewing")}>Review changes</Button>
+        <Button href={path.href()}>Cancel</Button>
+      </div>
+      {step !== "editing" && !outdated && (
+        <ConfirmDialog wide title={`Save ${path.title}?`} action="Save" command={putCommand(path, base.version)} run={save} onClose={() => setStep("editing")}>
+          <Diff before={base.fields} after={fields} labels={["Before", "After"]} />
+          {!path.versioned && <Notice>This mount keeps no history, so the previous values are lost.</Notice>}
+        </ConfirmDialog>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,280 @@
+import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
+import type { Page } from "playwright-core";
+import { CATALOG, shapeOf } from "../src/screens/generated/catalog";
+import { type OpenApi, operations } from "../src/screens/generated/openapi";
+import { clipboard, commandIn, control, everythingIn, field, gone, MARKUP, see } from "./harness/browser";
+import { test } from "./harness/runner";
+
+const tab = (page: Page, name: string) => control(page.locator(".tabs"), name).click();
+const submit = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).last().click();
+
+async function fill(page: Page, values: Record<string, string>): Promise<void> {
+  for (const [label, value] of Object.entries(values)) await field(page, label).fill(value);
+}
+
+async function copy(page: Page, name: string): Promise<string> {
+  await control(page, `Copy ${name}`).click();
+  await control(page, "Copied").first().waitFor();
+  return clipboard(page);
+}
+
+test("forms: a transit engine is enabled, encrypts and decrypts", { quick: true }, async (t) => {
+  const page = await t.admin("engines");
+  await control(page, "Enable engine").click();
+  await page.getByRole("button", { name: /^transit/ }).click();
+  await fill(page, { Path: "crypto", "Max lease TTL": "2h" });
+  await t.inspect(page, "engine-enable");
+  await submit(page, "Enable engine");
+  await control(page, "New key").click();
+  assert.equal((await t.cluster.read("sys/mounts/crypto/tune")).max_lease_ttl, 7200);
+  await fill(page, { Name: "orders" });
+  await submit(page, "Create key");
+  await tab(page, "Encrypt");
+  await fill(page, { Plaintext: "héllo card" });
+  assert.equal(await commandIn(page), "tenure write crypto/encrypt/orders plaintext=@plaintext.txt");
+  await submit(page, "Encrypt");
+  const ciphertext = await copy(page, "ciphertext");
+  await t.inspect(page, "transit-encrypt");
+  await tab(page, "Decrypt");
+  await fill(page, { Ciphertext: ciphertext });
+  await submit(page, "Decrypt");
+  await control(page, "Reveal decoded plaintext").waitFor();
+  assert.doesNotMatch(await everythingIn(page), /llo card/);
+  assert.equal(await copy(page, "decoded plaintext"), "héllo card");
+});
+
+test("forms: a mount is tuned, moved and disabled", {}, async (t) => {
+  await t.cluster.write("sys/mounts/old", { type: "kv" });
+  const page = await t.admin("engines/old/?tab=mount");
+  await control(page, "Edit Mount settings").click();
+  await fill(page, { Description: MARKUP, "Default lease TTL": `1${MARKUP}` });
+  await submit(page, "Save");
+  await see(page.getByRole("alert"), "default_lease_ttl");
+  await fill(page, { "Default lease TTL": "90m" });
+  await submit(page, "Save");
+  await see(page, "1h30m");
+  await t.inspect(page, "mount");
+  await control(page, "Move").click();
+  await fill(page, { "New path": "teams/new" });
+  await submit(page, "Move");
+  await page.getByRole("heading", { name: "teams/new/" }).waitFor();
+  await control(page, "Engines").click();
+  await see(page, MARKUP);
+  await t.inspect(page, "engines");
+  await control(page, "teams/new/").click();
+  await tab(page, "Mount");
+  await control(page, "Disable engine").click();
+  await fill(page, { "Type teams/new to confirm": "teams/new" });
+  await submit(page, "Disable");
+  await control(page, "secret/").waitFor();
+  assert(!("teams/new/" in (await t.cluster.read("sys/mounts"))));
+});
+
+test("forms: a user is created, edited and deleted, and the CLI command does the same", {}, async (t) => {
+  const page = await t.admin("auth/userpass/");
+  await control(page, "New user").click();
+  await fill(page, { Name: "mika", Password: "hunter2", "Token policies 1": "team", "Token TTL": "45m" });
+  await submit(page, "Create user");
+  await see(page, "The user mika already exists");
+  await fill(page, { Name: "by-cli", "Token policies 2": "it's" });
+  const command = await commandIn(page);
+  assert.doesNotMatch(command, /hunter2/);
+  assert.equal(await field(page, "Password").getAttribute("type"), "password");
+  t.cluster.shell(command, { "password.txt": "hunter2" });
+  await fill(page, { Name: "by-form" });
+  await t.inspect(page, "user-new");
+  await submit(page, "Create user");
+  await control(page, "Edit").click();
+  assert.deepEqual(await t.cluster.read("auth/userpass/users/by-form"), await t.cluster.read("auth/userpass/users/by-cli"));
+  await fill(page, { "Token max TTL": "2h" });
+  await submit(page, "Save");
+  await control(page, "Edit").waitFor();
+  await t.inspect(page, "user");
+  const user = await t.cluster.read("auth/userpass/users/by-form");
+  assert.deepEqual([user.token_ttl, user.token_max_ttl, user.token_policies], [2700, 7200, ["team", "it's"]]);
+  for (const name of ["by-form", "by-cli"]) await t.cluster.write(`auth/userpass/login/${name}`, { password: "hunter2" });
+  await control(page, "Delete").click();
+  await submit(page, "Delete");
+  await see(page.getByRole("row", { name: "by-cli" }), "45m");
+  await gone(control(page, "by-form"));
+  await t.inspect(page, "users");
+});
+
+test("forms: an AppRole yields working credentials, which stay masked", {}, async (t) => {
+  const page = await t.admin("auth?new=1&type=approle");
+  await submit(page, "Enable method");
+  await control(page, "New role").click();
+  await fill(page, { Name: "deploy" });
+  await submit(page, "Create role");
+  await tab(page, "Get role ID");
+  await submit(page, "Get role ID");
+  const roleId = await copy(page, "role_id");
+  await tab(page, "Generate secret ID");
+  await submit(page, "Generate secret ID");
+  const secretId = await copy(page, "secret_id");
+  assert(!(await everythingIn(page)).includes(secretId));
+  await t.cluster.write("auth/approle/login", { role_id: roleId, secret_id: secretId });
+});
+
+test("forms: a CA issues and revokes a certificate, and editing a role resets nothing", {}, async (t) => {
+  await t.cluster.write("sys/mounts/pki", { type: "pki" });
+  await t.cluster.write("pki/roles/web", { allowed_domains: ["example.com"], key_type: "ec", client_flag: false, ou: ["a, b"], max_ttl: "72h" });
+  const before = await t.cluster.read("pki/roles/web");
+  const page = await t.admin("engines/pki/?tab=issuers");
+  await control(page, "Generate root").click();
+  await fill(page, { "Common name": "Example Root", "Issuer name": "root" });
+  await field(page, "Key type").selectOption("ec");
+  await submit(page, "Generate root");
+  await control(page, "Copy certificate").waitFor();
+  await control(page, "pki").click();
+  await control(page, "web").click();
+  await control(page, "Edit").click();
+  await field(page, "Allow subdomains").check();
+  await submit(page, "Save");
+  await tab(page, "Issue certificate");
+  assert.deepEqual(await t.cluster.read("pki/roles/web"), { ...before, allow_subdomains: true });
+  await fill(page, { "Common name": "example.org" });
+  await submit(page, "Issue certificate");
+  await see(page.getByRole("alert"), "not allowed by this role");
+  await fill(page, { "Common name": "www.example.com" });
+  await submit(page, "Issue certificate");
+  assert.equal(new X509Certificate(await copy(page, "certificate")).subject.includes("CN=www.example.com"), true);
+  assert.doesNotMatch(await everythingIn(page), /PRIVATE KEY/);
+  await t.inspect(page, "pki-issue");
+  await control(page, "pki").click();
+  await tab(page, "Certificates");
+  await page.getByRole("row", { name: "www.example.com" }).waitFor();
+  await t.inspect(page, "pki-certificates");
+  await page.getByRole("row", { name: "www.example.com" }).getByRole("link").click();
+  await tab(page, "Revoke");
+  await submit(page, "Revoke");
+  await control(page.getByRole("dialog"), "Revoke").click();
+  await see(page, "Revocation time");
+  assert.equal((await t.cluster.read<{ keys: string[] }>("pki/certs/revoked?list=true")).keys.length, 1);
+  await control(page, "pki").click();
+  await tab(page, "All operations");
+  await page.getByRole("searchbox").fill("ca/pem");
+  await t.inspect(page, "operations");
+  await control(page, "Read ca/pem").click();
+  const [file] = await Promise.all([page.waitForEvent("download"), submit(page, "Read")]);
+  assert.equal(file.suggestedFilename(), "pki-ca-pem");
+});
+
+test("forms: a TOTP key shows its QR code once, and its codes validate", {}, async (t) => {
+  await t.cluster.write("sys/mounts/totp", { type: "totp" });
+  const page = await t.admin("engines/totp/?new=1");
+  await fill(page, { Name: "vpn", Issuer: "Example", "Account name": "mika" });
+  await field(page, "Generate").check();
+  await submit(page, "Create key");
+  await control(page, "Reveal QR code").click();
+  await page.waitForFunction(() => document.querySelector("canvas")?.getContext("2d")?.getImageData(100, 100, 1, 1).data[3] === 255);
+  assert.doesNotMatch(await everythingIn(page), /otpauth:/);
+  await t.inspect(page, "totp-key");
+  await control(page, "Done").click();
+  await tab(page, "Get code");
+  await submit(page, "Get code");
+  const code = await copy(page, "code");
+  await tab(page, "Validate code");
+  await fill(page, { Code: code });
+  await submit(page, "Validate code");
+  await see(page.getByRole("region", { name: "Result" }), "Yes");
+});
+
+test("forms: an entity gets an alias and a group", {}, async (t) => {
+  const page = await t.admin("identity?new=1");
+  await fill(page, { Name: "Ada L", "Policies 1": "team", "Metadata key 1": "desk", "Metadata value 1": MARKUP });
+  await submit(page, "Create entity");
+  await see(page, MARKUP);
+  await t.inspect(page, "entity");
+  const { id } = await t.cluster.read<{ id: string }>("identity/entity/name/Ada%20L");
+  const { accessor } = await t.cluster.read<{ accessor: string }>("sys/auth/userpass");
+  await page.goto(page.url().replace(/\?.*/, "?tab=entity-aliases&new=1"));
+  await fill(page, { Name: "ada", "Mount accessor": accessor, "Canonical ID": id });
+  await page.locator(`option[value="${id}"]`, { hasText: "Ada L" }).waitFor({ state: "attached" });
+  await submit(page, "Create alias");
+  await control(page, "Edit").click();
+  await fill(page, { Name: "ada.l" });
+  await submit(page, "Save");
+  await see(page.locator(".facts"), "ada.l");
+  await page.goto(page.url().replace(/\?.*/, "?tab=groups&new=1"));
+  await fill(page, { Name: "analysts", "Member entity IDs 1": id });
+  await submit(page, "Create group");
+  await control(page, "Edit").waitFor();
+  const entity = await t.cluster.read<{ aliases: { name: string }[]; group_ids: string[] }>(`identity/entity/id/${id}`);
+  assert.deepEqual([entity.aliases.map(({ name }) => name), entity.group_ids.length], [["ada.l"], 1]);
+});
+
+test("forms: a member wraps and unwraps data, and is offered no administration", {}, async (t) => {
+  const page = await t.member("tools");
+  await fill(page, { Data: '{"name": "wrapped-value", "n": 12345678901234567890123}' });
+  assert.equal(await commandIn(page), "tenure write -wrap-ttl=30m sys/wrapping/wrap @request.json");
+  await submit(page, "Wrap");
+  const token = await copy(page, "token");
+  await t.inspect(page, "wrap");
+  await tab(page, "Unwrap");
+  await fill(page, { Token: token });
+  assert(!(await commandIn(page)).includes(token));
+  await submit(page, "Unwrap");
+  assert.equal(await copy(page, "n"), "12345678901234567890123");
+  assert.doesNotMatch(await everythingIn(page), /wrapped-value/);
+  await submit(page, "Unwrap");
+  await see(page.getByRole("alert"), "wrapping token is not valid");
+
+  await gone(control(page, "Identity").or(control(page, "Settings")).or(control(page, "Random")));
+  await control(page, "Engines").click();
+  await control(page, "secret/").waitFor();
+  await gone(control(page, "Enable engine"));
+  await control(page, "Auth methods").click();
+  await control(page, "userpass/").click();
+  await see(page, "Your token allows no operations here");
+});
+
+test("forms: every tab of every backend opens", {}, async (t) => {
+  const mounts = [
+    ...["kv-v2", "database", "aws", "pki", "transit", "totp"].map((type) => ["mounts", "engines", type]),
+    ...["approle", "aws", "cert", "github", "jwt", "kubernetes", "oidc"].map((type) => ["auth", "auth", type]),
+  ];
+  for (const [table, , type] of mounts) await t.cluster.write(`sys/${table}/tour-${type}`, { type });
+  const page = await t.admin("settings");
+  for (const path of ["settings", "identity", "tools", "auth/token/", ...mounts.map(([, section, type]) => `${section}/tour-${type}/`)]) {
+    await page.goto(`${t.cluster.nodes[0].url}/ui/${path}`);
+    await page.locator(".tabs").waitFor();
+    const names = await page.locator(".tabs a").allTextContents();
+    assert(!["All operations", "Mount"].includes(names[0] ?? ""), `${path} has no tabs of its own`);
+    for (const name of names) {
+      await tab(page, name);
+      await page.locator("main").locator(".table, .card, form").first().waitFor();
+      await gone(page.locator(".state.loading"));
+      assert.deepEqual(await page.getByRole("alert").allTextContents(), [], `${path} ${name}`);
+    }
+  }
+});
+
+test("forms: the catalog names only endpoints and fields that the server declares", { quick: true }, async (t) => {
+  const types = Object.keys(CATALOG).filter((kind) => !["identity", "tools", "system", "auth/token"].includes(kind));
+  const table = (kind: string) => (kind.startsWith("auth/") ? `sys/auth/catalog-${kind.slice(5)}` : `sys/mounts/catalog-${kind}`);
+  for (const kind of types) await t.cluster.write(table(kind), { type: kind === "kv" ? "kv-v2" : kind.replace("auth/", "") });
+  const document = JSON.parse(await t.cluster.send("GET", "sys/internal/specs/openapi?generic_mount_paths=true")) as OpenApi;
+  for (const kind of types) await t.cluster.send("DELETE", table(kind));
+  const fixed: Record<string, string> = { identity: "identity", tools: "sys", system: "sys", "auth/token": "auth/token", kv: "{kv_v2_mount_path}" };
+  const missing: string[] = [];
+  for (const [kind, sections] of Object.entries(CATALOG)) {
+    const declared = operations(document, `/${fixed[kind] ?? kind.replace(/\w+$/, "{$&_mount_path}")}/`);
+    const expect = (method: string, paths: (string | false | undefined)[], fields = "") => {
+      const found = declared.filter((each) => each.method === method && paths.some((path) => path && shapeOf(path) === each.shape));
+      if (found.length === 0) missing.push(`${kind}: ${method} ${paths[0]}`);
+      for (const name of fields.split(" ").filter(Boolean)) if (!found.some((each) => each.fields.some((field) => field.name === name))) missing.push(`${kind}: ${paths[0]} ${name}`);
+    };
+    for (const section of sections) {
+      const tasks = [...(section.tasks ?? []), ...("list" in section ? (section.itemTasks ?? []) : [])];
+      for (const { method = "POST", path, fields } of tasks) expect(method, [path], fields);
+      if ("settings" in section) for (const { path, fields } of section.settings) expect(fields ? "POST" : "GET", [path], fields);
+      if (!("list" in section)) continue;
+      expect("LIST", [section.list]);
+      expect("GET", [section.item]);
+      if (section.fields) expect("POST", [section.item, section.create, section.update], section.fields);
+    }
+  }
+  assert.deepEqual(missing, []);
+});

@@ -1,0 +1,274 @@
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import { clipboard, commandIn, control, everythingIn, field, gone, MARKUP, see, setHidden } from "./harness/browser";
+import { type Context, test } from "./harness/runner";
+import { until } from "./harness/servers";
+
+const encode = (path: string) => path.split("/").map(encodeURIComponent).join("/");
+const put = (t: Context, name: string, data: object) => t.cluster.write(`secret/data/${encode(name)}`, { data });
+const get = async (t: Context, name: string) => (await t.cluster.read(`secret/data/${encode(name)}`)).data;
+const live = (page: Page) => page.locator(".watch.live").waitFor();
+const confirm = async (page: Page, action: string) => {
+  await control(page.getByRole("dialog"), action).click();
+  await gone(page.getByRole("dialog"));
+};
+
+async function editValue(page: Page, key: string, edit: (text: string) => string): Promise<void> {
+  await control(page, `Reveal and edit ${key}`).click();
+  const value = field(page, `Value of ${key}`);
+  await value.fill(edit(await value.inputValue()));
+}
+
+async function save(page: Page): Promise<void> {
+  await control(page, "Review changes").click();
+  await confirm(page, "Save");
+}
+
+test("secrets: a team member starts from the team's folder, and is offered no changes", { quick: true }, async (t) => {
+  await put(t, "team/deploy/eu/signing-key", { key: "k" });
+  const page = await t.member("");
+  await control(page, "secret/team/").waitFor();
+  await gone(control(page, "secret/"));
+  await t.inspect(page, "secrets-member");
+  // The member has no `scan`, so the search walks the folders.
+  await page.getByRole("searchbox").fill("EU sign");
+  await control(page, "secret/team/deploy/eu/signing-key").waitFor();
+  await page.getByRole("searchbox").fill("");
+  await control(page, "secret/team/").click();
+  await live(page);
+  await gone(control(page, "New secret"));
+  await control(page, "database").click();
+  await control(page, "Copy password").click();
+  await until("the value is copied", async () => (await clipboard(page)) === "team-password");
+  assert.doesNotMatch(await everythingIn(page), /team-password/);
+  await gone(control(page, "Edit").or(control(page, "Delete")));
+  await control(page, "History").click();
+  await control(page, "Version 1").waitFor();
+  await gone(page.getByRole("table").getByRole("button"));
+  // The mount's root cannot be listed, but still leads to the team's folder.
+  await control(page, "secret").click();
+  await control(page, "team/").waitFor();
+  await field(page, "Name").fill("finance/ledger");
+  await t.inspect(page, "folder-denied");
+  await control(page, "Open").click();
+  await see(page, "Your token cannot read this secret");
+});
+
+test("secrets: wildcard and exact rules become starting points", {}, async (t) => {
+  await put(t, "envs/prod/api/key", { a: "b" });
+  const policy = `
+    path "secret/data/finance/ledger" { capabilities = ["read"] }
+    path "secret/data/envs/+/api/*" { capabilities = ["read", "create"] }
+    path "secret/metadata/envs/*" { capabilities = ["list"] }
+    path "secret/data/hidden/*" { capabilities = ["deny"] }`;
+  const page = await t.signIn(await t.cluster.tokenWith("patterns", policy), "secrets");
+  await control(page, "secret/envs/").waitFor();
+  assert.deepEqual(await page.locator("a.name").allTextContents(), ["secret/envs/", "secret/finance/ledger", "cubbyhole/"]);
+  await control(page, "secret/envs/").click();
+  await control(page, "prod/").click();
+  await live(page);
+  await gone(control(page, "New secret"));
+  await control(page, "api/").click();
+  await control(page, "New secret").waitFor();
+});
+
+test("secrets: long numbers, line ends and other JSON survive an edit", { quick: true }, async (t) => {
+  const json = (note: string, pem: string, limit: string) =>
+    String.raw`{"id":12345678901234567890123,"2":1.10,"note":"${note}","pem":"${pem}\r\ntwo\r\n","mixed":"a\r\nb\n\u00e9","port":"5432","__proto__":null,"limits":{"max":9007199254740993,"min":${limit},"on":[true]}}`;
+  await t.cluster.write("secret/data/exact", `{"data":${json("old-note", "one", "1")}}`);
+  const page = await t.admin("secrets/secret/exact?tab=edit");
+  await control(page, "Add field").waitFor();
+  assert.doesNotMatch(await everythingIn(page), /old-note|12345678901/);
+  await editValue(page, "note", () => "new-note");
+  await editValue(page, "pem", (text) => text.replace("one", "uno"));
+  await editValue(page, "limits", (text) => text.replace('"min": 1', '"min": 2e0,'));
+  await see(page, "not valid JSON");
+  assert(await control(page, "Review changes").isDisabled());
+  await field(page, "Value of limits").fill((await field(page, "Value of limits").inputValue()).replace(",,", ","));
+  await t.inspect(page, "secret-editor");
+  await control(page, "Review changes").click();
+  assert.equal(await commandIn(page.getByRole("dialog")), "tenure kv put -cas=1 secret/exact @secret.json");
+  await control(page, "Reveal values").click();
+  await t.inspect(page, "secret-review");
+  await confirm(page, "Save");
+  assert((await t.cluster.send("GET", "secret/data/exact")).includes(json("new-note", "uno", "2e0")));
+  await control(page, "Reveal all").click();
+  await see(page, "12345678901234567890123");
+  await t.inspect(page, "secret");
+});
+
+test("secrets: another person's change appears live, and an edit is merged with it", { quick: true }, async (t) => {
+  await put(t, "shared/app", { host: "one", password: "one" });
+  const page = await t.admin("secrets/secret/shared/");
+  await live(page);
+  await put(t, "shared/added", { a: "b" });
+  await control(page, "added").waitFor();
+  await t.cluster.send("DELETE", "secret/metadata/shared/added");
+  await gone(control(page, "added"));
+  await control(page, "app").click();
+  await control(page, "Reveal host").waitFor();
+  await put(t, "shared/app", { host: "two", password: "one" });
+  await see(page, "Version 2");
+  await control(page, "Edit").click();
+  await editValue(page, "password", () => "mine");
+  await put(t, "shared/app", { host: "three", password: "one" });
+  await see(page, "Someone else saved version 3");
+  assert(await control(page, "Review changes").isDisabled());
+  await t.inspect(page, "secret-conflict");
+  await control(page, "Merge my changes").click();
+  await save(page);
+  assert.deepEqual(await get(t, "shared/app"), { host: "three", password: "mine" });
+});
+
+for (const [mount, type] of [["cas-v2", "kv-v2"], ["cas-v1", "kv"]]) {
+  test(`secrets: a save that has not seen a change does not overwrite it (${type})`, {}, async (t) => {
+    await t.cluster.write(`sys/mounts/${mount}`, { type });
+    const path = type === "kv" ? `${mount}/app` : `${mount}/data/app`;
+    const write = (data: object) => t.cluster.write(path, type === "kv" ? data : { data });
+    await write({ password: "first" });
+    const page = await t.admin("secrets");
+    await page.route("**/tenure.v1.KvService/Watch", (route) => route.abort());
+    for (const name of [`${mount}/`, "app", "Edit"]) await control(page, name).click();
+    await editValue(page, "password", () => "mine");
+    await write({ password: "theirs" });
+    await save(page);
+    await see(page, "You both changed password");
+    assert.match(await t.cluster.send("GET", path), /theirs/);
+    await control(page, "Merge my changes").click();
+    await save(page);
+    assert.match(await t.cluster.send("GET", path), /mine/);
+  });
+}
+
+test("secrets: history shows diffs, and rolls back, deletes, undeletes and destroys", {}, async (t) => {
+  await put(t, "history", { password: "first", region: "eu" });
+  await put(t, "history", { password: "second", region: "eu", pool: 10 });
+  const page = await t.admin("secrets/secret/history?tab=history");
+  await see(page, "Added");
+  assert.doesNotMatch(await everythingIn(page), /first|second/);
+  await control(page, "Reveal values").click();
+  await see(page, "second");
+  await t.inspect(page, "secret-history");
+  await control(page, "Roll back to version 1").click();
+  await see(page.getByRole("dialog"), "Removed");
+  await confirm(page, "Roll back");
+  assert.deepEqual(await get(t, "history"), { password: "first", region: "eu" });
+  await control(page, "Fields").click();
+  await control(page, "Delete").click();
+  await confirm(page, "Delete");
+  await see(page, "Version 3 is deleted");
+  await assert.rejects(get(t, "history"), /404/);
+  await control(page, "Undelete").click();
+  await confirm(page, "Undelete");
+  await control(page, "Reveal password").waitFor();
+  await control(page, "History").click();
+  await control(page, "Destroy version 2").click();
+  await confirm(page, "Destroy");
+  await see(page.getByRole("table", { name: "Versions" }), "Destroyed");
+  await control(page, "Metadata").click();
+  await control(page, "Delete with all versions").click();
+  await field(page, "Type delete to confirm").fill("delete");
+  await confirm(page, "Delete permanently");
+  await assert.rejects(t.cluster.read("secret/metadata/history"), /404/);
+});
+
+test("secrets: markup and special characters stay text in names, values, metadata and errors", {}, async (t) => {
+  const folder = `odd/50% #1? "a" 'b' %2F+&=$(id)`;
+  const name = `${folder}/${MARKUP}`;
+  const page = await t.admin("secrets/secret/?new=1");
+  const create = async () => {
+    await field(page, "Name").fill(name);
+    await field(page, "Key 1").fill(MARKUP);
+    await field(page, `Value of ${MARKUP}`).fill(`value ${MARKUP}`);
+    await control(page, "Create secret").click();
+  };
+  await create();
+  await page.getByRole("heading", { name: MARKUP }).waitFor();
+  assert.deepEqual(await get(t, name), { [MARKUP]: `value ${MARKUP}` });
+  await page.reload();
+  await control(page, "Reveal all").click();
+  await see(page, `value ${MARKUP}`);
+  await t.inspect(page, "secret-markup");
+  await control(page, "CLI").click();
+  assert(t.cluster.shell(await commandIn(page)).includes(`value ${MARKUP}`));
+  await control(page, "Close").click();
+
+  await control(page, "Metadata").click();
+  await control(page, "Edit metadata").click();
+  await field(page, "Custom metadata key 1").fill(MARKUP);
+  await field(page, "Custom metadata value 1").fill(`owner ${MARKUP}`);
+  await confirm(page, "Save");
+  await see(page, `owner ${MARKUP}`);
+  await t.inspect(page, "secret-metadata");
+  await control(page, folder.slice(4)).click();
+  await control(page, MARKUP).waitFor();
+  await control(page, "secret").click();
+  await control(page, "New secret").click();
+  await create();
+  await see(page.getByRole("alert"), `secret/${name} already exists`);
+  await t.inspect(page, "secret-new");
+});
+
+test("secrets: pasted JSON creates a cubbyhole secret", {}, async (t) => {
+  const page = await t.member("secrets/cubbyhole/");
+  await see(page, "This folder has no secrets");
+  await t.inspect(page, "folder-empty");
+  await control(page, "New secret").click();
+  await field(page, "Name").fill("note");
+  await control(page, "Paste JSON").click();
+  await field(page, "JSON object").fill('{ "n": 18446744073709551616, "s": "x" }');
+  await confirm(page, "Add fields");
+  await control(page, "Create secret").click();
+  await control(page, "Reveal n").waitFor();
+  assert.match(await t.cluster.send("GET", "cubbyhole/note", undefined, t.tokens.member), /{"n":18446744073709551616,"s":"x"}/);
+});
+
+test("secrets: two folders are compared", {}, async (t) => {
+  await put(t, "staging/db/main", { host: "staging-db", port: 5432, debug: "1" });
+  await put(t, "production/db/main", { host: "production-db", port: 5432 });
+  await put(t, "staging/flags", { beta: true });
+  for (const folder of ["staging", "production"]) await put(t, `${folder}/smtp`, { host: "mail" });
+  const page = await t.admin("secrets/secret/staging/");
+  await control(page.getByRole("main"), "Compare").click();
+  await field(page, "Right folder").fill("secret/production");
+  await page.keyboard.press("Enter");
+  await see(page, "3 secrets · 1 different · 1 only left · 1 identical");
+  await see(page, "host, debug (only left)");
+  await t.inspect(page, "compare");
+  await field(page, "Hide identical").check();
+  await gone(control(page, "smtp"));
+  await control(page, "db/main").click();
+  await control(page, "Reveal values").waitFor();
+  assert.doesNotMatch(await everythingIn(page), /production-db/);
+  await control(page, "Reveal values").click();
+  await see(page, "production-db");
+});
+
+test("secrets: a hidden tab closes its stream, and catches up", {}, async (t) => {
+  await put(t, "background/first", { a: "b" });
+  const page = await t.admin("secrets/secret/background/");
+  await live(page);
+  const closed = page.waitForEvent("requestfailed", (request) => request.url().endsWith("/Watch"));
+  await setHidden(page, true);
+  await closed;
+  await put(t, "background/second", { a: "b" });
+  await setHidden(page, false);
+  await control(page, "second").waitFor();
+});
+
+test("secrets: an edit and its watch survive the loss of the leader", { cluster: true }, async (t) => {
+  await put(t, "failover", { password: "before" });
+  const leader = await t.cluster.leader();
+  const page = await t.admin("secrets/secret/failover?tab=edit", await t.cluster.standby());
+  const onLeader = await t.admin("secrets/secret/failover", leader);
+  await Promise.all([live(page), live(onLeader)]);
+  await editValue(page, "password", () => "after");
+  await leader.kill();
+  await save(page);
+  await see(page, "Version 2");
+  await see(onLeader, "This node is not responding");
+  await put(t, "failover", { password: "later" });
+  await see(page, "Version 3");
+  await t.cluster.heal();
+  await see(onLeader, "Version 3");
+});
