@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help simulate suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help simulate suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -42,7 +42,7 @@ test: ## the main suite: the demos, units, properties, crash tests, clusters of 
 	.ci/stage build $(CARGO) build --locked --workspace --all-targets
 	.ci/stage soak .ci/isolated tests/soak/run --short $(TENURE)
 	.ci/stage demos .ci/isolated $(MAKE) demo demo-agent
-	for check in $(LINTS) test-features test-doc; do \
+	for check in $(LINTS) test-features test-doc test-console-build; do \
 	  .ci/stage $$check nice -n 19 $(MAKE) $$check || exit; done & \
 	  $(MAKE) test-scripts; status=$$?; wait $$! && exit $$status
 	.ci/stage tests .ci/nextest; status=$$?; .ci/slowest-tests; exit $$status
@@ -53,6 +53,10 @@ test-scripts:
 	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/versions && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage conformance $(CONFORMANCE)
 	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check "$$0" && tests/sdk/services --guides && tests/clients/node/run --lint' $(TENURE)
+	.ci/stage console .ci/console test $(TENURE) --quick
+
+test-console-build:
+	.ci/console check
 
 # A workspace build enables the features of every crate and test, which hides a missing one.
 test-features:
@@ -98,6 +102,9 @@ test-setup:
 
 test-upgrade: build #: S=upgrade rolling upgrades from earlier releases, which it builds, and their clients afterwards
 	tests/upgrade/run $(TENURE) $(RELEASES)
+
+test-console: build test-setup test-console-build #: S=console the web console in Chromium, against a three-node cluster; T=word selects tests
+	.ci/console test $(TENURE) $(T)
 
 test-dist: dist #: S=dist the quick start from the tarball, the Debian package and `cargo install`
 	tests/dist/run $(DIST)
@@ -168,6 +175,12 @@ docs: ## regenerate the generated pages in docs/, and the Go stubs
 	TENURE_WRITE_DOCS=1 tests/guides/versions
 	sdk/go/generate
 
+ui: ## rebuild the web console's bundle in ui/dist, after a change in ui/ or proto/
+	.ci/console build
+
+ui-screenshot: build test-setup
+	.ci/console test $(TENURE) --readme
+
 lint: ## clippy; warnings are errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
@@ -229,6 +242,9 @@ bench-pki: bench-build #: B=pki P-256 certificates issued beside OpenBao, and a 
 
 bench-steady: bench-build #: B=steady ten minutes of full load: fails on a spurious election
 	$(BENCH) steady
+
+bench-console: release test-setup #: B=console the web console with 10,000 secrets and 10,000 tokens: first rows and scrolling
+	.ci/console test $(RELEASE) --benchmark
 
 # Neither has failpoints: the harness, as the bench uses it, is without its default features.
 bench-build:

@@ -45,7 +45,7 @@ async function bundle() {
     bundle: true,
     minify: true,
     format: "esm",
-    target: ["es2022", "chrome123", "firefox120", "safari17.5"],
+    target: ["es2022", "chrome123", "firefox124", "safari17.5"],
     legalComments: "none",
     footer: { js: credits() },
     write: false,

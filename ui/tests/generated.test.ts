@@ -24,6 +24,7 @@ test("forms: a transit engine is enabled, encrypts and decrypts", { quick: true 
   await control(page, "Enable engine").click();
   await page.getByRole("button", { name: /^transit/ }).click();
   await fill(page, { Path: "crypto", "Max lease TTL": "2h" });
+  assert.equal(await commandIn(page), "tenure secrets enable -path=crypto -max-lease-ttl=2h transit");
   await t.inspect(page, "engine-enable");
   await submit(page, "Enable engine");
   await control(page, "New key").click();
@@ -32,7 +33,7 @@ test("forms: a transit engine is enabled, encrypts and decrypts", { quick: true 
   await submit(page, "Create key");
   await tab(page, "Encrypt");
   await fill(page, { Plaintext: "héllo card" });
-  assert.equal(await commandIn(page), "tenure write crypto/encrypt/orders plaintext=@plaintext.txt");
+  assert.equal(await commandIn(page), "tenure write crypto/encrypt/orders plaintext=@plaintext.base64");
   await submit(page, "Encrypt");
   const ciphertext = await copy(page, "ciphertext");
   await t.inspect(page, "transit-encrypt");
@@ -228,6 +229,37 @@ test("forms: a member wraps and unwraps data, and is offered no administration",
   await control(page, "Auth methods").click();
   await control(page, "userpass/").click();
   await see(page, "Your token allows no operations here");
+});
+
+test("forms: editing one field keeps the others, also where a write replaces the object", {}, async (t) => {
+  for (const type of ["database", "aws", "pki", "transit"]) await t.cluster.write(`sys/mounts/edit-${type}`, { type });
+  await t.cluster.write("sys/auth/edit-oidc", { type: "oidc" });
+  await t.cluster.write("edit-pki/root/generate/internal", { common_name: "Root", issuer_name: "root", key_type: "ec" });
+  const connection = { plugin_name: "postgresql-database-plugin", connection_url: "postgresql://{{username}}:{{password}}@127.0.0.1:1/app", username: "a", password: "b", verify_connection: false };
+  const statements = ['CREATE ROLE "{{name}}"\r\n  LOGIN;', "GRANT a, b TO c;"];
+  const cases: [view: string, path: string, created: object | undefined, label: string, text: string, changed: object][] = [
+    ["settings?item=one", "sys/quotas/rate-limit/one", { path: "edit-aws/", rate: 2.5, interval: "90s", block_interval: "5s" }, "Rate", "7.5", { rate: 7.5 }],
+    ["settings?tab=lease-quotas&item=one", "sys/quotas/lease-count/one", { path: "edit-aws/", max_leases: 5 }, "Max leases", "6", { max_leases: 6 }],
+    ["auth/token/?item=one", "auth/token/roles/one", { allowed_policies: ["team"], orphan: true, renewable: false }, "Token period", "1h", { token_period: 3600 }],
+    ["auth/edit-oidc/?item=one", "auth/edit-oidc/role/one", { user_claim: "sub", allowed_redirect_uris: ["http://127.0.0.1/"], bound_claims: { a: ["b", "c"] } }, "Groups claim", "teams", { groups_claim: "teams" }],
+    ["engines/edit-database/?tab=connections&item=one", "edit-database/config/one", connection, "Allowed roles 1", "one", { allowed_roles: ["one"] }],
+    ["engines/edit-database/?item=one", "edit-database/roles/one", { db_name: "one", creation_statements: statements }, "Max TTL", "2h", { max_ttl: 7200 }],
+    ["engines/edit-aws/?tab=configuration", "edit-aws/config/lease", { lease: "1h", lease_max: "3h" }, "Lease", "2h", { lease: "2h0m0s" }],
+    ["engines/edit-pki/?tab=issuers&item=default", "edit-pki/issuer/default", undefined, "Issuer name", "renamed", { issuer_name: "renamed" }],
+    ["engines/edit-transit/?item=one", "edit-transit/keys/one", { exportable: true }, "Auto rotate period", "48h", { auto_rotate_period: 172800 }],
+  ];
+  const page = await t.admin("tools");
+  for (const [view, path, created, label, text, changed] of cases) {
+    if (created) await t.cluster.write(path, created);
+    const before = await t.cluster.read(path);
+    await page.goto(`${t.cluster.nodes[0].url}/ui/${view}`);
+    await control(page, "Edit").or(control(page, "Edit Leases")).click();
+    await fill(page, { [label]: text });
+    await submit(page, "Save");
+    await page.locator(".toast").or(page.getByRole("alert")).first().waitFor();
+    assert.deepEqual(await page.getByRole("alert").allTextContents(), [], path);
+    assert.deepEqual(await t.cluster.read(path), { ...before, ...changed }, path);
+  }
 });
 
 test("forms: every tab of every backend opens", {}, async (t) => {

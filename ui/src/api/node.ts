@@ -19,11 +19,20 @@ export interface SealStatus {
 export const node = new Store<{ seal?: SealStatus; unreachable: boolean }>({ unreachable: false });
 
 let latestRequest = 0;
+let clockOffset = 0;
+
+/** Returns the node's time in milliseconds, to about a second. The browser's clock may be wrong. */
+export const nodeTime = () => Date.now() + clockOffset;
+
+function parse(response: Response): Promise<SealStatus> | undefined {
+  clockOffset = Date.parse(response.headers.get("Date") ?? "") - Date.now() || 0;
+  return response.ok ? (response.json() as Promise<SealStatus>) : undefined;
+}
 
 export async function refreshNode(): Promise<void> {
   const request = ++latestRequest;
   const seal = await fetch("/v1/sys/seal-status", { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MILLISECONDS) })
-    .then((response) => (response.ok ? (response.json() as Promise<SealStatus>) : undefined))
+    .then(parse)
     .catch(() => undefined);
   if (seal && request !== latestRequest && node.value.seal) return;
   const next = { seal: seal ?? node.value.seal, unreachable: !seal };

@@ -4,6 +4,8 @@ import { type ApiError, toApiError } from "../api/errors";
 import { sleep, visible } from "./async";
 import { Store, useStore } from "./store";
 
+const RETRY_MILLISECONDS = 5000;
+
 export interface Loaded<T> {
   /** Undefined until the first load succeeds. A reload keeps the previous data meanwhile. */
   data?: T;
@@ -12,7 +14,10 @@ export interface Loaded<T> {
   reload: () => void;
 }
 
-/** Calls `load` now and when `inputs` change. Never returns data that belongs to earlier inputs. */
+/**
+ * Calls `load` now and when `inputs` change, and again after a transient error.
+ * Never returns data that belongs to earlier inputs.
+ */
 export function useLoad<T>(load: (signal: AbortSignal) => Promise<T>, inputs: unknown[]): Loaded<T> {
   const latest = useRef(load);
   latest.current = load;
@@ -20,6 +25,8 @@ export function useLoad<T>(load: (signal: AbortSignal) => Promise<T>, inputs: un
     const controller = new AbortController();
     const state = new Store<Omit<Loaded<T>, "reload">>({});
     let requested = 0;
+    let retry: ReturnType<typeof setTimeout> | undefined;
+    const reload = (): void => void (requested++ === 0 && run());
     const run = async () => {
       while (requested > 0 && !controller.signal.aborted) {
         requested = 1;
@@ -28,11 +35,13 @@ export function useLoad<T>(load: (signal: AbortSignal) => Promise<T>, inputs: un
         } catch (cause) {
           const error = toApiError(cause);
           state.set({ error, data: error.transient ? state.value.data : undefined });
+          clearTimeout(retry);
+          if (error.transient) retry = setTimeout(reload, RETRY_MILLISECONDS);
         }
         requested -= 1;
       }
     };
-    return { controller, state, reload: () => void (requested++ === 0 && run()) };
+    return { controller, state, reload };
   }, inputs);
   useLayoutEffect(() => {
     loader.reload();

@@ -2,8 +2,9 @@
 import { useMemo, useState } from "preact/hooks";
 import { ApiError, orElse } from "../../api/errors";
 import { list, read } from "../../api/http";
-import { Button, Form, SearchBox, TextField } from "../../components/controls";
-import { Card, Page } from "../../components/page";
+import { Button, SearchBox } from "../../components/controls";
+import { OpenByName } from "../../components/open-by-name";
+import { Page } from "../../components/page";
 import { Async, Empty, Loading, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import { toast } from "../../components/toast";
@@ -44,6 +45,7 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
   const [created, setCreated] = useState<{ outcome: Outcome; name: string }>();
   // Most endpoints create or update, and this form must not overwrite.
   const check = async ([name]: string[]) => {
+    if (name?.includes("/")) throw new ApiError("invalid", "The name cannot contain a slash.");
     const existing = name !== undefined && (await orElse(read(backend.prefix + collection.item.replace("*", () => name)), undefined, "not-found", "denied", "invalid"));
     if (existing) throw new ApiError("invalid", `The ${collection.noun} ${name} already exists.`);
   };
@@ -78,18 +80,6 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
         )}
       </div>
     </Page>
-  );
-}
-
-function OpenByName({ tab, collection }: Props) {
-  const [name, setName] = useState("");
-  return (
-    <Card title={`Your token cannot list ${collection.title.toLowerCase()}`}>
-      <Form onSubmit={() => navigate(tab.link({ item: name }))}>
-        <TextField label="Name" hint="You can still open one whose name you know." value={name} onInput={setName} required />
-        <div class="row"><Button submit>Open</Button></div>
-      </Form>
-    </Card>
   );
 }
 
@@ -142,7 +132,7 @@ export function ItemList(props: Props) {
         {listing.data ? <SearchBox label={`Filter ${collection.title.toLowerCase()}`} value={search} onInput={(q) => setQuery({ q })} /> : <span />}
         <div class="row">{actions}</div>
       </div>
-      {allowed.ready ? <Async state={listing}>{(data) => (data ? table : <OpenByName {...props} />)}</Async> : <Loading />}
+      {allowed.ready ? <Async state={listing}>{(data) => (data ? table : <OpenByName what={collection.title.toLowerCase()} link={(item) => link({ item })} />)}</Async> : <Loading />}
     </>
   );
   return <>{tab.frame(content, lister && commandFor(lister, backend.path(lister)))}</>;

@@ -23,6 +23,8 @@ export function label(name: string): string {
 
 export const isSensitive = (field: FieldSpec) => field["x-tenure-sensitive"] === true;
 
+const takesBase64 = (field: FieldSpec) => /^(plaintext|input|context|associated_data)$/.test(field.name) && /base64/i.test(field.description ?? "");
+
 /** Formats seconds exactly, such as "1h30m". */
 export function durationText(seconds: number): string {
   const parts = [[Math.floor(seconds / 3600), "h"], [Math.floor(seconds / 60) % 60, "m"], [seconds % 60, "s"]] as const;
@@ -41,7 +43,7 @@ export function toControl(field: FieldSpec, value: unknown): Control {
     return { kind: "pairs", value: Object.entries(isObject(value) ? value : {}).map(([key, each]) => [key, plainText(each)]) };
   }
   if (field.type === "object" || field.type === "array") return { kind: "json", value: value === undefined || value === null ? "" : stringifyJson(value, 2) };
-  if (/^(plaintext|input|context|associated_data)$/.test(field.name) && /base64/i.test(field.description ?? "")) return { kind: "base64", value: "", encoded: false };
+  if (takesBase64(field)) return { kind: "base64", value: "", encoded: false };
   return { kind: "text", value: field.format === "duration" && typeof value === "number" ? durationText(value) : plainText(value) };
 }
 
@@ -99,7 +101,7 @@ export function commandFor({ method, freeform }: Operation, path: string, entrie
   const operands = [
     ...(piped.length > 0 ? ["-"] : []),
     ...open.filter(fitsArgument).map(([{ name }, value]) => `${name}=${plainText(value)}`),
-    ...secrets.map(([{ name }]) => `${name}=@${name}.txt`),
+    ...secrets.map(([field]) => `${field.name}=@${field.name}.${takesBase64(field) ? "base64" : "txt"}`),
   ];
   const command = cli(subcommand, { ...flags, force: method !== "GET" && operands.length === 0 }, path, ...operands);
   return piped.length > 0 ? `printf %s ${quote(stringifyJson(toBody(piped)))} | ${command}` : command;

@@ -9,13 +9,15 @@ import { Page } from "../../components/page";
 import { Async, Empty } from "../../components/states";
 import { Table } from "../../components/table";
 import { toast } from "../../components/toast";
-import { cli } from "../../lib/command";
+import { cli, type Flags } from "../../lib/command";
 import { matcher } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
+import { isObject } from "../../lib/json";
 import { href, navigate, type Route, setQuery } from "../../lib/router";
 import { useAllowed } from "./access";
 import { BackendView } from "./backend-view";
 import { reportWarnings } from "./collection";
+import { type Entry, plainText } from "./field-values";
 import { OperationForm, type Outcome } from "./operation-form";
 import { SettingCard } from "./settings";
 import { Backend } from "./backend";
@@ -88,6 +90,16 @@ async function loadMounts(kind: MountKind, signal: AbortSignal): Promise<Mount[]
   return mounts.filter(({ type }) => !SYSTEM_TYPES.includes(type));
 }
 
+/** The CLI has a flag for each field of a mount. */
+function enableFlags(entries: Entry[]): Flags {
+  const flag = (value: unknown) => {
+    if (isObject(value)) return Object.entries(value).map((pair) => pair.join("="));
+    return Array.isArray(value) ? value.map(plainText) : typeof value === "boolean" ? value : plainText(value);
+  };
+  const named = entries.filter(([{ name }]) => name !== "type");
+  return Object.fromEntries(named.map(([{ name }, value]) => [name.replace("config.", "").replaceAll("_", "-"), flag(value)]));
+}
+
 function Enable({ kind, route, system }: Context) {
   const type = route.query.get("type") ?? "";
   const operation = system.find("POST", `${kind.table}/{}`);
@@ -117,6 +129,7 @@ function Enable({ kind, route, system }: Context) {
             fixed={{ type }}
             submit={`Enable ${kind.noun}`}
             cancel={href(kind.section)}
+            command={([path], entries) => cli(`${kind.subcommand} enable`, { path, ...enableFlags(entries) }, type)}
             onDone={done}
           />
         </div>

@@ -45,6 +45,8 @@ interface Props {
   cancel?: string;
   /** Runs before the request, and throws to prevent it. */
   check?: (parameters: string[]) => Promise<void>;
+  /** Returns a CLI command that is more specific than `tenure write`. */
+  command?: (parameters: string[], entries: Entry[]) => string;
   onStart?: () => void;
   onDone: (outcome: Outcome) => void;
   children?: ComponentChildren;
@@ -100,7 +102,7 @@ export function OperationForm(props: Props) {
   const command = () => {
     const shown = backend.path(operation, operation.parameters.map((name, index) => values[index] || name.toUpperCase()));
     try {
-      return commandFor(operation, shown, entries(), { "wrap-ttl": wrapTtl });
+      return props.command?.(values, entries()) ?? commandFor(operation, shown, entries(), { "wrap-ttl": wrapTtl });
     } catch {
       return commandFor({ ...operation, freeform: true }, shown); // A JSON field is incomplete.
     }

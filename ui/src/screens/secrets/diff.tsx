@@ -15,7 +15,7 @@ function Lines({ source, other, tone }: { source: string; other?: string; tone: 
   return (
     <code translate={false}>
       {text(source).split("\n").map((line, index) => (
-        <span key={index} class={shared.has(line) ? "line" : `line marked ${tone}`}>{line.replaceAll("\r", "␍") || " "}</span>
+        <span key={index} class={shared.has(line) ? "line" : `line marked ${tone}`}>{line.replaceAll("\r", "\\r") || " "}</span>
       ))}
     </code>
   );

@@ -1,5 +1,5 @@
 // The rows of the secret editor, and its JSON import.
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Button, Form, PRIVATE_INPUT, TextField } from "../../components/controls";
 import { Dialog } from "../../components/dialog";
 import { Mask } from "../../components/values";
@@ -10,6 +10,8 @@ const MAX_TEXTAREA_ROWS = 14;
 
 function Row({ draft, number, problem, onChange }: { draft: Draft; number: number; problem?: string; onChange: (draft?: Draft) => void }) {
   const name = draft.key || `field ${number}`;
+  const textarea = useRef<HTMLTextAreaElement>(null);
+  useLayoutEffect(() => void (draft.source !== undefined && textarea.current?.focus()), [draft.revealed]);
   const edit = (changes: Partial<Draft>) => onChange({ ...draft, ...changes, source: undefined });
   return (
     <div class="draft">
@@ -17,6 +19,7 @@ function Row({ draft, number, problem, onChange }: { draft: Draft; number: numbe
       {draft.revealed ? (
         <textarea
           {...PRIVATE_INPUT}
+          ref={textarea}
           placeholder="Value"
           aria-label={`Value of ${name}`}
           aria-invalid={Boolean(problem)}
@@ -25,7 +28,7 @@ function Row({ draft, number, problem, onChange }: { draft: Draft; number: numbe
           onInput={(event) => edit({ text: event.currentTarget.value })}
         />
       ) : (
-        <div class="concealed"><Mask /></div>
+        <div class="concealed" onClick={() => onChange({ ...draft, revealed: true })}><Mask /></div>
       )}
       <div class="input-row">
         <select aria-label={`Format of ${name}`} value={draft.format} onChange={(event) => edit({ format: event.currentTarget.value as Draft["format"] })}>

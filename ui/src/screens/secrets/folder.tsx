@@ -3,8 +3,9 @@ import { timestampMs } from "@bufbuild/protobuf/wkt";
 import { useMemo, useState } from "preact/hooks";
 import { list } from "../../api/http";
 import { ANY, useReach } from "../../api/rules";
-import { Badge, Button, Form, SearchBox, TextField } from "../../components/controls";
-import { Card, Page } from "../../components/page";
+import { Badge, Button, SearchBox } from "../../components/controls";
+import { OpenByName } from "../../components/open-by-name";
+import { Page } from "../../components/page";
 import { Async, Empty, LiveBadge } from "../../components/states";
 import { Table } from "../../components/table";
 import { Time } from "../../components/values";
@@ -12,7 +13,7 @@ import { type KvEvent, KvOperation } from "../../gen/tenure/v1/kv_watch_pb";
 import { cli } from "../../lib/command";
 import { compareText, plural } from "../../lib/format";
 import { useLoad, useThrottled } from "../../lib/hooks";
-import { href, navigate, setQuery } from "../../lib/router";
+import { href, setQuery } from "../../lib/router";
 import type { KvPath, Metadata } from "./kv";
 import { firstSegment, type Grant, listReachable } from "./reach";
 import { PathLink, SearchResults } from "./search";
@@ -34,18 +35,6 @@ function applyEvent(status: Status | undefined, event: KvEvent, direct: boolean)
   if (!direct || !event.latest) return { ...status, changedAt: changedAt ?? status?.changedAt };
   const deleted = event.deleted || event.operation === KvOperation.DELETE || event.operation === KvOperation.DESTROY;
   return { version: Number(event.version), deleted, changedAt };
-}
-
-function OpenByName({ folder }: { folder: KvPath }) {
-  const [name, setName] = useState("");
-  return (
-    <Card title="Your token cannot list this folder">
-      <Form onSubmit={() => navigate(folder.child(name).href())}>
-        <TextField label="Name" hint="You can still open a secret whose name you know." value={name} onInput={setName} required />
-        <div class="row"><Button submit>Open</Button></div>
-      </Form>
-    </Card>
-  );
 }
 
 export function Folder({ path, grants, search }: { path: KvPath; grants: Grant[]; search: string }) {
@@ -109,7 +98,7 @@ export function Folder({ path, grants, search }: { path: KvPath; grants: Grant[]
         <SearchResults roots={[path]} grants={grants} search={search} base={path.full} />
       ) : (
         <Async state={listing}>
-          {({ names, denied }) => <>{(!denied || names.length > 0) && table(names)}{denied && <OpenByName folder={path} />}</>}
+          {({ names, denied }) => <>{(!denied || names.length > 0) && table(names)}{denied && <OpenByName what="this folder" link={(name) => path.child(name).href()} />}</>}
         </Async>
       )}
     </Page>

@@ -64,8 +64,8 @@ export function History({ path, metadata, query, can, start }: Props) {
         {!row.destroyed && isDeleted(row) && can(path.api("undelete"), "update") && (
           <Button variant="quiet" label={`Undelete version ${version}`} onClick={() => start({ kind: "undelete", version })}>Undelete</Button>
         )}
-        {isReadable(row) && can(path.api("delete"), "update") && <Button variant="quiet" icon="trash" label={`Delete version ${version}`} onClick={() => start({ kind: "delete", version })} />}
-        {!row.destroyed && can(path.api("destroy"), "update") && <Button variant="quiet" icon="close" label={`Destroy version ${version}`} onClick={() => start({ kind: "destroy", version })} />}
+        {isReadable(row) && can(path.api("delete"), "update") && <Button variant="quiet" label={`Delete version ${version}`} onClick={() => start({ kind: "delete", version })}>Delete</Button>}
+        {!row.destroyed && can(path.api("destroy"), "update") && <Button variant="quiet" label={`Destroy version ${version}`} onClick={() => start({ kind: "destroy", version })}>Destroy</Button>}
       </>
     );
   };
@@ -76,10 +76,10 @@ export function History({ path, metadata, query, can, start }: Props) {
         rows={versions}
         rowKey={({ version }) => String(version)}
         columns={[
-          { title: "Version", cell: ({ version }) => (readable.includes(version) ? <a class="name" href={path.href({ version })}>Version {version}</a> : <span class="muted">Version {version}</span>) },
-          { title: "State", cell: (row) => <State version={row} current={row.version === metadata.current_version} /> },
+          { title: "Version", cell: (row) => (readable.includes(row.version) ? <a class="name" href={path.href({ version: row.version })}>Version {row.version}</a> : <span class={isReadable(row) ? "" : "muted struck"}>Version {row.version}</span>) },
+          { title: "State", optional: true, cell: (row) => <State version={row} current={row.version === metadata.current_version} /> },
           { title: "Created", optional: true, cell: (row) => <span class="muted"><Time value={row.created_time} /></span> },
-          { title: "Actions", width: "152px", actions: true, cell: actions },
+          { title: "Actions", width: "226px", actions: true, cell: actions },
         ]}
         empty={<Empty icon="clock" title="This secret has no versions yet" />}
       />

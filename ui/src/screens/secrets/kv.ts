@@ -2,6 +2,7 @@
 import { ApiError } from "../../api/errors";
 import { list, read, send, write } from "../../api/http";
 import type { Mount } from "../../api/mounts";
+import { nodeTime } from "../../api/node";
 import { joinObject, parseJson, splitObject } from "../../lib/json";
 import { href, type Query } from "../../lib/router";
 import { diffFields, type Fields } from "./fields";
@@ -93,7 +94,7 @@ export interface Secret {
   info?: VersionInfo;
 }
 
-export const isDeleted = (info: VersionInfo) => info.deletion_time !== "" && Date.parse(info.deletion_time) <= Date.now() + 2000;
+export const isDeleted = (info: VersionInfo) => info.deletion_time !== "" && Date.parse(info.deletion_time) <= nodeTime() + 2000;
 
 function member(json: string | undefined, key: string): string | undefined {
   const source = json?.startsWith("{") ? splitObject(json).find(([name]) => name === key)?.[1] : undefined;
