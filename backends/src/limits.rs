@@ -10,6 +10,10 @@ pub const JSON_STRINGS_MAX: usize = 10_000;
 pub const IGNORED_NAMES_MAX: usize = 16;
 /// Maximum number of characters that a warning prints of each name.
 pub const IGNORED_NAME_CHARS_MAX: usize = 64;
+/// The size of kv metadata at which a page of a detailed list ends.
+pub const KV_DETAILS_PAGE_BYTES: usize = 1 << 20;
+/// The number of names that a detailed list reads between two checks of its size.
+pub const KV_DETAILS_STEP_ROWS: usize = 16;
 /// Maximum length of a number in a JSON body. Numbers are preserved as digits, so their length
 /// needs a limit.
 pub const JSON_NUMBER_BYTES_MAX: usize = 256;

@@ -116,7 +116,7 @@ const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
         "disable_mlock",
         Ignored("memory is locked only if RLIMIT_MEMLOCK is unlimited"),
     ),
-    ("ui", Ignored("there is no web UI")),
+    ("ui", Ignored("only servers serve the web console")),
     ("log_file", Ignored(STDERR_LOGS)),
     ("log_rotate_bytes", Ignored(STDERR_LOGS)),
     ("log_rotate_duration", Ignored(STDERR_LOGS)),

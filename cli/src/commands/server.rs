@@ -122,6 +122,9 @@ fn print_dev_banner(ready: &DevReady<'_>, store_token: bool) {
          TENURE_ADDR='{}'\n\nUnseal key: {}\nRoot token: {}\n",
         ready.address, ready.share, ready.root_token
     );
+    if ready.has_console {
+        text += &format!("\nThe web console is at {}/ui/\n", ready.address);
+    }
     if store_token {
         match token_file::store(ready.root_token, &Env::process()) {
             Ok(path) => {

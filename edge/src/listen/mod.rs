@@ -2,6 +2,7 @@
 //! any handler sees it. They make no authorization decisions.
 
 mod accept;
+mod browser;
 mod client_certificate;
 mod conn;
 mod layers;
@@ -20,6 +21,7 @@ use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 pub use accept::DrainOutcome;
+pub use browser::GrpcWebTranslator;
 pub use conn::{ConnInfo, HealthWatchSlot};
 pub use layers::{
     BodyBudget, BoxedService, Deadline, Edge, LimitedStream, OperatorMatcher, RequestId,
@@ -35,6 +37,7 @@ pub use tls::{CertificateValidity, TlsError, TlsReload};
 use crate::config::{ListenAddress, ListenerConfig, ListenerTls, ProxyTrust};
 use crate::limits::EdgeLimits;
 use accept::Acceptor;
+use browser::TranslateGrpcWeb;
 use socket::Socket;
 
 /// An error from opening a listener.
@@ -67,6 +70,7 @@ pub struct ClientListener {
     limits: EdgeLimits,
     proxies: ProxyTrust,
     shedding: Shedding,
+    grpc_web: Option<GrpcWebTranslator>,
 }
 
 impl ClientListener {
@@ -99,6 +103,7 @@ impl ClientListener {
             limits: config.limits.clone(),
             proxies: config.proxies.clone(),
             shedding: Shedding::default(),
+            grpc_web: None,
         })
     }
 
@@ -106,6 +111,12 @@ impl ClientListener {
     #[must_use]
     pub fn with_shedding(self, shedding: Shedding) -> Self {
         Self { shedding, ..self }
+    }
+
+    /// Makes the listener accept same-origin gRPC-Web. Without a translator, it rejects gRPC-Web.
+    #[must_use]
+    pub fn with_grpc_web(self, grpc_web: Option<GrpcWebTranslator>) -> Self {
+        Self { grpc_web, ..self }
     }
 
     /// Returns the bound address, with the actual port.
@@ -123,6 +134,7 @@ impl ClientListener {
             limits,
             proxies: self.proxies.clone(),
             shedding: self.shedding.clone(),
+            grpc_web: self.grpc_web,
         })
     }
 
@@ -157,13 +169,10 @@ pub fn serve_clients(
     edge: Edge,
     stop: CancellationToken,
 ) -> BoxFuture<'static, DrainOutcome> {
+    let forwarded_for = listener.proxies.forwarded_for.as_ref();
+    let stack = stack::client_stack(service, &listener.limits, forwarded_for, &edge);
     let acceptor = Acceptor {
-        service: stack::client_stack(
-            service,
-            &listener.limits,
-            listener.proxies.forwarded_for.as_ref(),
-            &edge,
-        ),
+        service: TranslateGrpcWeb::new(stack, listener.grpc_web),
         socket: listener.socket,
         tls: listener.tls,
         limits: listener.limits,

@@ -7,6 +7,7 @@ use http::{Request, Response};
 use tonic::body::Body;
 use tower::{Service, ServiceBuilder};
 
+use super::browser::GuardBrowsers;
 use super::layers::{
     Admit, AssembleMessages, BoxedService, CatchPanic, Edge, EnforceDeadline, HttpErrors,
     Innermost, LimitMessages, MiddlewareLayer, Observe, ReceiveBody, ResolveClient, ScrubHeaders,
@@ -40,6 +41,8 @@ pub(super) fn client_stack(
         .layer(MiddlewareLayer(ResolveClient(forwarded_for.cloned())))
         // Removes headers that only nodes and proxies may set, before anything else can trust them.
         .layer(MiddlewareLayer(ScrubHeaders))
+        // Keeps other sites' pages from using gRPC-Web or the browser's client certificate.
+        .layer(MiddlewareLayer(GuardBrowsers))
         // Starts the request's deadline.
         .layer(MiddlewareLayer(EnforceDeadline::new(limits)))
         // Enforces the message size limit, before buffering where possible, and the shared memory

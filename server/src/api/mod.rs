@@ -1,6 +1,7 @@
 //! Protocol adapters. Each translates a wire request into a pipeline call, and the result back into
 //! a response. Adapters make no decisions.
 
+pub mod console;
 pub mod grpc;
 pub mod http;
 mod members;

@@ -1,7 +1,8 @@
-//! Serves gRPC and HTTP on one port, choosing the protocol by content type.
+//! Serves gRPC and HTTP on one port, choosing the protocol by content type, and the console's files.
 
 use std::{
     convert::Infallible,
+    future::ready,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -12,7 +13,7 @@ use tenure_edge::listen::Protocol;
 use tonic::{Code, body::Body, service::Routes};
 use tower::Service;
 
-use super::{Services, grpc::GrpcApi, http};
+use super::{Services, console, grpc::GrpcApi, http};
 use crate::{
     audit::{IncomingRequest, response_code},
     config::UnauthenticatedAccess,
@@ -24,6 +25,7 @@ pub struct ApiRouter {
     grpc: GrpcApi,
     http: Arc<Services>,
     unauthenticated_access: UnauthenticatedAccess,
+    serves_console: bool,
 }
 
 impl ApiRouter {
@@ -33,6 +35,7 @@ impl ApiRouter {
         services: Arc<Services>,
         standard_services: Routes,
         unauthenticated_access: UnauthenticatedAccess,
+        serves_console: bool,
     ) -> Self {
         Self {
             http: Arc::clone(&services),
@@ -41,6 +44,7 @@ impl ApiRouter {
                 standard_services,
             },
             unauthenticated_access,
+            serves_console,
         }
     }
 }
@@ -84,6 +88,9 @@ impl ApiRouter {
     ) -> <Self as Service<Request<Body>>>::Future {
         match Protocol::from_request(&request) {
             Protocol::Grpc => Either::Left(self.grpc.call(request)),
+            Protocol::Http if self.serves_console && console::serves(request.uri().path()) => {
+                Either::Right(Box::pin(ready(Ok(console::respond(&request)))))
+            }
             Protocol::Http => {
                 let services = Arc::clone(&self.http);
                 let response = async move { Ok(http::handle_request(services, request).await) };

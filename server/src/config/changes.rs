@@ -16,6 +16,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
         cluster_addr,
         cluster_listen,
         cluster_name,
+        ui,
         default_lease_ttl: _,
         max_lease_ttl: _,
         seal,
@@ -34,6 +35,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
     let listen = old.cluster_listen != *cluster_listen;
     changed.record("listener: cluster_address", listen);
     changed.record("cluster_name", old.cluster_name != *cluster_name);
+    changed.record("ui", old.ui != *ui);
     changed.record("seal", old.seal != *seal);
     changed.record("log_format", old.log.format != *format);
     let prometheus = old.telemetry.prometheus_address != *prometheus_address;

@@ -58,7 +58,7 @@ impl Config {
     }
 
     /// Applies configuration files to a dev server's configuration. They can set TTLs, the cluster
-    /// name, logging, telemetry, audit devices and snapshot schedules.
+    /// name, `ui`, logging, telemetry, audit devices and snapshot schedules.
     ///
     /// # Errors
     /// Fails if a file cannot be read, or sets something that dev mode controls.
@@ -113,6 +113,7 @@ impl Config {
             cluster_addr: host(cluster_listen)?,
             cluster_listen,
             cluster_name: Some("tenure-dev".to_owned()),
+            ui: true,
             default_lease_ttl: defaults::DEFAULT_LEASE_TTL,
             max_lease_ttl: defaults::MAX_LEASE_TTL,
             seal: SealStanzas::default(),

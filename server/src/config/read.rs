@@ -25,6 +25,7 @@ pub(super) struct Draft {
     pub api_addr: Option<Configured<ApiUrl>>,
     pub cluster_addr: Option<Configured<HostPort>>,
     pub cluster_name: Option<Configured<String>>,
+    pub ui: Option<bool>,
     pub default_lease_ttl: Option<Configured<Duration>>,
     pub max_lease_ttl: Option<Configured<Duration>>,
     pub default_max_request_duration: Option<Configured<Duration>>,
@@ -58,6 +59,7 @@ impl Draft {
         overwrite(&mut self.api_addr, later.api_addr);
         overwrite(&mut self.cluster_addr, later.cluster_addr);
         overwrite(&mut self.cluster_name, later.cluster_name);
+        overwrite(&mut self.ui, later.ui);
         overwrite(&mut self.default_lease_ttl, later.default_lease_ttl);
         overwrite(&mut self.max_lease_ttl, later.max_lease_ttl);
         overwrite(
@@ -133,6 +135,7 @@ impl Draft {
             cluster_addr,
             cluster_listen,
             cluster_name: self.cluster_name.map(|setting| setting.value),
+            ui: self.ui.unwrap_or(false),
             default_lease_ttl,
             max_lease_ttl,
             seal: self.seal,
@@ -181,6 +184,7 @@ impl Draft {
             max_lease_ttl,
             audit: self.audit()?,
             cluster_name: setting(self.cluster_name).or(dev.cluster_name),
+            ui: self.ui.unwrap_or(dev.ui),
             log: LogConfig {
                 level: self
                     .log_level
@@ -388,6 +392,7 @@ pub(super) fn read(
     draft.api_addr = top.parse("api_addr", |v| ApiUrl::parse(&as_address(v)?))?;
     draft.cluster_addr = top.parse("cluster_addr", |v| cluster(&as_address(v)?))?;
     draft.cluster_name = top.parse("cluster_name", cluster_name)?;
+    draft.ui = read_ui(&mut top, &mut draft.warnings)?;
     draft.default_lease_ttl = top.lenient_duration("default_lease_ttl")?;
     draft.max_lease_ttl = top.lenient_duration("max_lease_ttl")?;
     draft.default_max_request_duration = top.lenient_duration("default_max_request_duration")?;
@@ -395,6 +400,17 @@ pub(super) fn read(
     draft.log_format = top.parse("log_format", |v| LogFormat::parse(&as_string(v)?))?;
     top.finish(&mut draft.warnings)?;
     Ok(draft)
+}
+
+/// Reads `ui`. Earlier releases accepted any value, so an invalid one must not prevent a start.
+fn read_ui(top: &mut Section, warnings: &mut Vec<String>) -> Result<Option<bool>, ConfigError> {
+    let setting = top.parse("ui", |value| Ok(as_bool(value)))?;
+    Ok(setting.map(|Configured { value, origin }| {
+        value.unwrap_or_else(|problem| {
+            warnings.push(format!("{origin}: ui: {problem}; the console is disabled"));
+            false
+        })
+    }))
 }
 
 fn cluster_name(value: &Value) -> Result<String, String> {

@@ -28,6 +28,8 @@ pub struct Config {
     pub cluster_listen: SocketAddr,
     /// `cluster_name`: a display name, which should be the same on all nodes.
     pub cluster_name: Option<String>,
+    /// `ui`: whether the client listeners serve the web console and gRPC-Web.
+    pub ui: bool,
     /// `default_lease_ttl`: the TTL of tokens and leases that do not request one.
     pub default_lease_ttl: Duration,
     /// `max_lease_ttl`: the maximum TTL of tokens and leases.

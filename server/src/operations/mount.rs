@@ -10,7 +10,7 @@ use tenure_core::{
         self, AttributesChange, LockoutChange, ManageMounts, MountChange, MountInfo, MountKind,
         NewMount,
     },
-    state::{AuditNonHmacKeys, MountAttributes, UserLockout},
+    state::{AuditNonHmacKeys, MountAttributes, MountRecord, UserLockout},
     token::{Permit, authorize},
     types::{MountId, Path, Ttl},
 };
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope, run_blocking},
+    pipeline::{Access, Call, Planned, Scope, UnauthenticatedScope, run_blocking},
     random::SystemRandom,
 };
 
@@ -216,6 +216,20 @@ impl Call for v1::ListMountsRequest {
             mounts: mounts.into_iter().map(mount_to_proto).collect(),
         }))
     }
+
+    fn plan_unauthenticated(
+        &self,
+        scope: &UnauthenticatedScope<'_>,
+    ) -> Option<Result<Planned<Self::Answer>, Error>> {
+        if scope.token.is_some() || self.listing() != v1::MountListing::Visible {
+            return None;
+        }
+        let listed = mount::list_public(scope.context).map(|mounts| {
+            let mounts = mounts.into_iter().map(public_mount_to_proto).collect();
+            Planned::read_only(v1::ListMountsResponse { mounts })
+        });
+        Some(listed.map_err(Error::from))
+    }
 }
 
 impl Call for v1::GetMountRequest {
@@ -346,6 +360,17 @@ fn resolve_backend(
     }
     tenure_backends::check_mount(kind, name, &options)?;
     Ok((name.to_owned(), options))
+}
+
+/// Returns the fields of a mount that an unauthenticated client may see.
+fn public_mount_to_proto(mount: MountRecord) -> v1::MountInfo {
+    v1::MountInfo {
+        path: format!("{}/", mount.path.as_str()),
+        r#type: mount.backend,
+        description: mount.description,
+        options: mount.options,
+        ..v1::MountInfo::default()
+    }
 }
 
 fn mount_to_proto(info: MountInfo) -> v1::MountInfo {

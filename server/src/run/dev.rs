@@ -42,6 +42,8 @@ pub struct DevReady<'a> {
     pub root_token: &'a str,
     /// The only key share, in hex.
     pub share: &'a str,
+    /// Whether the server serves the web console.
+    pub has_console: bool,
 }
 
 /// Initializes and unseals a development server, waits until it is active, and mounts `secret/`.
@@ -85,6 +87,7 @@ pub(super) async fn set_up(
         address: &address,
         root_token: initialized.root_token.expose(),
         share: &share,
+        has_console: config.ui,
     });
     Ok(())
 }

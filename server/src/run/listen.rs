@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tenure_edge::{
     listen::{
-        BodyBudget, BoxedService, ClientListener, Edge, HealthListener, Methods, OperatorMatcher,
-        serve_health,
+        BodyBudget, BoxedService, ClientListener, Edge, GrpcWebTranslator, HealthListener, Methods,
+        OperatorMatcher, serve_health,
     },
     telemetry::{Metrics, MetricsListener, serve_metrics},
 };
@@ -17,7 +17,7 @@ use tonic::service::Routes;
 
 use super::{RunError, client_listener::RunningListener};
 use crate::{
-    api::{ApiRouter, Services, grpc, http},
+    api::{ApiRouter, Services, console, grpc, http},
     config::Config,
     ha::{
         Readiness,
@@ -48,7 +48,12 @@ pub(super) async fn listen(
             .add_descriptors(set)
             .map_err(|error| build_error(&error))?;
     }
-    methods.add_patterns(http::patterns(), http::pattern_of);
+    methods.add(console::ROOT);
+    methods.add_patterns(http::patterns(), |path| match console::serves(path) {
+        true => console::ROOT,
+        false => http::pattern_of(path),
+    });
+    let grpc_web = (config.ui).then_some::<GrpcWebTranslator>(console::translate_grpc_web);
     let edge = Edge {
         metrics: Arc::clone(metrics),
         methods: Arc::new(methods),
@@ -73,7 +78,9 @@ pub(super) async fn listen(
     let mut listeners = Vec::new();
     for listener in &config.listeners {
         let bound = ClientListener::bind(&listener.edge).await?;
-        let bound = bound.with_shedding(readiness.shedding());
+        let bound = bound
+            .with_shedding(readiness.shedding())
+            .with_grpc_web(grpc_web);
         tracing::info!(address = %bound.address(), "listening for client requests");
         let extra_services = grpc::reflection().map_err(|error| build_error(&error))?;
         let extra_services = extra_services.add_service(health.clone().into_server());
@@ -81,6 +88,7 @@ pub(super) async fn listen(
             Arc::clone(services),
             extra_services,
             listener.unauthenticated_access,
+            config.ui,
         );
         let address = listener.edge.address.clone();
         let client = RunningListener::new(address, bound, router, edge.clone(), stop.clone());

@@ -1,6 +1,8 @@
 //! The gRPC API as a whole: input validation, request IDs, typed services and transports.
 
 mod compression;
+mod console;
+mod console_calls;
 mod extreme_values;
 mod field_values;
 mod health;

@@ -195,6 +195,6 @@ fn permission_in_a_mount_allows_looking_it_up() {
             let reason = rejection.as_ref().and_then(|error| error.reason());
             ensure!(reason == Some("PERMISSION_DENIED"), "{reason:?}");
         }
-        api.with_token("").check(("GET", "sys/internal/ui/mounts", "", 403, "")).await.map(drop)
+        api.with_token("").check(("GET", "sys/internal/ui/mounts/kv", "", 403, "")).await.map(drop)
     });
 }

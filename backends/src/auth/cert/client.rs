@@ -78,8 +78,9 @@ impl<'a> Client<'a> {
         let Some((leaf, others)) = request.context.client_certificates.split_first() else {
             return invalid(
                 "the connection has no TLS client certificate; check that the client sends one, \
-                 that an RSA key has at least 2048 bits, that no proxy terminates TLS, and that \
-                 the listener does not set tls_disable_client_certs",
+                 that an RSA key has at least 2048 bits, that no proxy terminates TLS, that \
+                 the listener does not set tls_disable_client_certs, and that the request is \
+                 neither gRPC-Web nor from another site's page",
             );
         };
         if others.len() >= CERT_CHAIN_MAX {

@@ -23,7 +23,7 @@ pub(crate) use v2::V2_WATCH;
 use crate::{
     backend::Reply,
     errors::NOT_FOUND,
-    request::{Request, Scope},
+    request::{Page, Request, Scope},
 };
 
 /// Returns the location of the request's path in the mount's name index.
@@ -45,9 +45,12 @@ fn record_change(
 
 /// Lists one page of the names under a prefix.
 fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let after = request.page.start(NameHash::from_slice)?;
-    let prefix = secret_path(request);
-    let page = prefix.list(request.context.view, after.as_ref(), request.page.limit)?;
+    list_page(&request.scope, request.page)
+}
+
+fn list_page(scope: &Scope<'_>, page: Page<'_>) -> Result<Reply, RequestError> {
+    let after = page.start(NameHash::from_slice)?;
+    let page = secret_path(scope).list(scope.context.view, after.as_ref(), page.limit)?;
     if page.names.is_empty() && after.is_none() {
         return Err(NOT_FOUND);
     }
@@ -62,10 +65,12 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 /// Lists one page of the paths under a prefix, recursively. An empty result is not an error.
 fn scan(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let after = request.page.start(NameChain::from_slice)?;
-    let prefix = secret_path(request);
-    let (view, limit) = (request.context.view, request.page.limit);
-    let page = prefix.walk(view, &after.unwrap_or_default(), limit)?;
+    scan_page(&request.scope, request.page)
+}
+
+fn scan_page(scope: &Scope<'_>, page: Page<'_>) -> Result<Reply, RequestError> {
+    let after = page.start(NameChain::from_slice)?.unwrap_or_default();
+    let page = secret_path(scope).walk(scope.context.view, &after, page.limit)?;
     Ok(Reply {
         keys: page.paths,
         next_page: hex::encode(page.next.as_bytes()),

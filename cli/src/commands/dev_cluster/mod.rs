@@ -185,6 +185,9 @@ fn banner(nodes: &[Node], directory: &Path, keys: &InitKeys, options: &Options) 
         keys.root_token.expose(),
         directory.display(),
     );
+    if let Some(url) = urls.first() {
+        text += &format!("The web console is at {url}/ui/\n");
+    }
     if options.store_token {
         text += &match token_file::store(keys.root_token.expose(), &Env::process()) {
             Ok(path) => format!("The root token is in {}.\n", path.display()),

@@ -80,6 +80,7 @@ fn node_config_json(
     });
     let config = serde_json::json!({
         "cluster_name": "tenure-dev",
+        "ui": true,
         "api_addr": format!("http://{}", addresses.api),
         "cluster_addr": format!("https://{}", addresses.peer),
         "listener": {"tcp": {"address": addresses.api, "cluster_address": addresses.peer, "tls_disable": true}},

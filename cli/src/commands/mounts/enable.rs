@@ -87,7 +87,7 @@ pub(crate) struct EnableArgs {
     #[arg(long)]
     pub(super) force_no_cache: bool,
 
-    /// Store Vault's listing_visibility setting, which has no effect
+    /// Set whether the mount is listed without a token, as on the console's sign-in page
     #[arg(long, value_name = "VISIBILITY", value_parser = ["hidden", "unauth"])]
     pub(super) listing_visibility: Option<String>,
 

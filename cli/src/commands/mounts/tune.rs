@@ -78,7 +78,7 @@ pub(crate) struct TuneArgs {
     #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub(super) external_entropy_access: Option<bool>,
 
-    /// Store Vault's listing_visibility setting, which has no effect
+    /// Set whether the mount is listed without a token, as on the console's sign-in page
     #[arg(long, value_name = "VISIBILITY", value_parser = ["hidden", "unauth"])]
     pub(super) listing_visibility: Option<String>,
 

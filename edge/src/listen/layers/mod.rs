@@ -29,7 +29,7 @@ pub use dependencies::{Edge, OperatorMatcher};
 pub(super) use http_errors::HttpErrors;
 pub(super) use message::LimitMessages;
 pub use middleware::BoxedService;
-pub(super) use middleware::{Innermost, MiddlewareLayer, Stack};
+pub(super) use middleware::{Innermost, Middleware, MiddlewareLayer, Next, Stack};
 pub(super) use observe::Observe;
 pub use observe::RequestId;
 pub(super) use receive::ReceiveBody;

@@ -179,11 +179,11 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     }
     if !route::is_api_path(uri.path()) {
         let (status, code) = (StatusCode::NOT_FOUND, Code::NotFound);
-        return Ok(Reply::error(
-            status,
-            code,
-            "unknown path: the API is served under /v1",
-        ));
+        let message = match uri.path().starts_with(super::console::ROOT) {
+            true => "the web console is disabled: set ui = true in the server's configuration",
+            false => "unknown path: the API is served under /v1",
+        };
+        return Ok(Reply::error(status, code, message));
     }
     let query = QueryParams::from_query(uri.query().unwrap_or_default())?;
     let Some(operation) = route::operation(&parts.method, |name| query.is_true(name)) else {

@@ -66,7 +66,7 @@ pub const TOKEN_TYPE: Field = Field::new(
 pub const LISTING_VISIBILITY: Field = Field::new(
     "listing_visibility",
     Text,
-    "`hidden` or `unauth`. It has no effect: listing mounts requires a token.",
+    "`hidden` or `unauth`. With `unauth`, the mount is listed without a token, and the console offers an auth method on its sign-in page.",
 )
 .cleared_by_null()
 .since(ClusterVersion::V2);

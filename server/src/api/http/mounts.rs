@@ -205,7 +205,10 @@ impl HttpCall for v1::ListMountsRequest {
     const ROUTES: &'static [Route] = &[
         read(MOUNTS).with_help("Lists the secrets engines."),
         read(AUTHS).with_help("Lists the auth methods."),
-        read(VISIBLE_MOUNTS).with_help("Lists the mounts that the caller has access to."),
+        read(VISIBLE_MOUNTS).with_help(
+            "Lists the mounts that the caller has access to, and those whose `listing_visibility` \
+             is `unauth`. Without a token, it lists only the latter.",
+        ),
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -222,7 +225,16 @@ impl HttpCall for v1::ListMountsRequest {
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         let (mut secret, mut auth) = (Map::new(), Map::new());
         for mount in response.mounts {
-            let (name, entry) = (mount.path.clone(), mount_json(mount));
+            let name = mount.path.clone();
+            // A listing without a token has only a few fields.
+            let entry = match mount.config {
+                Some(_) => mount_json(mount),
+                None => json!({
+                    field::DESCRIPTION.name: mount.description,
+                    field::OPTIONS.name: mount.options,
+                    field::TYPE.name: mount.r#type,
+                }),
+            };
             match name.strip_prefix("auth/") {
                 Some(method) => auth.insert(method.to_owned(), entry),
                 None => secret.insert(name, entry),

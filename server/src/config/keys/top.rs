@@ -114,6 +114,12 @@ pub const TOP: KeyTable = KeyTable {
             "Display name of the cluster. Use the same value on all nodes.",
         ),
         key(
+            "ui",
+            ValueType::Flag,
+            default_false,
+            "Serve the web console at `/ui/` on every listener. Dev mode serves it by default.",
+        ),
+        key(
             "default_lease_ttl",
             ValueType::Duration(SECOND, CENTURY),
             || format_duration(defaults::DEFAULT_LEASE_TTL),
@@ -139,7 +145,6 @@ pub const TOP: KeyTable = KeyTable {
 
 /// Top-level keys of Vault and OpenBao that Tenure ignores or rejects.
 const UNSUPPORTED_TOP_KEYS: UnsupportedKeys = &[
-    ("ui", Ignored("Tenure has no web UI")),
     (
         "disable_mlock",
         Ignored(

@@ -55,7 +55,6 @@ telemetry {
 max_lease_ttl = "876000h"
 "#,
         warnings: &[
-            "ui: ignored: Tenure has no web UI",
             "disable_mlock: ignored",
             "log_file: ignored",
             "performance_multiplier: ignored",
@@ -119,7 +118,6 @@ seal "shamir" {}
   "ui": true, "default_lease_ttl": "168h", "disable_clustering": "False",
 }"#,
         warnings: &[
-            "ui: ignored",
             "retry_join: the label \"fifth\"",
             "listener \"tcp\": telemetry: ignored",
             "127.0.0.1:8200: tls_disable",

@@ -1,6 +1,7 @@
 //! The cert auth method, logins by certificate and JWT in the agent and the Rust SDK, and
 //! certificates that agents render.
 
+mod browsers;
 mod handshake;
 mod mutual_tls;
 mod revocation;

@@ -39,6 +39,11 @@ const REQUIRED: RequestError = RequestError::new(
 /// Returns a secret's metadata.
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let secret = VersionedSecret::load(request)?.ok_or(NOT_FOUND)?;
+    Ok(Reply::json(to_json(&secret)))
+}
+
+/// Returns a secret's metadata as the text of a JSON object.
+pub(super) fn to_json(secret: &VersionedSecret) -> String {
     let record = &secret.record;
     let versions = record.versions.iter();
     let versions: Map<_, _> = versions
@@ -57,7 +62,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         "updated_time": time(record.updated),
         "versions": versions,
     });
-    Ok(Reply::json(data.to_string()))
+    data.to_string()
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {

@@ -6,6 +6,7 @@
 
 mod config;
 mod data;
+mod detailed;
 mod metadata;
 mod secret;
 mod versions;
@@ -42,7 +43,7 @@ pub static V2: Backend = Backend::new(
     ErrorKind::NotFound,
     "NOT_A_VERSIONED_PATH",
     "invalid path for kv version 2: it must start with data/, metadata/, subkeys/, \
-         delete/, undelete/, destroy/ or config",
+         detailed-metadata/, delete/, undelete/, destroy/ or config",
 ));
 
 const ENDPOINTS: &[Endpoint] = &[
@@ -180,6 +181,19 @@ const ENDPOINTS: &[Endpoint] = &[
         "metadata/{path...}",
         scan,
         "List the paths of all secrets under a prefix, recursively.",
+    ),
+    Endpoint::new(
+        Verb::List,
+        "detailed-metadata/{path...}",
+        detailed::list,
+        "List the names under a prefix, with each secret's metadata in key_info.",
+    ),
+    Endpoint::new(
+        Verb::Scan,
+        "detailed-metadata/{path...}",
+        detailed::scan,
+        "List the paths of all secrets under a prefix, recursively, with their metadata in \
+         key_info.",
     ),
 ];
 

@@ -42,7 +42,15 @@ enum Origin {
 impl VersionedSecret {
     /// Returns the secret at the request's path, if it exists.
     pub(super) fn load(scope: &Scope<'_>) -> Result<Option<Self>, ReadError> {
-        let (view, key) = (scope.context.view, secret_path(scope).key());
+        Self::load_by_key(scope, secret_path(scope).key())
+    }
+
+    /// Returns the secret with this key, if it exists.
+    pub(super) fn load_by_key(
+        scope: &Scope<'_>,
+        key: SecretKey,
+    ) -> Result<Option<Self>, ReadError> {
+        let view = scope.context.view;
         if let Some(row) = view.get::<KvMetadatas>(&key)? {
             return Ok(Some(Self {
                 key,

@@ -25,6 +25,10 @@ struct EndpointDescription {
     /// The body fields of a write or patch, or else the query parameters.
     fields: &'static [Field],
     requires_token: bool,
+    /// Whether a backend's endpoint needs `sudo`. Routes do not declare this.
+    requires_sudo: bool,
+    /// Whether a backend's write needs `create` for a new object. Routes do not declare this.
+    supports_create: bool,
 }
 
 impl From<&Endpoint> for EndpointDescription {
@@ -45,6 +49,8 @@ impl From<&Endpoint> for EndpointDescription {
                 false => endpoint.fields,
             },
             requires_token: endpoint.caller != EndpointAuth::Unauthenticated,
+            requires_sudo: endpoint.caller == EndpointAuth::Sudo,
+            supports_create: endpoint.exists.is_some(),
         }
     }
 }

@@ -159,6 +159,14 @@ impl Document {
         let path = format!("/{}", pattern.replace("...}", "}"));
         let item = self.paths.entry(path).or_insert_with(|| path_item(pattern));
         item[method(endpoint.operation)] = operation;
+        for (key, is_set) in [
+            ("x-vault-createSupported", endpoint.supports_create),
+            ("x-vault-sudo", endpoint.requires_sudo),
+        ] {
+            if is_set {
+                item[key] = true.into();
+            }
+        }
     }
 
     /// Returns a new operation ID, such as `read-secret-data-path`.

@@ -40,6 +40,8 @@ fn describe(pool: &DescriptorPool, entry: &'static RouteEntry) -> EndpointDescri
         summary,
         fields: &entry.fields,
         requires_token: !matches!(entry.handler, Handler::Unauthenticated(_)),
+        requires_sudo: false,
+        supports_create: false,
     }
 }
 

@@ -100,6 +100,9 @@ fn field_schema(field: &Field) -> Value {
             schema[key] = true.into();
         }
     }
+    if !field.public {
+        schema["x-vault-displayAttrs"] = json!({ "sensitive": true });
+    }
     add_cluster_version(&mut schema, field.min_cluster_version);
     schema
 }
