@@ -2,6 +2,7 @@
 
 mod auth;
 mod cache;
+mod grpc_web;
 mod inject;
 mod page;
 mod renewal;

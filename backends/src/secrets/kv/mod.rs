@@ -65,12 +65,10 @@ fn list_page(scope: &Scope<'_>, page: Page<'_>) -> Result<Reply, RequestError> {
 
 /// Lists one page of the paths under a prefix, recursively. An empty result is not an error.
 fn scan(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    scan_page(&request.scope, request.page)
-}
-
-fn scan_page(scope: &Scope<'_>, page: Page<'_>) -> Result<Reply, RequestError> {
-    let after = page.start(NameChain::from_slice)?.unwrap_or_default();
-    let page = secret_path(scope).walk(scope.context.view, &after, page.limit)?;
+    let after = request.page.start(NameChain::from_slice)?;
+    let prefix = secret_path(request);
+    let (view, limit) = (request.context.view, request.page.limit);
+    let page = prefix.walk(view, &after.unwrap_or_default(), limit)?;
     Ok(Reply {
         keys: page.paths,
         next_page: hex::encode(page.next.as_bytes()),

@@ -1,4 +1,4 @@
-//! The `detailed-metadata/` endpoints: lists that include each secret's metadata.
+//! The `detailed-metadata/` endpoint: a list that includes each secret's metadata.
 
 use tenure_core::{names::NamePath, request_error::RequestError};
 
@@ -7,24 +7,12 @@ use crate::{
     backend::Reply,
     limits::{KV_DETAILS_PAGE_BYTES, KV_DETAILS_STEP_ROWS},
     request::{Page, Request, Scope},
-    secrets::kv::{list_page, scan_page},
+    secrets::kv::list_page,
 };
 
-/// Lists one page of the names under a prefix. A directory's details are an empty object.
+/// Lists one page of the names under a prefix. A directory's details are an empty object. The page
+/// is filled in small steps, so that large metadata ends it early.
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    with_details(request, list_page)
-}
-
-/// Lists one page of the paths under a prefix, recursively.
-pub(super) fn scan(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    with_details(request, scan_page)
-}
-
-/// Fills a page in small steps, so that large metadata ends it early.
-fn with_details(
-    request: &Request<'_>,
-    read_names: fn(&Scope<'_>, Page<'_>) -> Result<Reply, RequestError>,
-) -> Result<Reply, RequestError> {
     let mut reply = Reply {
         next_page: request.page.after.to_owned(),
         ..Reply::default()
@@ -36,7 +24,7 @@ fn with_details(
             limit: rows_left.min(KV_DETAILS_STEP_ROWS),
         };
         rows_left -= step.limit;
-        let names = read_names(&request.scope, step)?;
+        let names = list_page(&request.scope, step)?;
         for name in names.keys {
             let details = details(&request.scope, &name)?;
             bytes += details.len();
@@ -50,12 +38,12 @@ fn with_details(
     }
 }
 
-/// Returns the metadata of a listed name, which is relative to the request's path.
+/// Returns the metadata of a name in the request's directory.
 fn details(scope: &Scope<'_>, name: &str) -> Result<String, RequestError> {
     let mut secret = None;
     if !name.ends_with('/') {
         let mut segments: Vec<&str> = scope.segments("path").to_vec();
-        segments.extend(name.split('/'));
+        segments.push(name);
         let path = NamePath::new(scope.context.view.barrier(), scope.mount.id, &segments);
         secret = VersionedSecret::load_by_key(scope, path.key())?;
     }

@@ -188,13 +188,6 @@ const ENDPOINTS: &[Endpoint] = &[
         detailed::list,
         "List the names under a prefix, with each secret's metadata in key_info.",
     ),
-    Endpoint::new(
-        Verb::Scan,
-        "detailed-metadata/{path...}",
-        detailed::scan,
-        "List the paths of all secrets under a prefix, recursively, with their metadata in \
-         key_info.",
-    ),
 ];
 
 pub(crate) static V2_WATCH: WatchSupport = WatchSupport {
