@@ -3,9 +3,13 @@ import type { ComponentType } from "preact";
 import type { Capability } from "../api/capabilities";
 import type { IconName } from "../components/icon";
 import type { Route } from "../lib/router";
+import { Cluster } from "./cluster";
 import { AuthMethods, Engines, Identity, System, Tools } from "./generated";
+import { Leases } from "./leases";
+import { Policies } from "./policies";
 import { Secrets } from "./secrets";
 import { Compare } from "./secrets/compare";
+import { Tokens } from "./tokens";
 
 export interface Screen {
   /** The first segment of the screen's URLs. */
@@ -25,10 +29,14 @@ export const SCREENS: readonly Screen[] = [
   { section: "engines", title: "Engines", group: "Secrets", icon: "engine", component: Engines },
 
   // Access
+  { section: "tokens", title: "Tokens", group: "Access", icon: "token", component: Tokens },
+  { section: "leases", title: "Leases", group: "Access", icon: "clock", component: Leases },
+  { section: "policies", title: "Policies", group: "Access", icon: "policy", component: Policies },
   { section: "auth", title: "Auth methods", group: "Access", icon: "auth", component: AuthMethods },
   { section: "identity", title: "Identity", group: "Access", icon: "user", component: Identity, needs: [["identity/entity/name/", "list"], ["identity/group/name/", "list"]] },
 
   // System
+  { section: "cluster", title: "Cluster", group: "System", icon: "cluster", component: Cluster },
   { section: "tools", title: "Tools", group: "System", icon: "lock", component: Tools },
   {
     section: "settings",

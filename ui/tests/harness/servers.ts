@@ -100,10 +100,13 @@ export class Cluster {
     readonly nodes: [Node, ...Node[]],
   ) {}
 
-  static async dev(binary: string): Promise<Cluster> {
+  /** In `config`, "{directory}" stands for the server's temporary directory. */
+  static async dev(binary: string, config = ""): Promise<Cluster> {
     const [port = 0] = await freePorts(1);
     const options = ["-dev", "-dev-root-token-id=root", "-dev-no-store-token", `-dev-listen-address=127.0.0.1:${port}`];
-    const node = new Node("dev", port, mkdtempSync(join(scratch, "dev-")), [binary, "server", ...options]);
+    const directory = mkdtempSync(join(scratch, "dev-"));
+    writeFileSync(join(directory, "server.hcl"), config.replaceAll("{directory}", directory));
+    const node = new Node("dev", port, directory, [binary, "server", ...options, "-config=server.hcl"]);
     const cluster = new Cluster(binary, [node]);
     await node.start();
     await until("the dev server is ready", () => cluster.read("secret/config"));

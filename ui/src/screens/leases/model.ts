@@ -1,0 +1,124 @@
+// Lists leases, and arranges them by path.
+import { loadCan } from "../../api/capabilities";
+import { localTime, observeClock } from "../../api/clock";
+import { orElse } from "../../api/errors";
+import { client } from "../../api/grpc";
+import { read } from "../../api/http";
+import { LeaseService, type LeaseSummary } from "../../gen/tenure/v1/lease_pb";
+import { compareText } from "../../lib/format";
+import { pages, type Publish } from "../../lib/progressive";
+
+export const MAX_LEASES = 50_000;
+/** The engines that issue no leases. */
+const STATIC_ENGINES = ["cubbyhole", "generic", "identity", "kv", "system", "totp", "transit"];
+
+export const leases = client(LeaseService);
+
+export const listPath = (prefix: string) => `sys/leases/lookup/${prefix && `${prefix}/`}`;
+export const watchPath = (prefix: string) => `sys/leases/watch${prefix && `/${prefix}`}`;
+export const directoryOf = (id: string) => id.slice(0, id.lastIndexOf("/") + 1);
+
+export interface Lease {
+  id: string;
+  /** The accessor of the owning token, unless that is a batch token. */
+  owner: string;
+  ownerName: string;
+  /** By this browser's clock, in milliseconds. */
+  expiresAt?: number;
+  /** Undefined if the lease is known only from an event. */
+  renewable?: boolean;
+  /** Set if the lease is no longer valid. "Revoking" means that its credential still exists. */
+  ending?: "Revoked" | "Expired" | "Revoking";
+}
+
+export interface LeaseList {
+  rows: readonly Lease[];
+  /** The directories in which the leases of all tokens are listed. Elsewhere, only the caller's are. */
+  coverage: readonly string[];
+  /** A watch that starts after this revision misses no change. */
+  revision: bigint;
+  truncated: boolean;
+}
+
+function toLease({ leaseId, ownerAccessor, ownerDisplayName, expireTime, ttl, renewable }: LeaseSummary): Lease {
+  const ending = ttl && !expireTime ? "Revoking" : undefined;
+  return { id: leaseId, owner: ownerAccessor, ownerName: ownerDisplayName, expiresAt: localTime(expireTime), renewable, ending };
+}
+
+/**
+ * Returns the prefixes to list for the leases under `prefix`. The default policy has an exact rule
+ * for the list of all leases, so many administrators have `sudo` only on each mount's leases.
+ */
+async function findScopes(prefix: string, signal: AbortSignal): Promise<{ scopes: string[]; coverage: string[] }> {
+  const can = await loadCan([listPath(prefix)]);
+  if (can(listPath(prefix), "sudo")) return { scopes: [prefix], coverage: [prefix] };
+  if (prefix !== "") return { scopes: [prefix], coverage: [] };
+  const visible = await orElse(read<{ secret: Record<string, { type: string }> }>("sys/internal/ui/mounts", { signal }), undefined, "denied");
+  const mounts = Object.entries(visible?.secret ?? {}).flatMap(([path, { type }]) => (STATIC_ENGINES.includes(type) ? [] : [path.slice(0, -1)]));
+  const canIn = await loadCan(mounts.map(listPath));
+  const listable = mounts.filter((mount) => canIn(listPath(mount), "list"));
+  const scopes = can(listPath(""), "list") || listable.length === 0 ? ["", ...listable] : listable;
+  return { scopes, coverage: listable.filter((mount) => canIn(listPath(mount), "sudo")) };
+}
+
+/** Lists the leases under `prefix` that the caller can see. The prefix has no trailing slash. */
+export async function listLeases(prefix: string, signal: AbortSignal, publish?: Publish<LeaseList>): Promise<LeaseList> {
+  const { scopes, coverage } = await findScopes(prefix, signal);
+  const found = new Map<string, Lease>();
+  let revision = 0n;
+  const result = (truncated = false) => ({ rows: [...found.values()], coverage, revision, truncated });
+  for (const scope of scopes) {
+    for await (const page of pages((position) => leases.listLeases({ prefix: scope, ...position }, { signal }))) {
+      revision ||= page.revision;
+      observeClock(page.leases);
+      for (const lease of page.leases) found.set(lease.leaseId, toLease(lease));
+      if (page.nextPageToken === "") break;
+      if (found.size >= MAX_LEASES) return result(true);
+      if (found.size > 0) publish?.(result);
+    }
+  }
+  return result();
+}
+
+/** A lease, or a directory of leases. */
+export interface LeaseNode {
+  /** A lease's ID, or a directory's path with its trailing slash. */
+  path: string;
+  name: string;
+  lease?: Lease;
+  children: LeaseNode[];
+  /** The number of valid leases in a directory. */
+  count: number;
+}
+
+/** Merges each directory that contains only one directory with it, and sorts the rest: directories by name, then leases by expiry. */
+function tidy(node: LeaseNode): LeaseNode {
+  const [only, second] = node.children;
+  if (only && !only.lease && !second) return tidy({ ...only, name: node.name + only.name });
+  return { ...node, children: arrange(node.children) };
+}
+
+function arrange(nodes: readonly LeaseNode[]): LeaseNode[] {
+  const rank = ({ lease }: LeaseNode) => (lease ? (lease.expiresAt ?? Number.MAX_VALUE) : 0);
+  return nodes.map((node) => (node.lease ? node : tidy(node))).sort((left, right) => rank(left) - rank(right) || compareText(left.name, right.name));
+}
+
+export function buildTree(rows: Iterable<Lease>): LeaseNode[] {
+  const root: LeaseNode = { path: "", name: "", children: [], count: 0 };
+  const directories = new Map<string, LeaseNode>();
+  for (const lease of rows) {
+    let parent = root;
+    for (const segment of lease.id.split("/").slice(0, -1)) {
+      const path = `${parent.path}${segment}/`;
+      let directory = directories.get(path);
+      if (!directory) {
+        directories.set(path, (directory = { path, name: `${segment}/`, children: [], count: 0 }));
+        parent.children.push(directory);
+      }
+      if (!lease.ending) directory.count += 1;
+      parent = directory;
+    }
+    parent.children.push({ path: lease.id, name: lease.id.slice(parent.path.length), lease, children: [], count: 0 });
+  }
+  return arrange(root.children);
+}

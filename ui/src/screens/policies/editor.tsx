@@ -1,0 +1,148 @@
+// Creates, edits and deletes a policy. The server checks the text as it is typed.
+import { useId, useRef, useState } from "preact/hooks";
+import { useCan } from "../../api/capabilities";
+import { ApiError, orElse } from "../../api/errors";
+import { Badge, Button, Checkbox, TextField } from "../../components/controls";
+import { ConfirmDialog } from "../../components/dialog";
+import { Page } from "../../components/page";
+import { Async, Empty, Notice } from "../../components/states";
+import { toast } from "../../components/toast";
+import type { PolicyDiagnostic } from "../../gen/tenure/v1/policy_pb";
+import { cli } from "../../lib/command";
+import { useLoad } from "../../lib/hooks";
+import { href, navigate, useUnsavedWarning } from "../../lib/router";
+import { LIST_PATH as TOKEN_LIST_PATH } from "../tokens/model";
+import { type Draft, FIXED_POLICIES, hasSameContent, policies, policyPath, readPolicy } from "./model";
+import { selectLine, Source } from "./source";
+import { DraftTester } from "./tester";
+import { useLoadWhileTyping } from "./typing";
+
+const CRUMBS = [["Policies", href("policies")]] as const;
+const NEW_POLICY: Draft = {
+  name: "",
+  policy: 'path "secret/data/team/*" {\n  capabilities = ["read"]\n}\n\npath "secret/metadata/team/*" {\n  capabilities = ["read", "list"]\n}\n',
+  allowSlashesInIdentityTemplates: false,
+  allowWildcardsInIdentityTemplates: false,
+};
+
+function writeCommand(draft: Draft): string {
+  const flags = {
+    "allow-slashes-in-identity-templates": draft.allowSlashesInIdentityTemplates,
+    "allow-wildcards-in-identity-templates": draft.allowWildcardsInIdentityTemplates,
+  };
+  return cli("policy write", flags, draft.name, "policy.hcl");
+}
+
+/** Policies have no check-and-set, so the stored text is compared just before it is replaced. */
+function SaveDialog({ draft, saved, onSaved, onClose }: { draft: Draft; saved?: Draft; onSaved: () => void; onClose: () => void }) {
+  const [conflict, setConflict] = useState<Draft>();
+  const save = async () => {
+    const stored = await orElse(readPolicy(draft.name), undefined, "not-found", "denied");
+    const expected = conflict ?? saved;
+    if (stored && !(expected && hasSameContent(stored, expected))) {
+      setConflict(stored);
+      throw new ApiError("invalid", saved ? "Someone changed this policy after you opened it. Nothing was saved." : "A policy with this name exists. Nothing was saved.");
+    }
+    const { warnings } = await policies.writePolicy(draft);
+    toast([`Saved ${draft.name}.`, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
+    onSaved();
+  };
+  return (
+    <ConfirmDialog title={`Save ${draft.name}?`} action={conflict ? "Overwrite" : "Save"} danger={conflict !== undefined} command={writeCommand(draft)} run={save} onClose={onClose}>
+      <p>The policy applies at once to every token that has it.</p>
+      {conflict && <textarea aria-label="The stored policy" rows={8} readOnly value={conflict.policy} />}
+    </ConfirmDialog>
+  );
+}
+
+function Diagnostic({ diagnostic: { message, line, column }, tone, onSelect }: { diagnostic: PolicyDiagnostic; tone: "danger" | "warning"; onSelect: (line: number, column?: number) => void }) {
+  return <Notice tone={tone} actions={line !== undefined && <Button onClick={() => onSelect(line, column)}>Go to line {line}</Button>}>{message}</Notice>;
+}
+
+function Editor({ saved, onSaved }: { saved?: Draft; onSaved: (draft: Draft) => void }) {
+  const [draft, setDraft] = useState(saved ?? NEW_POLICY);
+  const [dialog, setDialog] = useState<"save" | "delete">();
+  const [textarea, statusId] = [useRef<HTMLTextAreaElement>(null), useId()];
+  const path = policyPath(saved?.name ?? "");
+  const can = useCan([path, TOKEN_LIST_PATH]);
+  const fixed = FIXED_POLICIES.includes(saved?.name ?? "");
+  const editable = !saved || (!fixed && can(path, "update"));
+  const dirty = !hasSameContent(draft, saved ?? NEW_POLICY);
+  useUnsavedWarning(dirty);
+  // The server rejects a draft with no name, or with the name of a fixed policy.
+  const named = { ...draft, name: (!fixed && draft.name.trim()) || "draft" };
+  const check = useLoadWhileTyping((signal) => policies.checkPolicy(named, { signal }), [draft]);
+  const { error, warnings = [] } = check.data ?? {};
+  const marks = [...warnings.map(({ line }) => ({ line, tone: "warning" as const })), { line: error?.line, tone: "danger" as const }];
+  const select = (line: number, column?: number) => selectLine(textarea.current, line, column);
+  const close = () => setDialog(undefined);
+  const deletePolicy = async () => {
+    await policies.deletePolicy({ name: draft.name });
+    toast(`Deleted ${draft.name}.`);
+    navigate(href("policies"));
+  };
+  return (
+    <Page
+      title={saved?.name ?? "New policy"}
+      crumbs={CRUMBS}
+      badges={saved && dirty ? <Badge tone="warning">Unsaved</Badge> : can.ready && !editable && <Badge>Read-only</Badge>}
+      commands={[saved !== undefined && ["Read the policy", cli("policy read", {}, saved.name)], editable && ["Write it from a file", writeCommand(named)]]}
+      actions={
+        <>
+          {saved && can(TOKEN_LIST_PATH, "sudo") && <Button href={href("tokens", "", { policy: saved.name })}>Tokens</Button>}
+          {saved && !fixed && saved.name !== "default" && can(path, "delete") && <Button icon="trash" onClick={() => setDialog("delete")}>Delete</Button>}
+          {editable && (
+            <Button variant="primary" disabled={(saved ? !dirty : draft.name.trim() === "") || (error !== undefined && !check.stale)} onClick={() => setDialog("save")}>Save</Button>
+          )}
+        </>
+      }
+    >
+      <div class="policy-editor">
+        <div class="stack">
+          {!saved && <TextField label="Name" value={draft.name} onInput={(name) => setDraft({ ...draft, name })} autofocus />}
+          <Source
+            value={draft.policy}
+            onInput={editable ? (policy) => setDraft({ ...draft, policy }) : undefined}
+            marks={marks.flatMap(({ line, tone }) => (line === undefined ? [] : [{ line, tone }]))}
+            describedBy={statusId}
+            textarea={textarea}
+          />
+          <div id={statusId} class="stack">
+            {error && <Diagnostic diagnostic={error} tone="danger" onSelect={select} />}
+            {warnings.slice(0, 20).map((warning) => <Diagnostic key={warning.message} diagnostic={warning} tone="warning" onSelect={select} />)}
+            {check.error && <Notice tone="warning">The policy could not be checked: {check.error.message}</Notice>}
+            {!error && !check.error && <div class="hint" role="status">{check.stale ? "Checking…" : "The policy is valid."}</div>}
+          </div>
+          {editable && draft.policy.includes("{{") && (
+            <>
+              <Checkbox label="Let identity values contain slashes" checked={draft.allowSlashesInIdentityTemplates} onChange={(value) => setDraft({ ...draft, allowSlashesInIdentityTemplates: value })} />
+              <Checkbox label="Let * and + in identity values act as wildcards" checked={draft.allowWildcardsInIdentityTemplates} onChange={(value) => setDraft({ ...draft, allowWildcardsInIdentityTemplates: value })} />
+            </>
+          )}
+        </div>
+        <DraftTester draft={named} saved={fixed ? undefined : saved} onSelectLine={select} />
+      </div>
+      {dialog === "save" && <SaveDialog draft={named} saved={saved} onSaved={() => onSaved(named)} onClose={close} />}
+      {dialog === "delete" && (
+        <ConfirmDialog title={`Delete ${draft.name}?`} action="Delete" danger command={cli("policy delete", {}, draft.name)} run={deletePolicy} onClose={close}>
+          <p>Tokens that have this policy lose its grants at once. Its deny rules also stop applying.</p>
+        </ConfirmDialog>
+      )}
+    </Page>
+  );
+}
+
+export function NewPolicy() {
+  return <Editor onSaved={({ name }) => navigate(href("policies", name.toLowerCase()), { replace: true })} />;
+}
+
+export function EditPolicy({ name }: { name: string }) {
+  const state = useLoad((signal) => readPolicy(name, signal), [name]);
+  const [written, setWritten] = useState<Draft>();
+  if (state.data && state.data.name !== "root") return <Editor saved={written ?? state.data} onSaved={setWritten} />;
+  return (
+    <Page title={name} crumbs={CRUMBS}>
+      <Async state={state}>{() => <Empty icon="policy" title="The root policy allows everything"><p>It has no text, and cannot be changed.</p></Empty>}</Async>
+    </Page>
+  );
+}

@@ -1,0 +1,53 @@
+// Tests paths against the text in the editor, whether or not it is saved.
+import { useState } from "preact/hooks";
+import { useCan } from "../../api/capabilities";
+import { SelectField, TextField } from "../../components/controls";
+import { Card } from "../../components/page";
+import { ErrorNotice } from "../../components/states";
+import type { DecidingRule } from "../../gen/tenure/v1/policy_pb";
+import { Decisions } from "./decisions";
+import { type Draft, hasSameContent, lineOfRule, policies, policyPath, splitNames, splitPaths } from "./model";
+import { useLoadWhileTyping } from "./typing";
+
+const ACCESSOR_PATH = "sys/capabilities-accessor";
+
+export function DraftTester({ draft, saved, onSelectLine }: { draft: Draft; saved?: Draft; onSelectLine: (line: number) => void }) {
+  const can = useCan([ACCESSOR_PATH, policyPath("default")]);
+  const [form, setForm] = useState({ paths: "", mode: "alone", others: "default", accessor: "" });
+  const request = {
+    paths: splitPaths(form.paths),
+    otherPolicies: form.mode === "policies" ? splitNames(form.others) : [],
+    accessor: form.mode === "token" ? form.accessor.trim() : "",
+  };
+  const result = useLoadWhileTyping(async (signal) => {
+    if (request.paths.length === 0) return { after: undefined };
+    const check = (policy: Draft) => policies.checkPolicy({ ...policy, ...request }, { signal });
+    const [after, before] = await Promise.all([check(draft), saved && !hasSameContent(draft, saved) ? check(saved) : undefined]);
+    return { after, before };
+  }, [JSON.stringify([draft, request]), saved]);
+  const { after, before } = result.data ?? {};
+  const modes: [string, string][] = [["alone", "Nothing else"]];
+  if (can(policyPath("default"), "read")) modes.push(["policies", "Other policies"]);
+  if (can(ACCESSOR_PATH, "update")) modes.push(["token", "A token's policies and entity"]);
+  const locate = (rule: DecidingRule) => {
+    const line = rule.path !== "" && rule.policies.includes(draft.name.toLowerCase()) ? lineOfRule(draft.policy, rule.path) : undefined;
+    return line && <button type="button" class="line-link" onClick={() => onSelectLine(line)}>Line {line}</button>;
+  };
+  return (
+    <Card title="Test this text">
+      <TextField label="Paths" hint="One per line. End a path with a slash to test listing it." placeholder="secret/data/team/database" rows={3} value={form.paths} onInput={(paths) => setForm({ ...form, paths })} />
+      <SelectField
+        label="Combined with"
+        hint={form.mode !== "token" && draft.policy.includes("{{") ? "Templated rules apply only when you test with a token." : undefined}
+        options={modes}
+        value={form.mode}
+        onInput={(mode) => setForm({ ...form, mode })}
+      />
+      {form.mode === "policies" && <TextField label="Other policies" hint="Separated by commas." value={form.others} onInput={(others) => setForm({ ...form, others })} />}
+      {form.mode === "token" && <TextField label="Accessor" value={form.accessor} onInput={(accessor) => setForm({ ...form, accessor })} />}
+      <ErrorNotice error={result.error} />
+      {after?.error && <p class="muted">Correct the policy's error to see results.</p>}
+      {after && !after.error && <Decisions entries={after.paths} before={before?.paths} locate={locate} />}
+    </Card>
+  );
+}

@@ -1,0 +1,39 @@
+// The tokens screen: all trees at /ui/tokens, and one token at /ui/tokens/<accessor>.
+import { useState } from "preact/hooks";
+import { useCan } from "../../api/capabilities";
+import { Badge, Button } from "../../components/controls";
+import { Page } from "../../components/page";
+import { Loading } from "../../components/states";
+import { cli } from "../../lib/command";
+import { href, type Route } from "../../lib/router";
+import { CREATE_PATH, CreateToken } from "./create";
+import { TokenDetail } from "./detail";
+import { useLiveTokens } from "./live";
+import { LIST_PATH } from "./model";
+import { TokenTree } from "./tree";
+
+function AllTokens({ policy, canCreate }: { policy?: string; canCreate: boolean }) {
+  const live = useLiveTokens({ policy });
+  const [creating, setCreating] = useState(false);
+  return (
+    <Page
+      title="Tokens"
+      crumbs={policy ? [["All tokens", href("tokens")]] : undefined}
+      badges={policy && <Badge>With the policy {policy}</Badge>}
+      description="A token is valid only as long as its parent is. Batch tokens are not stored, so they are not listed."
+      commands={[policy ? ["List the tokens", cli("token list", { policy })] : ["Print the trees", cli("token tree")]]}
+      actions={canCreate && <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>Create token</Button>}
+    >
+      <TokenTree live={live} />
+      {creating && <CreateToken onClose={() => setCreating(false)} onCreated={live.list.reload} />}
+    </Page>
+  );
+}
+
+export function Tokens({ route }: { route: Route }) {
+  const can = useCan([LIST_PATH, CREATE_PATH]);
+  if (route.path !== "") return <TokenDetail key={route.path} accessor={route.path} />;
+  if (!can.ready) return <Loading />;
+  if (!can(LIST_PATH, "sudo")) return <TokenDetail description="Listing other tokens requires list and sudo on auth/token/accessors." />;
+  return <AllTokens policy={route.query.get("policy") ?? undefined} canCreate={can(CREATE_PATH, "update")} />;
+}

@@ -1,0 +1,90 @@
+// Confirms the revocation of a token, with a preview of the tokens and leases that depend on it.
+import { loadCan } from "../../api/capabilities";
+import { orElse } from "../../api/errors";
+import { endSession } from "../../api/session";
+import { refreshToken, tokenInfo } from "../../api/token";
+import { ConfirmDialog } from "../../components/dialog";
+import { Async, Notice } from "../../components/states";
+import { toast } from "../../components/toast";
+import { cli } from "../../lib/command";
+import { plural } from "../../lib/format";
+import { useLoad } from "../../lib/hooks";
+import { Impact } from "../leases/impact";
+import { directoryOf, type Lease, listLeases } from "../leases/model";
+import { LIST_PATH, listTokens, tokens } from "./model";
+
+export const REVOKE_PATH = "auth/token/revoke-accessor";
+
+/** A revocation of more tokens than this must be confirmed by typing. */
+const TYPED_CONFIRMATION_ABOVE = 10;
+
+interface Target {
+  accessor: string;
+  displayName: string;
+}
+
+interface Preview {
+  tokens: readonly Target[];
+  leases: readonly Lease[];
+  /** Further reasons why the preview is incomplete. */
+  gaps: string[];
+}
+
+async function preview(token: Target, signal: AbortSignal): Promise<Preview> {
+  const can = await loadCan([LIST_PATH]);
+  const [tree, listed] = await Promise.all([
+    can(LIST_PATH, "sudo") ? orElse(listTokens({ ancestor: token.accessor }, signal), undefined, "denied") : undefined,
+    orElse(listLeases("", signal), undefined, "denied"),
+  ]);
+  const ending = tree?.rows ?? [token];
+  const accessors = new Set(ending.map((each) => each.accessor));
+  const gaps = [
+    !tree && "Your token cannot list tokens, so this token's descendants are missing too.",
+    (tree?.truncated || listed?.truncated) && "There are too many tokens or leases to count them all.",
+  ];
+  return { tokens: ending, leases: listed?.rows.filter((lease) => accessors.has(lease.owner)) ?? [], gaps: gaps.filter((gap) => typeof gap === "string") };
+}
+
+export function RevokeToken({ token, onClose, onRevoked }: { token: Target; onClose: () => void; onRevoked: () => void }) {
+  const state = useLoad((signal) => preview(token, signal), [token.accessor]);
+  const own = tokenInfo.value?.accessor;
+  const isOwn = token.accessor === own;
+  const count = state.data?.tokens.length ?? 0;
+  const revoke = async () => {
+    const { warnings } = await (isOwn ? tokens.revokeSelf({}) : tokens.revokeAccessor({ accessor: token.accessor }));
+    if (isOwn) return endSession(["Your token was revoked.", ...warnings].join("\n"));
+    toast([`Revoked ${token.displayName}.`, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
+    onRevoked();
+    // The session's token may have been a descendant.
+    refreshToken();
+  };
+  return (
+    <ConfirmDialog
+      title={`Revoke ${token.displayName}?`}
+      action="Revoke"
+      danger
+      wide
+      command={isOwn ? cli("token revoke", { self: true }) : cli("token revoke", { accessor: token.accessor })}
+      confirmText={count > TYPED_CONFIRMATION_ABOVE ? "revoke" : undefined}
+      disabled={!state.data && !state.error}
+      run={revoke}
+      onClose={onClose}
+    >
+      <Async state={state}>
+        {(found) => (
+          <>
+            <p>This revokes <strong>{plural(count, "token")}</strong> and <strong>{plural(found.leases.length, "lease")}</strong> at once, and cannot be undone.</p>
+            {found.tokens.some((each) => each.accessor === own) && <Notice tone="danger">This includes your own token, so you will be signed out.</Notice>}
+            <div class="grid">
+              <Impact title="Tokens" names={found.tokens.map((each) => each.displayName)} />
+              <Impact title="Leases" names={found.leases.map((lease) => directoryOf(lease.id))} />
+            </div>
+            <Notice>
+              Batch tokens, and leases that your token cannot list, are missing from this preview. They are revoked too if they depend on this token. {found.gaps.join(" ")}
+            </Notice>
+          </>
+        )}
+      </Async>
+    </ConfirmDialog>
+  );
+}

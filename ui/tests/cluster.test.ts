@@ -1,0 +1,118 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import type { Page } from "playwright-core";
+import { parseMetrics, total } from "../src/screens/cluster/metrics";
+import { GENERAL_RUNBOOK, RUNBOOKS } from "../src/screens/cluster/runbooks";
+import { control, field, gone, see } from "./harness/browser";
+import { test } from "./harness/runner";
+import { Cluster, until } from "./harness/servers";
+
+const member = (page: Page, name: string) => page.getByRole("table", { name: "Members" }).getByRole("row").filter({ hasText: name });
+
+async function confirm(page: Page, action: string, typed?: string): Promise<void> {
+  await control(page, action).click();
+  if (typed) await field(page, `Type ${typed} to confirm`).fill(typed);
+  await control(page.getByRole("dialog"), action).click();
+}
+
+test("cluster: every documented problem has a runbook that names an existing section", { quick: true }, () => {
+  const read = (name = "") => readFileSync(`../docs/operations/${name}`, "utf8");
+  const table = read("monitoring.md").split(/^## /m).find((section) => section.startsWith("Problems")) ?? "";
+  assert.deepEqual(Object.keys(RUNBOOKS).sort(), Array.from(table.matchAll(/^\| `(\w+)` \|/gm), ([, kind]) => kind).sort());
+  for (const { page } of [GENERAL_RUNBOOK, ...Object.values(RUNBOOKS)]) {
+    const [file, anchor = ""] = page.split("#");
+    const anchors = Array.from(read(file).matchAll(/^#+ (.*)/gm), ([, title = ""]) => title.toLowerCase().replace(/[^\w -]/g, "").replaceAll(" ", "-"));
+    assert(anchors.includes(anchor), page);
+  }
+});
+
+test("cluster: metrics are added up by label", {}, () => {
+  const metrics = parseMetrics('# TYPE a counter\na_total{name="x} \\"y",code="OK"} 2\na_total{name="z",code="OK"} 1.5\nb 0\n# EOF\n');
+  const totals = [total(metrics, "a_total"), total(metrics, "a_total", { name: 'x} "y' }), total(metrics, "b"), total(metrics, "c")];
+  assert.deepEqual(totals, [3.5, 2, 0, undefined]);
+});
+
+test("cluster: an administrator sees the members and charts, and creates a join token", {}, async (t) => {
+  const page = await t.admin("cluster");
+  await see(member(page, (await t.cluster.leader()).name), "Active");
+  await see(page.locator(".chart").filter({ hasText: "Requests/s" }).locator(".chart-value"), /\d/);
+  await see(page, "No snapshots are scheduled");
+  await t.inspect(page, "cluster");
+
+  await confirm(page, "Create join token");
+  await control(page, "Reveal join token").waitFor();
+});
+
+test("cluster: a member sees the public status, and no operations", {}, async (t) => {
+  const page = await t.member("cluster");
+  await see(page, "Showing the members requires");
+  await see(page, "shamir");
+  await gone(page.getByRole("main").getByRole("button").filter({ hasNotText: "CLI" }));
+  await t.inspect(page, "cluster-member");
+});
+
+test("cluster: open pages follow a leader kill, a lost quorum and the recovery", { cluster: true }, async (t) => {
+  const [leader, standby] = [await t.cluster.leader(), await t.cluster.standby()];
+  const { accessor } = (await t.cluster.write("auth/token/create", { display_name: "bystander", policies: ["default"] })).auth;
+  const tokens = await t.admin("tokens?search=bystander", standby);
+  await see(tokens, /^Live$/);
+  const page = await t.admin("cluster", standby);
+  await see(page, `${leader.name} leads`);
+  await see(page, "survives the loss of 1 voter");
+
+  await leader.kill();
+  await see(member(page, leader.name), "Unreachable");
+  const successor = await t.cluster.leader();
+  await see(member(page, successor.name), "Active");
+  await see(page, "cannot survive the loss of a voter");
+  const problem = page.getByRole("region", { name: "A voter is not responding" }).first();
+  await problem.getByText("Runbook", { exact: true }).click();
+  await see(problem, "Postpone restarts");
+  await t.inspect(page, "cluster-failover");
+  await t.cluster.write("auth/token/revoke-accessor", { accessor });
+  await gone(tokens.getByRole("row").filter({ hasText: "token-bystander", hasNotText: "Revoked" }));
+
+  await t.cluster.nodes.find((node) => node.running && node !== standby)?.kill();
+  await see(page, "No quorum confirmed this view");
+  await t.inspect(page, "cluster-no-quorum");
+  await t.cluster.heal();
+  await see(page, "survives the loss of 1 voter");
+  await gone(page.getByText("Unreachable"));
+});
+
+test("cluster: the leader steps down, and is removed", { cluster: true }, async (t) => {
+  const cluster = await Cluster.ofThree(t.cluster.binary);
+  try {
+    const leader = await cluster.leader();
+    const page = await t.signIn(cluster.rootToken, "cluster", await cluster.standby());
+    await see(page, "survives the loss of 1 voter");
+    await confirm(page, "Step down");
+    await see(member(page, leader.name), "Standby");
+    await confirm(page, `Remove ${leader.name}`, leader.name);
+    await see(page, `Removed ${leader.name}.`);
+    await gone(member(page, leader.name));
+  } finally {
+    await cluster.stop();
+  }
+});
+
+test("cluster: backups are listed and downloaded, a restore is resumed, and the node is sealed", {}, async (t) => {
+  const cluster = await Cluster.dev(t.cluster.binary, `snapshot_auto "hourly" {\n interval = "1h"\n storage_type = "local"\n path_prefix = "{directory}/snapshots"\n}`);
+  try {
+    const [node] = cluster.nodes;
+    const page = await t.signIn(cluster.rootToken, "cluster", node);
+    await see(page.getByRole("row").filter({ hasText: "hourly" }), /KiB|\d B/);
+    const [file] = await Promise.all([page.waitForEvent("download"), confirm(page, "Download snapshot")]);
+    const env = { TENURE_ADDR: node.url, TENURE_TOKEN: cluster.rootToken };
+    execFileSync(cluster.binary, ["operator", "raft", "snapshot", "restore", await file.path()], { env, stdio: "pipe" });
+    await see(page, "Expiration is held after a restore");
+    await t.inspect(page, "cluster-restored");
+    await confirm(page, "Resume expiration");
+    await see(page, "Healthy");
+    await confirm(page, "Seal this node", "seal");
+    await until("the node is sealed", async () => (await node.status()).sealed);
+  } finally {
+    await cluster.stop();
+  }
+});

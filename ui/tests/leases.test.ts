@@ -1,0 +1,83 @@
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import { control, field, gone, MARKUP, see, setHidden } from "./harness/browser";
+import { type Context, test } from "./harness/runner";
+
+const GRANT_POLICY = `path "sys/leases/grant/*" { capabilities = ["update"] }`;
+
+/** Grants a lease, and returns its ID. */
+async function grant(t: Context, path: string, token?: string, ttl = "1h"): Promise<string> {
+  const reply = await t.cluster.send("POST", `sys/leases/grant/${path.split("/").map(encodeURIComponent).join("/")}`, { ttl }, token);
+  return (JSON.parse(reply) as { lease_id: string }).lease_id;
+}
+
+const nameOf = (id: string) => id.slice(id.lastIndexOf("/") + 1);
+const row = (page: Page, id: string) => page.getByRole("row").filter({ hasText: nameOf(id) });
+
+test("leases: grants, renewals and revocations appear live", {}, async (t) => {
+  const owner = await t.cluster.tokenWith("billing", GRANT_POLICY);
+  const reader = await grant(t, "warehouse/creds/reader", owner);
+  await grant(t, `warehouse/creds/${MARKUP}`, owner, "50m");
+  const page = await t.signIn(t.cluster.rootToken, "leases");
+  await see(row(page, reader), "token-billing");
+  await see(page, MARKUP);
+  await see(page, /^Live$/);
+  const [writer, brief] = [await grant(t, "warehouse/creds/writer", owner), await grant(t, "warehouse/creds/reader", owner, "1s")];
+  await see(row(page, writer), "token-billing");
+  await see(row(page, brief), "Expired");
+  await t.inspect(page, "leases");
+
+  await control(page, `Renew ${nameOf(reader)}`).click();
+  await field(page, "New TTL").fill("3h30m");
+  await control(page.getByRole("dialog"), "Renew").click();
+  await see(row(page, reader), "3h 29m");
+  await control(page, `Revoke ${nameOf(reader)}`).click();
+  await see(page, `tenure lease revoke ${reader}`);
+  await control(page.getByRole("dialog"), "Revoke").click();
+  await see(row(page, reader), "Revoked");
+
+  // A hidden tab closes its stream, and catches up when it is visible again.
+  await setHidden(page, true);
+  await see(page, "Not live");
+  const missed = await grant(t, "warehouse/creds/writer", owner);
+  await setHidden(page, false);
+  await row(page, missed).waitFor();
+
+  await control(page, "Revoke warehouse/creds/").click();
+  await see(page, "This revokes 3 leases");
+  await see(page, "tenure lease revoke -prefix warehouse/creds");
+  await t.inspect(page, "leases-revoke");
+  await field(page, "Type revoke to confirm").fill("revoke");
+  await control(page.getByRole("dialog"), "Revoke").click();
+  await see(row(page, writer), "Revoked");
+  await assert.rejects(t.cluster.write("sys/leases/lookup", { lease_id: writer }));
+});
+
+test("leases: without sudo on the whole list, an administrator still sees each engine's leases", {}, async (t) => {
+  await t.cluster.write("sys/mounts/orders-db", { type: "database" });
+  const [listed, unlisted] = [await grant(t, "orders-db/creds/app"), await grant(t, "unmounted/app")];
+  const page = await t.admin("leases");
+  await row(page, listed).waitFor();
+  await see(page, /all leases under .*orders-db\//);
+  assert.equal(await row(page, unlisted).count(), 0);
+  await control(page, "Open a prefix").click();
+  await field(page, "Prefix").fill("unmounted/");
+  await control(page, "Open").click();
+  await row(page, unlisted).waitFor();
+  assert(page.url().endsWith("/ui/leases/unmounted"));
+  await t.cluster.send("DELETE", "sys/mounts/orders-db");
+});
+
+test("leases: a member sees its own leases, and cannot revoke them", {}, async (t) => {
+  const token = await t.cluster.tokenWith("reports", GRANT_POLICY);
+  const page = await t.signIn(token, "leases");
+  await see(page, "No leases");
+  await see(page, /^Live$/);
+  const [foreign, own] = [await grant(t, "reports/db"), await grant(t, "reports/db", token)];
+  await control(page, `Renew ${nameOf(own)}`).waitFor();
+  await gone(row(page, foreign));
+  await gone(page.getByRole("button", { name: /^Revoke/ }));
+  await t.inspect(page, "leases-member");
+  await page.goto(`${t.cluster.nodes[0].url}/ui/leases/reports`);
+  await see(page, "Your token does not allow this");
+});

@@ -1,0 +1,150 @@
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import { control, field, gone, MARKUP, scrollFrameMilliseconds, see } from "./harness/browser";
+import { type Context, test } from "./harness/runner";
+import { until } from "./harness/servers";
+
+const SERVICE_POLICY = `
+  path "auth/token/create" { capabilities = ["update"] }
+  path "sys/leases/grant/*" { capabilities = ["update"] }`;
+
+/** Creates a token that can have children and leases. */
+async function create(t: Context, name: string, parent?: string, options: object = {}): Promise<{ client_token: string; accessor: string }> {
+  if (!parent) await t.cluster.write("sys/policies/acl/service", { policy: SERVICE_POLICY });
+  return (await t.cluster.write("auth/token/create", { display_name: name, policies: ["service"], ttl: "1h", ...options }, parent)).auth;
+}
+
+const row = (page: Page, name: string) => page.getByRole("table", { name: "Tokens" }).getByRole("row").filter({ hasText: `token-${name}` });
+const isValid = (t: Context, token: string) => t.cluster.send("GET", "auth/token/lookup-self", undefined, token).then(() => true, () => false);
+
+test("tokens: a revocation is previewed, and covers the whole tree", { quick: true }, async (t) => {
+  const deploy = await create(t, "deploy");
+  const worker = await create(t, "worker", deploy.client_token);
+  await create(t, "job", worker.client_token);
+  await t.cluster.write("sys/leases/grant/queue/jobs", {}, worker.client_token);
+  await t.cluster.write("sys/leases/grant/queue/unrelated", {});
+  const page = await t.signIn(t.cluster.rootToken, "tokens");
+  await see(row(page, "deploy"), "2 descendants");
+  await t.inspect(page, "tokens");
+
+  await control(page, "Revoke token-deploy").click();
+  const dialog = page.getByRole("dialog");
+  await see(dialog, "This revokes 3 tokens and 1 lease");
+  await see(dialog, "queue/jobs/");
+  await see(dialog, "Batch tokens, and leases that your token cannot list, are missing");
+  await see(dialog, `tenure token revoke -accessor=${deploy.accessor}`);
+  await t.inspect(page, "tokens-revoke");
+  await control(dialog, "Revoke").click();
+  await gone(row(page, "job").filter({ hasNotText: "Revoked" }));
+  assert.equal(await isValid(t, worker.client_token), false);
+});
+
+test("tokens: revocations, orphans, renewals and expiries appear live", {}, async (t) => {
+  const top = await create(t, "top");
+  const names = ["cut", "parent", "renewed"] as const;
+  const [cut, parent, renewed] = await Promise.all(names.map((name) => create(t, name, top.client_token)));
+  assert(cut && parent && renewed);
+  await create(t, "below", cut.client_token);
+  await create(t, "survivor", parent.client_token);
+  const page = await t.admin("tokens");
+  await see(page, /^Live$/);
+  const first = await row(page, "renewed").innerText();
+  await until("the countdown moves", async () => (await row(page, "renewed").innerText()) !== first);
+
+  await t.cluster.write("auth/token/revoke-accessor", { accessor: cut.accessor });
+  await see(row(page, "below"), "Revoked");
+  await t.cluster.write("auth/token/revoke-orphan", { token: parent.client_token });
+  await gone(row(page, "parent"));
+  assert.doesNotMatch(await row(page, "survivor").innerText(), /Revoked/);
+
+  await t.cluster.write("auth/token/renew", { token: renewed.client_token, increment: "1s" });
+  await gone(row(page, "renewed").filter({ hasNotText: "Expired" }));
+});
+
+test("tokens: an administrator creates, inspects and renews a token", {}, async (t) => {
+  const page = await t.admin("tokens");
+  await control(page, "Create token").click();
+  await field(page, "Name").fill("it's mine");
+  await field(page, "Policies").fill(`default, ${MARKUP}`);
+  await field(page, "TTL").fill("soon");
+  await see(page, `-display-name='it'\\''s mine'`);
+  await control(page, "Create").click();
+  await page.getByRole("dialog").getByRole("alert").waitFor();
+  await field(page, "TTL").fill("10m");
+  await control(page, "Create").click();
+  await control(page, "Reveal token").click();
+  const token = await page.getByRole("dialog").locator("code").first().innerText();
+  assert(await isValid(t, token));
+  await t.inspect(page, "tokens-created");
+  await control(page, "Done").click();
+  assert(!(await page.content()).includes(token));
+
+  await field(page, "Search names, policies, accessors").fill(token);
+  await see(page, "No token matches");
+  assert(!page.url().includes(token));
+  await field(page, "Search names, policies, accessors").fill("injected");
+  await page.waitForURL(/search=injected/);
+  await page.getByRole("link", { name: "token-it-s-mine" }).click();
+  await see(page, "This token has no descendants.");
+  await see(page, MARKUP);
+  await control(page, "Renew").click();
+  await field(page, "New TTL").fill("5h30m");
+  await control(page.getByRole("dialog"), "Renew").click();
+  await see(page, /^5h 29m$/);
+  await t.inspect(page, "token");
+});
+
+test("tokens: a member sees only its own token", {}, async (t) => {
+  const page = await t.signIn(await t.cluster.tokenWith("viewer", "# Only the default policy.", { meta: { note: MARKUP } }), "tokens");
+  await see(page, "Listing other tokens requires");
+  await see(page, `note=${MARKUP}`);
+  assert.equal(await control(page, "Create token").count(), 0);
+  await t.inspect(page, "tokens-member");
+  await page.goto(`${t.cluster.nodes[0].url}/ui/tokens/${(await create(t, "other")).accessor}`);
+  await see(page, "Your token does not allow this");
+  await control(page, "Tokens").first().click();
+  await control(page, "Revoke").click();
+  await see(page, "This includes your own token");
+  await control(page.getByRole("dialog"), "Revoke").click();
+  await control(page, "Sign in").waitFor();
+});
+
+/** Creates a tree of `count` tokens, and opens the list. Returns the time until its first rows, in milliseconds. */
+async function openLargeTree(t: Context, count: number): Promise<{ page: Page; milliseconds: number; revoke: () => Promise<void> }> {
+  const fleet = await create(t, "fleet");
+  await t.cluster.repeat(count - 1, (index) => create(t, `host-${String(index).padStart(5, "0")}`, fleet.client_token));
+  const page = await t.admin("leases");
+  const start = performance.now();
+  await control(page, "Tokens").click();
+  await page.getByRole("table", { name: "Tokens" }).getByRole("link").first().waitFor();
+  const milliseconds = performance.now() - start;
+  await gone(page.getByText("so far"));
+  await page.getByRole("button", { name: "Children of token-fleet" }).click();
+  const revoke = async () => {
+    await field(page, "Search names, policies, accessors").fill("token-fleet");
+    await control(page, "Revoke token-fleet").click();
+    await see(page, `This revokes ${count.toLocaleString("en-US")} tokens`);
+    await field(page, "Type revoke to confirm").fill("revoke");
+    await control(page.getByRole("dialog"), "Revoke").click();
+    await see(page, "Revoked token-fleet.");
+  };
+  return { page, milliseconds, revoke };
+}
+
+test("tokens: a tree of several pages is complete, and renders only its visible rows", {}, async (t) => {
+  const { page, revoke } = await openLargeTree(t, 700);
+  await see(row(page, "fleet"), "699 descendants");
+  await row(page, "host-00000").waitFor();
+  assert((await page.getByRole("row").count()) < 100);
+  await field(page, "Search names, policies, accessors").fill("host-00698");
+  await row(page, "host-00698").waitFor();
+  await revoke();
+});
+
+test("benchmark: a tree of 10,000 tokens", { only: "benchmark" }, async (t) => {
+  const { page, milliseconds, revoke } = await openLargeTree(t, 10_000);
+  const frame = await scrollFrameMilliseconds(page);
+  console.log(`10,000 tokens: first rows after ${milliseconds.toFixed(0)} ms; 95% of frames within ${frame.toFixed(1)} ms`);
+  await revoke();
+  assert(milliseconds < 1000, "the first rows took longer than a second");
+});
