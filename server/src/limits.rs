@@ -62,6 +62,12 @@ pub const WAITING_CALLS_MAX: usize = INFLIGHT_REQUESTS_MAX / 2;
 /// Maximum total message size of the waiting requests.
 pub const WAITING_BYTES_MAX: usize = 32 << 20;
 
+/// Maximum number of draft policies that a node checks at the same time. Each is compiled without
+/// the cache.
+pub const POLICY_CHECKS_MAX: usize = 2;
+/// Maximum size of a draft policy, unless the caller may write that policy.
+pub const UNPRIVILEGED_DRAFT_BYTES_MAX: usize = 64 << 10;
+
 /// Maximum number of streams per token on one node.
 pub const STREAMS_PER_TOKEN_MAX: usize = 64;
 /// A keep-alive stream that has renewed nothing for this long can be evicted.

@@ -7,10 +7,12 @@ use tenure_core::{
         ShowCapabilities, ShowEffectiveRules, WritePolicy,
     },
     state::{PolicyRecord, TemplateOptions},
-    token::{Permit, TokenTarget},
+    token::{Permit, TokenTarget, allowed},
     types::{PolicyName, PolicySet},
 };
 use tenure_proto::v1::{self, get_capabilities_request};
+use tokio::sync::Semaphore;
+use tonic::Code;
 
 use super::{
     convert::{page_rows, page_start, page_token},
@@ -18,6 +20,7 @@ use super::{
 };
 use crate::{
     error::Error,
+    limits::{POLICY_CHECKS_MAX, UNPRIVILEGED_DRAFT_BYTES_MAX},
     pipeline::{Access, Call, Planned, Scope, run_blocking},
     random::SystemRandom,
 };
@@ -167,8 +170,9 @@ impl Call for v1::CheckPolicyRequest {
     fn plan(
         &self,
         permit: &Permit<'_, ShowCapabilities>,
-        _scope: &Scope<'_>,
+        scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
+        static CHECKS: Semaphore = Semaphore::const_new(POLICY_CHECKS_MAX);
         let draft = PolicyRecord {
             name: parse_name(&self.name)?,
             text: self.policy.clone(),
@@ -179,6 +183,14 @@ impl Call for v1::CheckPolicyRequest {
         };
         let others = PolicySet::parse(self.other_policies.iter().map(String::as_str))
             .map_err(|error| Error::invalid_argument(format!("other_policies: {error}")))?;
+        // A draft's templates could test guesses about the entity of another token.
+        if !self.accessor.is_empty() || draft.text.len() > UNPRIVILEGED_DRAFT_BYTES_MAX {
+            require_writable(scope, &draft.name)?;
+        }
+        let _slot = CHECKS.try_acquire().map_err(|_| {
+            let message = "too many policies are being checked; retry shortly";
+            Error::new(Code::ResourceExhausted, "OVERLOADED", message)
+        })?;
         // This compiles the policies without the cache, which can take a while.
         let report = run_blocking(|| policy::check_draft(permit, &draft, &others))?;
         Ok(Planned::read_only(v1::CheckPolicyResponse {
@@ -191,6 +203,23 @@ impl Call for v1::CheckPolicyRequest {
             paths: reports_to_proto(&self.paths, report.paths),
         }))
     }
+}
+
+/// Fails unless the caller may write the policy with this name.
+fn require_writable(scope: &Scope<'_>, name: &PolicyName) -> Result<(), Error> {
+    let write = WritePolicy(PolicyRecord::new(name.clone(), String::new()));
+    if allowed(scope.context, scope.caller, [write])? == [true] {
+        return Ok(());
+    }
+    let message = format!(
+        "permission denied: checking a draft with an accessor, or one larger than \
+         {UNPRIVILEGED_DRAFT_BYTES_MAX} bytes, requires update on its path under sys/policies/acl/"
+    );
+    Err(Error::new(
+        Code::PermissionDenied,
+        "PERMISSION_DENIED",
+        message,
+    ))
 }
 
 impl Call for v1::GetEffectiveRulesRequest {

@@ -94,6 +94,16 @@ fn a_draft_policy_is_checked_without_being_stored() {
         api.request("POST", &entity, r#"{"name":"ada"}"#).await?;
         let accessor = token.text("/auth/accessor")?;
         let templated = proto::CheckPolicyRequest { accessor, ..draft("a", text, &["home/ada"]) };
+        // Inspecting tokens is not enough to probe their entities, or to check a large draft.
+        let inspector = r#"
+            path "sys/capabilities-accessor" { capabilities = ["update"] }
+            path "sys/policies/acl/*" { capabilities = ["read"] }"#;
+        client.write_policy("service", inspector).await?;
+        for request in [templated.clone(), draft("a", &"# comment\n".repeat(7_000), &[])] {
+            let denied = call(&cluster, 0, &member, request.clone()).await.unwrap_err();
+            ensure!(denied.message().contains("requires update on its path"), "{denied:?}");
+            assert_eq!(call(&cluster, 0, &root, request).await?.error, None);
+        }
         assert_eq!(
             decisions(call(&cluster, 0, &root, templated).await?),
             ["read by home/ada in a"]
@@ -169,6 +179,10 @@ fn detailed_lists_have_metadata_and_forms_have_hints() {
         let document = api.request("GET", "sys/internal/specs/openapi", "").await?.json();
         let user = &document["paths"]["/auth/userpass/users/{name}"];
         assert_eq!(user["x-vault-createSupported"], true, "{user}");
+        let secret = &document["paths"]["/kv/data/{path}"];
+        let allows_slashes =
+            [user, secret].map(|item| item["parameters"][0]["x-tenure-multi-segment"] == true);
+        assert_eq!(allows_slashes, [false, true]);
         let schema = &user["post"]["requestBody"]["content"]["application/json"]["schema"]["$ref"];
         let schema = schema.as_str().and_then(|name| document.pointer(&name[1..]));
         let fields = &schema.ok_or("no schema")?["properties"];

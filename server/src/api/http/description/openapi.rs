@@ -303,6 +303,7 @@ fn path_item(pattern: &str) -> Value {
         });
         if variable.ends_with("...") {
             parameter["description"] = "May contain slashes.".into();
+            parameter["x-tenure-multi-segment"] = true.into();
         }
         parameter
     });
