@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt, path::PathBuf};
 
 use serde_json::{Map, Value as Json};
 use tenure_core::hcl::{self, NodeKind, Scalar};
-use tenure_edge::config::{ConfigError, Origin, Section, Value};
+use tenure_edge::config::{ConfigError, Configured, Origin, Section, Value};
 
 use super::{keys, self_init::required};
 
@@ -177,9 +177,9 @@ pub(super) fn read(
 }
 
 /// Checks that names are unique across all files, and that references point to earlier requests.
-pub(super) fn check(stanzas: &[InitializeStanza]) -> Result<(), ConfigError> {
+pub(super) fn check(stanzas: &[Configured<InitializeStanza>]) -> Result<(), ConfigError> {
     let mut names = BTreeSet::new();
-    let mut add = |name: &String, sources: Vec<(&Source, EvalType)>| {
+    let mut add = |origin: &Origin, name: &String, sources: Vec<(&Source, EvalType)>| {
         let missing = sources.into_iter().find_map(|(source, _)| match source {
             Source::Earlier { request, .. } if !names.contains(request) => Some(request),
             _ => None,
@@ -190,15 +190,19 @@ pub(super) fn check(stanzas: &[InitializeStanza]) -> Result<(), ConfigError> {
             None => "the name is used twice".to_owned(),
         };
         Err(ConfigError::Key {
-            origin: Origin::Default,
+            origin: origin.clone(),
             key: format!("initialize {name:?}"),
             problem,
         })
     };
-    for stanza in stanzas {
-        add(&stanza.name, stanza.when.sources())?;
+    for Configured {
+        value: stanza,
+        origin,
+    } in stanzas
+    {
+        add(origin, &stanza.name, stanza.when.sources())?;
         for request in &stanza.requests {
-            add(&request.name, request.sources())?;
+            add(origin, &request.name, request.sources())?;
         }
     }
     Ok(())

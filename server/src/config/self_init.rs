@@ -70,7 +70,7 @@ pub enum ClaimLocation {
 #[derive(Debug, Default)]
 pub(super) struct Draft {
     stanza: Option<Stanza>,
-    initialize: Vec<InitializeStanza>,
+    initialize: Vec<Configured<InitializeStanza>>,
     /// `TENURE_K8S_CLAIM`.
     pub claim_name_env: Option<Configured<String>>,
 }
@@ -93,8 +93,9 @@ impl Draft {
             draft.stanza = Some(read_stanza(section, warnings)?);
         }
         for (name, section) in top.named_stanzas("initialize")? {
-            let stanza = initialize::read(name, section, warnings)?;
-            draft.initialize.push(stanza);
+            let origin = section.origin();
+            let value = initialize::read(name, section, warnings)?;
+            draft.initialize.push(Configured { value, origin });
         }
         Ok(draft)
     }
@@ -178,7 +179,11 @@ impl Draft {
             peers,
             recovery: stanza.recovery,
             files: stanza.files,
-            initialize: self.initialize,
+            initialize: self
+                .initialize
+                .into_iter()
+                .map(|stanza| stanza.value)
+                .collect(),
         };
         Ok((Some(config), Some(claim)))
     }

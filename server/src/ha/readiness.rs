@@ -11,7 +11,7 @@ use tokio::{sync::watch, time::Instant};
 use super::health::HealthState;
 use crate::{
     limits::{SHED_AFTER_MS, SHED_AFTER_STALL_MS},
-    self_init,
+    self_init::PendingCheck,
     state::State,
     streams::Streams,
 };
@@ -23,8 +23,7 @@ pub struct Readiness {
     health: watch::Sender<HealthState>,
     shedding: Shedding,
     outage: OutageTimer,
-    /// The generation of the state in which no self-initialization is pending.
-    configured_in: Option<u64>,
+    self_init: PendingCheck,
 }
 
 impl Readiness {
@@ -35,7 +34,7 @@ impl Readiness {
             shedding: Shedding::new(move || keys.is_sealed() || watched.is_shedding()),
             health: watch::Sender::default(),
             outage: OutageTimer::default(),
-            configured_in: None,
+            self_init: PendingCheck::default(),
             state,
             streams,
         }
@@ -72,26 +71,13 @@ impl Readiness {
         }
         self.streams.advance_time(node.cluster_time_ms());
         self.shedding.refresh();
-        let active = unsealed && node.is_active();
         let now = HealthState {
             // An unconfigured node keeps its clients, who may be repairing the configuration.
-            ready: condition == Condition::Ready && self.is_configured(),
-            active,
+            ready: condition == Condition::Ready && self.self_init.is_pending(node) == Some(false),
+            active: unsealed && node.is_active(),
         };
         self.health
             .send_if_modified(|previous| std::mem::replace(previous, now) != now);
-    }
-
-    /// Returns whether an unsealed node's cluster has no self-initialization pending. Only a new
-    /// generation of the state can bring the marker back.
-    fn is_configured(&mut self) -> bool {
-        let generation = Some(self.state.node.generation());
-        if self.configured_in != generation
-            && self_init::is_pending(&self.state.node) == Some(false)
-        {
-            self.configured_in = generation;
-        }
-        self.configured_in == generation
     }
 }
 

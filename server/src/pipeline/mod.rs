@@ -67,6 +67,7 @@ pub use self::{
     external_work::ExternalWork,
     list_window::ListWindow,
     parameters::{CallParameters, RawParameters},
+    rate_limit::RateLimitExempt,
     response::CallResponse,
     wrap::WrapSettings,
 };

@@ -6,6 +6,11 @@ use tonic::{Request, Status};
 use super::{AnyCall, Pipeline};
 use crate::state::{RateLimitHeaders, RateLimited};
 
+/// Marks a request that this node makes itself while it configures a new cluster. That configuration
+/// may contain a rate limit, which must not prevent its own completion.
+#[derive(Clone, Copy)]
+pub struct RateLimitExempt;
+
 impl Pipeline {
     /// Applies the path's rate limit to a request whose body is a file or a stream.
     ///
@@ -24,7 +29,8 @@ impl Pipeline {
         request: &Request<T>,
         path: &str,
     ) -> Result<RateLimitHeaders, Status> {
-        let Some(keys) = self.state.keys.get() else {
+        let is_limited = request.extensions().get::<RateLimitExempt>().is_none();
+        let Some(keys) = self.state.keys.get().filter(|_| is_limited) else {
             return Ok(RateLimitHeaders::default());
         };
         let limits = self.rates.limits(&keys, &self.state.node)?;

@@ -8,11 +8,11 @@ use tenure_core::{
     token::{self, Context},
     types::TokenId,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Applier, LocalApi, NO_APPLIER, Obstacle, Retries, is_pending, recording, requests::Runner,
+    Applier, LocalApi, NO_APPLIER, Obstacle, PendingCheck, Retries, recording, requests::Runner,
 };
 use crate::{
     api::Services,
@@ -24,6 +24,8 @@ use crate::{
 
 /// The new cluster cannot be configured.
 const FAILING: &str = "self_init_failing";
+/// The interval at which the active node checks whether a restored snapshot has the marker.
+const RESTORE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for one change of the marker.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -47,18 +49,21 @@ impl Configurator {
         })
     }
 
-    /// Spawns a task that retries until the cluster is configured or `deactivated` is cancelled.
+    /// Spawns a task that configures the cluster whenever it has the marker, until `deactivated` is
+    /// cancelled.
     pub fn start(self: &Arc<Self>, deactivated: CancellationToken) {
-        if is_pending(&self.services.pipeline.state.node) == Some(false) {
-            return;
-        }
         let this = Arc::clone(self);
         tokio::spawn(deactivated.run_until_cancelled_owned(async move {
-            let problems = &this.services.pipeline.instance.problems;
-            let prefix = "failed to configure the new cluster";
-            let mut retries = Retries::new(problems, FAILING, prefix);
-            while let Err(obstacle) = this.configure().await {
-                retries.wait_after(obstacle).await;
+            let (pipeline, mut check) = (&this.services.pipeline, PendingCheck::default());
+            loop {
+                if check.is_pending(&pipeline.state.node) == Some(true) {
+                    let prefix = "failed to configure the new cluster";
+                    let mut retries = Retries::new(&pipeline.instance.problems, FAILING, prefix);
+                    while let Err(obstacle) = this.configure().await {
+                        retries.wait_after(obstacle).await;
+                    }
+                }
+                sleep(RESTORE_POLL_INTERVAL).await;
             }
         }));
     }

@@ -42,6 +42,7 @@ pub struct Founding {
     claim: ClaimLocation,
     name: String,
     data_dir: PathBuf,
+    allows_api_audit: bool,
     node: Node,
     sealer: Arc<Sealer>,
     applier: Applier,
@@ -55,6 +56,7 @@ impl Founding {
             claim: config.claim.clone()?,
             name: config.storage.node_id.as_str().to_owned(),
             data_dir: config.storage.path.clone(),
+            allows_api_audit: config.audit.api_creation,
             node,
             sealer,
             applier,
@@ -106,8 +108,11 @@ impl Founding {
             guard.read_claim().await?;
         }
         let (config, applier) = (self.config.clone(), self.applier.clone());
+        let allows_api_audit = self.allows_api_audit;
+        // Find what would fail after initialization, as far as that is possible without a cluster.
         let plan = spawn_blocking(move || {
-            validate(&config, &applier)?;
+            requests::validate(&config.initialize, allows_api_audit)?;
+            validate_files(&config, &applier)?;
             Ok::<_, Obstacle>(init_plan(config.recovery.as_ref())?)
         });
         let plan = plan.await.map_err(|error| error.to_string())??;
@@ -115,9 +120,7 @@ impl Founding {
     }
 }
 
-/// Finds what would fail after initialization, as far as that is possible without a cluster.
-fn validate(config: &SelfInitConfig, applier: &Applier) -> Result<(), Obstacle> {
-    requests::validate(&config.initialize)?;
+fn validate_files(config: &SelfInitConfig, applier: &Applier) -> Result<(), Obstacle> {
     let Some(files) = &config.files else {
         return Ok(());
     };

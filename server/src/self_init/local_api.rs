@@ -18,6 +18,7 @@ use zeroize::Zeroizing;
 use crate::{
     api::{ApiRouter, Services},
     config::UnauthenticatedAccess,
+    pipeline::RateLimitExempt,
 };
 
 /// The timeout of one request. Generating a large RSA key can take this long.
@@ -98,6 +99,7 @@ impl LocalApi {
             .method(method)
             .uri(target)
             .extension(RequestId::next())
+            .extension(RateLimitExempt)
             .extension(Deadline(Instant::now() + REQUEST_TIMEOUT))
             .body(Body::new(Full::new(body)))
             .map_err(|error| format!("invalid request: {error}"))?;

@@ -66,10 +66,27 @@ pub type Applier = Option<Arc<dyn FileApplier>>;
 
 const NO_APPLIER: &str = "this program cannot apply configuration files";
 
-/// Returns whether this node's state has the pending marker, or `None` if it cannot be read.
-pub fn is_pending(node: &Node) -> Option<bool> {
-    let state = StateView(node.view().ok()?);
-    Some(state.get(&key_of::<SelfInits>(&())).ok()?.is_some())
+/// Looks for the pending marker in an unsealed node's state. Once the marker is gone, only a restore
+/// can bring it back, so repeated checks do not read from disk.
+#[derive(Default)]
+pub struct PendingCheck {
+    /// The number of restores of the last state that had no marker.
+    configured_at: Option<u64>,
+}
+
+impl PendingCheck {
+    /// Returns whether self-initialization is pending, or `None` if that is not known yet.
+    pub fn is_pending(&mut self, node: &Node) -> Option<bool> {
+        let Ok(view) = node.view() else {
+            return self.configured_at.map(|_| false);
+        };
+        let restores = Some(view.restores());
+        if self.configured_at != restores {
+            let marker = StateView(view).get(&key_of::<SelfInits>(&())).ok()?;
+            self.configured_at = restores.filter(|_| marker.is_none());
+        }
+        Some(self.configured_at.is_none())
+    }
 }
 
 /// Why a step cannot be completed yet.

@@ -6,7 +6,11 @@ use aws_lc_rs::digest::{SHA256, digest};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
-use tenure_core::{state::SelfInitRequest, types::Secret};
+use tenure_core::{
+    mount::{PASSWORD_POLICIES, PLUGIN_RELOAD, TOOLS},
+    state::SelfInitRequest,
+    types::Secret,
+};
 use zeroize::Zeroizing;
 
 use super::{
@@ -15,12 +19,13 @@ use super::{
     expression::{self, convert, evaluate},
 };
 use crate::{
-    api::http::generic::to_query,
+    api::http::{Operation, generic},
     config::{EvalType, Expression, InitializeRequest, InitializeStanza, Source},
 };
 
-/// Evaluates every value that does not depend on an earlier request. Blocks.
-pub(super) fn validate(stanzas: &[InitializeStanza]) -> Result<(), Obstacle> {
+/// Evaluates every value that does not depend on an earlier request. `allows_audit` is whether
+/// the API may enable audit devices. Blocks.
+pub(super) fn validate(stanzas: &[InitializeStanza], allows_audit: bool) -> Result<(), Obstacle> {
     let is_later = |(source, _): &(&Source, EvalType)| matches!(source, Source::Earlier { .. });
     for stanza in stanzas {
         for request in &stanza.requests {
@@ -33,7 +38,7 @@ pub(super) fn validate(stanzas: &[InitializeStanza]) -> Result<(), Obstacle> {
                 }
                 let sources = request.sources();
                 if !sources.iter().any(is_later) {
-                    return Prepared::new(request, &[]).map(drop);
+                    return Prepared::new(request, &[])?.check_endpoint(allows_audit);
                 }
                 for (source, eval_type) in sources.into_iter().filter(|source| !is_later(source)) {
                     convert(expression::read(source, &[])?, eval_type)?;
@@ -71,6 +76,7 @@ fn flag(key: &str, expression: &Expression, started: &[SelfInitRequest]) -> Resu
 /// A request whose values have been evaluated.
 struct Prepared {
     method: &'static str,
+    operation: Operation,
     target: String,
     body: Zeroizing<String>,
     headers: HeaderMap,
@@ -83,13 +89,13 @@ struct Prepared {
 impl Prepared {
     fn new(request: &InitializeRequest, started: &[SelfInitRequest]) -> Result<Self, String> {
         let operation = typed("operation", &request.operation, EvalType::String, started)?;
-        let method = match operation.as_str().unwrap_or_default() {
-            "create" | "update" => "POST",
-            "patch" => "PATCH",
-            "read" => "GET",
-            "list" => "LIST",
-            "scan" => "SCAN",
-            "delete" => "DELETE",
+        let (method, route_operation) = match operation.as_str().unwrap_or_default() {
+            "create" | "update" => ("POST", Operation::Write),
+            "patch" => ("PATCH", Operation::Patch),
+            "read" => ("GET", Operation::Read),
+            "list" => ("LIST", Operation::List),
+            "scan" => ("SCAN", Operation::Scan),
+            "delete" => ("DELETE", Operation::Delete),
             _ => {
                 let expected = "create, update, patch, read, list, scan or delete";
                 return Err(format!("operation: must be {expected}"));
@@ -109,7 +115,7 @@ impl Prepared {
             data => data.to_string(),
         });
         if !matches!(method, "POST" | "PATCH") {
-            target += &to_query(body.as_bytes()).map_err(|error| error.message)?;
+            target += &generic::to_query(body.as_bytes()).map_err(|error| error.message)?;
             body.clear();
         }
         let token = typed("token", &request.token, EvalType::String, started)?;
@@ -123,6 +129,7 @@ impl Prepared {
         }
         Ok(Self {
             method,
+            operation: route_operation,
             target,
             body,
             headers,
@@ -130,6 +137,27 @@ impl Prepared {
             allows_failure: flag("allow_failure", &request.allow_failure, started)?,
             fields: json!({ "operation": operation, "path": path, "data": data }),
         })
+    }
+
+    /// Rejects a request under `sys/` that no cluster would accept.
+    fn check_endpoint(&self, allows_audit: bool) -> Result<(), String> {
+        let path = self.fields["path"].as_str().unwrap_or_default();
+        let mounts = [PASSWORD_POLICIES, PLUGIN_RELOAD, TOOLS];
+        let is_in_mount = mounts.iter().any(|mount| path.starts_with(mount));
+        if self.allows_failure || !path.starts_with("sys/") || is_in_mount {
+            return Ok(());
+        }
+        if self.enables_audit_device() && !allows_audit {
+            return Err("the API cannot enable audit devices; use an audit stanza".to_owned());
+        }
+        match generic::serves(self.operation, path) {
+            true => Ok(()),
+            false => Err(format!("{} {path} is not supported", self.method)),
+        }
+    }
+
+    fn enables_audit_device(&self) -> bool {
+        self.operation == Operation::Write && self.target.starts_with("/v1/sys/audit/")
     }
 
     async fn send(&self, api: &LocalApi) -> Result<LocalResponse, String> {
@@ -205,6 +233,12 @@ impl<'a> Runner<'a> {
             }
         }
         let prepared = Prepared::new(request, &self.started).map_err(invalid)?;
+        if prepared.enables_audit_device() {
+            tracing::warn!(
+                "initialize request {name:?} enables an audit device only on this node, until it \
+                 stops; use an audit stanza instead"
+            );
+        }
         self.record(name, None).await?;
         fail::fail_point!("self_init::before_request", |_| std::process::abort());
         let response = prepared.send(self.api).await.map_err(invalid)?;
@@ -219,7 +253,7 @@ impl<'a> Runner<'a> {
             404 if errors.is_empty() => {}
             // The first attempt enabled the mount or device, and its request ID has expired.
             400 if was_interrupted && errors.contains("already in use") => {}
-            // A redirect or a rate limit says nothing about the request itself.
+            // A redirect or a quota says nothing about the request itself.
             400.. if prepared.allows_failure && status != 429 => {
                 let Obstacle { summary, detail } = obstacle(name, "failed", &errors);
                 tracing::warn!(

@@ -26,7 +26,8 @@ use super::{
     time, unsupported,
 };
 use crate::{
-    api::Services, audit::BLOCKED, error::Error, operations::UnauthenticatedCall, self_init,
+    api::Services, audit::BLOCKED, error::Error, operations::UnauthenticatedCall,
+    self_init::PendingCheck,
 };
 
 /// The `active_time` that Vault and OpenBao report for a node that is not active.
@@ -175,11 +176,10 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
     let status = status(&services).await?;
     let node = &services.pipeline.state.node;
     let can_serve = node.can_serve_reads();
+    let is_pending = || PendingCheck::default().is_pending(node) == Some(true);
     let node_health = match NodeHealth::from_status(&status) {
         NodeHealth::Active | NodeHealth::Standby if !can_serve => NodeHealth::NoQuorum,
-        NodeHealth::Active | NodeHealth::Standby if self_init::is_pending(node) == Some(true) => {
-            NodeHealth::Unconfigured
-        }
+        NodeHealth::Active | NodeHealth::Standby if is_pending() => NodeHealth::Unconfigured,
         node_health => node_health,
     };
     let code = node_health.code(&input.query)?;

@@ -236,7 +236,10 @@ fn invalid_input_is_found_before_the_claim_is_consumed() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
         let recovery = "recovery_pgp_keys = [\"{root}/key\"]\nrecovery_threshold = 1";
-        let options = full_options(&site, 1, recovery)?;
+        let mut options = full_options(&site, 1, recovery)?;
+        options.extra_config += "initialize \"last\" { request \"x\" {\n operation = \"read\"\n\
+            path = { eval_source = \"file\", eval_type = \"string\", path = \"{dir}/../path\" }\n} }\n";
+        fs::write(site.root.join("path"), "sys/namespaces/a")?;
         fs::remove_file(site.root.join("password"))?;
         fs::write(site.root.join("files/typo.hcl"), "polcy \"a\" {}")?;
         fs::write(site.root.join("key"), "not a key")?;
@@ -245,6 +248,7 @@ fn invalid_input_is_found_before_the_claim_is_consumed() {
         let key = Holder::new()?.binary;
         for (reported, logged, file, fixed) in [
             ("request \"admin.user\" is invalid", "/password", "password", PASSWORD.as_bytes()),
+            ("request \"last.x\" is invalid", "is not supported", "path", b"sys/mounts"),
             ("files are invalid", "typo.hcl:1", "files/typo.hcl", b""),
             ("recovery_pgp_keys: key number 1", "key number 1", "key", &key),
         ] {
@@ -257,6 +261,48 @@ fn invalid_input_is_found_before_the_claim_is_consumed() {
         ensure_configured(&cluster, 0).await?;
         let problems = cluster.node(0)?.status().await?.problems;
         ensure!(!problems.iter().any(|problem| problem.kind.contains("self_init")), "{problems:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn a_snapshot_of_a_pending_cluster_is_configured_when_it_is_restored() {
+    run(async |scenario| {
+        let site = Site::new(scenario)?;
+        // The limit would reject the last request, and then the revocation of the root token.
+        let limited = r#"initialize "limited" {
+          request "quota" {
+            operation = "update"
+            path      = "sys/quotas/rate-limit/tokens"
+            data      = { path = "auth/token/", rate = 1, interval = "1h" }
+          }
+          request "first"  { operation = "read", path = "auth/token/lookup-self" }
+          request "second" { operation = "read", path = "auth/token/lookup-self" }
+          request "last" {
+            operation = "update"
+            path      = "sys/mounts/apps"
+            data      = { type = { eval_source = "file", eval_type = "string", path = "{root}/type" } }
+          }
+        }"#;
+        fs::write(site.root.join("type"), "unknown")?;
+        site.offer_claim()?;
+        let stanzas = format!("{ADMIN_STANZA}{limited}");
+        let cluster = site.spawn(site.options(1, WAIVED, &stanzas)?).await?;
+        let failing = "\"limited.last\" failed";
+        wait_for_problem(&cluster, 0, failing).await?;
+        let snapshot = log_in(&cluster, 0).await?.download("/v1/sys/storage/raft/snapshot").await?;
+        fs::write(site.root.join("type"), "kv")?;
+        wait_ready(&cluster, &[0]).await?;
+
+        fs::write(site.root.join("type"), "unknown")?;
+        let mut admin = log_in(&cluster, 0).await?;
+        admin.upload("POST", "/v1/sys/storage/raft/snapshot", &snapshot).await?.must_be(204)?;
+        wait_for_problem(&cluster, 0, failing).await?;
+        cluster.node(0)?.wait_health("tenure.ready", Health::NotServing).await?;
+        fs::write(site.root.join("type"), "kv")?;
+        wait_ready(&cluster, &[0]).await?;
+        let mut admin = log_in(&cluster, 0).await?;
+        admin.request("GET", "sys/mounts/apps/tune", "").await?.must_be(200)?;
         Ok(())
     });
 }
