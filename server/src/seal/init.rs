@@ -73,8 +73,7 @@ pub struct InitPlan {
 /// Decides whether this node may initialize a cluster.
 #[tonic::async_trait]
 pub trait InitGuard: Sync {
-    /// Called before the node bootstraps Raft, unless it already has, and again before it commits
-    /// the initial state.
+    /// Called before the node bootstraps Raft, and again before it commits the initial state.
     ///
     /// # Errors
     /// The node must not continue.
@@ -253,7 +252,7 @@ impl Sealer {
             Some(provider) => Some(encrypt_and_verify(provider.as_ref(), &root).await?),
             None => None,
         };
-        if let Some(guard) = guard.filter(|_| !self.node.is_initialized()) {
+        if let Some(guard) = guard {
             guard.authorize().await?;
         }
         // The node may have found a cluster to join while it waited.

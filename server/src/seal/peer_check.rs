@@ -138,7 +138,7 @@ impl Challenge<'_> {
         let problem = match response.state() {
             InitState::Caller if peer_key == self.own_key => return Ok(()),
             InitState::Member => "belongs to a cluster",
-            InitState::Joining => "is joining a cluster, or has found one since it started",
+            InitState::Joining => "is joining a cluster; if that cluster is gone, restart the peer",
             InitState::Caller | InitState::Unspecified => "reported an unknown state",
             InitState::Uninitialized if !statement.is_proven_by(&self.key, &response.proof) => {
                 "failed to prove that it has access to the seal provider"

@@ -52,6 +52,8 @@ pub(super) struct RecoveryShare {
 pub(super) struct StoredClaim {
     /// `None` while the claim is available.
     pub claim: Option<Claim>,
+    /// Whether an administrator has allowed one `operator init`. Any write withdraws that.
+    pub allows_manual_init: bool,
     /// Changes with every write.
     version: String,
 }
@@ -66,6 +68,16 @@ impl ClaimLocation {
             Self::File(path) => file::read(path.clone()).await,
         };
         stored.map_err(|problem| format!("failed to read the claim in {self}: {problem}"))
+    }
+
+    /// Describes how an administrator allows one `operator init`.
+    pub(super) fn how_to_allow_manual_init(&self) -> String {
+        match self {
+            Self::ConfigMap { .. } => {
+                format!("annotate it with {}=true", kubernetes::ALLOW_MANUAL_INIT)
+            }
+            Self::File(_) => format!("append the line {} to it", file::ALLOW_MANUAL_INIT),
+        }
     }
 
     /// Replaces `old` with `new`. Returns `false` if the claim has changed since it was read.

@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use serde_json::Value;
 use tenure_core::{
     state::{PendingSelfInit, SelfInitRequest, SelfInits, Txn},
     token::{self, Context},
@@ -96,9 +97,20 @@ impl Configurator {
                     Obstacle::with_detail(summary, &detail)
                 })?;
         }
-        // Publish the recovery shares before the cluster is ready. `record_claim` reports a failure.
         if let Some(claim) = &self.claim {
-            let _ = recording::record(claim, state).await;
+            let recorded = recording::record(claim, state).await;
+            // Without shares, nothing depends on the claim, and `record_claim` reports a failure.
+            if config.recovery.is_some() && recorded?.is_none() {
+                return Err("the recovery shares cannot be read".to_owned().into());
+            }
+        }
+        let methods = api.send("GET", "/v1/sys/auth", b"").await?;
+        let methods: Value = serde_json::from_slice(&methods.body).unwrap_or_default();
+        if methods["data"]
+            .as_object()
+            .is_some_and(|methods| methods.len() < 2)
+        {
+            tracing::warn!("the configuration enables no auth method, so nobody can log in");
         }
         fail::fail_point!("self_init::before_revoke", |_| std::process::abort());
         let revoked = api.send("POST", "/v1/auth/token/revoke-self", b"").await?;

@@ -87,8 +87,8 @@ impl Founding {
         }
     }
 
-    /// Executes `operator init`. Unlike the founder, an operator may take over the claim of a
-    /// cluster that has lost all its data, in order to restore a snapshot.
+    /// Executes `operator init`. That call needs no token, so it takes over a consumed claim only if
+    /// an administrator has allowed that in the claim, in order to restore a snapshot.
     ///
     /// # Errors
     /// As [`Sealer::init`], or INIT_BLOCKED.
@@ -104,9 +104,7 @@ impl Founding {
     async fn found_cluster(&self) -> Result<(), Obstacle> {
         let guard = Guard(self, ClaimState::Initializing);
         // A consumed claim is the usual obstacle, and needs no call to the provider or the peers.
-        if !self.node.is_initialized() {
-            guard.read_claim().await?;
-        }
+        guard.read_claim().await?;
         let (config, applier) = (self.config.clone(), self.applier.clone());
         let allows_api_audit = self.allows_api_audit;
         // Find what would fail after initialization, as far as that is possible without a cluster.
@@ -190,12 +188,15 @@ impl Guard<'_> {
                 .flat_map(|claim| claim.recovery_keys.clone())
                 .collect(),
         };
+        let is_allowed = *state == ClaimState::InitializingManually && stored.allows_manual_init;
         match may_take(stored.claim.as_ref(), &own) {
-            Ok(()) => Ok((stored, own)),
-            Err(why) => Err(format!(
-                "the claim is already consumed ({}): {why}",
-                founding.claim
+            Err(why) if !is_allowed => Err(format!(
+                "the claim is already consumed ({}): {why}. If no node has any data, {}, run \
+                 `tenure operator init` and restore a snapshot",
+                founding.claim,
+                founding.claim.how_to_allow_manual_init()
             )),
+            _ => Ok((stored, own)),
         }
     }
 
@@ -203,7 +204,8 @@ impl Guard<'_> {
         let founding = self.0;
         let (stored, own) = self.read_claim().await?;
         if founding.node.has_found_cluster() {
-            return Err("this node has found a cluster to join since it started".to_owned());
+            let found = "this node has found a cluster to join; if that is gone, restart this node";
+            return Err(found.to_owned());
         }
         let (peers, founder) = (&founding.config.peers, founding.config.founder.as_str());
         let sealer = &founding.sealer;
@@ -236,16 +238,12 @@ fn may_take(stored: Option<&Claim>, own: &Claim) -> Result<(), String> {
     let is_same_volume = stored.founder_key == own.founder_key
         && (stored.cluster_id.is_empty() || stored.cluster_id == own.cluster_id);
     match stored.state {
-        ClaimState::Initialized | ClaimState::Recorded if is_manual => Ok(()),
-        ClaimState::Initialized | ClaimState::Recorded => Err(
-            "a cluster has been founded before, so this node waits to join it. If all of its data \
-             is lost, run `tenure operator init` and restore a snapshot"
-                .to_owned(),
-        ),
+        ClaimState::Initialized | ClaimState::Recorded => {
+            Err("a cluster has been founded before, so this node waits to join it".to_owned())
+        }
         _ if is_same_volume && (is_manual || stored.state == own.state) => Ok(()),
         _ => Err(format!(
-            "node {:?} has started to initialize a cluster. If it cannot finish, and no node has \
-             any data, replace the claim with an empty one",
+            "node {:?} has started to initialize a cluster",
             stored.founder
         )),
     }
@@ -286,8 +284,8 @@ mod tests {
                 "",
                 [false, false],
             ),
-            (Some(claim(Initialized, "own", "a")), "a", [false, true]),
-            (Some(claim(Recorded, "", "a")), "", [false, true]),
+            (Some(claim(Initialized, "own", "a")), "a", [false, false]),
+            (Some(claim(Recorded, "", "a")), "", [false, false]),
         ] {
             let allowed = [Initializing, InitializingManually]
                 .map(|state| may_take(stored.as_ref(), &claim(state, "own", cluster_id)).is_ok());

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_core::{
-    state::{SealConfigs, SharesBackups, View, read_plain},
+    state::{SealConfigs, SharesBackup, SharesBackups, View, read_plain},
     token::ShareKind,
 };
 use tokio::time::{Instant, sleep};
@@ -29,6 +29,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for confirming that this node's state is current.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The backup of a cluster's recovery shares, which may be empty.
+#[derive(PartialEq)]
+pub(super) struct Shares {
+    shares: Vec<RecoveryShare>,
+    is_from_self_init: bool,
+}
 
 /// Keeps the claim up to date for the life of the process. It never delays serving.
 pub async fn record_claim(location: ClaimLocation, state: State, problems: Arc<Problems>) {
@@ -57,7 +64,7 @@ pub async fn record_claim(location: ClaimLocation, state: State, problems: Arc<P
 pub(super) async fn record(
     location: &ClaimLocation,
     state: &State,
-) -> Result<Option<Vec<RecoveryShare>>, String> {
+) -> Result<Option<Shares>, String> {
     let cluster_id = state.node.cluster_id().map(hex::encode).unwrap_or_default();
     // A conflict means that another member is recording the cluster. The next read shows it.
     for _ in 0..3 {
@@ -70,7 +77,7 @@ pub(super) async fn record(
                 .ok()
                 .and_then(|pinned| recovery_shares(state, &pinned));
         }
-        let new = updated(stored.claim.as_ref(), &cluster_id, shares.as_deref());
+        let new = updated(stored.claim.as_ref(), &cluster_id, shares.as_ref());
         if stored.claim.as_ref() == Some(&new) || location.replace(&stored, &new).await? {
             return Ok(shares);
         }
@@ -78,7 +85,7 @@ pub(super) async fn record(
     Err(format!("the claim in {location} keeps changing"))
 }
 
-fn updated(stored: Option<&Claim>, cluster_id: &str, shares: Option<&[RecoveryShare]>) -> Claim {
+fn updated(stored: Option<&Claim>, cluster_id: &str, shares: Option<&Shares>) -> Claim {
     let mut claim = stored.cloned().unwrap_or_else(|| Claim {
         cluster_id: cluster_id.to_owned(),
         ..Claim::default()
@@ -88,11 +95,13 @@ fn updated(stored: Option<&Claim>, cluster_id: &str, shares: Option<&[RecoverySh
         return claim;
     }
     claim.state = match claim.state {
+        // The claim was replaced with an empty one, or the cluster was restored.
+        _ if shares.is_some_and(|shares| shares.is_from_self_init) => ClaimState::Initialized,
         ClaimState::Initializing | ClaimState::Initialized => ClaimState::Initialized,
         ClaimState::InitializingManually | ClaimState::Recorded => ClaimState::Recorded,
     };
     if let (ClaimState::Initialized, Some(shares)) = (claim.state, shares) {
-        claim.recovery_keys = shares.to_vec();
+        claim.recovery_keys = shares.shares.clone();
     }
     claim
 }
@@ -108,14 +117,20 @@ fn is_initialized(state: &State) -> bool {
 }
 
 /// Returns the backup of the recovery shares, or `None` if it cannot be read.
-fn recovery_shares(state: &State, pinned: &Pinned) -> Option<Vec<RecoveryShare>> {
+fn recovery_shares(state: &State, pinned: &Pinned) -> Option<Shares> {
     let keys = state.keys.get()?;
     let view = View::new(&pinned.state, &keys.barrier);
     let backup = view.get::<SharesBackups>(&ShareKind::Recovery).ok()?;
+    let is_from_self_init = backup
+        .as_ref()
+        .is_some_and(|row| row.value.nonce == SharesBackup::SELF_INIT_NONCE);
     let shares = backup.into_iter().flat_map(|row| row.value.shares);
     let shares = shares.map(|share| RecoveryShare {
         pgp_fingerprint: share.fingerprint,
         share_base64: STANDARD.encode(share.message),
     });
-    Some(shares.collect())
+    Some(Shares {
+        shares: shares.collect(),
+        is_from_self_init,
+    })
 }

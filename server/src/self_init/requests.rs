@@ -248,13 +248,20 @@ impl<'a> Runner<'a> {
         match status {
             200..300 => {
                 result["response"] = serde_json::from_slice(&response.body).unwrap_or_default();
+                let auth = &result["response"]["auth"];
+                if auth["orphan"] == true && auth["token_policies"] == json!(["root"]) {
+                    tracing::warn!(
+                        "initialize request {name:?} created an orphan root token, which is not \
+                         revoked; unless that is intended, revoke it and specify `policies`"
+                    );
+                }
             }
             // Reading or listing nothing is not a failure.
             404 if errors.is_empty() => {}
             // The first attempt enabled the mount or device, and its request ID has expired.
             400 if was_interrupted && errors.contains("already in use") => {}
-            // A redirect or a quota says nothing about the request itself.
-            400.. if prepared.allows_failure && status != 429 => {
+            // A redirect, a quota or an outage says nothing about the request itself.
+            400.. if prepared.allows_failure && !matches!(status, 429 | 502..=504) => {
                 let Obstacle { summary, detail } = obstacle(name, "failed", &errors);
                 tracing::warn!(
                     "{summary}, which is allowed: {}",

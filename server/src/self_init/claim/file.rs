@@ -11,6 +11,8 @@ use tenure_platform::blocking::spawn_blocking;
 
 use super::{Claim, StoredClaim};
 
+/// As the last line, allows one `operator init`.
+pub(super) const ALLOW_MANUAL_INIT: &str = "allow-manual-init";
 /// The largest file that is read.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
@@ -23,6 +25,7 @@ pub(super) async fn read(path: PathBuf) -> Result<StoredClaim, String> {
     let last = lines.find_map(|line| serde_json::from_str::<Claim>(line).ok());
     Ok(StoredClaim {
         claim: (!text.trim().is_empty()).then(|| last.unwrap_or_default()),
+        allows_manual_init: text.trim_end().lines().last() == Some(ALLOW_MANUAL_INIT),
         version: content.len().to_string(),
     })
 }

@@ -11,6 +11,7 @@ const FOUNDER: &str = "tenure/founder";
 const FOUNDER_KEY: &str = "tenure/founder-key";
 const CLUSTER_ID: &str = "tenure/cluster-id";
 const RECOVERY_KEYS: &str = "tenure/recovery-keys";
+pub(super) const ALLOW_MANUAL_INIT: &str = "tenure/allow-manual-init";
 
 pub(super) async fn read(namespace: Option<&str>, name: &str) -> Result<StoredClaim, String> {
     let (status, body) = kubernetes_api::send(&path(namespace, name).await?, None).await?;
@@ -35,6 +36,7 @@ pub(super) async fn read(namespace: Option<&str>, name: &str) -> Result<StoredCl
             cluster_id: text(CLUSTER_ID),
             recovery_keys: serde_json::from_str(&text(RECOVERY_KEYS)).unwrap_or_default(),
         }),
+        allows_manual_init: annotations[ALLOW_MANUAL_INIT] == "true",
         version: version.to_owned(),
     })
 }
@@ -49,6 +51,7 @@ pub(super) async fn replace(
         "resourceVersion": old.version,
         "annotations": {
             STATE: new.state,
+            ALLOW_MANUAL_INIT: null,
             FOUNDER: new.founder,
             FOUNDER_KEY: new.founder_key,
             CLUSTER_ID: new.cluster_id,

@@ -91,9 +91,9 @@ fn three_nodes_configure_themselves_and_keep_their_recovery_keys() {
         let recovery = "recovery_pgp_keys = [\"{root}/a.asc\", \"{root}/b.b64\"]\n\
                         recovery_threshold = 2";
         site.offer_claim()?;
-        let cluster = site.spawn(full_options(&site, 3, recovery)?).await?;
+        let mut cluster = site.spawn(full_options(&site, 3, recovery)?).await?;
         let cluster_id = wait_ready(&cluster, &ALL_NODES).await?;
-        let mut admin = ensure_configured(&cluster, 2).await?;
+        ensure_configured(&cluster, 2).await?;
 
         let audit = fs::read_to_string(cluster.node(0)?.dir.join("audit.log"))?;
         let records = audit.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -113,6 +113,13 @@ fn three_nodes_configure_themselves_and_keep_their_recovery_keys() {
         // The claim has the shares for those without a token, and the cluster for those with one.
         let claim = site.claim()?;
         ensure!(claim["state"] == "initialized" && claim["cluster_id"] == *cluster_id, "{claim}");
+        // A claim that is replaced with an empty one gets the shares again.
+        let mut admin = log_in(&cluster, 0).await?;
+        wait_for_three_voters(&mut admin).await?;
+        site.offer_claim()?;
+        cluster.restart(2).await?;
+        let again = site.wait_for_claim_state("initialized").await?;
+        ensure!(again["recovery_keys"] == claim["recovery_keys"], "{again}");
         let backup = admin.request("GET", "sys/rotate/recovery/backup", "").await?.must_be(200)?;
         let body = json!({ "secret_shares": 1, "secret_threshold": 1 }).to_string();
         let started = admin.request("POST", "sys/rekey-recovery-key/init", &body).await?;

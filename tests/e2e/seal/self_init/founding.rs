@@ -1,5 +1,7 @@
 //! No second cluster is founded, whatever is lost or started at the same time.
 
+use std::io::Write;
+
 use tenure_client::proto::InitRequest;
 
 use super::*;
@@ -21,6 +23,11 @@ async fn ensure_init_blocked(cluster: &ServerCluster, index: usize, text: &str) 
     Ok(())
 }
 
+fn allow_manual_init(site: &Site) -> TestResult {
+    let mut claim = fs::OpenOptions::new().append(true).open(site.root.join("claim"))?;
+    Ok(writeln!(claim, "allow-manual-init")?)
+}
+
 #[test]
 fn lost_volumes_wait_for_a_join_or_a_restore() {
     run(async |scenario| {
@@ -37,6 +44,7 @@ fn lost_volumes_wait_for_a_join_or_a_restore() {
         lose_volume(&mut cluster, 0)?;
         cluster.restart(0).await?;
         wait_until_blocked(&cluster, CONSUMED).await?;
+        allow_manual_init(&site)?;
         ensure_init_blocked(&cluster, 0, "did not confirm").await?;
         // Even an available claim does not suffice.
         site.offer_claim()?;
@@ -54,8 +62,12 @@ fn lost_volumes_wait_for_a_join_or_a_restore() {
             cluster.restart(index).await?;
         }
         wait_until_blocked(&cluster, CONSUMED).await?;
+        ensure_init_blocked(&cluster, 1, "append the line allow-manual-init").await?;
+        allow_manual_init(&site)?;
         let root = init_manually(&cluster, 1).await?;
         wait_ready(&cluster, &ALL_NODES).await?;
+        let consent = fs::read_to_string(site.root.join("claim"))?;
+        ensure!(!consent.trim_end().ends_with("allow-manual-init"), "{consent}");
         let mut operator = Http::connect(&cluster, 1, &root).await?;
         let methods = operator.request("GET", "sys/auth", "").await?.must_be(200)?;
         ensure!(!methods.body.contains("userpass"), "a manual initialization was configured");
@@ -153,6 +165,10 @@ fn a_manual_init_cannot_race_with_the_founder() {
         let pause = "self_init::before_claim=1*sleep(4000)".to_owned();
         cluster.node_mut(0)?.environment.push(("FAILPOINTS".to_owned(), pause));
         cluster.restart(0).await?;
+        // The founder creates its key after it has read the claim.
+        let key = cluster.node(0)?.data.join("founder.key");
+        wait_until("the founder has read the claim", WAIT_TIMEOUT, async || fs::metadata(&key))
+            .await?;
         let manual = init_manually(&cluster, 1).await;
         let cluster_id = wait_ready(&cluster, &[0, 1]).await?;
         // On a slow machine, the founder may still win.

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use tenure_client::proto::InitRequest;
 use tenure_tests::server_cluster::{TestCa, can_create_networks};
 
 use super::*;
@@ -123,6 +124,18 @@ fn a_config_map_is_consumed_once_by_compare_and_swap() {
         lose_volume(&mut cluster, 0)?;
         cluster.options = options;
         cluster.restart(0).await?;
-        wait_until_blocked(&cluster, CONSUMED).await
+        wait_until_blocked(&cluster, CONSUMED).await?;
+
+        let consent = "tenure/allow-manual-init";
+        map.lock().unwrap().object["metadata"]["annotations"][consent] = "true".into();
+        let request =
+            InitRequest { recovery_shares: 1, recovery_threshold: 1, ..Default::default() };
+        cluster.node(0)?.client().init_with(request).await?;
+        wait_for_state(&map, "recorded", &wait_ready(&cluster, &[0]).await?).await?;
+        ensure!(
+            map.lock().unwrap().object["metadata"]["annotations"][consent].is_null(),
+            "allowed"
+        );
+        Ok(())
     });
 }
