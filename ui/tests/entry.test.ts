@@ -39,6 +39,10 @@ test("entry: unusable tokens are rejected with the reason", {}, async (t) => {
     await control(page, "Sign in").click();
     await see(page.getByRole("alert"), reason);
   }
+  await page.route("**/tenure.v1.TokenService/*", (route) => route.fulfill({ status: 403 }));
+  await field(page, "Token").fill("unknown");
+  await control(page, "Sign in").click();
+  await see(page.getByRole("alert"), "could not be verified");
 });
 
 test("entry: a token without the default policy can read its secrets", {}, async (t) => {
@@ -78,6 +82,11 @@ test("entry: OIDC signs in through the provider, with Vault's callback path", {}
     await control(page, "Continue to your provider").click();
     const response = (await control(page, "Approve").getAttribute("href")) ?? "";
     const other = await t.visit(response.replace(/^.*?\/ui\//, ""));
+    await see(other, "not started in this tab");
+    // A tab with a login in progress also rejects the response to another login.
+    await control(other, "Continue to your provider").click();
+    await control(other, "Approve").waitFor();
+    await other.goto(response);
     await see(other, "not started in this tab");
 
     await control(page, "Approve").click();

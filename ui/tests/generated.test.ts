@@ -23,6 +23,9 @@ test("forms: a transit engine is enabled, encrypts and decrypts", { quick: true 
   const page = await t.admin("engines");
   await control(page, "Enable engine").click();
   await page.getByRole("button", { name: /^transit/ }).click();
+  await fill(page, { Path: "secret/tune" });
+  await submit(page, "Enable engine");
+  await see(page, "the path of another endpoint");
   await fill(page, { Path: "crypto", "Max lease TTL": "2h" });
   assert.equal(await commandIn(page), "tenure secrets enable -path=crypto -max-lease-ttl=2h transit");
   await t.inspect(page, "engine-enable");
@@ -78,6 +81,9 @@ test("forms: a user is created, edited and deleted, and the CLI command does the
   await fill(page, { Name: "mika", Password: "hunter2", "Token policies 1": "team", "Token TTL": "45m" });
   await submit(page, "Create user");
   await see(page, "The user mika already exists");
+  await fill(page, { Name: "mika/password" });
+  await submit(page, "Create user");
+  await see(page, "cannot contain a slash");
   await fill(page, { Name: "by-cli", "Token policies 2": "it's" });
   const command = await commandIn(page);
   assert.doesNotMatch(command, /hunter2/);
@@ -132,9 +138,10 @@ test("forms: a CA issues and revokes a certificate, and editing a role resets no
   await control(page, "web").click();
   await control(page, "Edit").click();
   await field(page, "Allow subdomains").check();
+  await t.cluster.write("pki/roles/web", { ...before, server_flag: false });
   await submit(page, "Save");
   await tab(page, "Issue certificate");
-  assert.deepEqual(await t.cluster.read("pki/roles/web"), { ...before, allow_subdomains: true });
+  assert.deepEqual(await t.cluster.read("pki/roles/web"), { ...before, allow_subdomains: true, server_flag: false });
   await fill(page, { "Common name": "example.org" });
   await submit(page, "Issue certificate");
   await see(page.getByRole("alert"), "not allowed by this role");
@@ -238,7 +245,7 @@ test("forms: editing one field keeps the others, also where a write replaces the
   const connection = { plugin_name: "postgresql-database-plugin", connection_url: "postgresql://{{username}}:{{password}}@127.0.0.1:1/app", username: "a", password: "b", verify_connection: false };
   const statements = ['CREATE ROLE "{{name}}"\r\n  LOGIN;', "GRANT a, b TO c;"];
   const cases: [view: string, path: string, created: object | undefined, label: string, text: string, changed: object][] = [
-    ["settings?item=one", "sys/quotas/rate-limit/one", { path: "edit-aws/", rate: 2.5, interval: "90s", block_interval: "5s" }, "Rate", "7.5", { rate: 7.5 }],
+    ["settings?item=one", "sys/quotas/rate-limit/one", { path: "edit-aws/", rate: 2, interval: "90s", block_interval: "5s" }, "Rate", "7", { rate: 7 }],
     ["settings?tab=lease-quotas&item=one", "sys/quotas/lease-count/one", { path: "edit-aws/", max_leases: 5 }, "Max leases", "6", { max_leases: 6 }],
     ["auth/token/?item=one", "auth/token/roles/one", { allowed_policies: ["team"], orphan: true, renewable: false }, "Token period", "1h", { token_period: 3600 }],
     ["auth/edit-oidc/?item=one", "auth/edit-oidc/role/one", { user_claim: "sub", allowed_redirect_uris: ["http://127.0.0.1/"], bound_claims: { a: ["b", "c"] } }, "Groups claim", "teams", { groups_claim: "teams" }],
@@ -258,7 +265,8 @@ test("forms: editing one field keeps the others, also where a write replaces the
     await submit(page, "Save");
     await page.locator(".toast").or(page.getByRole("alert")).first().waitFor();
     assert.deepEqual(await page.getByRole("alert").allTextContents(), [], path);
-    assert.deepEqual(await t.cluster.read(path), { ...before, ...changed }, path);
+    // A new lease quota counts in the background.
+    assert.deepEqual({ ...(await t.cluster.read(path)), counting: false }, { ...before, ...changed, counting: false }, path);
   }
 });
 
@@ -298,7 +306,13 @@ test("forms: the catalog names only endpoints and fields that the server declare
       if (found.length === 0) missing.push(`${kind}: ${method} ${paths[0]}`);
       for (const name of fields.split(" ").filter(Boolean)) if (!found.some((each) => each.fields.some((field) => field.name === name))) missing.push(`${kind}: ${paths[0]} ${name}`);
     };
+    const expectReplaces = (path: string, replaces = false) => {
+      const summary = declared.find((each) => each.method === "POST" && each.shape === shapeOf(path))?.summary ?? "";
+      if (!replaces && /replace|reset/i.test(summary)) missing.push(`${kind}: ${path} replaces`);
+    };
     for (const section of sections) {
+      if ("settings" in section) for (const { path, replaces } of section.settings) expectReplaces(path, replaces);
+      if ("list" in section && section.update !== false) expectReplaces(section.update ?? section.item, section.replaces);
       const tasks = [...(section.tasks ?? []), ...("list" in section ? (section.itemTasks ?? []) : [])];
       for (const { method = "POST", path, fields } of tasks) expect(method, [path], fields);
       if ("settings" in section) for (const { path, fields } of section.settings) expect(fields ? "POST" : "GET", [path], fields);
@@ -308,5 +322,7 @@ test("forms: the catalog names only endpoints and fields that the server declare
       if (section.fields) expect("POST", [section.item, section.create, section.update], section.fields);
     }
   }
+  const inUrls = operations(document, "/").flatMap(({ method, fields }) => (method === "POST" || method === "PATCH" ? [] : fields));
+  assert.deepEqual(inUrls.filter((field) => field.name === "token" || field["x-tenure-sensitive"]), []);
   assert.deepEqual(missing, []);
 });

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { Page } from "playwright-core";
+import type { Page, Route } from "playwright-core";
 import { clipboard, commandIn, control, everythingIn, field, gone, MARKUP, see, setHidden } from "./harness/browser";
 import { type Context, test } from "./harness/runner";
 import { until } from "./harness/servers";
@@ -33,6 +33,10 @@ test("secrets: a team member starts from the team's folder, and is offered no ch
   // The member has no `scan`, so the search walks the folders.
   await page.getByRole("searchbox").fill("EU sign");
   await control(page, "secret/team/deploy/eu/signing-key").waitFor();
+  await page.waitForURL(/search=EU/);
+  await page.getByRole("searchbox").fill(t.tokens.member);
+  await see(page, "No secret has a matching name");
+  assert(!page.url().includes(t.tokens.member));
   await page.getByRole("searchbox").fill("");
   await control(page, "secret/team/").click();
   await live(page);
@@ -221,6 +225,33 @@ test("secrets: pasted JSON creates a cubbyhole secret", {}, async (t) => {
   await control(page, "Create secret").click();
   await control(page, "Reveal n").waitFor();
   assert.match(await t.cluster.send("GET", "cubbyhole/note", undefined, t.tokens.member), /{"n":18446744073709551616,"s":"x"}/);
+});
+
+test("secrets: a token that can only write replaces a secret after a warning", {}, async (t) => {
+  await put(t, "drop/box", { old: "1" });
+  const page = await t.signIn(await t.cluster.tokenWith("writer", 'path "secret/data/drop/*" { capabilities = ["create", "update"] }'), "secrets/secret/drop/box");
+  await control(page, "Replace").click();
+  await see(page, "Saving replaces all of its fields");
+  await field(page, "Key 1").fill("new");
+  await save(page);
+  assert.deepEqual(await get(t, "drop/box"), { new: "" });
+});
+
+test("secrets: a save whose response is lost is applied once, and cannot be canceled meanwhile", {}, async (t) => {
+  await put(t, "lost", { password: "before" });
+  const page = await t.admin("secrets/secret/lost?tab=edit");
+  await editValue(page, "password", () => "after");
+  await control(page, "Review changes").click();
+  const intercepted = new Promise<Route>((resolve) => void page.route("**/v1/secret/data/lost", resolve, { times: 1 }));
+  await control(page, "Save").click();
+  const route = await intercepted;
+  await page.keyboard.press("Escape");
+  await page.keyboard.press("Escape");
+  await page.getByRole("dialog").waitFor();
+  await route.fetch();
+  await route.abort();
+  await see(page, "Saved version 2");
+  assert.equal((await t.cluster.read("secret/metadata/lost")).current_version, 2);
 });
 
 test("secrets: two folders are compared", {}, async (t) => {

@@ -1,6 +1,6 @@
 // Decides which actions to show. The server still authorizes every request.
 import { useLoad } from "../lib/hooks";
-import { orElse } from "./errors";
+import { ApiError, orElse } from "./errors";
 import { write } from "./http";
 import { session } from "./session";
 
@@ -31,13 +31,14 @@ function lookUp(path: string): Promise<string[]> {
       if (batch?.paths === paths) batch = undefined;
       setTimeout(() => paths.forEach((each) => cache.delete(each)), CACHE_MILLISECONDS);
       const request = write<Record<string, string[]>>("sys/capabilities-self", { paths }, { idempotent: true });
-      return (await orElse(request, undefined, "denied", "invalid", "unavailable", "network"))?.data ?? {};
+      return (await orElse(request, undefined, "denied", "invalid"))?.data ?? {};
     };
     batch = { paths, result: Promise.resolve().then(fetchBatch) };
   }
   batch.paths.push(path);
   const result = batch.result.then((found) => (Object.hasOwn(found, path) ? found[path] : undefined) ?? UNKNOWN);
   cache.set(path, result);
+  result.catch(() => cache.delete(path));
   return result;
 }
 
@@ -54,4 +55,12 @@ export async function loadCan(paths: readonly string[]): Promise<Can> {
 /** The hook form of `loadCan`. */
 export function useCan(paths: readonly string[]): Can {
   return useLoad(() => loadCan(paths), [JSON.stringify(paths)]).data ?? checker();
+}
+
+/** Asks before a token that cannot check whether `path` exists, but can overwrite it, creates it. */
+export async function confirmBlindWrite(path: string): Promise<void> {
+  const mayOverwrite = (await loadCan([path]))(path, "update");
+  if (mayOverwrite && !confirm(`Your token cannot check whether ${path} exists. If it does, this overwrites it. Continue?`)) {
+    throw new ApiError("invalid", "Nothing was saved.");
+  }
 }

@@ -28,6 +28,8 @@ export class ApiError extends Error {
   }
 }
 
+export const MAYBE_APPLIED = "The request may have been applied.";
+
 export const networkError = () => new ApiError("network", "The server did not respond.");
 
 const KINDS: Partial<Record<Code, ErrorKind>> = {
@@ -40,25 +42,32 @@ const KINDS: Partial<Record<Code, ErrorKind>> = {
   [Code.Aborted]: "unavailable",
 };
 
-/** Returns the first field of the status's google.rpc.ErrorInfo. */
-function errorReason(error: ConnectError): string {
-  for (const detail of error.details) {
-    if (!("type" in detail) || detail.type !== "google.rpc.ErrorInfo") continue;
-    const reader = new BinaryReader(detail.value);
-    while (reader.pos < reader.len) {
-      const [field, type] = reader.tag();
-      if (field === 1 && type === WireType.LengthDelimited) return reader.string();
-      reader.skip(type);
-    }
+/** Returns the values of a message's length-delimited field. */
+function fieldsOf(message: Uint8Array, number: number): Uint8Array[] {
+  const values = [];
+  for (const reader = new BinaryReader(message); reader.pos < reader.len; ) {
+    const [field, type] = reader.tag();
+    if (field === number && type === WireType.LengthDelimited) values.push(reader.bytes());
+    else reader.skip(type);
   }
-  return "";
+  return values;
+}
+
+const textOf = (message: Uint8Array, number: number) => new TextDecoder().decode(fieldsOf(message, number)[0]);
+
+/** Decodes the status's google.rpc.ErrorInfo. */
+export function errorInfo(error: unknown): { reason: string; applied?: string } {
+  const detail = ConnectError.from(error).details.find((each) => "type" in each && each.type === "google.rpc.ErrorInfo")?.value;
+  if (!(detail instanceof Uint8Array)) return { reason: "" };
+  const applied = fieldsOf(detail, 3).find((entry) => textOf(entry, 1) === "applied");
+  return { reason: textOf(detail, 1), applied: applied && textOf(applied, 2) };
 }
 
 /** Converts anything that a request throws. */
 export function toApiError(error: unknown): ApiError {
   if (error instanceof ApiError) return error;
   if (!(error instanceof ConnectError)) return new ApiError("invalid", error instanceof Error ? error.message : String(error));
-  const reason = errorReason(error);
+  const { reason } = errorInfo(error);
   if (reason === "" && [Code.Unknown, Code.Canceled, Code.Internal].includes(error.code)) return networkError();
   return new ApiError(KINDS[error.code] ?? "invalid", error.rawMessage, reason);
 }

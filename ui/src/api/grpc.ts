@@ -1,13 +1,13 @@
 // The gRPC-Web client, for the calls and streams that the HTTP API lacks.
 import type { DescService } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
-import { type Client, createClient, type Interceptor } from "@connectrpc/connect";
+import { type Client, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { TokenService } from "../gen/tenure/v1/token_pb";
 import { backoffMilliseconds, sleep, visible } from "../lib/async";
 import { useStore } from "../lib/store";
-import { type ApiError, toApiError } from "./errors";
+import { type ApiError, errorInfo, MAYBE_APPLIED, toApiError } from "./errors";
 import { session, tokenRejected } from "./session";
 
 const MAX_RETRIES = 6;
@@ -26,6 +26,8 @@ const authenticate: Interceptor = (next) => async (call) => {
     } catch (cause) {
       const error = toApiError(cause);
       if (error.kind === "unauthenticated") tokenRejected(current?.token);
+      const applied = errorInfo(cause).applied ?? (error.transient ? "maybe" : "no");
+      if (!repeatable && !call.stream && applied === "maybe") throw new ConnectError(`${error.message}\n${MAYBE_APPLIED}`, Code.Unavailable);
       if (!repeatable || !error.transient || signal.aborted || attempt === MAX_RETRIES) throw cause;
       await sleep(backoffMilliseconds(attempt), signal);
     }
@@ -39,15 +41,18 @@ export function client<Service extends DescService>(service: Service): Client<Se
   return createClient(service, transport);
 }
 
-let lastCheck: { token: string; invalid: Promise<boolean> } | undefined;
+type Validity = "valid" | "invalid" | ApiError;
 
-/** Returns whether a token is unknown, expired or revoked. HTTP reports that like any other denial. */
-export function isInvalidToken(token: string): Promise<boolean> {
-  if (lastCheck?.token === token) return lastCheck.invalid;
+let pendingCheck: { token: string; validity: Promise<Validity> } | undefined;
+
+/** Returns whether a token is valid, or why that is unknown. HTTP reports an invalid token like any other denial. */
+export function checkToken(token: string): Promise<Validity> {
+  if (pendingCheck?.token === token) return pendingCheck.validity;
+  const classify = (error: ApiError) => (error.kind === "unauthenticated" ? "invalid" : error.reason === "PERMISSION_DENIED" ? "valid" : error);
   const lookup = client(TokenService).lookupSelf({}, { headers: { "x-vault-token": token } });
-  const invalid = lookup.then(() => false, (error) => toApiError(error).kind === "unauthenticated");
-  lastCheck = { token, invalid };
-  return invalid.finally(() => (lastCheck = undefined));
+  const validity = lookup.then((): Validity => "valid", (cause) => classify(toApiError(cause)));
+  pendingCheck = { token, validity };
+  return validity.finally(() => (pendingCheck = undefined));
 }
 
 export interface Watcher<Message> {

@@ -2,8 +2,8 @@
 import { backoffMilliseconds, randomId, sleep } from "../lib/async";
 import { isObject, parseJson, stringifyJson } from "../lib/json";
 import { encodePath, encodeQuery, type Query } from "../lib/router";
-import { ApiError, type ErrorKind, networkError, orElse } from "./errors";
-import { isInvalidToken } from "./grpc";
+import { ApiError, type ErrorKind, MAYBE_APPLIED, networkError, orElse } from "./errors";
+import { checkToken } from "./grpc";
 import { session, tokenRejected } from "./session";
 
 /** How long a request is retried, which covers an election. */
@@ -44,7 +44,7 @@ async function responseError(response: Response, token: string | undefined): Pro
   const message = errors.join("\n").replace(/^\d+ errors? occurred:\s*/, "").replace(/^\s*\* /gm, "").trim();
   const { status } = response;
   let kind: ErrorKind = "invalid";
-  if (status === 403) kind = token && (await isInvalidToken(token)) ? "unauthenticated" : "denied";
+  if (status === 403) kind = token && (await checkToken(token)) === "invalid" ? "unauthenticated" : "denied";
   else if (status === 404) kind = "not-found";
   else if ([429, 502, 503, 504].includes(status)) kind = "unavailable";
   return new ApiError(kind, message || (status === 404 ? "Nothing exists at this path." : `The server responded with status ${status}.`));
@@ -62,16 +62,18 @@ export async function send(method: Method, path: string, options: Options = {}):
   const body = options.body === undefined || typeof options.body === "string" ? options.body : stringifyJson(options.body);
   if (body !== undefined) headers.set("Content-Type", method === "PATCH" ? "application/merge-patch+json" : "application/json");
   const url = `/v1/${encodePath(path)}${encodeQuery(options.query ?? {})}`;
-  const repeatable = options.deduplicate ?? options.idempotent ?? method === "GET";
   const deadline = Date.now() + RETRY_MILLISECONDS;
+  const harmless = options.idempotent ?? method === "GET";
+  let maybeApplied = false;
   for (let attempt = 0; ; attempt += 1) {
     const response = await fetch(url, { method, headers, body, signal, cache: "no-store", redirect: "error" }).catch(() => undefined);
     if (response?.ok || (response?.status === 404 && options.allowNotFound)) return response;
     const error = response ? await responseError(response, token) : networkError();
     if (error.kind === "unauthenticated") tokenRejected(token);
-    const unapplied = response?.status === 429 || response?.headers.get("X-Tenure-Applied") === "no";
-    if (error.transient && !repeatable && !unapplied) throw new ApiError(error.kind, `${error.message}\nThe request may have been applied.`);
-    if (!error.transient || response?.status === 429 || signal.aborted || Date.now() > deadline) throw error;
+    const applied = response?.headers.get("X-Tenure-Applied") ?? (response && response.status < 500 ? "no" : "maybe");
+    maybeApplied ||= applied === "maybe" && !harmless;
+    const retry = error.transient && response?.status !== 429 && (!maybeApplied || options.deduplicate);
+    if (!retry || signal.aborted || Date.now() > deadline) throw maybeApplied ? new ApiError(error.kind, `${error.message}\n${MAYBE_APPLIED}`) : error;
     await sleep(backoffMilliseconds(attempt), signal);
   }
 }

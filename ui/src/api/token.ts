@@ -1,11 +1,12 @@
 // Describes the session's token, and ends the session when the token expires.
 import { Store } from "../lib/store";
 import { ApiError, orElse } from "./errors";
+import { checkToken } from "./grpc";
 import { read, write } from "./http";
-import { endSession, session, startSession } from "./session";
+import { endSession, session, startSession, tokenRejected } from "./session";
 
-/** The longest delay that setTimeout accepts. */
-const MAX_TIMER_MILLISECONDS = 2 ** 31 - 1;
+/** How long after the expiry the server has to report that another client has renewed the token. */
+const GRACE_MILLISECONDS = 2000;
 
 interface Lookup {
   accessor: string;
@@ -34,11 +35,14 @@ export interface TokenInfo {
 /** Undefined until the lookup succeeds, which needs the `default` policy. */
 export const tokenInfo = new Store<TokenInfo | undefined>(undefined);
 
-let expiryTimer: ReturnType<typeof setTimeout> | undefined;
-session.subscribe(() => {
-  clearTimeout(expiryTimer);
-  tokenInfo.set(undefined);
-});
+session.subscribe(() => tokenInfo.set(undefined));
+
+// One long timer would not advance while the computer sleeps.
+setInterval(() => {
+  const overdue = Date.now() - (tokenInfo.value?.expiresAt ?? Infinity);
+  if (overdue > GRACE_MILLISECONDS) endSession("Your token has expired. Sign in again.");
+  else if (overdue > 0) refreshToken();
+}, 1000);
 
 const lookUp = (token?: string) => orElse(read<Lookup>("auth/token/lookup-self", { token }), undefined, "denied");
 
@@ -54,21 +58,17 @@ function record(lookup: Lookup): void {
     renewable: lookup.renewable,
     batch: lookup.type === "batch",
   });
-  clearTimeout(expiryTimer);
-  if (lookup.expire_time && remaining < MAX_TIMER_MILLISECONDS) expiryTimer = setTimeout(expire, remaining);
-}
-
-/** Ends the session, unless the server promptly reports that another client has renewed the token. */
-function expire(): void {
-  expiryTimer = setTimeout(() => endSession("Your token has expired. Sign in again."), 2000);
-  refreshToken();
 }
 
 /** Looks the token up again. A revoked token ends the session. */
 export function refreshToken(): void {
   const current = session.value;
   lookUp().then(
-    (lookup) => lookup && session.value === current && record(lookup),
+    (lookup) => {
+      if (session.value !== current) return;
+      if (lookup) record(lookup);
+      else if (tokenInfo.value) tokenRejected(current?.token);
+    },
     () => undefined, // The next refresh tries again.
   );
 }
@@ -78,6 +78,8 @@ export async function signIn(token: string): Promise<void> {
   if (!/^[\x21-\x7e]+$/.test(token)) throw new ApiError("invalid", "A token consists of printable ASCII characters, without spaces.");
   const lookup = await orElse(lookUp(token), null, "unauthenticated");
   if (lookup === null) throw new ApiError("invalid", "The token is unknown, expired or revoked.");
+  const validity = lookup ? "valid" : await checkToken(token);
+  if (validity !== "valid") throw new ApiError("invalid", `The token was denied, and could not be verified over gRPC-Web. ${validity === "invalid" ? "" : validity.message}`);
   if (lookup && lookup.num_uses !== 0) {
     throw new ApiError("invalid", "This token has a use limit, which the console would exhaust. Use a token without one.");
   }

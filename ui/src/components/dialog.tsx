@@ -25,8 +25,14 @@ export function Dialog({ title, onClose, wide, children }: DialogProps) {
       if (opener instanceof HTMLElement) opener.focus();
     };
   }, []);
+  // Only the owner closes the dialog, by removing it. Browsers let a second Escape override that.
+  const cancel = (event: Event) => {
+    event.preventDefault();
+    onClose();
+  };
+  const reopen = () => dialog.current?.isConnected && dialog.current.showModal();
   return (
-    <dialog ref={dialog} class={wide ? "wide" : ""} aria-labelledby={id} onCancel={onClose}>
+    <dialog ref={dialog} class={wide ? "wide" : ""} aria-labelledby={id} onCancel={cancel} onClose={reopen}>
       <header>
         <h2 id={id}>{title}</h2>
         <Button variant="quiet" icon="close" label="Close" onClick={onClose} />
@@ -48,20 +54,20 @@ interface ConfirmProps extends DialogProps {
   run: () => Promise<unknown>;
 }
 
-/** Confirms an action and shows its CLI command. The children may include form fields. */
+/** Confirms an action and shows its CLI command. The children may include form fields. A sent request cannot be canceled. */
 export function ConfirmDialog({ action, danger, command, confirmText, disabled, run, children, ...dialog }: ConfirmProps) {
   const [typed, setTyped] = useState("");
   const task = useAction();
   const blocked = disabled || (confirmText !== undefined && typed !== confirmText);
   return (
-    <Dialog {...dialog}>
+    <Dialog {...dialog} onClose={() => task.busy || dialog.onClose()}>
       <Form onSubmit={() => blocked || task.run(() => run().then(dialog.onClose))}>
         {children}
         {confirmText !== undefined && <TextField label={`Type ${confirmText} to confirm`} value={typed} onInput={setTyped} autofocus />}
         <CliCommand command={command} />
         <ErrorNotice error={task.error} />
         <div class="row end">
-          <Button onClick={dialog.onClose}>Cancel</Button>
+          <Button disabled={task.busy} onClick={dialog.onClose}>Cancel</Button>
           <Button submit variant={danger ? "danger" : "primary"} busy={task.busy} disabled={blocked}>{action}</Button>
         </div>
       </Form>

@@ -62,7 +62,7 @@ export function CliCommand({ command, label = "CLI command" }: { command: string
     <div class="command">
       <div class="hint">{label}</div>
       <div class="value">
-        <code>{command}</code>
+        <code>{command.split(/(\s+)/).map((word, index) => (index % 2 === 0 ? <span key={index}>{word}</span> : word))}</code>
         <CopyButton text={command} label="Copy command" />
       </div>
     </div>

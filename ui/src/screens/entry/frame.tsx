@@ -1,5 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { node } from "../../api/node";
+import { endSession, session } from "../../api/session";
+import { Button } from "../../components/controls";
 import { Card } from "../../components/page";
 import { Notice } from "../../components/states";
 import { useStore } from "../../lib/store";
@@ -16,6 +18,7 @@ export function EntryFrame({ title, children }: { title: string; children: Compo
         {!isSecureContext && <Notice tone="warning">This connection has no TLS. Anyone on the network path can read what you enter.</Notice>}
         {children}
       </Card>
+      {useStore(session) && <Button variant="quiet" icon="auth" onClick={() => endSession()}>Sign out</Button>}
       <p class="hint">{[seal?.cluster_name, location.host, seal && `version ${seal.tenure_version}`].filter(Boolean).join(" · ")}</p>
     </main>
   );

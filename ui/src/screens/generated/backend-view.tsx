@@ -5,8 +5,8 @@ import { type Crumb, Page } from "../../components/page";
 import { Empty, Loading } from "../../components/states";
 import { Table } from "../../components/table";
 import { cli } from "../../lib/command";
-import { matcher } from "../../lib/format";
-import { href, type Query, type Route, setQuery } from "../../lib/router";
+import { href, type Query, type Route } from "../../lib/router";
+import { useSearch } from "../../lib/search";
 import { type Call, useAllowed } from "./access";
 import { type Section, sections, type Task } from "./catalog";
 import { createCall, ItemList, NewItem } from "./collection";
@@ -41,6 +41,8 @@ function Operations({ tab }: { tab: TabContext }) {
   const { backend, query, link } = tab;
   const listed = backend.operations.filter(({ template }) => !UNLISTED.test(template));
   const allowed = useAllowed(backend, listed.map((operation) => [operation]));
+  const offered = listed.filter((operation) => allowed([operation]));
+  const { search, setSearch, matches } = useSearch(offered, ({ method, template, summary }) => `${VERBS[method]} ${template} ${summary}`);
   const id = ({ method, template }: Operation) => `${method} ${template}`;
   const selected = listed.find((operation) => id(operation) === query.get("operation"));
   if (selected) {
@@ -48,14 +50,12 @@ function Operations({ tab }: { tab: TabContext }) {
     const task = { title: VERBS[method], path: shape, method, danger: method === "DELETE" || (method === "POST" && DESTRUCTIVE.test(template)) };
     return <TaskPage tab={tab} task={task} operation={selected} title={`${task.title} ${backend.prefix}${template}`} />;
   }
-  const search = query.get("q") ?? "";
-  const matches = matcher(search);
   const content = (
     <>
-      <SearchBox label="Filter operations" value={search} onInput={(q) => setQuery({ q })} />
+      <SearchBox label="Filter operations" value={search} onInput={setSearch} />
       <Table
         label="Operations"
-        rows={listed.filter((operation) => allowed([operation]) && matches(`${VERBS[operation.method]} ${operation.template} ${operation.summary}`))}
+        rows={matches ?? offered}
         rowKey={id}
         columns={[
           { title: "Action", width: "84px", cell: ({ method }) => <Badge tone={method === "DELETE" ? "danger" : "neutral"}>{VERBS[method]}</Badge> },

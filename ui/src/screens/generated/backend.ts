@@ -1,3 +1,4 @@
+import { ApiError } from "../../api/errors";
 import { request } from "../../api/http";
 import { ANY } from "../../api/rules";
 import { session } from "../../api/session";
@@ -25,6 +26,18 @@ export class Backend {
 
   find(method: Operation["method"], shape: string): Operation | undefined {
     return this.operations.find((operation) => operation.method === method && operation.shape === shape);
+  }
+
+  /** Throws if a value has a slash that would send the request to another endpoint. */
+  checkParameters(operation: Operation, values: readonly string[]): void {
+    const path = this.path(operation, values).slice(this.prefix.length);
+    const literalLength = ({ shape }: Operation) => shape.replaceAll(ANY, "").length;
+    const shadows = (other: Operation) => literalLength(other) > literalLength(operation) && new RegExp(`^${other.shape.replaceAll(ANY, ".+")}$`, "s").test(path);
+    for (const [index, name] of operation.parameters.entries()) {
+      if (!values[index]?.includes("/")) continue;
+      if (!operation.multiSegment.includes(name)) throw new ApiError("invalid", `${values[index]} is not a valid name: it cannot contain a slash.`);
+      if (this.operations.some(shadows)) throw new ApiError("invalid", `${this.prefix}${path} is the path of another endpoint. Choose another name.`);
+    }
   }
 
   /** Returns the operation's API path. Parameters without a value become `ANY`. */

@@ -12,6 +12,8 @@ export interface Task {
   method?: Operation["method"];
   fields?: string;
   danger?: boolean;
+  /** Of a setting: a write resets the omitted fields. */
+  replaces?: boolean;
   /** Shows the response-wrapping TTL as a required field. */
   wraps?: boolean;
 }
@@ -27,6 +29,8 @@ export interface Collection {
   /** Where items are created and updated, if not at `item`. False if they cannot be. */
   create?: string | false;
   update?: string | false;
+  /** Whether an update resets the omitted fields. */
+  replaces?: boolean;
   itemTasks?: Task[];
   tasks?: Task[];
 }
@@ -52,12 +56,14 @@ const roles = (directory: string, fields: string, rest: Partial<Collection> = {}
   { title: "Roles", noun: "role", list: `${directory}/`, item: `${directory}/*`, fields, ...rest }
 );
 const authRoles = (directory: string, fields: string, rest?: Partial<Collection>) => roles(directory, `${fields} ${TOKEN}`, { columns: "token_policies token_ttl", ...rest });
-const configuration = (path: string, fields?: string): Settings => ({ title: "Configuration", settings: [{ title: "Configuration", path, fields }] });
+const configuration = (path: string, fields?: string, { replaces = false } = {}): Settings => (
+  { title: "Configuration", settings: [{ title: "Configuration", path, fields, replaces }] }
+);
 const credentials: Task = { title: "Generate credentials", path: "creds/*", method: "GET" };
 
 const jwt = [
   authRoles("role", "role_type user_claim allowed_redirect_uris bound_audiences bound_claims groups_claim oidc_scopes"),
-  configuration("config", "oidc_discovery_url oidc_client_id oidc_client_secret default_role jwks_url bound_issuer"),
+  configuration("config", "oidc_discovery_url oidc_client_id oidc_client_secret default_role jwks_url bound_issuer", { replaces: true }),
 ];
 
 const aliases = (title: string, kind: string): Collection => ({
@@ -105,6 +111,7 @@ export const CATALOG: Record<string, Section[]> = {
   pki: [
     roles("roles", "allowed_domains allow_subdomains allow_bare_domains key_type ttl max_ttl", {
       columns: "allowed_domains max_ttl",
+      replaces: true,
       itemTasks: [{ title: "Issue certificate", path: "issue/*", fields: SUBJECT }, { title: "Sign CSR", path: "sign/*", fields: `csr ${SUBJECT}` }],
     }),
     {
@@ -122,6 +129,7 @@ export const CATALOG: Record<string, Section[]> = {
       list: "issuers/",
       item: "issuer/*",
       create: false,
+      replaces: true,
       fields: "issuer_name usage",
       columns: "issuer_name is_default",
       itemTasks: [{ title: "Sign intermediate", path: "issuer/*/sign-intermediate", fields: "csr common_name ttl" }],
@@ -135,7 +143,7 @@ export const CATALOG: Record<string, Section[]> = {
       title: "Configuration",
       settings: [
         { title: "URLs", path: "config/urls" },
-        { title: "Default issuer", path: "config/issuers" },
+        { title: "Default issuer", path: "config/issuers", replaces: true },
         { title: "Revocation", path: "config/crl", fields: "expiry auto_rebuild enable_delta" },
         { title: "Automatic tidy", path: "config/auto-tidy", fields: "enabled interval_duration tidy_cert_store tidy_revoked_certs" },
       ],
@@ -162,7 +170,7 @@ export const CATALOG: Record<string, Section[]> = {
     roles("roles", "credential_type policy_arns policy_document role_arns", { columns: "credential_type", itemTasks: [credentials] }),
     {
       title: "Configuration",
-      settings: [{ title: "Root credentials", path: "config/root", fields: "access_key secret_key region" }, { title: "Leases", path: "config/lease" }],
+      settings: [{ title: "Root credentials", path: "config/root", fields: "access_key secret_key region" }, { title: "Leases", path: "config/lease", replaces: true }],
       tasks: [{ title: "Rotate root credentials", path: "config/rotate-root", danger: true }],
     },
   ],
@@ -179,11 +187,11 @@ export const CATALOG: Record<string, Section[]> = {
   "auth/jwt": jwt,
   "auth/kubernetes": [
     authRoles("role", "bound_service_account_names bound_service_account_namespaces audience"),
-    configuration("config", "kubernetes_host kubernetes_ca_cert token_reviewer_jwt"),
+    configuration("config", "kubernetes_host kubernetes_ca_cert token_reviewer_jwt", { replaces: true }),
   ],
   "auth/cert": [
     authRoles("certs", "certificate allowed_common_names allowed_dns_sans"),
-    { title: "CRLs", noun: "CRL", list: "crls/", item: "crls/*" },
+    { title: "CRLs", noun: "CRL", list: "crls/", item: "crls/*", replaces: true },
     configuration("config"),
   ],
   "auth/aws": [authRoles("role", "bound_iam_principal_arn"), configuration("config/client", "access_key secret_key iam_server_id_header_value")],
@@ -214,13 +222,14 @@ export const CATALOG: Record<string, Section[]> = {
     { title: "Hash", tasks: [{ title: "Hash", path: "tools/hash", fields: "input algorithm format" }] },
   ],
   system: [
-    { title: "Rate limits", noun: "rate limit", list: "quotas/rate-limit/", item: "quotas/rate-limit/*", fields: "path rate interval", columns: "path rate interval" },
-    { title: "Lease quotas", noun: "quota", list: "quotas/lease-count/", item: "quotas/lease-count/*", fields: "path max_leases", columns: "path max_leases" },
+    { title: "Rate limits", noun: "rate limit", list: "quotas/rate-limit/", item: "quotas/rate-limit/*", replaces: true, fields: "path rate interval", columns: "path rate interval" },
+    { title: "Lease quotas", noun: "quota", list: "quotas/lease-count/", item: "quotas/lease-count/*", replaces: true, fields: "path max_leases", columns: "path max_leases" },
     {
       title: "Password policies",
       noun: "password policy",
       list: "policies/password/",
       item: "policies/password/*",
+      replaces: true,
       itemTasks: [{ title: "Generate password", path: "policies/password/*/generate", method: "GET" }],
     },
     {
@@ -237,7 +246,7 @@ export const shapeOf = (path: string) => path.replace(/\*|\{[^}]*\}/g, "{}");
 /** Returns a tab for each list and for `config`, for a backend that the catalog lacks. */
 function derive(backend: Backend): Section[] {
   const lists = backend.operations.filter(({ method, parameters, shape }) => method === "LIST" && parameters.length === 0 && backend.find("GET", `${shape}{}`));
-  return [...lists.map(({ shape }) => ({ title: shape.slice(0, -1), noun: "item", list: shape, item: `${shape}*` })), configuration("config")];
+  return [...lists.map(({ shape }) => ({ title: shape.slice(0, -1), noun: "item", list: shape, item: `${shape}*`, replaces: true })), configuration("config", undefined, { replaces: true })];
 }
 
 export function sections(kind: string, backend: Backend): Section[] {

@@ -1,5 +1,6 @@
 // A list of named objects, such as roles, and the form that creates one.
 import { useMemo, useState } from "preact/hooks";
+import { confirmBlindWrite } from "../../api/capabilities";
 import { ApiError, orElse } from "../../api/errors";
 import { list, read } from "../../api/http";
 import { Button, SearchBox } from "../../components/controls";
@@ -9,9 +10,9 @@ import { Async, Empty, Loading, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import { toast } from "../../components/toast";
 import { mapLimited } from "../../lib/async";
-import { matcher } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
-import { navigate, setQuery } from "../../lib/router";
+import { navigate } from "../../lib/router";
+import { useSearch } from "../../lib/search";
 import { type Call, useAllowed } from "./access";
 import type { Collection } from "./catalog";
 import { Brief } from "./data-view";
@@ -45,13 +46,15 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
   const [created, setCreated] = useState<{ outcome: Outcome; name: string }>();
   // Most endpoints create or update, and this form must not overwrite.
   const check = async ([name]: string[]) => {
-    if (name?.includes("/")) throw new ApiError("invalid", "The name cannot contain a slash.");
-    const existing = name !== undefined && (await orElse(read(backend.prefix + collection.item.replace("*", () => name)), undefined, "not-found", "denied", "invalid"));
-    if (existing) throw new ApiError("invalid", `The ${collection.noun} ${name} already exists.`);
+    if (name === undefined) return;
+    const path = backend.prefix + collection.item.replace("*", () => name);
+    const existing = await orElse(orElse(read(path), undefined, "not-found", "invalid"), "unknown", "denied");
+    if (existing === "unknown") await confirmBlindWrite(path);
+    else if (existing) throw new ApiError("invalid", `The ${collection.noun} ${name} already exists.`);
   };
   const finish = (outcome: Outcome) => {
     const name = outcome.parameters[0] ?? plainText(outcome.response.data?.id);
-    toast(`Created the ${collection.noun}`);
+    toast(`Saved the ${collection.noun}`);
     // A generated TOTP key is returned only once.
     if (outcome.response.data?.url) return setCreated({ outcome, name });
     reportWarnings(outcome);
@@ -85,8 +88,7 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
 
 export function ItemList(props: Props) {
   const { tab, collection } = props;
-  const { backend, link, query } = tab;
-  const search = query.get("q") ?? "";
+  const { backend, link } = tab;
   const columns = collection.columns?.split(" ") ?? [];
   const tasks = collection.tasks ?? [];
   const allowed = useAllowed(backend, [createCall(props), ...tasks.map((task) => callOf(backend, task))]);
@@ -98,10 +100,9 @@ export function ItemList(props: Props) {
     const readItem = (name: string) => orElse(read(backend.prefix + collection.item.replace("*", () => name), { signal }), undefined, "denied", "not-found");
     return Object.fromEntries(await mapLimited(keys, 4, async (name) => [name, await readItem(name)] as const));
   }, [listing.data]).data;
-  const rows = useMemo(() => {
-    const matches = matcher(search);
-    return listing.data?.keys.filter((name) => matches([name, ...columns.map((column) => plainText(details?.[name]?.[column]))].join(" "))) ?? [];
-  }, [listing.data, details, search]);
+  const names = useMemo(() => [...(listing.data?.keys ?? [])], [listing.data, details]);
+  const { search, setSearch, matches } = useSearch(names, (name) => [name, ...columns.map((column) => plainText(details?.[name]?.[column]))].join(" "));
+  const rows = matches ?? names;
 
   const [lister] = callOf(backend, { path: collection.list, method: "LIST" });
   const actions = (
@@ -129,7 +130,7 @@ export function ItemList(props: Props) {
   const content = (
     <>
       <div class="row spread">
-        {listing.data ? <SearchBox label={`Filter ${collection.title.toLowerCase()}`} value={search} onInput={(q) => setQuery({ q })} /> : <span />}
+        {listing.data ? <SearchBox label={`Filter ${collection.title.toLowerCase()}`} value={search} onInput={setSearch} /> : <span />}
         <div class="row">{actions}</div>
       </div>
       {allowed.ready ? <Async state={listing}>{(data) => (data ? table : <OpenByName what={collection.title.toLowerCase()} link={(item) => link({ item })} />)}</Async> : <Loading />}

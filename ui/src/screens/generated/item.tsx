@@ -41,7 +41,11 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const allowed = useAllowed(backend, [deleting, updating, ...(collection.itemTasks ?? []).map((task) => callOf(backend, task, name))]);
   const path = backend.prefix + collection.item.replace("*", () => name);
   const editing = query.has("edit");
-  const stored = useLoad((signal) => orElse(read(path, { signal }).then(flattenDetails), null, "denied"), [editing, query.get("task")]);
+  const load = async (signal?: AbortSignal) => {
+    if (reading[0]) backend.checkParameters(reading[0], [name]);
+    return flattenDetails(await read(path, { signal }));
+  };
+  const stored = useLoad((signal) => orElse(load(signal), null, "denied"), [editing, query.get("task")]);
   const [lastRead, setLastRead] = useState<Data | null>();
   if (stored.data !== undefined && stored.data !== lastRead) setLastRead(stored.data);
   const [confirming, setConfirming] = useState(false);
@@ -65,11 +69,11 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const details = (data: Data | null) => {
     if (!data) return <Empty icon="lock" title={`Your token cannot read this ${collection.noun}`} />;
     if (editing && updater) {
-      return <div class="narrow"><OperationForm backend={backend} operation={updater} parameters={[name]} first={collection.fields} current={data} submit="Save" cancel={here} onDone={saved} /></div>;
+      return <div class="narrow"><OperationForm backend={backend} operation={updater} parameters={[name]} first={collection.fields} current={data} reread={collection.replaces ? load : undefined} submit="Save" cancel={here} onDone={saved} /></div>;
     }
     return <Card flush><SettingsView data={data} declared={updater?.fields ?? []} first={`${collection.columns ?? ""} ${collection.fields ?? ""}`} /></Card>;
   };
-  const actions = !editing && !task && !stored.error && (
+  const actions = !editing && !task && stored.data !== undefined && (
     <>
       {allowed(deleting) && <Button icon="trash" onClick={() => setConfirming(true)}>Delete</Button>}
       {allowed(updating) && stored.data && <Button variant="primary" icon="edit" href={link({ item: name, edit: 1 })}>Edit</Button>}

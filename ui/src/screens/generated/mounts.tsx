@@ -10,10 +10,10 @@ import { Async, Empty } from "../../components/states";
 import { Table } from "../../components/table";
 import { toast } from "../../components/toast";
 import { cli, type Flags } from "../../lib/command";
-import { matcher } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
 import { isObject } from "../../lib/json";
 import { href, navigate, type Route, setQuery } from "../../lib/router";
+import { useSearch } from "../../lib/search";
 import { useAllowed } from "./access";
 import { BackendView } from "./backend-view";
 import { reportWarnings } from "./collection";
@@ -138,21 +138,20 @@ function Enable({ kind, route, system }: Context) {
   );
 }
 
-function MountList({ kind, route, system, mounts }: Context & { mounts: Mount[] }) {
+function MountList({ kind, system, mounts }: Context & { mounts: Mount[] }) {
   const enabling = callOf(system, { path: `${kind.table}/{}` });
   const allowed = useAllowed(system, [enabling]);
-  const search = route.query.get("q") ?? "";
-  const matches = matcher(search);
+  const { search, setSearch, matches } = useSearch(mounts, (mount) => `${mount.path} ${typeName(mount)} ${mount.description}`);
   return (
     <Page
       title={kind.title}
       commands={[[`List the ${kind.noun}s`, cli(`${kind.subcommand} list`)]]}
       actions={allowed(enabling) && <Button variant="primary" icon="plus" href={href(kind.section, "", { new: 1 })}>Enable {kind.noun}</Button>}
     >
-      <SearchBox label={`Filter ${kind.noun}s`} value={search} onInput={(q) => setQuery({ q })} />
+      <SearchBox label={`Filter ${kind.noun}s`} value={search} onInput={setSearch} />
       <Table
         label={kind.title}
-        rows={mounts.filter((mount) => matches(`${mount.path} ${typeName(mount)} ${mount.description}`))}
+        rows={matches ?? mounts}
         rowKey={({ path }) => path}
         columns={[
           { title: "Path", cell: ({ path }) => <a class="name" href={href(kind.section, path)}>{path}</a> },

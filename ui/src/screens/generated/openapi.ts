@@ -24,7 +24,7 @@ interface OperationObject {
 }
 
 export interface OpenApi {
-  paths: Record<string, Partial<Record<Lowercase<Method>, OperationObject>> & { "x-vault-sudo"?: boolean }>;
+  paths: Record<string, Partial<Record<Lowercase<Method>, OperationObject>> & { "x-vault-sudo"?: boolean; parameters?: { name: string; description?: string }[] }>;
   components: { schemas: Record<string, Schema> };
 }
 
@@ -41,6 +41,8 @@ export interface Operation {
   /** The template with "{}" for each parameter. */
   shape: string;
   parameters: string[];
+  /** The parameters whose values can have several segments. */
+  multiSegment: string[];
   summary: string;
   fields: FieldSpec[];
   /** Whether the body is any JSON object instead of declared fields. */
@@ -72,12 +74,14 @@ export function operations(document: OpenApi, prefix: string): Operation[] {
       const body = document.components.schemas[reference?.$ref?.split("/").pop() ?? ""] ?? reference ?? {};
       const query = (declared.parameters ?? []).map(({ name, schema, required = false }) => ({ ...schema, name, required }));
       const lists = method === "GET" && template.endsWith("/");
-      const fields = [...flatten(body), ...query.filter(({ name, deprecated }) => !deprecated && name !== "list" && name !== "scan")];
+      // A secret must not enter a URL.
+      const fields = [...flatten(body), ...query.filter((field) => !field.deprecated && !field["x-tenure-sensitive"] && !["list", "scan", "token"].includes(field.name))];
       return [{
         method: lists ? "LIST" : method,
         template,
         shape: template.replace(PARAMETER, "{}"),
         parameters,
+        multiSegment: (item.parameters ?? []).filter(({ description }) => description?.includes("slashes")).map(({ name }) => name),
         summary: declared.summary ?? "",
         fields: fields.filter(({ name }) => !parameters.includes(name)),
         freeform: body.additionalProperties === true && !body.properties,

@@ -11,7 +11,7 @@ import { useAction } from "../../lib/hooks";
 import { isObject, jsonProblem, parseJson } from "../../lib/json";
 import { useUnsavedWarning } from "../../lib/router";
 import { FieldInput } from "./field-input";
-import { commandFor, type Control, type Entry, fromControl, label, plainText, toBody, toControl, valueAt } from "./field-values";
+import { commandFor, type Control, type Entry, fromControl, isSensitive, label, plainText, toBody, toControl, valueAt } from "./field-values";
 import type { Backend } from "./backend";
 import type { FieldSpec, Operation } from "./openapi";
 
@@ -36,6 +36,8 @@ interface Props {
   first?: string;
   /** The stored object that the form edits. */
   current?: Record<string, unknown>;
+  /** Set if a write resets omitted fields. The form then reads the object again, and sends its other values too. */
+  reread?: () => Promise<Record<string, unknown>>;
   /** Values that are sent without being shown as fields. */
   fixed?: Record<string, unknown>;
   wraps?: boolean;
@@ -51,9 +53,6 @@ interface Props {
   onDone: (outcome: Outcome) => void;
   children?: ComponentChildren;
 }
-
-/** Whether a write leaves omitted fields unchanged. Otherwise, the form sends the stored values again. */
-const keepsOmitted = ({ method, summary }: Operation) => method === "PATCH" || /keep their values|^Updates?\b/.test(summary);
 
 async function execute({ method }: Operation, path: string, body: Record<string, unknown> | string, wrapTtl: string): Promise<Omit<Outcome, "parameters">> {
   const headers = wrapTtl ? { "X-Vault-Wrap-TTL": wrapTtl } : undefined;
@@ -88,16 +87,16 @@ export function OperationForm(props: Props) {
   const [confirming, setConfirming] = useState(false);
   const action = useAction();
   const path = backend.path(operation, values);
-  const stored = (field: FieldSpec) => valueAt(current, field.name) ?? valueAt(fixed, field.name);
+  const stored = (field: FieldSpec, object = current) => valueAt(object, field.name) ?? valueAt(fixed, field.name);
   const isEdited = (field: FieldSpec) => field.name in edits && JSON.stringify(edits[field.name]?.value) !== JSON.stringify(toControl(field, stored(field)).value);
   useUnsavedWarning(props.cancel !== undefined && operation.fields.some(isEdited));
 
-  const entries = (): Entry[] =>
+  const entries = (latest = current): Entry[] =>
     operation.fields.flatMap((field): Entry[] => {
       const edit = edits[field.name];
       if (edit && (isEdited(field) || (edit.kind === "boolean" && !current))) return [[field, fromControl(field, edit)]];
-      const resend = !current || field.required || !keepsOmitted(operation);
-      return resend && stored(field) !== undefined ? [[field, stored(field)]] : [];
+      const resend = !current || field.required || props.reread;
+      return resend && stored(field, latest) !== undefined ? [[field, stored(field, latest)]] : [];
     });
   const command = () => {
     const shown = backend.path(operation, operation.parameters.map((name, index) => values[index] || name.toUpperCase()));
@@ -111,8 +110,12 @@ export function OperationForm(props: Props) {
     props.onStart?.();
     const problem = operation.freeform && jsonProblem(json);
     if (problem) throw new ApiError("invalid", problem);
-    const body = operation.freeform ? json : toBody(entries());
+    backend.checkParameters(operation, values);
     await props.check?.(values);
+    const sent = entries(await props.reread?.());
+    const redacted = sent.find(([field, value]) => [value, stored(field)].every((text) => typeof text === "string" && isSensitive(field) && text.includes("***")));
+    if (redacted) throw new ApiError("invalid", `${label(redacted[0].name)} still has the *** with which the server hides credentials. Enter the complete value.`);
+    const body = operation.freeform ? json : toBody(sent);
     props.onDone({ ...(await execute(operation, path, body, wrapTtl)), parameters: values });
   };
 
@@ -123,13 +126,13 @@ export function OperationForm(props: Props) {
   };
   const fieldInput = (field: FieldSpec) => {
     const hidden = current && field.writeOnly && stored(field) === undefined;
-    const note = hidden ? (keepsOmitted(operation) ? "Leave it empty to keep the stored value." : "The stored value is not shown, and saving removes it unless you enter it again.") : undefined;
+    const note = hidden ? (!props.reread ? "Leave it empty to keep the stored value." : "The stored value is not shown, and saving removes it unless you enter it again.") : undefined;
     const control = edits[field.name] ?? toControl(field, stored(field));
     return <FieldInput key={field.name} field={field} control={control} note={note} prefix={backend.prefix} path={path} onInput={(changed) => setEdits({ ...edits, [field.name]: changed })} />;
   };
   const [shown, folded] = arrange(operation.fields.filter(({ name }) => valueAt(fixed, name) === undefined), props.first);
   // A write-only value that saving would remove must not be out of sight.
-  const atRisk = folded.filter((field) => current && field.writeOnly && !keepsOmitted(operation));
+  const atRisk = folded.filter((field) => current && field.writeOnly && props.reread);
   const wrapping = <TextField label="Wrapping TTL" hint="Returns a single-use token for the response, which is valid for this long." required={wraps} value={wrapTtl} onInput={setWrapTtl} />;
   const mayWrap = !wraps && props.cancel === undefined && operation.method !== "DELETE" && !path.startsWith("sys/wrapping/");
   return (

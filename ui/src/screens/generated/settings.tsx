@@ -3,7 +3,7 @@ import { orElse } from "../../api/errors";
 import { read } from "../../api/http";
 import { Button } from "../../components/controls";
 import { Card } from "../../components/page";
-import { Async } from "../../components/states";
+import { Async, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import { useLoad } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
@@ -31,7 +31,8 @@ export function SettingCard({ tab, backend, setting, item }: Props) {
   const [[reader, values], [writer]] = [reading, writing];
   const editing = tab.query.get("edit") === slug(setting.title) && allowed(writing);
   const mayRead = allowed(reading);
-  const stored = useLoad(async (signal) => (reader && mayRead ? orElse(read(backend.path(reader, values), { signal }), null, "not-found") : null), [editing, mayRead]);
+  const load = async (signal?: AbortSignal) => (reader ? read(backend.path(reader, values), { signal }) : {});
+  const stored = useLoad(async (signal) => (mayRead ? orElse(load(signal), null, "not-found") : null), [editing, mayRead]);
   if (!mayRead && !allowed(writing)) return null;
   const saved = (outcome: Outcome) => {
     toast("Saved");
@@ -41,8 +42,9 @@ export function SettingCard({ tab, backend, setting, item }: Props) {
   const edit = allowed(writing) && !editing && <Button variant="quiet" icon="edit" label={`Edit ${setting.title}`} href={tab.link({ edit: slug(setting.title) })}>Edit</Button>;
   const content = (data: Record<string, unknown> | null) => {
     if (editing && writer) {
-      const form = <OperationForm backend={backend} operation={writer} parameters={item === undefined ? [] : [item]} first={setting.fields} current={data ?? undefined} submit="Save" cancel={tab.link()} onDone={saved} />;
-      return <div class="card-body narrow">{form}</div>;
+      const form = <OperationForm backend={backend} operation={writer} parameters={item === undefined ? [] : [item]} first={setting.fields} current={data ?? undefined} reread={data && setting.replaces ? load : undefined} submit="Save" cancel={tab.link()} onDone={saved} />;
+      const blind = !mayRead && setting.replaces && <Notice tone="warning">Your token cannot read these settings. Saving replaces all of them.</Notice>;
+      return <div class="card-body narrow stack">{blind}{form}</div>;
     }
     if (data && !isEmpty(data)) return <SettingsView data={data} declared={writer?.fields ?? []} first={setting.fields} />;
     return <p class="card-body muted">{mayRead ? "Not configured." : "Your token cannot read these settings."}</p>;

@@ -13,6 +13,9 @@ import { OperationForm, type Outcome, type Parameter } from "./operation-form";
 import type { Backend } from "./backend";
 import type { Operation } from "./openapi";
 
+/** The fields of a result that the user most likely came for. */
+const LEADING_FIELDS = ["token", "client_token", "username", "password", "certificate", "private_key"];
+
 /** Returns the parameters of a catalog path. */
 export function parametersOf(path: string, item?: string): Parameter[] {
   return Array.from(path.matchAll(/\*|\{([^}]*)\}/g), ([match, choices]) => (match === "*" ? item : choices ? choices.split("|") : undefined) ?? { initial: "" });
@@ -33,7 +36,8 @@ export function Result({ outcome: { response, text }, operation }: { outcome: Ou
   const card = useRef<HTMLDivElement>(null);
   useEffect(() => card.current?.scrollIntoView({ block: "nearest" }), []);
   const lease = response.lease_id ? { lease_id: response.lease_id, lease_duration: response.lease_duration } : {};
-  const data = Object.fromEntries(Object.entries({ ...(response.wrap_info ?? response.auth ?? response.data), ...lease }).filter(([, value]) => !isEmpty(value)));
+  const leading = Object.fromEntries(LEADING_FIELDS.map((name) => [name, undefined]));
+  const data = Object.fromEntries(Object.entries({ ...leading, ...(response.wrap_info ?? response.auth ?? response.data), ...lease }).filter(([, value]) => !isEmpty(value)));
   const hasUserData = /^(wrapping\/unwrap|data\/.*|leases\/payload\/.*|\{path\})$/.test(operation.template) && !response.auth && !response.wrap_info;
   return (
     <div ref={card} class="stack" role="region" aria-label="Result">

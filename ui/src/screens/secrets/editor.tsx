@@ -1,6 +1,6 @@
 // Creates and edits a secret. Every save is reviewed as a diff, and uses check-and-set.
 import { useState } from "preact/hooks";
-import { loadCan } from "../../api/capabilities";
+import { confirmBlindWrite, loadCan } from "../../api/capabilities";
 import { ApiError } from "../../api/errors";
 import { Button, Form, TextField } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
@@ -16,7 +16,7 @@ import { DraftRows } from "./draft-rows";
 import { blankDraft, diffFields, type Draft, draftProblem, type Fields, fromDrafts, mergeFields, toDraft } from "./fields";
 import { type KvPath, sameState, type Secret, writeSecret } from "./kv";
 
-const putCommand = (path: KvPath, version: number) => cli("kv put", { cas: path.versioned && version }, path.full, "@secret.json");
+const putCommand = (path: KvPath, version: number | undefined) => cli("kv put", { cas: path.versioned && version }, path.full, "@secret.json");
 const isConflict = (error: unknown) => error instanceof ApiError && error.reason === "CAS_MISMATCH";
 const toDrafts = (fields?: Fields) => (fields?.size ? [...fields].map(toDraft) : [blankDraft()]);
 const isValid = (drafts: Draft[]) => !drafts.some((draft) => draftProblem(draft, drafts));
@@ -30,11 +30,12 @@ export function NewSecret({ folder }: { folder: KvPath }) {
   const nameProblem = /^\/|\/\/|\/$/.test(name) ? "A name cannot start or end with a slash, or have two in a row." : undefined;
   useUnsavedWarning(fields.size > 0);
   const create = async () => {
-    const can = await loadCan([path.api("data")]);
-    await writeSecret(path, fields, { version: 0 }, can(path.api("data"), "read")).catch((error: unknown) => {
+    const blind = !path.versioned && !(await loadCan([path.full]))(path.full, "read");
+    if (blind) await confirmBlindWrite(path.full);
+    await writeSecret(path, fields, blind ? undefined : { version: 0 }).catch((error: unknown) => {
       throw isConflict(error) ? new ApiError("invalid", `${path.full} already exists. Open it to change it.`) : error;
     });
-    toast(`Created ${path.full}`);
+    toast(`${blind ? "Saved" : "Created"} ${path.full}`);
     navigate(path.href(), { replace: true });
   };
   const valid = !nameProblem && isValid(drafts);
@@ -74,6 +75,8 @@ export function Editor({ path, latest, mayRead, reload }: EditorProps) {
   // While saving, the watch may report the editor's own write.
   const outdated = step !== "saving" && !sameState(base, latest);
   const { merged, overridden } = mergeFields(base.fields, fields, latest.fields ?? base.fields);
+  // A token that can read neither data nor metadata knows no version to check.
+  const expected = mayRead || base.version > 0 ? base : undefined;
   const rebase = (onto?: Fields) => {
     setDrafts(toDrafts(onto));
     setBase(latest);
@@ -82,20 +85,20 @@ export function Editor({ path, latest, mayRead, reload }: EditorProps) {
   const save = async () => {
     setStep("saving");
     try {
-      await writeSecret(path, fields, base, mayRead);
+      await writeSecret(path, fields, expected);
     } catch (error) {
       setStep("reviewing");
       throw error;
     } finally {
       reload();
     }
-    toast(path.versioned ? `Saved version ${base.version + 1}` : "Saved");
+    toast(path.versioned && expected ? `Saved version ${expected.version + 1}` : "Saved");
     navigate(path.href(), { replace: true });
   };
   const ready = changed && isValid(drafts) && !outdated;
   return (
     <div class="stack">
-      {!mayRead && <Notice tone="warning">Your token cannot read this secret. Saving replaces all of its fields.</Notice>}
+      {!mayRead && <Notice tone="warning">Your token cannot read this secret. Saving replaces all of its fields{!expected && ", including anyone else's recent changes"}.</Notice>}
       {outdated && (
         <Card title="Their changes">
           <Notice tone="warning" actions={<><Button onClick={() => rebase(latest.fields)}>Discard mine</Button><Button variant="primary" disabled={!isValid(drafts)} onClick={() => rebase(merged)}>Merge my changes</Button></>}>
@@ -111,7 +114,7 @@ export function Editor({ path, latest, mayRead, reload }: EditorProps) {
         <Button href={path.href()}>Cancel</Button>
       </div>
       {step !== "editing" && !outdated && (
-        <ConfirmDialog wide title={`Save ${path.title}?`} action="Save" command={putCommand(path, base.version)} run={save} onClose={() => setStep("editing")}>
+        <ConfirmDialog wide title={`Save ${path.title}?`} action="Save" command={putCommand(path, expected?.version)} run={save} onClose={() => setStep("editing")}>
           <Diff before={base.fields} after={fields} labels={["Before", "After"]} />
           {!path.versioned && <Notice>This mount keeps no history, so the previous values are lost.</Notice>}
         </ConfirmDialog>

@@ -13,11 +13,11 @@ import { type KvEvent, KvOperation } from "../../gen/tenure/v1/kv_watch_pb";
 import { cli } from "../../lib/command";
 import { compareText, plural } from "../../lib/format";
 import { useLoad, useThrottled } from "../../lib/hooks";
-import { href, setQuery } from "../../lib/router";
+import { href } from "../../lib/router";
 import type { KvPath, Metadata } from "./kv";
 import { firstSegment, type Grant, listReachable } from "./reach";
-import { PathLink, SearchResults } from "./search";
-import { type Batch, useKvWatch } from "./watch";
+import { PathLink, useNameSearch } from "./search";
+import { type Batch, MAX_STATE_EVENTS, useKvWatch } from "./watch";
 
 /** Larger folders are shown without update times, which cost a metadata read per secret. */
 const MAX_DETAILED_ENTRIES = 1000;
@@ -37,7 +37,8 @@ function applyEvent(status: Status | undefined, event: KvEvent, direct: boolean)
   return { version: Number(event.version), deleted, changedAt };
 }
 
-export function Folder({ path, grants, search }: { path: KvPath; grants: Grant[]; search: string }) {
+export function Folder({ path, grants }: { path: KvPath; grants: Grant[] }) {
+  const { search, setSearch, results } = useNameSearch([path], grants, path.full);
   const anySecret = path.child(ANY).api("data");
   const can = useReach([anySecret, path.api("detailed-metadata")]);
   const listing = useLoad(async (signal) => {
@@ -72,7 +73,7 @@ export function Folder({ path, grants, search }: { path: KvPath; grants: Grant[]
       rowClass={(name) => (Date.now() - (statuses.get(name)?.changedAt ?? 0) < 3000 ? "changed" : undefined)}
       columns={[
         { title: "Name", cell: (name) => <PathLink path={path.child(name)} text={name} /> },
-        path.versioned && {
+        path.versioned && known.size <= MAX_STATE_EVENTS && {
           title: "Version",
           width: "130px",
           cell: (name) => <span class="numeric muted">{versionOf(name) || ""} {statuses.get(name)?.deleted && <Badge tone="warning">Deleted</Badge>}</span>,
@@ -91,12 +92,10 @@ export function Folder({ path, grants, search }: { path: KvPath; grants: Grant[]
       actions={<><Button icon="compare" href={href("compare", "", { left: path.full })}>Compare</Button>{create}</>}
     >
       <div class="row spread">
-        <SearchBox label="Search names at any depth" value={search} onInput={(q) => setQuery({ q })} />
+        <SearchBox label="Search names at any depth" value={search} onInput={setSearch} />
         {listing.data && !search && <span class="muted">{plural(known.size, "entry", "entries")}</span>}
       </div>
-      {search.trim() ? (
-        <SearchResults roots={[path]} grants={grants} search={search} base={path.full} />
-      ) : (
+      {results ?? (
         <Async state={listing}>
           {({ names, denied }) => <>{(!denied || names.length > 0) && table(names)}{denied && <OpenByName what="this folder" link={(name) => path.child(name).href()} />}</>}
         </Async>

@@ -5,12 +5,12 @@ import { Async, Empty } from "../../components/states";
 import { Table } from "../../components/table";
 import { cli } from "../../lib/command";
 import { useLoad } from "../../lib/hooks";
-import { href, type Route, setQuery } from "../../lib/router";
+import { href, type Route } from "../../lib/router";
 import { NewSecret } from "./editor";
 import { Folder } from "./folder";
 import { KvPath } from "./kv";
 import { type Grant, loadTerritory, type Territory } from "./reach";
-import { PathLink, SearchResults } from "./search";
+import { PathLink, useNameSearch } from "./search";
 import { SecretPage } from "./secret";
 import "./secrets.css";
 
@@ -24,7 +24,8 @@ function engineName({ path }: Grant): string {
   return path.watchable ? `kv v${path.versioned ? 2 : 1}` : "cubbyhole";
 }
 
-function Overview({ grants, search }: { grants: Grant[]; search: string }) {
+function Overview({ grants }: { grants: Grant[] }) {
+  const { search, setSearch, results } = useNameSearch(grants.map(({ path }) => path), grants);
   const first = grants[0]?.path.full;
   return (
     <Page
@@ -35,10 +36,8 @@ function Overview({ grants, search }: { grants: Grant[]; search: string }) {
         first?.endsWith("/") === true && ["List all secrets in a folder", cli("kv scan", {}, first)],
       ]}
     >
-      <SearchBox label="Search all secret names" value={search} onInput={(q) => setQuery({ q })} />
-      {search.trim() ? (
-        <SearchResults roots={grants.map(({ path }) => path)} grants={grants} search={search} />
-      ) : (
+      <SearchBox label="Search all secret names" value={search} onInput={setSearch} />
+      {results ?? (
         <Table
           label="Folders"
           rows={grants}
@@ -57,7 +56,7 @@ function Overview({ grants, search }: { grants: Grant[]; search: string }) {
 }
 
 function View({ route, territory }: { route: Route; territory: Territory }) {
-  if (route.path === "") return <Overview grants={territory.grants} search={route.query.get("q") ?? ""} />;
+  if (route.path === "") return <Overview grants={territory.grants} />;
   const path = KvPath.resolve(territory.mounts, route.path);
   if (!path) {
     return (
@@ -68,7 +67,7 @@ function View({ route, territory }: { route: Route; territory: Territory }) {
   }
   if (!path.isFolder) return <SecretPage key={path.full} path={path} query={route.query} />;
   if (route.query.has("new")) return <NewSecret key={path.full} folder={path} />;
-  return <Folder key={path.full} path={path} grants={territory.grants} search={route.query.get("q") ?? ""} />;
+  return <Folder key={path.full} path={path} grants={territory.grants} />;
 }
 
 export function Secrets({ route }: { route: Route }) {

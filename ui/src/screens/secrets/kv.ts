@@ -129,12 +129,13 @@ export const conflict = () => new ApiError("invalid", "The secret was changed by
 /**
  * Replaces a secret if it is still as `base` describes it, and otherwise fails with CAS_MISMATCH.
  * Without versions there is no check-and-set, so the secret is read again just before the write.
+ * Without `base`, the write is unconditional.
  */
-export async function writeSecret(path: KvPath, fields: Fields, base: Secret, mayRead = true): Promise<void> {
+export async function writeSecret(path: KvPath, fields: Fields, base: Secret | undefined): Promise<void> {
   const data = joinObject(fields);
-  if (!path.versioned && mayRead && !sameState(base, await readSecret(path))) throw conflict();
+  if (!path.versioned && base && !sameState(base, await readSecret(path))) throw conflict();
   try {
-    await write(path.api("data"), path.versioned ? `{"options":{"cas":${base.version}},"data":${data}}` : data, { deduplicate: true });
+    await write(path.api("data"), path.versioned ? `{"options":${JSON.stringify({ cas: base?.version })},"data":${data}}` : data, { deduplicate: true });
   } catch (error) {
     throw error instanceof ApiError && error.message.includes("check-and-set parameter did not match") ? conflict() : error;
   }

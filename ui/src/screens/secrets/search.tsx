@@ -1,12 +1,13 @@
 // Searches the names of secrets at any depth.
-import { useMemo } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { Icon } from "../../components/icon";
 import { Async, Empty, Notice } from "../../components/states";
 import { Table } from "../../components/table";
-import { matcher, plural } from "../../lib/format";
+import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
+import { useSearch } from "../../lib/search";
 import type { KvPath } from "./kv";
-import { findSecrets, type Grant } from "./reach";
+import { findSecrets, type Found, type Grant } from "./reach";
 
 export function PathLink({ path, text }: { path: KvPath; text: string }) {
   return <a class="name" href={path.href()} title={path.full}><Icon name={path.isFolder ? "folder" : "key"} />{text}</a>;
@@ -16,14 +17,14 @@ export function SkippedNotice({ count }: { count: number }) {
   return count > 0 ? <Notice>{plural(count, "folder")} could not be listed, so secrets may be missing here.</Notice> : null;
 }
 
-export function SearchResults({ roots, grants, search, base = "" }: { roots: KvPath[]; grants: Grant[]; search: string; base?: string }) {
-  const found = useLoad((signal) => findSecrets(roots, grants, signal), []);
-  const rows = useMemo(() => {
-    const matches = matcher(search);
-    return found.data?.paths.filter((path) => matches(path.full.slice(base.length))) ?? [];
-  }, [found.data, search]);
-  return (
-    <Async state={found}>
+/** Returns the state of a search box, and its results unless it is empty. Names are shown without `base`. */
+export function useNameSearch(roots: KvPath[], grants: Grant[], base = "") {
+  const [searching, setSearching] = useState(false);
+  const found = useLoad(async (signal) => (searching ? findSecrets(roots, grants, signal) : undefined), [searching]);
+  const { search, setSearch, matches: rows } = useSearch(found.data?.paths ?? [], (path) => path.full.slice(base.length));
+  if (searching !== (rows !== undefined)) setSearching(!searching);
+  const results = rows && (
+    <Async<Found> state={found}>
       {({ paths, skipped }) => (
         <>
           <SkippedNotice count={skipped} />
@@ -38,4 +39,5 @@ export function SearchResults({ roots, grants, search, base = "" }: { roots: KvP
       )}
     </Async>
   );
+  return { search, setSearch, results };
 }

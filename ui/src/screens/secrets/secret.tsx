@@ -73,8 +73,8 @@ function FieldsTab({ path, state: { can, secret, metadata }, start }: { path: Kv
           This is version {version}. The current version is {metadata.current_version}.
         </Notice>
       )}
-      {/* Another version may have values that were never revealed. */}
-      <FieldList key={version} fields={fields} />
+      {/* Changed values start masked again. */}
+      <FieldList key={joinObject(fields)} fields={fields} />
       {info && <p class="hint">Saved <Time value={info.created_time} />{info.deletion_time && <>. Will be deleted <Time value={info.deletion_time} /></>}.</p>}
     </>
   );
@@ -98,11 +98,13 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
   };
 
   const data = path.api("data");
+  const deletion = ({ version }: Secret, allowed: Can): VersionAction =>
+    !path.versioned ? { kind: "remove" } : allowed(path.api("delete"), "update") ? { kind: "delete", version } : { kind: "delete-latest", version };
   const exists = secret ? Boolean(secret.fields ?? secret.info ?? metadata) : true;
   const showsLatest = tab === "fields" && version === undefined;
   const actions = showsLatest && can && (
     <>
-      {secret?.fields && can(data, "delete") && <Button icon="trash" onClick={() => setAction({ kind: path.versioned ? "delete-latest" : "remove" })}>Delete</Button>}
+      {secret?.fields && can(data, "delete") && <Button icon="trash" onClick={() => setAction(deletion(secret, can))}>Delete</Button>}
       {can(data, exists ? "update" : "create") && (
         <Button variant="primary" icon="edit" href={path.href({ tab: "edit" })}>{secret?.fields ? "Edit" : exists ? "Replace" : "Create"}</Button>
       )}

@@ -1,4 +1,5 @@
 // Confirms the actions that delete, restore and roll back versions.
+import { ApiError } from "../../api/errors";
 import { remove, write } from "../../api/http";
 import { ConfirmDialog } from "../../components/dialog";
 import { Async, Notice } from "../../components/states";
@@ -12,7 +13,7 @@ import { type KvPath, readSecret, writeSecret } from "./kv";
 export type VersionAction =
   | { kind: "delete" | "undelete" | "destroy" | "rollback"; version: number }
   /** Needs `delete` on the data path, where "delete" needs `update` on the delete path. */
-  | { kind: "delete-latest" }
+  | { kind: "delete-latest"; version: number }
   /** Removes the secret with all of its versions. */
   | { kind: "remove" };
 
@@ -60,9 +61,13 @@ export function VersionDialog({ path, action, onClose }: Props & { action: Versi
     );
   }
   if (action.kind === "delete-latest") {
-    const run = () => remove(path.api("data"), { deduplicate: true }).then(() => toast("Deleted the latest version"));
+    const run = async () => {
+      if ((await readSecret(path)).version !== action.version) throw new ApiError("invalid", "Someone else has saved a newer version. Nothing was deleted.");
+      await remove(path.api("data"), { deduplicate: true });
+      toast(`Deleted version ${action.version}`);
+    };
     return (
-      <ConfirmDialog title="Delete the latest version?" action="Delete" danger command={cli("kv delete", {}, path.full)} run={run} onClose={onClose}>
+      <ConfirmDialog title={`Delete version ${action.version}?`} action="Delete" danger command={cli("kv delete", {}, path.full)} run={run} onClose={onClose}>
         <p>{DESCRIPTIONS.delete[2]}</p>
       </ConfirmDialog>
     );

@@ -5,7 +5,7 @@ import type { KvEvent } from "../../gen/tenure/v1/kv_watch_pb";
 import type { KvPath } from "./kv";
 
 /** A watch starts with every secret below the folder. A larger state is skipped. */
-const MAX_STATE_EVENTS = 2000;
+export const MAX_STATE_EVENTS = 2000;
 
 export interface Batch {
   events: KvEvent[];
