@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help simulate suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help simulate suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -125,6 +125,9 @@ test-go-latest: build test-setup #: S=go-latest the Go SDK's tests and scenarios
 
 test-migrate: build test-setup #: S=migrate `tenure migrate` from a real Vault and OpenBao with 10,000 secrets each; needs micromamba
 	tests/migrate/run $(TENURE)
+
+test-cloud-seals: #: S=cloud-seals the mock of Google Cloud KMS and Azure Key Vault against the vendors' Python clients
+	tests/cloud-seals/run
 
 test-helm: build #: S=helm lint the Helm chart, and check what it renders; needs Helm 3 or micromamba
 	tests/helm/run $(TENURE)

@@ -80,6 +80,19 @@ impl Client {
     where
         R: Read + Send + 'static,
     {
+        let recover = false;
+        (self.restore_snapshot_with(v1::RestoreOptions { force, recover }, open)).await
+    }
+
+    /// Like [`Client::restore_snapshot`], with all options.
+    pub async fn restore_snapshot_with<R>(
+        &self,
+        options: v1::RestoreOptions,
+        open: impl Fn() -> std::io::Result<R> + Send + Sync + 'static,
+    ) -> Result<v1::RestoreSnapshotResponse, Error>
+    where
+        R: Read + Send + 'static,
+    {
         let read_error: Arc<Mutex<Option<String>>> = Arc::default();
         let error_slot = Arc::clone(&read_error);
         let open = Arc::new(open);
@@ -94,7 +107,7 @@ impl Client {
                     let request = request.map(|open| {
                         let (parts, queue) = mpsc::channel(RESTORE_CHUNKS_QUEUED);
                         tokio::task::spawn_blocking(move || {
-                            if let Err(error) = send_file(force, &*open, &parts) {
+                            if let Err(error) = send_file(options, &*open, &parts) {
                                 let mut read_error =
                                     error_slot.lock().unwrap_or_else(PoisonError::into_inner);
                                 *read_error = Some(error.to_string());
@@ -140,7 +153,7 @@ impl Client {
 }
 
 fn send_file<R: Read>(
-    force: bool,
+    options: v1::RestoreOptions,
     open: &impl Fn() -> std::io::Result<R>,
     parts: &mpsc::Sender<v1::RestoreSnapshotRequest>,
 ) -> std::io::Result<()> {
@@ -150,10 +163,7 @@ fn send_file<R: Read>(
         parts.blocking_send(part).is_ok()
     };
     let mut file = open()?;
-    if !send(Part::Options(v1::RestoreOptions {
-        force,
-        recover: false,
-    })) {
+    if !send(Part::Options(options)) {
         return Ok(());
     }
     loop {

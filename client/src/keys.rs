@@ -186,4 +186,44 @@ impl Client {
         self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }
+
+    /// Returns whether recovery unseal is enabled, and the progress of enabling it.
+    pub async fn recovery_unseal_status(&self) -> Result<v1::RecoveryUnsealStatus, Error> {
+        let request = v1::GetRecoveryUnsealRequest {};
+        require_status(self.invoke(Idempotency::Repeatable, request).await?.status)
+    }
+
+    /// Starts enabling recovery unseal, which lets a quorum of recovery key holders decrypt the
+    /// cluster's data without the seal provider.
+    pub async fn start_recovery_unseal_setup(&self) -> Result<v1::RecoveryUnsealStatus, Error> {
+        let request = v1::StartRecoveryUnsealSetupRequest {};
+        require_status(self.invoke(Idempotency::Once, request).await?.status)
+    }
+
+    /// Submits one recovery key share. Reaching the threshold enables recovery unseal.
+    pub async fn update_recovery_unseal_setup(
+        &self,
+        nonce: &str,
+        share: &[u8],
+    ) -> Result<v1::RecoveryUnsealStatus, Error> {
+        let request = v1::UpdateRecoveryUnsealSetupRequest {
+            share: share.to_vec(),
+            nonce: nonce.to_owned(),
+        };
+        require_status(self.invoke(Idempotency::Once, request).await?.status)
+    }
+
+    /// Cancels the attempt to enable recovery unseal.
+    pub async fn cancel_recovery_unseal_setup(&self) -> Result<(), Error> {
+        let request = v1::CancelRecoveryUnsealSetupRequest {};
+        self.invoke(Idempotency::Once, request).await?;
+        Ok(())
+    }
+
+    /// Disables recovery unseal, which replaces the root key.
+    pub async fn disable_recovery_unseal(&self) -> Result<(), Error> {
+        let request = v1::DisableRecoveryUnsealRequest {};
+        self.invoke(Idempotency::Once, request).await?;
+        Ok(())
+    }
 }

@@ -90,6 +90,18 @@ impl Client {
         .await
     }
 
+    /// Submits one recovery key share, to migrate a cluster whose seal key is lost to the seal in the
+    /// node's configuration. Recovery unseal must have been enabled beforehand.
+    pub async fn unseal_for_recovery(&self, share: &[u8]) -> Result<v1::SealStatus, Error> {
+        self.send_unseal(v1::UnsealRequest {
+            share: share.to_vec(),
+            reset: false,
+            migrate: false,
+            recover: true,
+        })
+        .await
+    }
+
     /// Discards the key shares submitted so far.
     pub async fn reset_unseal(&self) -> Result<v1::SealStatus, Error> {
         self.send_unseal(v1::UnsealRequest {

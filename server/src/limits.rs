@@ -272,6 +272,12 @@ pub const SLOW_PLANS_WAITING_MAX: usize = 256;
 pub const PERIODIC_WORK_MS: u64 = 60_000;
 /// Number of rows that a periodic task processes per transaction.
 pub const PERIODIC_PAGE_ROWS: usize = 100;
+/// Maximum number of retries of one request that a cloud seal's service throttled or failed.
+pub const SEAL_REQUEST_RETRIES_MAX: u32 = 3;
+/// The longest `Retry-After` that a cloud seal honors.
+pub const SEAL_RETRY_AFTER_MS_MAX: u64 = 300_000;
+/// The longest time for which a cloud seal caches an access token.
+pub const SEAL_TOKEN_AGE_MS_MAX: u64 = 86_400_000;
 /// Initial backoff after auto-unseal fails.
 pub const SEAL_RETRY_MS_MIN: u64 = 250;
 /// Maximum backoff after auto-unseal fails.

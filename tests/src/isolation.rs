@@ -7,7 +7,7 @@ use std::process::Command;
 const INHERITED: [&str; 3] = ["PATH", "TMPDIR", "RUST_BACKTRACE"];
 
 /// Creates a command with a clean environment: no credentials, proxies or home directory, and no
-/// fallback to the EC2 metadata service. Tests start every process this way (see `clippy.toml`).
+/// fallback to a cloud's metadata service. Tests start every process this way (see `clippy.toml`).
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     let inherited = std::env::vars_os().filter(|(name, _)| {
         name.to_str()
@@ -19,7 +19,9 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
         .env_clear()
         .envs(inherited)
         .env("HOME", "/nonexistent")
-        .env("AWS_EC2_METADATA_DISABLED", "true");
+        .env("AWS_EC2_METADATA_DISABLED", "true")
+        .env("GCE_METADATA_HOST", "127.0.0.1:1")
+        .env("AZURE_POD_IDENTITY_AUTHORITY_HOST", "http://127.0.0.1:1");
     command
 }
 

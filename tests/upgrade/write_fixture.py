@@ -190,6 +190,10 @@ def write_static(node: Node, binary: Path, target: Path) -> None:
     recorder = Recorder(node)
     recorder.write("sys/mounts/kv", {"type": "kv"})
     recorder.store("kv/app", {"password": "one"})
+    if recorder.supports("sys/recovery-unseal"):
+        nonce = node.call("PUT", "sys/recovery-unseal/attempt")["data"]["nonce"]
+        node.call("PUT", "sys/recovery-unseal/update", {"nonce": nonce, "key": keys["recovery_keys"][0]})
+        recorder.read("sys/recovery-unseal")
     restore_own_snapshot(node)
     recorder.expect("POST", "sys/expiration/resume")
     details = {"seal": STATIC_SEAL, "recovery_key": keys["recovery_keys"][0]}

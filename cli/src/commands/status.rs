@@ -54,6 +54,8 @@ pub(crate) struct StatusBody {
     version: String,
     migration: bool,
     recovery_seal: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    recovery_unseal: bool,
     storage_type: String,
     cluster_name: String,
     cluster_id: String,
@@ -96,6 +98,7 @@ pub(crate) fn seal_report(status: &SealStatus) -> Result<Report<StatusBody>, Fai
         version: status.version.clone(),
         migration: status.migration,
         recovery_seal: status.recovery_seal,
+        recovery_unseal: status.recovery_unseal,
         storage_type: status.storage_type.clone(),
         cluster_name: status.cluster_name.clone(),
         cluster_id: status.cluster_id.clone(),
@@ -144,10 +147,13 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
         rows.push(("Total Shares", status.shares.to_string()));
     }
     rows.push(("Threshold", status.threshold.to_string()));
-    if status.sealed && (status.migration || !status.recovery_seal) {
+    if status.sealed && (status.migration || !status.recovery_seal || status.progress > 0) {
         let progress = format!("{}/{}", status.progress, status.threshold);
         rows.push(("Unseal Progress", progress));
         rows.push(("Unseal Nonce", or_na(&status.nonce)));
+    }
+    if status.recovery_unseal {
+        rows.push(("Recovery Unseal Enabled", "true".to_owned()));
     }
     if status.migration {
         rows.push(("Seal Migration in Progress", "true".to_owned()));

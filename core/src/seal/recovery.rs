@@ -6,18 +6,17 @@
 
 use super::{
     SealError, ShareQuorum, has_shares,
-    rekey::write_root_key,
-    rotate::{add_key, open_keyring, root_key_copy_terms},
+    rotate::{open_keyring, root_key_copy_terms},
     shared_key,
     stored::{decrypt_root_key, encrypt_root_key},
 };
 use crate::{
-    barrier::{KeyringError, RootKey},
+    barrier::{Barrier, KeyringError, RootKey},
     cluster_version::{self, ClusterVersion},
     random::Random,
     state::{
-        RecoverableRootKeys, RootKeysBefore, Store, StoredRootKey, StoredRootKeys, Txn, View,
-        read_plain,
+        Keyrings, RecoverableRootKeys, RootKeys, RootKeysBefore, Store, StoredRootKey,
+        StoredRootKeys, Txn, View, read_plain,
     },
     token::ShareKind,
     types::UnixMillis,
@@ -61,48 +60,33 @@ pub fn enable(
     Ok(txn)
 }
 
-/// Plans the barrier key rotation that must be committed before [`disable`], so that later writes
-/// use a key that is in no earlier snapshot. Returns `None` if recovery unseal is not enabled.
+/// Plans the transaction that disables recovery unseal, adds a barrier key, and makes `root` the root
+/// key. `stored` is its encryption by the seal provider. The keys are replaced even if recovery
+/// unseal is not enabled, because a restore may have removed the copy and kept the root key.
+///
+/// The key holders may know every earlier key, so none of those leads to the new ones, in the state
+/// or in the log. Unsealed nodes therefore cannot follow this change without their provider.
 ///
 /// # Errors
-/// Storage cannot be read.
-pub fn prepare_disable(
-    view: &View<'_>,
-    now: UnixMillis,
-    random: &mut dyn Random,
-) -> Result<Option<Txn>, SealError> {
-    if !has_copy(view)? {
-        return Ok(None);
-    }
-    add_key(view, now, random).map(Some)
-}
-
-/// Plans the transaction that disables recovery unseal and makes `root` the root key. `stored` is
-/// its encryption by the seal provider. Returns `None` if recovery unseal is not enabled.
-///
-/// The copies of the root key under earlier barrier keys are deleted: the key holders could read
-/// them with the keyring of an earlier snapshot. A node that has missed the rotation therefore
-/// seals, and its provider unseals it.
-///
-/// # Errors
-/// Storage cannot be read.
+/// See [`check_can_enable`].
 pub fn disable(
     view: &View<'_>,
     root: &RootKey,
     stored: &StoredRootKey,
+    now: UnixMillis,
     random: &mut dyn Random,
-) -> Result<Option<Txn>, SealError> {
-    if !has_copy(view)? {
-        return Ok(None);
-    }
+) -> Result<Txn, SealError> {
+    check_can_enable(view)?;
+    let keyring = open_keyring(view)?.1.rotated(now, view.revision(), random);
     let mut txn = Txn::default();
-    txn.delete::<RecoverableRootKeys>(&());
-    write_root_key(view, &mut txn, root, random)?;
+    remove(view, &mut txn)?;
+    txn.insert_plain::<Keyrings>(&(), &keyring.seal(root, random)?.into())?;
+    txn.insert::<RootKeys>(&Barrier::new(&keyring)?, &(), root, random)?;
     txn.insert_plain::<StoredRootKeys>(&(), stored)?;
     for term in root_key_copy_terms(view)? {
         txn.delete::<RootKeysBefore>(&term);
     }
-    Ok(Some(txn))
+    Ok(txn)
 }
 
 /// Decrypts the root key of `store`, which may be sealed, with the recovery key.

@@ -190,25 +190,14 @@ pub(super) fn replace_root_key(
     random: &mut dyn Random,
 ) -> Result<(), SealError> {
     let barrier = view.barrier();
-    write_root_key(view, txn, key, random)?;
+    let (_, keyring) = open_keyring(view)?;
+    txn.insert_plain::<Keyrings>(&(), &keyring.seal(key, random)?.into())?;
+    txn.insert::<RootKeys>(barrier, &(), key, random)?;
     for term in root_key_copy_terms(view)? {
         let storage_key = key_of::<RootKeysBefore>(&term);
         let plaintext = RootKeys::encode(key);
         let copy = barrier.seal_under(term, &storage_key, &plaintext, random)?;
         txn.insert_plain::<RootKeysBefore>(&term, &copy.into())?;
     }
-    Ok(())
-}
-
-/// Adds the writes that make `key` the root key, without the copies under earlier barrier keys.
-pub(super) fn write_root_key(
-    view: &View<'_>,
-    txn: &mut Txn,
-    key: &RootKey,
-    random: &mut dyn Random,
-) -> Result<(), SealError> {
-    let (_, keyring) = open_keyring(view)?;
-    txn.insert_plain::<Keyrings>(&(), &keyring.seal(key, random)?.into())?;
-    txn.insert::<RootKeys>(view.barrier(), &(), key, random)?;
     Ok(())
 }

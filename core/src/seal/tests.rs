@@ -590,20 +590,29 @@ fn keys_from_before_disabling_do_not_open_the_later_state() {
     cluster.write();
     let old = follow(&cluster.store, &cluster.active).unwrap();
 
-    let view = View::new(&cluster.store, &cluster.active);
-    let txn = recovery::prepare_disable(&view, UnixMillis::new(6), &mut cluster.random);
-    cluster.commit(txn.unwrap().unwrap());
-    assert!(cluster.is_recovered_by(&cluster.shares));
     let NewSeal::Provider(root, stored) = cluster.new_provider_seal() else {
         unreachable!()
     };
     let view = View::new(&cluster.store, &cluster.active);
-    let txn = recovery::disable(&view, &root, &stored, &mut cluster.random);
-    cluster.commit(txn.unwrap().unwrap());
+    let now = UnixMillis::new(6);
+    let txn = recovery::disable(&view, &root, &stored, now, &mut cluster.random);
+    cluster.store.commit(txn.unwrap().into_ops());
+    let sealed = read_plain::<Keyrings>(&cluster.store, &())
+        .unwrap()
+        .unwrap();
+    cluster.active = Barrier::new(&Keyring::open(&root, &sealed).unwrap()).unwrap();
 
     assert!(!cluster.is_recovered_by(&cluster.shares));
     assert!(cluster.is_unsealed_by(root.expose()) && !cluster.is_unsealed_by(old.root.expose()));
+
+    // Excluding former key holders: disable, rekey, enable.
+    let (candidate, shares) =
+        CandidateKey::generate(ShareKind::Recovery, 3, 2, &mut cluster.random).unwrap();
+    cluster.install(&candidate);
+    cluster.shares = shares;
+    cluster.enable_recovery_unseal().unwrap();
     for barrier in [oldest, Barrier::new(&old.keyring).unwrap()] {
+        assert!(shared_key(&View::new(&cluster.store, &barrier)).is_err());
         assert!(cluster.caught_up_barrier(&barrier).is_err());
     }
     cluster.assert_reads_all(&cluster.active);

@@ -93,9 +93,10 @@ type KeyServiceClient interface {
 	// Cancels the attempt to enable recovery unseal. Requires `delete` and `sudo` on
 	// `sys/recovery-unseal/attempt`.
 	CancelRecoveryUnsealSetup(ctx context.Context, in *CancelRecoveryUnsealSetupRequest, opts ...grpc.CallOption) (*CancelRecoveryUnsealSetupResponse, error)
-	// Disables recovery unseal, rotates the barrier key and replaces the root key. Succeeds, and
-	// changes no key, if it is not enabled. Fails with UNAVAILABLE if the seal provider cannot encrypt
-	// the new root key. Requires `delete` and `sudo` on `sys/recovery-unseal`.
+	// Disables recovery unseal, and replaces the barrier key and the root key even if it was not
+	// enabled. Standbys are sealed until their provider unseals them, a few seconds later. Fails with
+	// FAILED_PRECONDITION if the cluster does not use auto-unseal or its version is too low, and with
+	// UNAVAILABLE if the provider fails. Requires `delete` and `sudo` on `sys/recovery-unseal`.
 	DisableRecoveryUnseal(ctx context.Context, in *DisableRecoveryUnsealRequest, opts ...grpc.CallOption) (*DisableRecoveryUnsealResponse, error)
 }
 
@@ -385,9 +386,10 @@ type KeyServiceServer interface {
 	// Cancels the attempt to enable recovery unseal. Requires `delete` and `sudo` on
 	// `sys/recovery-unseal/attempt`.
 	CancelRecoveryUnsealSetup(context.Context, *CancelRecoveryUnsealSetupRequest) (*CancelRecoveryUnsealSetupResponse, error)
-	// Disables recovery unseal, rotates the barrier key and replaces the root key. Succeeds, and
-	// changes no key, if it is not enabled. Fails with UNAVAILABLE if the seal provider cannot encrypt
-	// the new root key. Requires `delete` and `sudo` on `sys/recovery-unseal`.
+	// Disables recovery unseal, and replaces the barrier key and the root key even if it was not
+	// enabled. Standbys are sealed until their provider unseals them, a few seconds later. Fails with
+	// FAILED_PRECONDITION if the cluster does not use auto-unseal or its version is too low, and with
+	// UNAVAILABLE if the provider fails. Requires `delete` and `sudo` on `sys/recovery-unseal`.
 	DisableRecoveryUnseal(context.Context, *DisableRecoveryUnsealRequest) (*DisableRecoveryUnsealResponse, error)
 	mustEmbedUnimplementedKeyServiceServer()
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tenure_core::state::{
-    Keyrings, RootKeys, RootKeysBefore, SealConfigs, ShareDigestSets, Store, StoreError,
-    StoredRecord, StoredRootKeys, key_of, read_plain,
+    Keyrings, RecoverableRootKeys, RootKeys, RootKeysBefore, SealConfigs, ShareDigestSets, Store,
+    StoreError, StoredRecord, StoredRootKeys, key_of, read_plain,
 };
 use tenure_raft::backup::BackupFrame;
 use tonic::Code;
@@ -19,7 +19,7 @@ use crate::{
 
 /// The seal records found in a snapshot.
 pub struct SealRecords {
-    wanted_keys: [Bytes; 6],
+    wanted_keys: [Bytes; 7],
     found: BTreeMap<Bytes, StoredRecord>,
 }
 
@@ -40,6 +40,7 @@ impl SealRecords {
             // include.
             key_of::<RootKeysBefore>(&keys.barrier.term()),
             key_of::<StoredRootKeys>(&()),
+            key_of::<RecoverableRootKeys>(&()),
         ];
         let found = BTreeMap::new();
         Ok(Self { wanted_keys, found })
@@ -77,6 +78,16 @@ impl SealRecords {
             return Err(Error::new(Code::InvalidArgument, "NO_KEYRING", message));
         }
         Ok(keys.keys_for_state(self))
+    }
+
+    /// Returns whether recovery unseal is disabled in both the snapshot and `state`, or enabled in
+    /// both with the same keys.
+    ///
+    /// # Errors
+    /// A record cannot be read.
+    pub fn has_same_recovery_unseal(&self, state: &dyn Store) -> Result<bool, Error> {
+        let current = read_plain::<RecoverableRootKeys>(state, &())?;
+        Ok(read_plain::<RecoverableRootKeys>(self, &())? == current)
     }
 }
 

@@ -33,6 +33,9 @@ use crate::{
 /// The maximum number of attempts to activate the staged snapshot. An attempt is repeated if the
 /// caller's permissions changed concurrently.
 const ACTIVATION_ATTEMPTS_MAX: usize = 5;
+/// What to do after a restore that has enabled or disabled recovery unseal, or reverted its keys.
+const RECOVERY_UNSEAL_ADVICE: &str = "unless it should be enabled, run `tenure operator \
+     recovery-unseal disable` after the restore, even if the status shows it as disabled";
 
 /// An uploaded snapshot file, as a stream of chunks.
 pub type SnapshotUpload = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
@@ -101,7 +104,16 @@ async fn restore_unaudited(
     let (summary, seal_records) = stage(&mut restore, file, seal_records, context.deadline).await?;
     let snapshot_keys = seal_records.unseal_with(&pipeline.state.keys)?;
     let sealer = &pipeline.instance.sealer;
-    sealer.check_snapshot_seal_type(&seal_records)?;
+    if !options.recover {
+        sealer.check_snapshot_seal_type(&seal_records)?;
+    }
+    let has_same_recovery_unseal = {
+        let state = StateView(pipeline.state.node.view().map_err(Error::from)?);
+        seal_records.has_same_recovery_unseal(&state)?
+    };
+    if !has_same_recovery_unseal && !options.force {
+        return Err(recovery_unseal_mismatch().into());
+    }
     // Being able to decrypt the snapshot is not enough. One from before a rekey can be decrypted
     // too, but restoring it would make the old shares valid again, so it requires `force`.
     let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
@@ -110,7 +122,10 @@ async fn restore_unaudited(
     if !has_same_root_key && !options.force {
         return Err(keyring_mismatch().into());
     }
-    let wrapped_key = sealer.wrapped_key_for_snapshot(&seal_records).await?;
+    let wrapped_key = match options.recover {
+        true => sealer.wrapped_key_for_recovery(&seal_records).await?,
+        false => sealer.wrapped_key_for_snapshot(&seal_records).await?,
+    };
     let verified = restore.verify(|_| {}).await.map_err(Error::from)?;
     if verified.summary != summary {
         return Err(Error::internal("the staged snapshot does not match the uploaded one").into());
@@ -157,6 +172,11 @@ async fn restore_unaudited(
         request_id = context.trace_id,
         "a snapshot was restored; expiration is held until it is resumed"
     );
+    if !has_same_recovery_unseal {
+        tracing::warn!(
+            "the restore replaced the recovery unseal setting; {RECOVERY_UNSEAL_ADVICE}"
+        );
+    }
     Ok(v1::RestoreSnapshotResponse {
         revision,
         snapshot_revision: summary.revision,
@@ -210,5 +230,13 @@ fn stalled() -> Status {
 fn keyring_mismatch() -> Error {
     let message = "the snapshot was taken with different unseal keys, which would become valid again; \
          a forced restore seals the nodes whose keys cannot decrypt it";
+    Error::new(Code::FailedPrecondition, "KEYRING_MISMATCH", message)
+}
+
+fn recovery_unseal_mismatch() -> Error {
+    let message = format!(
+        "the snapshot has another recovery unseal setting or other keys, which a forced restore \
+         brings back; {RECOVERY_UNSEAL_ADVICE}"
+    );
     Error::new(Code::FailedPrecondition, "KEYRING_MISMATCH", message)
 }

@@ -5,6 +5,7 @@
 mod audit;
 mod aws_seal;
 mod changes;
+mod cloud_seal;
 pub mod defaults;
 mod env;
 mod initialize;
@@ -35,6 +36,7 @@ use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 pub use audit::{AuditConfig, AuditDevice};
 pub use aws_seal::AwsKmsSeal;
 pub use changes::{matching_listeners, needs_restart};
+pub use cloud_seal::{AzureIdentity, AzureKeyVaultSeal, ClientCredential, GcpKmsSeal};
 pub use initialize::{EvalType, Expression, InitializeRequest, InitializeStanza, Source};
 pub use listener::{Listener, UnauthenticatedAccess};
 pub use registration::PodRegistration;

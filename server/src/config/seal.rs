@@ -11,12 +11,17 @@ use tenure_edge::config::{
 use tenure_edge::limits::FILE_BYTES_MAX;
 use zeroize::Zeroizing;
 
-use super::{aws_seal, aws_seal::AwsKmsSeal, keys, seal_variables};
+use super::{
+    aws_seal,
+    aws_seal::AwsKmsSeal,
+    cloud_seal::{self, AzureKeyVaultSeal, GcpKmsSeal},
+    keys, seal_variables,
+};
 
 /// The key size of `seal "static"`.
 const KEY_BYTES: usize = 32;
 const UNSUPPORTED_TYPE: &str =
-    "only seal \"static\", seal \"transit\" and seal \"awskms\" are supported";
+    "only the seals static, transit, awskms, gcpckms and azurekeyvault are supported";
 
 /// The `seal` stanzas of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +41,10 @@ pub enum SealStanza {
     Transit(TransitSeal),
     /// `seal "awskms"`.
     AwsKms(AwsKmsSeal),
+    /// `seal "gcpckms"`.
+    GcpKms(GcpKmsSeal),
+    /// `seal "azurekeyvault"`.
+    AzureKeyVault(AzureKeyVaultSeal),
 }
 
 impl SealStanza {
@@ -45,6 +54,8 @@ impl SealStanza {
             Self::Static(_) => "static",
             Self::Transit(_) => "transit",
             Self::AwsKms(_) => "awskms",
+            Self::GcpKms(_) => "gcpckms",
+            Self::AzureKeyVault(_) => "azurekeyvault",
         }
     }
 }
@@ -258,6 +269,8 @@ fn key_table(kind: &str) -> Option<&'static KeyTable> {
         "static" => Some(&keys::SEAL_STATIC),
         "transit" => Some(&keys::SEAL_TRANSIT),
         "awskms" => Some(&keys::SEAL_AWSKMS),
+        "gcpckms" => Some(&keys::SEAL_GCPCKMS),
+        "azurekeyvault" => Some(&keys::SEAL_AZUREKEYVAULT),
         _ => None,
     }
 }
@@ -272,6 +285,10 @@ fn read_provider(
     Ok(match kind {
         "static" => SealStanza::Static(read_static(section, warnings)?),
         "transit" => SealStanza::Transit(read_transit(section, warnings)?),
+        "gcpckms" => SealStanza::GcpKms(cloud_seal::read_gcp(section, warnings)?),
+        "azurekeyvault" => {
+            SealStanza::AzureKeyVault(cloud_seal::read_azure(section, env, warnings)?)
+        }
         _ => SealStanza::AwsKms(aws_seal::read(section, warnings)?),
     })
 }

@@ -8,6 +8,8 @@ use super::keys::{SEAL_VARIABLES, SealVariable};
 
 /// Client settings that the transit seal of Vault reads, but Tenure's does not.
 const UNSUPPORTED_CLIENT_VARIABLES: [&str; 3] = ["SKIP_VERIFY", "CAPATH", "CACERT_BYTES"];
+/// The prefixes of variables that a cloud's platform sets for any program.
+const CLOUD_PREFIXES: [&str; 3] = ["AZURE_", "GCE_", "GOOGLE_"];
 
 /// Adds the variables of the seal type `kind` to its stanza, and warns about those that are ignored.
 pub(super) fn supply(
@@ -54,7 +56,9 @@ pub(super) fn supply(
 /// Warns about the variables of seal types that are not among the configured `kinds`.
 pub(super) fn warn_about_unused(kinds: &[&str], env: &Environment, warnings: &mut Vec<String>) {
     for SealVariable { seal, names, .. } in SEAL_VARIABLES {
-        let unused = set_variables(names, env).filter(|_| !kinds.contains(seal));
+        let is_shared = |name: &str| CLOUD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        let unused = set_variables(names, env);
+        let unused = unused.filter(|(name, _)| !kinds.contains(seal) && !is_shared(name));
         warnings.extend(unused.map(|(name, _)| {
             format!(
                 "environment variable {name}: ignored: there is no seal {seal:?} stanza, and \

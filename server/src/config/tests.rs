@@ -233,8 +233,8 @@ fn invalid_input_is_rejected_with_key_and_line() {
             "audit \"file\": file_path: file_path is required",
         ),
         (
-            top("seal \"azurekeyvault\" { }"),
-            "only seal \"static\", seal \"transit\" and seal \"awskms\"",
+            top("seal \"pkcs11\" { }"),
+            "only the seals static, transit, awskms",
         ),
         (top("seal \"awskms\" { }"), "kms_key_id: is required"),
         (

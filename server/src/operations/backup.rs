@@ -32,6 +32,9 @@ impl Call for v1::RestoreOptions {
     type Action = Administer;
 
     fn action(&self) -> Result<Administer, Error> {
+        if self.recover && !self.force {
+            return Err(Error::invalid_argument("recover: requires force"));
+        }
         Ok(match self.force {
             true => Administer::ForceRestoreSnapshot,
             false => Administer::RestoreSnapshot,

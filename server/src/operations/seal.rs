@@ -83,7 +83,7 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         remote: Option<SocketAddr>,
     ) -> Result<v1::UnsealResponse, Error> {
         let (share, reset) = (Secret::new(std::mem::take(&mut self.share)), self.reset);
-        let migrate = self.migrate;
+        let (migrate, recover) = (self.migrate, self.recover);
         if share.expose().len() > SHARE_BYTES_MAX {
             return Err(Error::invalid_argument("share: too long to be a key share"));
         }
@@ -96,7 +96,7 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         // wait at once. A call that changes nothing is not counted. Shares that this node
         // recognizes as valid are limited separately, so that invalid shares cannot delay them.
         let is_known_share = !reset && instance.sealer.knows_share(&share);
-        if instance.sealer.accepts_shares(migrate) {
+        if instance.sealer.accepts_shares(migrate || recover) {
             instance.share_rate.spend(&remote, is_known_share)?;
         }
         let permit = instance
@@ -111,6 +111,8 @@ impl UnauthenticatedCall for v1::UnsealRequest {
             let _permit = permit;
             if reset {
                 sealer.reset(source_address).await
+            } else if recover {
+                sealer.recover(share, source_address).await
             } else {
                 sealer.unseal(share, source_address, migrate).await
             }
@@ -153,7 +155,7 @@ fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealSta
         recovery_seal: status.provider.is_some(),
         r#type: status.provider.unwrap_or_else(|| "shamir".to_owned()),
         migration: status.migration,
-        recovery_unseal: false,
+        recovery_unseal: status.recovery_unseal,
         initialized: status.initialized,
         sealed: status.sealed,
         shares: status.shares.into(),

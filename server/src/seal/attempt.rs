@@ -5,6 +5,9 @@
 use std::net::IpAddr;
 
 use tenure_core::barrier::shamir::Share;
+use tonic::Code;
+
+use crate::error::Error;
 
 /// Whether a share is known to belong to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,8 +65,23 @@ impl UnsealAttempt {
         self.verified.retain(|submitted| is_valid(&submitted.share));
     }
 
+    /// Records the result of trying `shares`. Verified shares are kept if it is worth retrying.
+    pub(super) fn finish(
+        &mut self,
+        shares: &[Share],
+        validity: ShareValidity,
+        result: &Result<(), Error>,
+    ) {
+        match result {
+            Ok(()) => self.clear(),
+            Err(error)
+                if validity == ShareValidity::Verified && error.code == Code::Unavailable => {}
+            Err(_) => self.discard(shares),
+        }
+    }
+
     /// Drops shares that have been tried.
-    pub(super) fn discard(&mut self, shares: &[Share]) {
+    fn discard(&mut self, shares: &[Share]) {
         self.verified
             .retain(|submitted| !shares.contains(&submitted.share));
         self.unverified

@@ -49,7 +49,7 @@ impl Backoff {
 
 impl Sealer {
     /// Checks that the configured seal is the one that the cluster uses, or that the configuration
-    /// describes a migration away from it.
+    /// describes a migration away from it. With recovery unseal, that needs no old stanza.
     ///
     /// # Errors
     /// Returns a message for the operator if the seals differ or the state cannot be read.
@@ -66,6 +66,14 @@ impl Sealer {
                     "this node is configured for a seal migration; unless the cluster has \
                      completed it, unseal the node with `tenure operator unseal -migrate`"
                 ),
+                Ok(SealMatch::Mismatch(message))
+                    if self.has_recovery_unseal().is_ok_and(|enabled| enabled) =>
+                {
+                    tracing::warn!(
+                        "{message}. This node stays sealed; if the cluster's seal key is lost, \
+                         migrate to the configured seal with `tenure operator unseal -recover`"
+                    );
+                }
                 Ok(SealMatch::Mismatch(message)) | Err(message) => {
                     if is_current || Instant::now() >= deadline {
                         return Err(message);

@@ -13,7 +13,7 @@ use std::{
 
 use tenure_core::{
     barrier::{RootKey, shamir::Share},
-    seal::{NewSeal, ShareQuorum, check_can_migrate, migrate},
+    seal::{NewSeal, ShareQuorum, check_can_migrate, check_can_migrate_to, migrate},
     state::{SealConfig, View},
     types::UnixMillis,
 };
@@ -37,7 +37,7 @@ use crate::{
 /// to it.
 const PROBLEM: &str = "seal_mismatch";
 /// Deadline for committing a migration.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The key holders' approval of a migration. It holds no secret.
 #[derive(Clone, Copy)]
@@ -119,7 +119,7 @@ impl Sealer {
         let root = match (&info.stored, &self.seals.disabled) {
             (Some(stored), Some(old)) => decrypt_stored_key(old.as_ref(), stored)
                 .await
-                .map_err(|error| with_context("the old seal failed", error))?,
+                .map_err(|error| with_context(self.old_seal_failure(), error))?,
             _ => combined_key,
         };
         let quorum = {
@@ -127,6 +127,9 @@ impl Sealer {
             let state = StateView(self.node.view()?);
             let view = View::new(&state, &keys.barrier);
             check_can_migrate(&view)?;
+            if let Some(provider) = &self.seals.provider {
+                check_can_migrate_to(&view, provider.kind())?;
+            }
             ShareQuorum::verify(&view, shares)?
         };
         // Report a broken new seal to the operator now, while the old configuration still works.
@@ -135,8 +138,17 @@ impl Sealer {
         Ok((root, Some(MigrationApproval { quorum, config })))
     }
 
+    fn old_seal_failure(&self) -> &'static str {
+        match self.has_recovery_unseal() {
+            Ok(true) => {
+                "the old seal failed (if its key is lost, use -recover instead of -migrate)"
+            }
+            _ => "the old seal failed",
+        }
+    }
+
     /// Prepares the configured seal. A provider must prove that it decrypts what it encrypted.
-    async fn new_seal(&self) -> Result<NewSeal, Error> {
+    pub(super) async fn new_seal(&self) -> Result<NewSeal, Error> {
         let Some(provider) = &self.seals.provider else {
             return Ok(NewSeal::Shamir);
         };
@@ -212,7 +224,7 @@ impl Sealer {
     }
 }
 
-fn no_migration(message: &str) -> Error {
+pub(super) fn no_migration(message: &str) -> Error {
     Error::new(Code::FailedPrecondition, "NO_SEAL_MIGRATION", message)
 }
 

@@ -18,6 +18,7 @@ mod peer_check;
 mod pgp;
 mod provider;
 mod provider_health;
+mod recovery;
 mod rewrap;
 pub mod rotation;
 mod share_rate;
@@ -42,8 +43,8 @@ use tonic::Code;
 use self::{attempt::UnsealAttempt, configured::SealMatch, migration::MigrationApproval};
 pub use self::{
     attempts::{
-        Attempts, GenerateRootStatus, GenerateRootUpdate, RekeyPlan, RekeyStatus, RekeyUpdate,
-        VerificationStatus,
+        Attempts, GenerateRootStatus, GenerateRootUpdate, RecoveryUnsealStatus, RekeyPlan,
+        RekeyStatus, RekeyUpdate, VerificationStatus,
     },
     configured::ConfiguredSeals,
     gate::SealJoinGate,
@@ -134,6 +135,8 @@ pub struct SealStatus {
     pub provider: Option<String>,
     /// Whether this node is configured to migrate to a seal that the cluster does not use yet.
     pub migration: bool,
+    /// Whether a quorum of recovery shares can migrate the cluster without its seal's key.
+    pub recovery_unseal: bool,
     /// Why the cluster rejected this node's join. Empty once it has joined.
     pub join_error: String,
     /// The leadership status, once the node belongs to a cluster.
@@ -275,6 +278,7 @@ impl Sealer {
             cluster_id: if sealed { String::new() } else { id },
             provider,
             migration,
+            recovery_unseal: self.has_recovery_unseal()?,
             join_error: progress_snapshot.join_error,
             ha,
         })

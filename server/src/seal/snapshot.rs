@@ -2,7 +2,7 @@
 
 use tenure_core::{
     barrier::Keyring,
-    seal::follow,
+    seal::{follow, recovery},
     state::{Keyrings, Store, StoredRootKey, StoredRootKeys, read_plain},
 };
 use tonic::Code;
@@ -17,6 +17,37 @@ use crate::error::Error;
 const SHAMIR: &str = "shamir";
 
 impl Sealer {
+    /// Like [`Sealer::wrapped_key_for_snapshot`], but also accepts a snapshot that only its
+    /// recovery keys can unseal.
+    ///
+    /// # Errors
+    /// FAILED_PRECONDITION if recovery unseal was not enabled when the snapshot was saved.
+    pub async fn wrapped_key_for_recovery(
+        &self,
+        snapshot: &dyn Store,
+    ) -> Result<Option<StoredRootKey>, Error> {
+        self.seal_match()?.require_same()?;
+        if !recovery::is_enabled(snapshot)? {
+            let message = "recovery unseal was not enabled when the snapshot was saved, so its \
+                 recovery keys cannot unseal it; nothing was restored";
+            let reason = "RECOVERY_UNSEAL_DISABLED";
+            return Err(Error::new(Code::FailedPrecondition, reason, message));
+        }
+        let wrapped = match self.check_snapshot_seal_type(snapshot) {
+            Ok(()) => self.wrapped_key_for_snapshot(snapshot).await,
+            Err(error) => Err(error),
+        };
+        match wrapped {
+            // Nodes that can decrypt the snapshot would stay unsealed, and serve without a seal.
+            Err(error)
+                if error.reason == "OTHER_SEAL" && self.keys.keys_for_state(snapshot).is_none() =>
+            {
+                Ok(None)
+            }
+            other => other,
+        }
+    }
+
     /// Checks that the snapshot was taken with this cluster's seal type. A snapshot of this same
     /// cluster from before a migration between two providers is accepted too.
     ///
@@ -31,10 +62,9 @@ impl Sealer {
             return Ok(());
         }
         let snapshot_seal = stored.as_ref().map_or(SHAMIR, |stored| &stored.provider);
-        check_seal_types(
-            snapshot_seal,
-            provider.map_or(SHAMIR, |provider| provider.kind()),
-        )
+        let cluster_seal = provider.map_or(SHAMIR, |provider| provider.kind());
+        check_seal_types(snapshot_seal, cluster_seal)
+            .map_err(|error| suggest_recovery(error, snapshot))
     }
 
     /// Checks that the provider can unseal the restored state. Returns the wrapped root key to
@@ -90,12 +120,24 @@ impl Sealer {
             decrypt_stored_key(provider, &current).await?;
         }
         let kind = provider.kind();
-        Err(rejected(format!(
+        let error = rejected(format!(
             "this cluster's seal {kind:?} cannot decrypt the root key of the snapshot, which also \
              uses seal {kind:?}; nothing was restored. Give every node access to the seal key that \
              protected the snapshot, then restore again. Cause: {}",
             error.message
-        )))
+        ));
+        Err(suggest_recovery(error, snapshot))
+    }
+}
+
+/// Adds the alternative that a snapshot with recovery unseal offers to its rejection.
+fn suggest_recovery(error: Error, snapshot: &dyn Store) -> Error {
+    match recovery::is_enabled(snapshot) {
+        Ok(true) => rejected(format!(
+            "{}. If the snapshot's seal key is lost, restore it into a new cluster with -recover",
+            error.message
+        )),
+        _ => error,
     }
 }
 

@@ -131,23 +131,32 @@ impl Sealer {
         if !self.accepts_shares(migrate) {
             return self.status();
         }
+        if let Some((shares, validity)) = self.collect_share(share, source).await? {
+            self.unseal_with_shares(&shares, validity, migrate).await?;
+        }
+        self.status()
+    }
+
+    /// Verifies a share and adds it to the attempt. Returns the shares once they reach the
+    /// threshold, unless the node has been unsealed meanwhile.
+    pub(super) async fn collect_share(
+        &self,
+        share: Share,
+        source: Option<IpAddr>,
+    ) -> Result<Option<(Vec<Share>, ShareValidity)>, Error> {
         let threshold = self.threshold()?;
         attempts::check_length(&share, threshold)?;
         let validity = self.check_share(&share).await?;
         let mut attempt = self.submitted_shares.lock().await;
         if !self.keys.is_sealed() {
-            return self.status();
+            return Ok(None);
         }
         // The threshold may have changed while this request waited for the lock.
         let threshold = self.threshold()?;
         attempt.retain_valid(|submitted| self.knows_share(submitted));
         let complete = attempt.add(share, validity, source, threshold);
         self.publish_progress(&attempt);
-        drop(attempt);
-        if let Some(shares) = complete {
-            self.unseal_with_shares(&shares, validity, migrate).await?;
-        }
-        self.status()
+        Ok(complete.map(|shares| (shares, validity)))
     }
 
     async fn unseal_with_shares(
@@ -167,12 +176,7 @@ impl Sealer {
             Ok(verified) => self.unseal_verified(verified).await,
             Err(error) => Err(error),
         };
-        match &result {
-            Ok(()) => attempt.clear(),
-            Err(error)
-                if validity == ShareValidity::Verified && error.code == Code::Unavailable => {}
-            Err(_) => attempt.discard(shares),
-        }
+        attempt.finish(shares, validity, &result);
         self.publish_progress(&attempt);
         result
     }

@@ -1,7 +1,7 @@
 //! An unsealed node's keys, held in memory. They are zeroized once the node is sealed and the last
 //! request that uses them has finished. They are never written or logged.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -113,7 +113,11 @@ impl Unsealed {
     }
 
     /// Returns the keys after an entry has written these seal records.
-    fn with_changes(&self, written: &WrittenRecords<'_>) -> Result<Self, KeysError> {
+    fn with_changes(
+        &self,
+        written: &WrittenRecords<'_>,
+        expected_root: Option<&RootKey>,
+    ) -> Result<Self, KeysError> {
         let seal_info = self
             .seal_info
             .with_changes(written)
@@ -132,6 +136,12 @@ impl Unsealed {
                 join: self.join.clone(),
                 seal_info,
             });
+        }
+        let sealed = read_plain::<Keyrings>(written, &()).map_err(SealError::from)?;
+        if let (Some(root), Some(sealed)) = (expected_root, sealed)
+            && let Ok(keyring) = Keyring::open(root, &sealed)
+        {
+            return Self::new(root, &keyring, seal_info);
         }
         let keys = follow(written, &self.barrier)?;
         Self::new(&keys.root, &keys.keyring, seal_info)
@@ -159,6 +169,8 @@ pub struct Keys {
     last_change_revision: Mutex<u64>,
     /// Notified when the node seals itself because its keys cannot decrypt a changed keyring.
     lost: Notify,
+    /// See [`Keys::expect_root_key`].
+    expected_root: Mutex<Weak<RootKey>>,
 }
 
 impl Keys {
@@ -184,6 +196,16 @@ impl Keys {
         is_current
     }
 
+    /// Announces a root key that this node is about to commit and that its current keys do not lead
+    /// to, so that it stays unsealed. The announcement lasts as long as `root`.
+    pub fn expect_root_key(&self, root: &Arc<RootKey>) {
+        *self.expected_root() = Arc::downgrade(root);
+    }
+
+    fn expected_root(&self) -> MutexGuard<'_, Weak<RootKey>> {
+        (self.expected_root.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Drops the keys.
     pub fn close(&self) {
         let _guard = self.last_change_revision();
@@ -205,7 +227,10 @@ impl Keys {
             _ => None,
         });
         if let Some(revision) = change_revisions.max() {
-            self.apply_key_change(revision, |keys| keys.with_changes(&WrittenRecords(changes)));
+            let root = self.expected_root().upgrade();
+            self.apply_key_change(revision, |keys| {
+                keys.with_changes(&WrittenRecords(changes), root.as_deref())
+            });
         }
     }
 

@@ -1,10 +1,12 @@
 //! Sealing, unsealing, auto-unseal and key management.
 
 pub mod auto_unseal;
+pub mod cloud;
 mod join_after_rekey;
 pub mod keys;
 pub mod migration;
 mod pgp;
+mod recovery_unseal;
 mod self_init;
 mod shamir;
 pub mod transit;

@@ -12,7 +12,8 @@ use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 use super::fixture::Fixture;
 use crate::http_client::Http;
 use crate::operations::backup::seals::static_seal;
-use crate::seal::migration::{migrate, restart_with, submit_shares};
+use crate::seal::cloud::MockCloud;
+use crate::seal::migration::{disabled, migrate, restart_with, submit_shares};
 use crate::{TestResult, create_token, run, token_request};
 
 const CURRENT: u32 = ClusterVersion::CURRENT.get();
@@ -99,6 +100,26 @@ fn a_seal_migration_needs_the_raise() {
         cluster.unseal(0).await?;
         cluster.client()?.raise_cluster_version().await?;
         migrate(&mut cluster, "", &stanza).await
+    });
+}
+
+#[test]
+fn the_cloud_seals_and_recovery_unseal_need_the_raise() {
+    run(async |scenario| {
+        let mock = MockCloud::start(scenario).await?;
+        let mut cluster = Fixture::load("b3874eb5-static").open_data_directory(scenario).await?;
+        let old = cluster.options.extra_config.clone();
+        let started = cluster.client()?.start_recovery_unseal_setup().await;
+        expect_error(started, "CLUSTER_VERSION_TOO_LOW")?;
+        for new in [mock.gcp(&[]), mock.azure(&[])] {
+            restart_with(&mut cluster, 0, &(disabled(&old) + &new)).await?;
+            expect_error(submit_shares(&cluster, 0).await, "CLUSTER_VERSION_TOO_LOW")?;
+        }
+        restart_with(&mut cluster, 0, &old).await?;
+        cluster.wait_active().await?;
+        cluster.client()?.raise_cluster_version().await?;
+        cluster.client()?.start_recovery_unseal_setup().await?;
+        migrate(&mut cluster, &old, &mock.gcp(&[])).await
     });
 }
 

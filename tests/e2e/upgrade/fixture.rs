@@ -121,7 +121,11 @@ impl Fixture {
 
     async fn unseal(&self, cluster: &mut ServerCluster) -> TestResult {
         cluster.keys = Some(Keys {
-            shares: self.key("unseal_key").into_iter().collect(),
+            shares: self
+                .key("unseal_key")
+                .or_else(|| self.key("recovery_key"))
+                .into_iter()
+                .collect(),
             threshold: 1,
             root: Secret::new(self.root_token()),
         });

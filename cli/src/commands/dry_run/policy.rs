@@ -6,7 +6,7 @@ use super::request::{HttpRequest, Operation};
 use crate::failure::Failure;
 
 /// The paths that require `sudo`. A trailing slash matches every path under it.
-const SUDO_PATHS: [&str; 23] = [
+const SUDO_PATHS: [&str; 25] = [
     "auth/token/accessors",
     "auth/token/revoke-orphan",
     "auth/token/tidy",
@@ -22,6 +22,8 @@ const SUDO_PATHS: [&str; 23] = [
     "sys/leases/revoke-prefix/",
     "sys/leases/tidy",
     "sys/remount",
+    "sys/recovery-unseal",
+    "sys/recovery-unseal/",
     "sys/rotate",
     "sys/rotate/recovery/",
     "sys/rotate/root/",

@@ -11,6 +11,7 @@ mod metrics;
 mod pgp_key;
 mod raft;
 mod recover;
+mod recovery_unseal;
 mod rekey;
 mod rekey_backup;
 mod rekey_verify;
@@ -46,6 +47,9 @@ pub(crate) enum OperatorCommand {
     Rekey(rekey::RekeyArgs),
     /// Generate a root token, using a quorum of unseal or recovery keys
     GenerateRoot(generate_root::GenerateRootArgs),
+    /// Allow a quorum of recovery keys to replace the seal if its key is lost
+    #[command(subcommand, arg_required_else_help = true)]
+    RecoveryUnseal(recovery_unseal::RecoveryUnsealCommand),
     /// Make the active node transfer leadership to another node
     StepDown(step_down::StepDownArgs),
     /// List the cluster's nodes and show which is active
@@ -76,6 +80,7 @@ pub(crate) async fn run(
         OperatorCommand::KeyStatus(args) => key_status::run(args, context).await,
         OperatorCommand::Rekey(args) => rekey::run(args, context).await,
         OperatorCommand::GenerateRoot(args) => generate_root::run(args, context).await,
+        OperatorCommand::RecoveryUnseal(command) => recovery_unseal::run(command, context).await,
         OperatorCommand::StepDown(args) => step_down::run(args, context).await,
         OperatorCommand::Members(args) => members::run(args, context).await,
         OperatorCommand::ClusterVersion(command) => cluster_version::run(command, context).await,

@@ -15,6 +15,7 @@ use std::{
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use tenure_client::Client;
+use tenure_client::proto::RestoreOptions;
 use tenure_server::backup::{Decoder, FormatError, Summary, Unpacker};
 
 use super::super::common::{CommonArgs, Context};
@@ -64,6 +65,11 @@ pub(crate) struct RestoreArgs {
     /// snapshot's unseal keys
     #[arg(long)]
     force: bool,
+
+    /// Allow a snapshot whose seal key is lost, if recovery unseal was enabled in it. All servers
+    /// then stay sealed until `tenure operator unseal -recover` completes. Requires -force
+    #[arg(long, requires = "force")]
+    recover: bool,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -212,8 +218,12 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
     let path = args.file.clone();
     let progress = Progress::start("Restoring snapshot", file_progress_unit(&path));
     let counter = progress.counter().clone();
+    let options = RestoreOptions {
+        force: args.force,
+        recover: args.recover,
+    };
     let restored = client
-        .restore_snapshot(args.force, move || Ok(counter.track(File::open(&path)?)))
+        .restore_snapshot_with(options, move || Ok(counter.track(File::open(&path)?)))
         .await
         .map_err(|error| Failure::call("restoring the snapshot", &error))?;
     drop(progress);
@@ -243,7 +253,13 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
          deletes users and rotates passwords there. Revoking leases and disabling mounts \
          deletes such users even while expiration is held.",
     );
-    if args.force {
+    if args.recover {
+        context.console.error(
+            "If the nodes stay sealed, submit a quorum of the snapshot's recovery keys to one of \
+             them with `tenure operator unseal -recover`. Then use a token from the snapshot: \
+             other tokens no longer exist.",
+        );
+    } else if args.force {
         context.console.error(
             "If the snapshot uses other keys, the nodes may have sealed themselves. Check each \
              with `tenure status`, and unseal it with the snapshot's key shares. Then use a \

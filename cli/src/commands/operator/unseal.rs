@@ -29,6 +29,11 @@ pub(crate) struct UnsealArgs {
     #[arg(long)]
     migrate: bool,
 
+    /// Migrate to the server's configured seal with this recovery key, because the old seal's key
+    /// is lost. Requires that recovery unseal was enabled
+    #[arg(long)]
+    recover: bool,
+
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -39,9 +44,10 @@ pub(crate) async fn run(args: UnsealArgs, context: &mut Context<'_>) -> Result<u
         client.reset_unseal().await
     } else {
         let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
-        match args.migrate {
-            true => client.unseal_for_migration(&share).await,
-            false => client.unseal(&share).await,
+        match (args.recover, args.migrate) {
+            (true, _) => client.unseal_for_recovery(&share).await,
+            (false, true) => client.unseal_for_migration(&share).await,
+            (false, false) => client.unseal(&share).await,
         }
     };
     let status = response.map_err(|error| Failure::call("unsealing", &error))?;

@@ -27,25 +27,33 @@ use crate::{
 
 const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
 const FORCE: &str = "/v1/sys/storage/raft/snapshot-force";
+const RECOVER: &str = "/v1/sys/storage/raft/snapshot-recover";
 
 /// The handler of a route that streams its request or response body.
 pub type StreamedHandler = fn(Arc<Services>, HttpCaller, Body) -> ReplyFuture;
 
 /// The routes that stream their bodies.
-pub const STREAMED: [(Route, StreamedHandler); 3] = [
+pub const STREAMED: [(Route, StreamedHandler); 4] = [
     (
         read(SNAPSHOT).with_help("Downloads a snapshot file."),
         |services, caller, _| Box::pin(save(services, caller)),
     ),
     (
         write(SNAPSHOT).with_help("Restores the snapshot file in the request body."),
-        |services, caller, body| Box::pin(restore(services, caller, body, false)),
+        |services, caller, body| Box::pin(restore(services, caller, body, false, false)),
     ),
     (
         write(FORCE).with_help(
             "Restores the snapshot file in the request body, even if it has other keys.",
         ),
-        |services, caller, body| Box::pin(restore(services, caller, body, true)),
+        |services, caller, body| Box::pin(restore(services, caller, body, true, false)),
+    ),
+    (
+        write(RECOVER).with_help(
+            "Restores the snapshot file in the request body, even if only its recovery keys can \
+             unseal it.",
+        ),
+        |services, caller, body| Box::pin(restore(services, caller, body, true, true)),
     ),
 ];
 
@@ -70,11 +78,9 @@ async fn restore(
     caller: HttpCaller,
     body: Body,
     force: bool,
+    recover: bool,
 ) -> Result<Reply, Status> {
-    let options = v1::RestoreOptions {
-        force,
-        recover: false,
-    };
+    let options = v1::RestoreOptions { force, recover };
     let request = caller.request(());
     services.pipeline.admit(&request, &options)?;
     let context = Context::from_request(&request, caller.options(ListWindow::default()))?;

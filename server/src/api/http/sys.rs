@@ -242,6 +242,9 @@ fn seal_status_reply(status: &v1::SealStatus) -> Reply {
     if status.recovery_seal {
         body["recovery_seal_type"] = "shamir".into();
     }
+    if status.recovery_unseal {
+        body["recovery_unseal"] = true.into();
+    }
     if !status.join_error.is_empty() {
         body["join_error"] = status.join_error.as_str().into();
     }
@@ -336,7 +339,7 @@ pub(super) fn unseal_request(fields: &Fields) -> Result<v1::UnsealRequest, Error
         share,
         reset,
         migrate,
-        recover: false,
+        recover: fields.flag(&unseal::RECOVER)?,
     })
 }
 

@@ -88,8 +88,14 @@ pub mod unseal {
     );
     pub const MIGRATE: Field = Field::new("migrate", Bool, "Authorize the pending seal migration.")
         .since(ClusterVersion::V2);
+    pub const RECOVER: Field = Field::new(
+        "recover",
+        Bool,
+        "Migrate to the configured seal with this recovery share, because the seal's key is lost.",
+    )
+    .since(ClusterVersion::V5);
 
-    pub const ALL: &[Field] = &[KEY, RESET, MIGRATE];
+    pub const ALL: &[Field] = &[KEY, RESET, MIGRATE, RECOVER];
 }
 
 /// The fields of `sys/storage/raft/join`.

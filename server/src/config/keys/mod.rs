@@ -2,6 +2,7 @@
 //! `docs/reference/server-configuration.md` is generated from these tables.
 
 mod audit;
+mod cloud_seal;
 mod listener;
 mod registration;
 mod seal;
@@ -14,6 +15,7 @@ mod top;
 use tenure_edge::config::keys::KeyTable;
 
 pub use audit::{AUDIT, AUDIT_OPTIONS};
+pub use cloud_seal::{SEAL_AZUREKEYVAULT, SEAL_GCPCKMS};
 pub use listener::{LISTENER, SOCKET};
 pub use registration::SERVICE_REGISTRATION;
 pub use seal::{SEAL_AWSKMS, SEAL_SHAMIR, SEAL_STATIC, SEAL_TRANSIT, TELEMETRY};
@@ -35,6 +37,8 @@ pub const TABLES: &[&KeyTable] = &[
     &SEAL_STATIC,
     &SEAL_TRANSIT,
     &SEAL_AWSKMS,
+    &SEAL_GCPCKMS,
+    &SEAL_AZUREKEYVAULT,
     &SEAL_SHAMIR,
     &TELEMETRY,
     &AUDIT,

@@ -12,7 +12,7 @@ const HEALTH_CHECKS: &str = "the seal provider is contacted only when needed";
 const WEB_IDENTITY: &str = "for a web identity, set AWS_ROLE_ARN, AWS_WEB_IDENTITY_TOKEN_FILE and \
      AWS_ROLE_SESSION_NAME; otherwise let the node's own AWS credentials use the KMS key";
 
-const DISABLED: ConfigKey = key(
+pub(super) const DISABLED: ConfigKey = key(
     "disabled",
     ValueType::Flag,
     default_false,
@@ -185,7 +185,7 @@ pub const TELEMETRY: KeyTable = KeyTable {
 };
 
 /// Seal keys of Vault and OpenBao that Tenure ignores or rejects.
-const UNSUPPORTED_SEAL_KEYS: UnsupportedKeys = &[
+pub(super) const UNSUPPORTED_SEAL_KEYS: UnsupportedKeys = &[
     (
         "tls_skip_verify",
         RejectedUnlessFalse(

@@ -1,6 +1,7 @@
 //! Tests of the environment variables that select and configure a seal.
 
 use super::*;
+use crate::config::{AzureIdentity, ClientCredential};
 
 const KMS: &str = "seal \"awskms\" {\n kms_key_id = \"file\"\n}\n";
 const TRANSIT: &str = "seal \"transit\" {\n address = \"https://file\"\n key_name = \"k\"\n}\n";
@@ -72,7 +73,7 @@ fn variables_alone_configure_each_seal() {
 #[test]
 fn a_seal_type_that_cannot_apply_is_rejected_by_name() {
     for (stanza, kind, expected) in [
-        ("", "gcpckms", "are supported"),
+        ("", "ocikms", "are supported"),
         ("", "awskms", "kms_key_id: is required"),
         (KMS, "transit", "the configuration has seal \"awskms\""),
         (KMS, "shamir", "the configuration has seal \"awskms\""),
@@ -112,4 +113,127 @@ fn vault_credential_keys_are_rejected_with_an_alternative() {
     let stanza = KMS.replace('}', "role_arn = \"r\"\n}");
     let error = load_with(&stanza, []).unwrap_err();
     assert!(error.contains("AWS_ROLE_ARN"), "{error}");
+}
+
+const GCP: &str = r#"seal "gcpckms" {
+    project = "p"
+    region = "global"
+    key_ring = "r"
+    crypto_key = "k"
+}"#;
+const AZURE: &str = "seal \"azurekeyvault\" {\n vault_name = \"v\"\n key_name = \"k\"\n}";
+
+fn with_keys(stanza: &str, keys: &str) -> String {
+    stanza.replace('}', &format!("{}\n}}", keys.replace(", ", "\n")))
+}
+
+#[test]
+fn variables_alone_configure_the_cloud_seals() {
+    let gcp = [
+        ("VAULT_SEAL_TYPE", "gcpckms"),
+        ("GOOGLE_PROJECT", "p"),
+        ("GOOGLE_REGION", "global"),
+        ("VAULT_GCPCKMS_SEAL_KEY_RING", "r"),
+        ("GCPCKMS_WRAPPER_CRYPTO_KEY", "k"),
+        ("GOOGLE_CREDENTIALS", r#"{"private_key": "canary"}"#),
+        ("GOOGLE_APPLICATION_CREDENTIALS", "/other"),
+        ("GCE_METADATA_HOST", "127.0.0.1:1"),
+    ];
+    let keys =
+        r#"credentials = "env://GOOGLE_CREDENTIALS", metadata_endpoint = "http://127.0.0.1:1/""#;
+    let config = load_with("", gcp).unwrap();
+    assert_eq!(
+        config.seal,
+        load_with(&with_keys(GCP, keys), []).unwrap().seal
+    );
+    assert!(warns_about(&config, "GOOGLE_APPLICATION_CREDENTIALS"));
+
+    let azure = [
+        ("VAULT_SEAL_TYPE", "azurekeyvault"),
+        ("VAULT_AZUREKEYVAULT_VAULT_NAME", "v"),
+        ("AZUREKEYVAULT_WRAPPER_KEY_NAME", "k"),
+        ("AZURE_TENANT_ID", "t"),
+        ("AZURE_CLIENT_ID", "c"),
+        ("AZURE_CLIENT_SECRET", "canary"),
+        ("AZURE_ENVIRONMENT", "AZURECHINACLOUD"),
+    ];
+    let keys = r#"tenant_id = "t", client_id = "c", client_secret = "env://AZURE_CLIENT_SECRET", resource = "vault.azure.cn", endpoint = "https://v.vault.azure.cn", authority_host = "https://login.chinacloudapi.cn/""#;
+    let expected = load_with(&with_keys(AZURE, keys), []).unwrap().seal;
+    assert_eq!(load_with("", azure).unwrap().seal, expected);
+    let unused = load_with("", [("AZURE_CLIENT_ID", "c")]).unwrap();
+    assert!(!warns_about(&unused, "AZURE_CLIENT_ID"));
+}
+
+#[test]
+fn workload_identity_precedes_a_client_secret_unless_the_stanza_has_one() {
+    let ids = r#"tenant_id = "t", client_id = "c""#;
+    let variables = [
+        ("AZURE_FEDERATED_TOKEN_FILE", "/t"),
+        ("AZURE_CLIENT_SECRET", "s"),
+    ];
+    for (keys, ignored, is_federated) in [
+        ("", "AZURE_CLIENT_SECRET", true),
+        (
+            r#"client_secret = "file:///s""#,
+            "AZURE_FEDERATED_TOKEN_FILE",
+            false,
+        ),
+    ] {
+        let config = load_with(&with_keys(&with_keys(AZURE, ids), keys), variables).unwrap();
+        assert!(warns_about(&config, ignored), "{:?}", config.warnings);
+        let Some(SealStanza::AzureKeyVault(seal)) = config.seal.enabled else {
+            panic!("no seal");
+        };
+        let AzureIdentity::Application { credential, .. } = seal.identity else {
+            panic!("not an application");
+        };
+        let expected = ClientCredential::FederatedTokenFile("/t".into());
+        assert_eq!(credential == expected, is_federated);
+    }
+}
+
+#[test]
+fn invalid_cloud_seal_keys_are_rejected_by_name() {
+    for (stanza, keys, expected) in [
+        (
+            GCP,
+            r#"crypto_key = "k/../x""#,
+            "crypto_key: must be letters",
+        ),
+        (GCP, r#"project = "..""#, "project: must be letters"),
+        (
+            GCP,
+            r#"endpoint = "https://kms?x""#,
+            "endpoint: must not have a query",
+        ),
+        (
+            GCP,
+            r#"credentials = "{canary""#,
+            "credentials: must be the path",
+        ),
+        (
+            AZURE,
+            r#"vault_name = "other.test/""#,
+            "vault_name: must be letters",
+        ),
+        (AZURE, r#"resource = "a@b""#, "resource: must be letters"),
+        (
+            AZURE,
+            r#"environment = "Mars""#,
+            "environment: must be one of",
+        ),
+        (
+            AZURE,
+            r#"client_secret = "canary""#,
+            "tenant_id: is required",
+        ),
+    ] {
+        let error = load_with(&with_keys(stanza, keys), []).unwrap_err();
+        assert!(
+            error.contains(expected) && !error.contains("canary"),
+            "{error}"
+        );
+    }
+    let error = load_with(AZURE, [("AZURE_CLIENT_CERTIFICATE_PATH", "/c")]).unwrap_err();
+    assert!(error.contains("AZURE_CLIENT_CERTIFICATE_PATH"), "{error}");
 }

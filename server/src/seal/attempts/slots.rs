@@ -18,6 +18,8 @@ pub(super) struct AttemptSlots {
     pub(super) root: Option<RekeyAttempt>,
     pub(super) recovery: Option<RekeyAttempt>,
     pub(super) token: Option<GenerateRootAttempt>,
+    /// The attempt to enable recovery unseal.
+    pub(super) recovery_unseal: Option<ShareCollector>,
     /// The last completed rekey, for a caller that lost its response.
     pub(super) completed: Option<CompletedRekey>,
 }

@@ -1,6 +1,6 @@
 //! Seal migration in each direction, on one node and node by node, with crashes in between.
 
-mod cluster;
+pub mod cluster;
 mod crashes;
 mod single_node;
 
@@ -43,7 +43,7 @@ pub async fn approve(cluster: &ServerCluster, index: usize) -> TestResult {
 }
 
 /// Waits until a node reports this seal type with no migration pending, and serves requests.
-async fn expect_seal(cluster: &ServerCluster, index: usize, kind: &str) -> TestResult {
+pub async fn expect_seal(cluster: &ServerCluster, index: usize, kind: &str) -> TestResult {
     let node = cluster.node(index)?;
     wait_until(&format!("the seal is {kind}"), WAIT_TIMEOUT, async || {
         let status = node.status().await?;
@@ -58,7 +58,7 @@ async fn expect_seal(cluster: &ServerCluster, index: usize, kind: &str) -> TestR
 }
 
 /// Checks that a node unseals with only this stanza.
-async fn expect_unseals_with(
+pub async fn expect_unseals_with(
     cluster: &mut ServerCluster,
     index: usize,
     stanza: &str,
@@ -70,7 +70,7 @@ async fn expect_unseals_with(
     expect_seal(cluster, index, seal_type(stanza)).await
 }
 
-fn seal_type(stanza: &str) -> &str {
+pub fn seal_type(stanza: &str) -> &str {
     stanza.split('"').nth(1).unwrap_or("shamir")
 }
 
@@ -82,7 +82,7 @@ pub async fn migrate(cluster: &mut ServerCluster, old: &str, new: &str) -> TestR
     expect_unseals_with(cluster, 0, new).await
 }
 
-fn expect_reason<T>(result: Result<T, Error>, reason: &str) -> TestResult<String> {
+pub fn expect_reason<T>(result: Result<T, Error>, reason: &str) -> TestResult<String> {
     let error = result.err().ok_or(format!("expected {reason}"))?;
     ensure!(error.reason() == Some(reason), "{error}");
     Ok(error.to_string())
