@@ -1,10 +1,12 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
+import { create, toBinary } from "@bufbuild/protobuf";
 import type { Page } from "playwright-core";
+import { GetSealStatusResponseSchema } from "../src/gen/tenure/v1/seal_pb";
 import { parseMetrics, total } from "../src/screens/cluster/metrics";
 import { GENERAL_RUNBOOK, RUNBOOKS } from "../src/screens/cluster/runbooks";
-import { control, field, gone, see } from "./harness/browser";
+import { control, field, gone, MARKUP, see } from "./harness/browser";
 import { test } from "./harness/runner";
 import { Cluster, until } from "./harness/servers";
 
@@ -50,6 +52,18 @@ test("cluster: a member sees the public status, and no operations", {}, async (t
   await see(page, "shamir");
   await gone(page.getByRole("main").getByRole("button").filter({ hasNotText: "CLI" }));
   await t.inspect(page, "cluster-member");
+});
+
+test("cluster: a problem of an unknown kind is shown as text", {}, async (t) => {
+  const page = await t.member("leases");
+  // A healthy server reports no such problem, so its response is replaced.
+  const status = { type: MARKUP, version: MARKUP, problems: [{ kind: "constructor", text: MARKUP }] };
+  const frame = (flags: number, payload: Uint8Array) => Buffer.from([flags, 0, 0, payload.length >> 8, payload.length & 255, ...payload]);
+  const body = Buffer.concat([frame(0, toBinary(GetSealStatusResponseSchema, create(GetSealStatusResponseSchema, { status }))), frame(128, Buffer.from("grpc-status:0"))]);
+  await page.route("**/GetSealStatus", (route) => route.fulfill({ contentType: "application/grpc-web+proto", body }));
+  await control(page, "Cluster").click();
+  await see(page.getByRole("region", { name: "A node reports a problem" }), MARKUP);
+  await t.inspect(page, "cluster-markup");
 });
 
 test("cluster: open pages follow a leader kill, a lost quorum and the recovery", { cluster: true }, async (t) => {

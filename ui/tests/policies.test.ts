@@ -53,6 +53,13 @@ test("policies: saving does not silently replace another person's change", {}, a
   await see(page, "Saved contested.");
   assert.equal(await stored(t, "contested"), "# mine");
 
+  await field(page, "Policy").fill("# mine\n");
+  await t.cluster.send("DELETE", "sys/policies/acl/contested");
+  await save(page);
+  await see(page, "Someone deleted this policy");
+  await assert.rejects(stored(t, "contested"));
+  await t.cluster.write("sys/policies/acl/contested", { policy: "# mine" });
+
   await page.goto(`${t.cluster.nodes[0].url}/ui/policies?view=new`);
   await field(page, "Name").fill("Contested");
   await save(page);
@@ -88,6 +95,12 @@ test("policies: the tester explains another token's access, and keeps a pasted t
   await see(page, "Decided by secret/data/team/* in team.");
   await see(page, `tenure token capabilities -accessor=${accessor} -explain secret/data/team/database`);
   await t.inspect(page, "access");
+
+  await page.goto(`${t.cluster.nodes[0].url}/ui/policies?view=new`);
+  await field(page, "Paths").fill("secret/data/team/database");
+  await field(page, "Combined with").selectOption("token");
+  await field(page, "Accessor").fill(accessor);
+  await see(page, "Decided by secret/data/team/* in draft, team.");
 });
 
 test("policies: a member learns why it is denied, and cannot edit", {}, async (t) => {

@@ -23,7 +23,7 @@ test("tokens: a revocation is previewed, and covers the whole tree", { quick: tr
   await create(t, "job", worker.client_token);
   await t.cluster.write("sys/leases/grant/queue/jobs", {}, worker.client_token);
   await t.cluster.write("sys/leases/grant/queue/unrelated", {});
-  const page = await t.signIn(t.cluster.rootToken, "tokens");
+  const page = await t.signIn(t.cluster.rootToken, "tokens?policy=service");
   await see(row(page, "deploy"), "2 descendants");
   await t.inspect(page, "tokens");
 
@@ -46,7 +46,7 @@ test("tokens: revocations, orphans, renewals and expiries appear live", {}, asyn
   assert(cut && parent && renewed);
   await create(t, "below", cut.client_token);
   await create(t, "survivor", parent.client_token);
-  const page = await t.admin("tokens");
+  const page = await t.admin("tokens?policy=service");
   await see(page, /^Live$/);
   const first = await row(page, "renewed").innerText();
   await until("the countdown moves", async () => (await row(page, "renewed").innerText()) !== first);
@@ -105,6 +105,8 @@ test("tokens: a member sees only its own token", {}, async (t) => {
   await control(page, "Tokens").first().click();
   await control(page, "Revoke").click();
   await see(page, "This includes your own token");
+  await see(page, "this token's descendants are missing too");
+  await field(page, "Type revoke to confirm").fill("revoke");
   await control(page.getByRole("dialog"), "Revoke").click();
   await control(page, "Sign in").waitFor();
 });
@@ -137,7 +139,9 @@ test("tokens: a tree of several pages is complete, and renders only its visible 
   await row(page, "host-00000").waitFor();
   assert((await page.getByRole("row").count()) < 100);
   await field(page, "Search names, policies, accessors").fill("host-00698");
-  await row(page, "host-00698").waitFor();
+  await row(page, "host-00698").getByRole("link").click();
+  await page.getByRole("definition").getByRole("link").last().click();
+  await see(row(page, "fleet"), "699 descendants");
   await revoke();
 });
 

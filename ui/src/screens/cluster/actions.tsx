@@ -78,10 +78,13 @@ export function CreateJoinToken() {
   );
 }
 
-export function SealNode({ unsealsItself }: { unsealsItself: boolean }) {
+/** `node` is the member that responded last, if the token may list the members. */
+export function SealNode({ node, unsealsItself }: { node?: Member; unsealsItself: boolean }) {
+  const isDirect = node?.apiAddress.replace(/\/$/, "") === location.origin;
   return (
-    <Operation label="Seal this node" path="sys/seal" command={cli("operator seal", { address: location.origin })} danger confirmText="seal" run={() => seals.seal({}).then(refreshNode)}>
-      The node that serves this page erases its keys from memory, and stops serving requests. {unsealsItself ? "It then unseals itself with its provider." : "Unsealing it takes the key shares."}
+    <Operation label="Seal this node" path="sys/seal" command={cli("operator seal", { address: node?.apiAddress ?? location.origin })} danger confirmText="seal" run={() => seals.seal({}).then(refreshNode)}>
+      {isDirect ? node.name : "The node"} erases its keys from memory, and stops serving requests. {unsealsItself ? "It then unseals itself with its provider." : "Unsealing it takes the key shares."}
+      {!isDirect && <strong> If {location.origin} is a load balancer, any of its nodes may be sealed. To choose one, open that node's own address.</strong>}
     </Operation>
   );
 }

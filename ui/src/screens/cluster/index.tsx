@@ -12,7 +12,7 @@ import { Backups } from "./backups";
 import { Charts } from "./charts";
 import "./cluster.css";
 import { Members } from "./members";
-import { type ClusterState, failureTolerance, STATUS_PATH, useClusterState } from "./model";
+import { type ClusterState, failureTolerance, isResponder, STATUS_PATH, useClusterState } from "./model";
 import { currentProblems, ProblemCard } from "./problems";
 
 function health(state: ClusterState): [label: string, tone: Tone] | undefined {
@@ -40,7 +40,7 @@ function SealAndVersion({ seal, state }: { seal: SealStatus; state: ClusterState
   const activeSince = localTime(seal.ha?.activeSince);
   return (
     <div class="grid">
-      <Card title="Seal" flush actions={<SealNode unsealsItself={seal.recoverySeal} />}>
+      <Card title="Seal" flush actions={<SealNode node={state.status.data?.members.find(isResponder)} unsealsItself={seal.recoverySeal} />}>
         <Facts
           facts={[
             ["Type", <>{seal.type} {seal.migration && <Badge tone="warning">Migration pending</Badge>}</>],

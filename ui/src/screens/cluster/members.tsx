@@ -5,7 +5,7 @@ import { Table } from "../../components/table";
 import { type GetClusterStatusResponse, type Member, MemberRole } from "../../gen/tenure/v1/cluster_pb";
 import { plural } from "../../lib/format";
 import { CreateJoinToken, RemoveMember, StepDown } from "./actions";
-import { type ClusterState, lag } from "./model";
+import { type ClusterState, isResponder, lag } from "./model";
 
 function State({ member: { state, active } }: { member: Member }) {
   if (!state) return <Badge tone="danger">Unreachable</Badge>;
@@ -21,8 +21,7 @@ function MemberTable({ status, onChange }: { status: GetClusterStatusResponse; o
       rows={status.members}
       rowKey={(member) => String(member.nodeId)}
       columns={[
-        // Only the responding node knows its clock skew.
-        { title: "Name", cell: ({ name, state }) => <span title={name}><strong>{name}</strong> {state?.clockSkew && <small class="muted">this node</small>}</span> },
+        { title: "Name", cell: (member) => <span title={member.name}><strong>{member.name}</strong> {isResponder(member) && <small class="muted">this node</small>}</span> },
         { title: "State", width: "116px", cell: (member) => <State member={member} /> },
         { title: "Role", width: "90px", optional: true, cell: ({ leader, role }) => (leader ? "Leader" : role === MemberRole.VOTER ? "Voter" : "Learner") },
         { title: "Lag", width: "100px", cell: (member) => <span class="numeric">{describeLag(lag(status, member))}</span> },

@@ -68,6 +68,11 @@ export function reachesActiveNode({ seal, status, active }: ClusterState): boole
   return !active.error && !status.data?.withoutQuorum && !seal.data?.ha?.noQuorum;
 }
 
+/** Returns whether a member is the one that sent the status. Only that one reports its clock skew. */
+export function isResponder(member: Member): boolean {
+  return member.state?.clockSkew !== undefined;
+}
+
 /** Returns how many committed entries a member has yet to apply, or undefined if it did not respond. */
 export function lag({ committedIndex }: GetClusterStatusResponse, { state }: Member): number | undefined {
   return state && Math.max(0, Number(committedIndex - state.appliedIndex));

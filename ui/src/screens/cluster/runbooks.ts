@@ -93,5 +93,8 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "If the active node lacks a schedule, give every node the same snapshot_auto stanzas.",
     "Otherwise read its log, and check the destination's free space, permissions and credentials.",
   ),
+  self_init_blocked: runbook("The node may not initialize a cluster", "self-initialization.md#troubleshooting", "Read the reason in the status of the founding node."),
+  self_init_failing: runbook("The new cluster cannot be configured", "self-initialization.md#troubleshooting", "Read the active node's log, and correct the files or requests."),
+  self_init_claim_failing: runbook("The claim cannot be recorded", "self-initialization.md#the-claim", "Check that the claim exists and is writable."),
   service_registration_failing: runbook("The pod's labels are out of date", "monitoring.md#problems", "Check the service account's permissions, and the route to the Kubernetes API."),
 };

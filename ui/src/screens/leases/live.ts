@@ -31,15 +31,24 @@ export function useLiveLeases(prefix: string): LiveLeases {
     for (const [id, time] of endedAt) if (Date.now() - time > LINGER_MILLISECONDS && endedAt.delete(id) && byId.delete(id)) changed();
   }, LINGER_MILLISECONDS / 6);
 
+  const end = (lease: Lease | undefined, kind: LeaseEventKind) => {
+    if (!lease || endedAt.has(lease.id)) return;
+    byId.set(lease.id, { ...lease, ending: kind === LeaseEventKind.EXPIRED ? "Expired" : "Revoked" });
+    endedAt.set(lease.id, Date.now());
+  };
   const apply = ({ kind, subject, expireTime, ownerAccessor }: LeaseEvent) => {
-    if (subject.case !== "leaseId") return;
-    const [id, known] = [subject.value, byId.get(subject.value)];
-    if (kind === LeaseEventKind.GRANTED || kind === LeaseEventKind.RENEWED) {
-      const lease = known ?? { id, owner: ownerAccessor, ownerName: (ownerAccessor && ownerNames.get(ownerAccessor)) ?? "" };
-      if (known || byId.size < MAX_LEASES) byId.set(id, { ...lease, expiresAt: localTime(expireTime) });
-    } else if (known) {
-      byId.set(id, { ...known, ending: kind === LeaseEventKind.EXPIRED ? "Expired" : "Revoked" });
-      endedAt.set(id, Date.now());
+    if (subject.case === "prefix" || subject.case === "tokenAccessor") {
+      // The events of the individual leases follow only as they are deleted.
+      const isCovered = (lease: Lease) => (subject.case === "prefix" ? lease.id.startsWith(`${subject.value}/`) : lease.owner === subject.value);
+      if (subject.case === "prefix" || ownerNames.has(subject.value)) for (const lease of byId.values()) if (isCovered(lease)) end(lease, kind);
+    } else if (subject.case === "leaseId") {
+      const [id, known] = [subject.value, byId.get(subject.value)];
+      if (kind !== LeaseEventKind.GRANTED && kind !== LeaseEventKind.RENEWED) end(known, kind);
+      else if (known || byId.size < MAX_LEASES) {
+        const lease = known ?? { id, owner: ownerAccessor, ownerName: (ownerAccessor && ownerNames.get(ownerAccessor)) ?? "" };
+        byId.set(id, { ...lease, expiresAt: localTime(expireTime), ending: undefined });
+        endedAt.delete(id);
+      }
     }
     changed();
   };

@@ -18,14 +18,13 @@ export function revokePath({ lease, path }: LeaseNode): string {
 export function RevokeLeases({ node, live, onClose }: { node: LeaseNode; live: LiveLeases; onClose: () => void }) {
   const can = useCan([revokePath(node)]);
   const areTokens = node.path.startsWith("auth/");
-  const revoke = async (request: Promise<object>, text: string) => {
-    await request;
-    toast(text);
+  const report = (text: string, warnings: readonly string[] = []) => {
+    toast([text, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
     if (live.watch.status !== "live") live.list.reload();
   };
   const tokenWarning = areTokens && <Notice tone="warning">A lease under auth/ stands for a token. Revoking it also revokes that token's descendants and their leases, which are not shown here.</Notice>;
   if (node.lease) {
-    const run = () => revoke(leases.revokeLease({ leaseId: node.path }), "Revoked the lease.");
+    const run = () => leases.revokeLease({ leaseId: node.path }).then(() => report("Revoked the lease."));
     return (
       <ConfirmDialog title="Revoke this lease?" action="Revoke" danger command={cli("lease revoke", {}, node.path)} run={run} onClose={onClose}>
         <p>Its credential stops working, and cannot be restored.</p>
@@ -34,6 +33,10 @@ export function RevokeLeases({ node, live, onClose }: { node: LeaseNode; live: L
     );
   }
   const prefix = node.path.slice(0, -1);
+  const revokeAll = async () => {
+    const { ownLeasesOnly, warnings } = await leases.revokePrefix({ prefix });
+    report(`Revoked ${ownLeasesOnly ? "only your" : "the"} leases under ${node.path}.`, warnings);
+  };
   const ownOnly = !can(revokePath(node), "sudo");
   const ending = live.rows.filter((lease) => !lease.ending && lease.id.startsWith(node.path) && (!ownOnly || lease.owner === tokenInfo.value?.accessor));
   return (
@@ -45,7 +48,7 @@ export function RevokeLeases({ node, live, onClose }: { node: LeaseNode; live: L
       command={cli("lease revoke", { prefix: true }, prefix)}
       confirmText="revoke"
       disabled={!can.ready || !live.list.complete}
-      run={() => revoke(leases.revokePrefix({ prefix }), `Revoked ${ownOnly ? "your" : "the"} leases under ${node.path}`)}
+      run={revokeAll}
       onClose={onClose}
     >
       <p>

@@ -39,15 +39,15 @@ function OwnRules() {
 
 export function Access({ query }: { query: URLSearchParams }) {
   const can = useCan([ACCESSOR_PATH]);
-  const text = query.get("paths") ?? "";
   // What is typed here stays out of the URL and the command until the server has accepted it, because it may be a token.
+  const [text, setText] = useState(query.get("paths") ?? "");
   const [typed, setTyped] = useState(query.get("accessor") ?? "");
   const paths = splitPaths(text);
   const result = useLoadWhileTyping(async (signal) => {
     const accessor = typed.trim();
     if (paths.length === 0) return { entries: [] };
     const entries = await explainAccess(paths, accessor, signal);
-    if (!signal.aborted) setQuery({ accessor });
+    if (!signal.aborted) setQuery({ accessor, paths: paths.filter((path) => path.includes("/")).join("\n") });
     // The command takes a first argument without a slash, or with a leading "@", for a token.
     const operands = paths.map((path) => (/^[^@].*\//.test(path) ? path : `/${path}`));
     const explain = entries.some((entry) => entry.rule?.policies.length);
@@ -57,11 +57,11 @@ export function Access({ query }: { query: URLSearchParams }) {
     <>
       <Card title="Why is a path allowed or denied?">
         <div class="grid">
-          <TextField label="Paths" hint="One per line. End a path with a slash to test listing it." placeholder="secret/data/team/database" rows={2} value={text} onInput={(value) => setQuery({ paths: value })} />
+          <TextField label="Paths" hint="One per line. End a path with a slash to test listing it." placeholder="secret/data/team/database" rows={2} value={text} onInput={setText} />
           {can(ACCESSOR_PATH, "update") && <TextField label="Accessor" hint="Leave it empty to test your own token." value={typed} onInput={setTyped} />}
         </div>
         <ErrorNotice error={result.error} />
-        {result.data?.command && <><Decisions entries={result.data.entries} /><CliCommand command={result.data.command} /></>}
+        {result.data?.command && <><Decisions stale={result.stale} entries={result.data.entries} /><CliCommand command={result.data.command} /></>}
       </Card>
       {typed.trim() === "" && <OwnRules />}
     </>

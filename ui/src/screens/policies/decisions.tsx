@@ -25,15 +25,17 @@ function Reason({ entry: { rule, capabilities } }: { entry: PathCapabilities }) 
 
 interface DecisionsProps {
   entries: readonly PathCapabilities[];
+  /** Whether the entries belong to earlier input. They then keep their space, but are hidden. */
+  stale: boolean;
   /** The capabilities without the unsaved changes, in the same order. */
   before?: readonly PathCapabilities[];
   /** Renders a link to a rule. */
   locate?: (rule: DecidingRule) => ComponentChildren;
 }
 
-export function Decisions({ entries, before, locate }: DecisionsProps) {
+export function Decisions({ entries, stale, before, locate }: DecisionsProps) {
   return (
-    <ul class="decisions" aria-label="Results" aria-live="polite">
+    <ul class="decisions" aria-label="Results" aria-live="polite" aria-busy={stale}>
       {entries.map((entry, index) => {
         const previous = before?.[index]?.capabilities.join(", ");
         return (

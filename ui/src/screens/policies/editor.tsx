@@ -33,15 +33,29 @@ function writeCommand(draft: Draft): string {
   return cli("policy write", flags, draft.name, "policy.hcl");
 }
 
+/** A reason to ask again before saving. */
+interface Conflict {
+  message: string;
+  /** The stored text, if there is one that the token may read. */
+  policy?: string;
+}
+
 /** Policies have no check-and-set, so the stored text is compared just before it is replaced. */
+async function findConflict(name: string, saved: Draft | undefined): Promise<Conflict | undefined> {
+  const stored = await orElse(orElse(readPolicy(name), undefined, "not-found"), null, "denied");
+  if (stored === null) return { message: "Your token may not read this policy, so saving may replace one that exists." };
+  if (!stored) return saved && { message: "Someone deleted this policy after you opened it. Saving restores its grants." };
+  if (saved && hasSameContent(stored, saved)) return undefined;
+  return { message: saved ? "Someone changed this policy after you opened it." : "A policy with this name exists.", policy: stored.policy };
+}
+
 function SaveDialog({ draft, saved, onSaved, onClose }: { draft: Draft; saved?: Draft; onSaved: () => void; onClose: () => void }) {
-  const [conflict, setConflict] = useState<Draft>();
+  const [conflict, setConflict] = useState<Conflict>();
   const save = async () => {
-    const stored = await orElse(readPolicy(draft.name), undefined, "not-found", "denied");
-    const expected = conflict ?? saved;
-    if (stored && !(expected && hasSameContent(stored, expected))) {
-      setConflict(stored);
-      throw new ApiError("invalid", saved ? "Someone changed this policy after you opened it. Nothing was saved." : "A policy with this name exists. Nothing was saved.");
+    const found = await findConflict(draft.name, saved);
+    if (found && JSON.stringify(found) !== JSON.stringify(conflict)) {
+      setConflict(found);
+      throw new ApiError("invalid", `${found.message} Nothing was saved.`);
     }
     const { warnings } = await policies.writePolicy(draft);
     toast([`Saved ${draft.name}.`, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
@@ -50,7 +64,7 @@ function SaveDialog({ draft, saved, onSaved, onClose }: { draft: Draft; saved?: 
   return (
     <ConfirmDialog title={`Save ${draft.name}?`} action={conflict ? "Overwrite" : "Save"} danger={conflict !== undefined} command={writeCommand(draft)} run={save} onClose={onClose}>
       <p>The policy applies at once to every token that has it.</p>
-      {conflict && <textarea aria-label="The stored policy" rows={8} readOnly value={conflict.policy} />}
+      {conflict?.policy !== undefined && <textarea aria-label="The stored policy" rows={8} readOnly value={conflict.policy} />}
     </ConfirmDialog>
   );
 }
@@ -120,7 +134,7 @@ function Editor({ saved, onSaved }: { saved?: Draft; onSaved: (draft: Draft) => 
             </>
           )}
         </div>
-        <DraftTester draft={named} saved={fixed ? undefined : saved} onSelectLine={select} />
+        <DraftTester draft={named} editable={editable} saved={fixed ? undefined : saved} onSelectLine={select} />
       </div>
       {dialog === "save" && <SaveDialog draft={named} saved={saved} onSaved={() => onSaved(named)} onClose={close} />}
       {dialog === "delete" && (

@@ -8,17 +8,19 @@ import { Page } from "../../components/page";
 import { Async, Empty, Loading } from "../../components/states";
 import { Table } from "../../components/table";
 import { cli } from "../../lib/command";
-import { matcher, plural } from "../../lib/format";
+import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
-import { href, type Route, setQuery } from "../../lib/router";
+import { href, type Route } from "../../lib/router";
+import { useSearch } from "../../lib/search";
 import { useStore } from "../../lib/store";
 import { Access } from "./access";
 import { EditPolicy, NewPolicy } from "./editor";
 import { FIXED_POLICIES, LIST_PATH, listPolicies, policies, policyPath } from "./model";
 import "./policies.css";
 
-function PolicyList({ search }: { search: string }) {
+function PolicyList() {
   const state = useLoad(listPolicies, []);
+  const { search, setSearch, matches } = useSearch(state.data ?? [], String);
   const own = useStore(tokenInfo)?.policies ?? [];
   const notes = (name: string) => (
     <>
@@ -31,12 +33,12 @@ function PolicyList({ search }: { search: string }) {
       {(names) => (
         <>
           <div class="row spread">
-            <SearchBox label="Search policies" value={search} onInput={(value) => setQuery({ search: value })} />
+            <SearchBox label="Search policies" value={search} onInput={setSearch} />
             <span class="muted">{plural(names.length, "policy", "policies")}</span>
           </div>
           <Table
             label="Policies"
-            rows={names.filter(matcher(search))}
+            rows={matches ?? names}
             rowKey={(name) => name}
             columns={[
               { title: "Name", cell: (name) => <a class="name" href={href("policies", name)}><Icon name="policy" />{name}</a> },
@@ -77,7 +79,7 @@ export function Policies({ route: { path, query } }: { route: Route }) {
       actions={canCreate && <Button variant="primary" icon="plus" href={href("policies", "", { view: "new" })}>New policy</Button>}
     >
       {canList && <Tabs label="Policies" tabs={tabs} />}
-      {showsList ? <PolicyList search={query.get("search") ?? ""} /> : <Access query={query} />}
+      {showsList ? <PolicyList /> : <Access query={query} />}
     </Page>
   );
 }

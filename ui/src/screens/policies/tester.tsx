@@ -11,7 +11,7 @@ import { useLoadWhileTyping } from "./typing";
 
 const ACCESSOR_PATH = "sys/capabilities-accessor";
 
-export function DraftTester({ draft, saved, onSelectLine }: { draft: Draft; saved?: Draft; onSelectLine: (line: number) => void }) {
+export function DraftTester({ draft, editable, saved, onSelectLine }: { draft: Draft; editable: boolean; saved?: Draft; onSelectLine: (line: number) => void }) {
   const can = useCan([ACCESSOR_PATH, policyPath("default")]);
   const [form, setForm] = useState({ paths: "", mode: "alone", others: "default", accessor: "" });
   const request = {
@@ -20,15 +20,14 @@ export function DraftTester({ draft, saved, onSelectLine }: { draft: Draft; save
     accessor: form.mode === "token" ? form.accessor.trim() : "",
   };
   const result = useLoadWhileTyping(async (signal) => {
-    if (request.paths.length === 0) return { after: undefined };
+    if (request.paths.length === 0 || (form.mode === "token" && request.accessor === "")) return { after: undefined };
     const check = (policy: Draft) => policies.checkPolicy({ ...policy, ...request }, { signal });
-    const [after, before] = await Promise.all([check(draft), saved && !hasSameContent(draft, saved) ? check(saved) : undefined]);
-    return { after, before };
+    return { after: await check(draft), before: saved && !hasSameContent(draft, saved) ? await check(saved) : undefined };
   }, [JSON.stringify([draft, request]), saved]);
   const { after, before } = result.data ?? {};
   const modes: [string, string][] = [["alone", "Nothing else"]];
   if (can(policyPath("default"), "read")) modes.push(["policies", "Other policies"]);
-  if (can(ACCESSOR_PATH, "update")) modes.push(["token", "A token's policies and entity"]);
+  if (editable && can(ACCESSOR_PATH, "update")) modes.push(["token", "A token's policies and entity"]);
   const locate = (rule: DecidingRule) => {
     const line = rule.path !== "" && rule.policies.includes(draft.name.toLowerCase()) ? lineOfRule(draft.policy, rule.path) : undefined;
     return line && <button type="button" class="line-link" onClick={() => onSelectLine(line)}>Line {line}</button>;
@@ -47,7 +46,7 @@ export function DraftTester({ draft, saved, onSelectLine }: { draft: Draft; save
       {form.mode === "token" && <TextField label="Accessor" value={form.accessor} onInput={(accessor) => setForm({ ...form, accessor })} />}
       <ErrorNotice error={result.error} />
       {after?.error && <p class="muted">Correct the policy's error to see results.</p>}
-      {after && !after.error && <Decisions entries={after.paths} before={before?.paths} locate={locate} />}
+      {after && !after.error && <Decisions stale={result.stale} entries={after.paths} before={before?.paths} locate={locate} />}
     </Card>
   );
 }

@@ -25,7 +25,7 @@ export function CreateToken({ onClose, onCreated }: { onClose: () => void; onCre
   };
   if (created?.auth) {
     return (
-      <Dialog title="Token created" onClose={onClose}>
+      <Dialog key="created" title="Token created" onClose={onClose}>
         <p>Copy the token now. It cannot be shown again.</p>
         <Facts facts={[["Token", <SecretValue name="token" value={created.auth.client_token} />], ["Accessor", <code>{String(created.auth.accessor)}</code>]]} />
         {created.warnings?.map((warning) => <Notice key={warning} tone="warning">{warning}</Notice>)}
@@ -33,9 +33,11 @@ export function CreateToken({ onClose, onCreated }: { onClose: () => void; onCre
       </Dialog>
     );
   }
+  // The token is shown only once, so the dialog must outlast the request.
+  const cancel = () => task.busy || onClose();
   const command = cli("token create", { "display-name": form.name, ttl: form.ttl.trim(), orphan: form.orphan });
   return (
-    <Dialog title="Create a token" onClose={onClose}>
+    <Dialog title="Create a token" onClose={cancel}>
       <Form onSubmit={() => task.run(create)}>
         <TextField label="Name" value={form.name} onInput={(name) => setForm({ ...form, name })} autofocus />
         <TextField label="Policies" hint="Separated by commas. If empty, the token gets your token's policies." value={form.policies} onInput={(value) => setForm({ ...form, policies: value })} />
@@ -46,7 +48,7 @@ export function CreateToken({ onClose, onCreated }: { onClose: () => void; onCre
         <CliCommand command={[command, ...policies.map((name) => `-policy=${quote(name)}`)].join(" ")} />
         <ErrorNotice error={task.error} />
         <div class="row end">
-          <Button onClick={onClose}>Cancel</Button>
+          <Button onClick={cancel}>Cancel</Button>
           <Button submit variant="primary" busy={task.busy}>Create</Button>
         </div>
       </Form>

@@ -15,7 +15,7 @@ import { LIST_PATH, listTokens, tokens } from "./model";
 
 export const REVOKE_PATH = "auth/token/revoke-accessor";
 
-/** A revocation of more tokens than this must be confirmed by typing. */
+/** A revocation of more tokens than this, or with an incomplete preview, must be confirmed by typing. */
 const TYPED_CONFIRMATION_ABOVE = 10;
 
 interface Target {
@@ -34,12 +34,13 @@ async function preview(token: Target, signal: AbortSignal): Promise<Preview> {
   const can = await loadCan([LIST_PATH]);
   const [tree, listed] = await Promise.all([
     can(LIST_PATH, "sudo") ? orElse(listTokens({ ancestor: token.accessor }, signal), undefined, "denied") : undefined,
-    orElse(listLeases("", signal), undefined, "denied"),
+    listLeases("", signal).catch(() => undefined),
   ]);
   const ending = tree?.rows ?? [token];
   const accessors = new Set(ending.map((each) => each.accessor));
   const gaps = [
     !tree && "Your token cannot list tokens, so this token's descendants are missing too.",
+    !listed && "The leases could not be listed at all.",
     (tree?.truncated || listed?.truncated) && "There are too many tokens or leases to count them all.",
   ];
   return { tokens: ending, leases: listed?.rows.filter((lease) => accessors.has(lease.owner)) ?? [], gaps: gaps.filter((gap) => typeof gap === "string") };
@@ -65,7 +66,7 @@ export function RevokeToken({ token, onClose, onRevoked }: { token: Target; onCl
       danger
       wide
       command={isOwn ? cli("token revoke", { self: true }) : cli("token revoke", { accessor: token.accessor })}
-      confirmText={count > TYPED_CONFIRMATION_ABOVE ? "revoke" : undefined}
+      confirmText={count > TYPED_CONFIRMATION_ABOVE || state.error || state.data?.gaps.length ? "revoke" : undefined}
       disabled={!state.data && !state.error}
       run={revoke}
       onClose={onClose}
