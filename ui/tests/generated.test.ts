@@ -247,7 +247,7 @@ test("forms: editing one field keeps the others, also where a write replaces the
   const cases: [view: string, path: string, created: object | undefined, label: string, text: string, changed: object][] = [
     ["settings?item=one", "sys/quotas/rate-limit/one", { path: "edit-aws/", rate: 2, interval: "90s", block_interval: "5s" }, "Rate", "7", { rate: 7 }],
     ["settings?tab=lease-quotas&item=one", "sys/quotas/lease-count/one", { path: "edit-aws/", max_leases: 5 }, "Max leases", "6", { max_leases: 6 }],
-    ["auth/token/?item=one", "auth/token/roles/one", { allowed_policies: ["team"], orphan: true, renewable: false }, "Token period", "1h", { token_period: 3600 }],
+    ["auth/token/?item=one", "auth/token/roles/one", { allowed_policies: ["team"], orphan: true, renewable: false }, "Token period", "1h", { token_period: 3600, period: 3600 }],
     ["auth/edit-oidc/?item=one", "auth/edit-oidc/role/one", { user_claim: "sub", allowed_redirect_uris: ["http://127.0.0.1/"], bound_claims: { a: ["b", "c"] } }, "Groups claim", "teams", { groups_claim: "teams" }],
     ["engines/edit-database/?tab=connections&item=one", "edit-database/config/one", connection, "Allowed roles 1", "one", { allowed_roles: ["one"] }],
     ["engines/edit-database/?item=one", "edit-database/roles/one", { db_name: "one", creation_statements: statements }, "Max TTL", "2h", { max_ttl: 7200 }],

@@ -24,7 +24,7 @@ interface OperationObject {
 }
 
 export interface OpenApi {
-  paths: Record<string, Partial<Record<Lowercase<Method>, OperationObject>> & { "x-vault-sudo"?: boolean; parameters?: { name: string; description?: string }[] }>;
+  paths: Record<string, Partial<Record<Lowercase<Method>, OperationObject>> & { "x-vault-sudo"?: boolean; parameters?: { name: string; "x-tenure-multi-segment"?: boolean }[] }>;
   components: { schemas: Record<string, Schema> };
 }
 
@@ -81,7 +81,7 @@ export function operations(document: OpenApi, prefix: string): Operation[] {
         template,
         shape: template.replace(PARAMETER, "{}"),
         parameters,
-        multiSegment: (item.parameters ?? []).filter(({ description }) => description?.includes("slashes")).map(({ name }) => name),
+        multiSegment: (item.parameters ?? []).filter((parameter) => parameter["x-tenure-multi-segment"]).map(({ name }) => name),
         summary: declared.summary ?? "",
         fields: fields.filter(({ name }) => !parameters.includes(name)),
         freeform: body.additionalProperties === true && !body.properties,

@@ -7,7 +7,7 @@ import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
 import { useSearch } from "../../lib/search";
 import type { KvPath } from "./kv";
-import { findSecrets, type Found, type Grant } from "./reach";
+import { findSecrets, type Grant } from "./reach";
 
 export function PathLink({ path, text }: { path: KvPath; text: string }) {
   return <a class="name" href={path.href()} title={path.full}><Icon name={path.isFolder ? "folder" : "key"} />{text}</a>;
@@ -24,7 +24,7 @@ export function useNameSearch(roots: KvPath[], grants: Grant[], base = "") {
   const { search, setSearch, matches: rows } = useSearch(found.data?.paths ?? [], (path) => path.full.slice(base.length));
   if (searching !== (rows !== undefined)) setSearching(!searching);
   const results = rows && (
-    <Async<Found> state={found}>
+    <Async state={{ ...found, data: found.data }}>
       {({ paths, skipped }) => (
         <>
           <SkippedNotice count={skipped} />
