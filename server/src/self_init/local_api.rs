@@ -51,7 +51,7 @@ impl LocalResponse {
 impl LocalApi {
     pub(super) fn new(services: Arc<Services>, root: TokenId) -> Self {
         let access = UnauthenticatedAccess::default();
-        let router = ApiRouter::new(services, Routes::default(), access);
+        let router = ApiRouter::new(services, Routes::default(), access, false);
         Self { router, root }
     }
 
