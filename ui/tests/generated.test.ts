@@ -239,14 +239,15 @@ test("forms: a member wraps and unwraps data, and is offered no administration",
 });
 
 test("forms: editing one field keeps the others, also where a write replaces the object", {}, async (t) => {
-  for (const type of ["database", "aws", "pki", "transit"]) await t.cluster.write(`sys/mounts/edit-${type}`, { type });
+  for (const type of ["database", "aws", "pki", "transit", "totp"]) await t.cluster.write(`sys/mounts/edit-${type}`, { type });
   await t.cluster.write("sys/auth/edit-oidc", { type: "oidc" });
   await t.cluster.write("edit-pki/root/generate/internal", { common_name: "Root", issuer_name: "root", key_type: "ec" });
-  const connection = { plugin_name: "postgresql-database-plugin", connection_url: "postgresql://{{username}}:{{password}}@127.0.0.1:1/app", username: "a", password: "b", verify_connection: false };
+  // No database is needed without verification, so any address of the test's own will do.
+  const connection = { plugin_name: "postgresql-database-plugin", connection_url: `postgresql://app:hunter2@${new URL(t.cluster.nodes[0].url).host}/app`, verify_connection: false };
   const statements = ['CREATE ROLE "{{name}}"\r\n  LOGIN;', "GRANT a, b TO c;"];
   const cases: [view: string, path: string, created: object | undefined, label: string, text: string, changed: object][] = [
-    ["settings?item=one", "sys/quotas/rate-limit/one", { path: "edit-aws/", rate: 2, interval: "90s", block_interval: "5s" }, "Rate", "7", { rate: 7 }],
-    ["settings?tab=lease-quotas&item=one", "sys/quotas/lease-count/one", { path: "edit-aws/", max_leases: 5 }, "Max leases", "6", { max_leases: 6 }],
+    ["settings?item=one", "sys/quotas/rate-limit/one", { path: "edit-totp/", rate: 2, interval: "90s", block_interval: "5s" }, "Rate", "7", { rate: 7 }],
+    ["settings?tab=lease-quotas&item=one", "sys/quotas/lease-count/one", { path: "edit-totp/", max_leases: 5 }, "Max leases", "6", { max_leases: 6 }],
     ["auth/token/?item=one", "auth/token/roles/one", { allowed_policies: ["team"], orphan: true, renewable: false }, "Token period", "1h", { token_period: 3600, period: 3600 }],
     ["auth/edit-oidc/?item=one", "auth/edit-oidc/role/one", { user_claim: "sub", allowed_redirect_uris: ["http://127.0.0.1/"], bound_claims: { a: ["b", "c"] } }, "Groups claim", "teams", { groups_claim: "teams" }],
     ["engines/edit-database/?tab=connections&item=one", "edit-database/config/one", connection, "Allowed roles 1", "one", { allowed_roles: ["one"] }],
@@ -262,6 +263,15 @@ test("forms: editing one field keeps the others, also where a write replaces the
     await page.goto(`${t.cluster.nodes[0].url}/ui/${view}`);
     await control(page, "Edit").or(control(page, "Edit Leases")).click();
     await fill(page, { [label]: text });
+    if (created === connection) {
+      await page.getByText("More options").click();
+      await field(page, "Verify connection").uncheck();
+      const redacted = await field(page, "Connection URL").inputValue();
+      await fill(page, { "Connection URL": `${redacted}2` });
+      await submit(page, "Save");
+      await see(page.getByRole("alert"), "Enter the complete value");
+      await fill(page, { "Connection URL": redacted });
+    }
     await submit(page, "Save");
     await page.locator(".toast").or(page.getByRole("alert")).first().waitFor();
     assert.deepEqual(await page.getByRole("alert").allTextContents(), [], path);
