@@ -30,6 +30,7 @@ pub use dispatch::{
     credentials::{credential_revocation, renew_credential, revoke_local_credentials},
     locked_users::{LockedUser, ManageLockedUsers, locked_users, unlock_user},
     periodic::{periodic_mounts, run_periodic},
+    rehearsal::{Rehearsal, Rehearsed},
     rotation::{
         begin_rotation, connections, due_passwords, finish_rotation, mounts_with_passwords,
     },
@@ -50,7 +51,7 @@ pub use framework::{
     postgres_url,
     records::Record,
     request::{Page, Request, Scope},
-    setting, unsupported,
+    resource, setting, unsupported,
     values::Values,
 };
 use framework::{

@@ -9,6 +9,7 @@ use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     request::Request,
+    resource::Configuration,
 };
 
 const MOUNTS: Field = Field::new(
@@ -31,6 +32,7 @@ pub static BACKEND: Backend = Backend::new(
      setting. This backend is always mounted at sys/plugins/reload.",
     ENDPOINTS,
 )
+.with_configuration(Configuration::excluding(&["*"]))
 .built_in();
 
 const ENDPOINTS: &[Endpoint] = &[Endpoint {

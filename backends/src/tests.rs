@@ -4,6 +4,7 @@
 mod declarations;
 mod example_engine;
 mod record;
+mod resources;
 
 use std::collections::BTreeSet;
 

@@ -4,6 +4,9 @@ use std::{fs, time::Duration};
 
 use clap::Args;
 use tenure_client::{Client, Secret};
+use tenure_outbound::https::HttpClient;
+use tenure_url::HttpUrl;
+use zeroize::Zeroizing;
 
 use crate::{console::Console, env::Env, failure::Failure, token_file};
 
@@ -58,6 +61,51 @@ pub(crate) struct TlsSettings {
     pub(crate) server_name: Option<String>,
 }
 
+impl TlsSettings {
+    /// Returns the base URL and an HTTP client for each of these comma-separated addresses. `name`
+    /// describes the settings in errors.
+    pub(crate) fn http_clients(
+        &self,
+        name: &str,
+        addresses: &str,
+    ) -> Result<Vec<(String, HttpClient)>, Failure> {
+        let invalid = |problem: &str| {
+            Failure::local(format!("Error: {name} has invalid settings: {problem}"))
+        };
+        let read = |path: &Option<String>| {
+            let read = |path: &String| {
+                let bytes = fs::read(path).map(Zeroizing::new);
+                bytes.map_err(|error| Failure::local(format!("Error reading {path}: {error}")))
+            };
+            path.as_ref().map(read).transpose()
+        };
+        let ca = read(&self.ca_cert)?;
+        let ca = match &ca {
+            Some(pem) if pem.is_empty() => return Err(invalid("the CA file is empty")),
+            Some(pem) => pem.as_slice(),
+            None => self.ca_pem.as_deref().unwrap_or_default().as_bytes(),
+        };
+        let (certificate, key) = (read(&self.client_cert)?, read(&self.client_key)?);
+        let identity = match (&certificate, &key) {
+            (None, None) => None,
+            (Some(certificate), Some(key)) => Some((certificate.as_slice(), key.as_slice())),
+            _ => {
+                return Err(invalid(
+                    "a client certificate and its key must be used together",
+                ));
+            }
+        };
+        let mut nodes = Vec::new();
+        for address in addresses.split(',') {
+            let url = HttpUrl::parse(address.trim());
+            let url = url.map_err(|problem| invalid(&format!("address: {problem}")))?;
+            let client = HttpClient::with_pem(&url, ca, identity, self.server_name.clone());
+            nodes.push((url.base(), client.map_err(|problem| invalid(&problem))?));
+        }
+        Ok(nodes)
+    }
+}
+
 impl ConnectionArgs {
     /// Returns a client that sends the token from the environment or the token file, if there is
     /// one.
@@ -82,13 +130,17 @@ impl ConnectionArgs {
         }
     }
 
-    fn build(&self, env: &Env, token: Option<Secret>) -> Result<Client, Failure> {
-        let addresses = self
-            .address
+    /// Returns the server addresses, separated by commas.
+    pub(crate) fn addresses(&self, env: &Env) -> String {
+        self.address
             .clone()
             .or_else(|| env.setting("AGENT_ADDR"))
             .or_else(|| env.setting("ADDR"))
-            .unwrap_or_else(|| DEFAULT_ADDRESS.to_owned());
+            .unwrap_or_else(|| DEFAULT_ADDRESS.to_owned())
+    }
+
+    fn build(&self, env: &Env, token: Option<Secret>) -> Result<Client, Failure> {
+        let addresses = self.addresses(env);
         let mut builder = Client::builder()
             .addresses(addresses.split(',').map(str::trim))
             .deadline(DEADLINE)

@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod credentials;
 pub(crate) mod locked_users;
 pub(crate) mod periodic;
+pub(crate) mod rehearsal;
 pub(crate) mod rotation;
 pub(crate) mod route;
 pub(crate) mod watch;

@@ -20,6 +20,7 @@ use super::{
     hooks::CredentialHooks,
     pattern::{Capture, match_pattern},
     request::{Request, Scope},
+    resource::Configuration,
     unsupported::{SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields},
 };
 
@@ -59,6 +60,8 @@ pub struct Backend {
     pub credentials: Option<CredentialHooks>,
     /// The cluster version from which the backend can be mounted, because every node then has it.
     pub min_cluster_version: ClusterVersion,
+    /// Which endpoints are configuration.
+    pub configuration: Configuration,
 }
 
 impl Backend {
@@ -82,6 +85,7 @@ impl Backend {
             periodic: None,
             credentials: None,
             min_cluster_version: ClusterVersion::V1,
+            configuration: Configuration::excluding(&[]),
         }
     }
 
@@ -119,6 +123,12 @@ impl Backend {
     /// Sets the hooks that renew, revoke and rotate credentials.
     pub const fn with_credentials(mut self, hooks: CredentialHooks) -> Self {
         self.credentials = Some(hooks);
+        self
+    }
+
+    /// Sets which endpoints are configuration.
+    pub const fn with_configuration(mut self, configuration: Configuration) -> Self {
+        self.configuration = configuration;
         self
     }
 

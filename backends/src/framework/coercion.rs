@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
+use serde_json::{Value, json};
 use tenure_core::{
     request_error::RequestError,
     types::{AsWritten, Cidrs, Ttl, TtlError},
@@ -57,6 +58,32 @@ impl Field {
             FieldKind::Objects => self.objects(value).map(drop),
             FieldKind::Others => Ok(()),
         }
+    }
+
+    /// Parses the JSON text of a value as a handler does. Durations become seconds, and lists and
+    /// maps take their JSON form.
+    ///
+    /// # Errors
+    /// Fails if the value has the wrong type.
+    pub fn parse(&self, value: &str) -> Result<Value, RequestError> {
+        Ok(match self.kind {
+            FieldKind::Text | FieldKind::Choice(_) => json!(self.text(value)?),
+            FieldKind::Networks => json!(self.networks(value)?.items()),
+            FieldKind::Number => json!(self.number(value)?),
+            FieldKind::SignedNumber => json!(self.signed_number(value)?),
+            FieldKind::Numbers => json!(self.numbers(value)?),
+            FieldKind::Bool => json!(self.boolean(value)?),
+            // Wherever a negative duration is accepted, its size is irrelevant.
+            FieldKind::Duration if is_negative(value) => json!(-1),
+            FieldKind::Duration => json!(self.duration(value)?.as_seconds()),
+            FieldKind::StringList => json!(self.string_list(value)?),
+            FieldKind::Statements => json!(self.statements(value)?),
+            FieldKind::Map => json!(self.entries(value)?),
+            FieldKind::Object | FieldKind::Objects | FieldKind::Others => {
+                self.check(value)?;
+                serde_json::from_str(value).map_err(|_| self.invalid("must be valid JSON"))?
+            }
+        })
     }
 
     pub(crate) fn text(&self, value: &str) -> Result<String, RequestError> {

@@ -27,6 +27,7 @@ pub mod postgres_url;
 pub(crate) mod records;
 pub(crate) mod request;
 mod request_fields;
+pub mod resource;
 pub(crate) mod secret_bytes;
 pub mod setting;
 pub mod unsupported;

@@ -18,6 +18,7 @@ use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     errors::NOT_FOUND,
     request::Request,
+    resource::Configuration,
 };
 
 /// The backend.
@@ -27,7 +28,7 @@ pub static BACKEND: Backend = Backend::new(
     "Manages entities, the identities that own tokens, and groups of entities. A login \
      creates an entity unless an alias already maps the user to one. This backend is always mounted.",
     ENDPOINTS,
-).built_in();
+).with_configuration(Configuration::excluding(&["*"])).built_in();
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint {

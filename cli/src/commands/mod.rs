@@ -2,6 +2,7 @@
 
 mod agent;
 mod agent_inject;
+mod apply;
 mod audit;
 mod auth;
 mod common;
@@ -120,6 +121,15 @@ pub(crate) enum Command {
     /// Copy the data of a running Vault or OpenBao into Tenure
     #[command(after_help = migrate::HELP)]
     Migrate(Box<migrate::MigrateArgs>),
+    /// Print the changes that make the cluster match configuration files, and who gains or loses
+    /// access
+    #[command(after_help = apply::PLAN_HELP)]
+    Plan(Box<apply::PlanArgs>),
+    /// Make the cluster match configuration files
+    #[command(after_help = apply::APPLY_HELP)]
+    Apply(Box<apply::ApplyArgs>),
+    /// Write the cluster's configuration as files for `tenure apply`, without secrets
+    Export(Box<apply::ExportArgs>),
     /// Print the CLI's version
     Version(version::VersionArgs),
     /// List the versions that the cluster has run
@@ -181,6 +191,9 @@ fn dispatch(
         }
         Command::PathHelp(args) => interruptible(path_help::run(args, context)),
         Command::Migrate(args) => interruptible(migrate::run(*args, context)),
+        Command::Plan(args) => interruptible(apply::plan(*args, context)),
+        Command::Apply(args) => interruptible(apply::apply(*args, context)),
+        Command::Export(args) => interruptible(apply::export(*args, context)),
         Command::Operator(command) => interruptible(operator::run(command, context)),
     }
 }

@@ -18,6 +18,7 @@ use crate::{
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     declare::Declared,
     errors::wrong_credentials,
+    resource::{Configuration, Resource},
 };
 
 /// The auth method.
@@ -31,12 +32,22 @@ pub static BACKEND: Backend = Backend::new(
      changes this.",
     ENDPOINTS,
 )
+.with_configuration(CONFIGURATION)
 .with_logins(LoginSupport {
     case_insensitive: false,
     renew: login::renew,
     refusal: wrong_credentials("invalid role or secret ID"),
 })
 .with_periodic(secret_id::delete_expired);
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[Resource {
+        fixed: &["local_secret_ids"],
+        secrets: Some(&[]),
+        ..Resource::case_insensitive("role/{role_name}")
+    }],
+    excluded: &["role/{role_name}/*", "tidy/secret-id"],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(Verb::List, "role", role::list, "List all roles."),

@@ -19,6 +19,7 @@ use crate::{
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     declare::Declared,
     errors::LOGIN_DENIED,
+    resource::{Configuration, Resource},
     unsupported::Unsupported,
 };
 
@@ -75,11 +76,26 @@ pub static BACKEND: Backend = Backend::new(
      signer's identity from the response.",
     ENDPOINTS,
 )
+.with_configuration(CONFIGURATION)
 .with_logins(LoginSupport {
     case_insensitive: false,
     refusal: LOGIN_DENIED,
     renew: login::renew,
 });
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[
+        Resource {
+            secrets: Some(&[("secret_key", "access_key")]),
+            ..Resource::new("config/client")
+        },
+        Resource {
+            offline: r#"{"resolve_aws_unique_ids":false}"#,
+            ..Resource::new("role/{name}")
+        },
+    ],
+    excluded: &[],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(

@@ -25,6 +25,7 @@ use crate::{
     declare::Declared,
     errors::LOGIN_DENIED,
     limits::CERT_CRL_UPLOAD_BYTES_MAX,
+    resource::{Configuration, Resource},
 };
 
 /// The auth method.
@@ -35,6 +36,7 @@ pub static BACKEND: Backend = Backend::new(
      and the names that may log in.",
     ENDPOINTS,
 )
+.with_configuration(CONFIGURATION)
 .with_logins(LoginSupport {
     case_insensitive: false,
     refusal: LOGIN_DENIED,
@@ -42,6 +44,21 @@ pub static BACKEND: Backend = Backend::new(
 })
 .with_periodic(crl::refresh)
 .since(ClusterVersion::V4);
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[
+        Resource::case_insensitive("certs/{name}"),
+        Resource {
+            rejected: &[(
+                "crl",
+                "a CRL's content is not configuration; set url, or use `tenure write`",
+            )],
+            flatten: |mut data| Some(data["cdp"].take()).filter(|source| source.is_object()),
+            ..Resource::case_insensitive("crls/{name}")
+        },
+    ],
+    excluded: &[],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(

@@ -28,6 +28,7 @@ use crate::{
     errors::{LOGIN_DENIED, NOT_CONFIGURED},
     fields::{Field, FieldKind},
     request::Request,
+    resource::{Configuration, Resource},
 };
 
 const TOKEN: Field = Field::new(
@@ -48,7 +49,27 @@ pub static BACKEND: Backend = Backend::new(
      mappings. Each renewal checks with GitHub again.",
     ENDPOINTS,
 )
+.with_configuration(CONFIGURATION)
 .with_logins(LOGINS);
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[
+        Resource {
+            computed: &["organization_id"],
+            offline: r#"{"organization_id":1}"#,
+            ..Resource::new("config")
+        },
+        Resource {
+            policies_field: "value",
+            ..Resource::case_insensitive("map/teams/{name}")
+        },
+        Resource {
+            policies_field: "value",
+            ..Resource::case_insensitive("map/users/{name}")
+        },
+    ],
+    excluded: &[],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(

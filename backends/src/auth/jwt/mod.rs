@@ -17,6 +17,7 @@ use crate::{
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     declare::Declared,
     errors::LOGIN_DENIED,
+    resource::{Configuration, Resource},
 };
 
 /// The auth method under the name `jwt`.
@@ -36,6 +37,7 @@ pub static OIDC: Backend = backend(
 
 const fn backend(name: &'static str, help: &'static str) -> Backend {
     Backend::new(name, MountKind::Auth, help, ENDPOINTS)
+        .with_configuration(CONFIGURATION)
         .with_logins(LoginSupport {
             case_insensitive: false,
             refusal: LOGIN_DENIED,
@@ -44,6 +46,21 @@ const fn backend(name: &'static str, help: &'static str) -> Backend {
         .with_periodic(oidc::delete_expired)
         .since(ClusterVersion::V4)
 }
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[
+        Resource {
+            is_replaced: true,
+            inputs: &["skip_jwks_validation"],
+            secrets: Some(&[("oidc_client_secret", "oidc_client_id")]),
+            offline: r#"{"skip_jwks_validation":true}"#,
+            on_update: Some("OIDC logins in progress must start again"),
+            ..Resource::new("config")
+        },
+        Resource::case_insensitive("role/{name}"),
+    ],
+    excluded: &[],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(

@@ -26,6 +26,7 @@ use crate::{
     errors::{LOGIN_DENIED, NOT_CONFIGURED},
     fields::{Field, FieldKind},
     request::Request,
+    resource::{Configuration, Resource},
     unsupported::Unsupported,
 };
 
@@ -52,11 +53,24 @@ pub static BACKEND: Backend = Backend::new(
      accounts may log in.",
     ENDPOINTS,
 )
+.with_configuration(CONFIGURATION)
 .with_logins(LoginSupport {
     case_insensitive: false,
     refusal: LOGIN_DENIED,
     renew,
 });
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[
+        Resource {
+            is_replaced: true,
+            secrets: Some(&[("token_reviewer_jwt", "token_reviewer_jwt_set")]),
+            ..Resource::new("config")
+        },
+        Resource::case_insensitive("role/{name}"),
+    ],
+    excluded: &[],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(

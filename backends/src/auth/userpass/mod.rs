@@ -20,6 +20,7 @@ use crate::{
     fields::Field,
     records::Record,
     request::{Request, Scope},
+    resource::{Configuration, Resource},
     unsupported::Unsupported,
 };
 
@@ -38,7 +39,13 @@ pub static BACKEND: Backend = Backend::new(
      unlocked or given a new password; `user_lockout_config` changes this.",
     ENDPOINTS,
 )
+.with_configuration(CONFIGURATION)
 .with_logins(LOGINS);
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[Resource::case_insensitive("users/{name}")],
+    excluded: &["users/{name}/*"],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(Verb::List, "users", list, "List all users."),

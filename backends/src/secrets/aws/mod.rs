@@ -18,6 +18,7 @@ use crate::{
     backend::{Backend, Endpoint, MountKind, Verb},
     declare::Declared,
     hooks::CredentialHooks,
+    resource::{Configuration, Resource},
     unsupported::Unsupported,
 };
 
@@ -42,6 +43,7 @@ pub static BACKEND: Backend = Backend::new(
          own.",
     ENDPOINTS,
 )
+.with_configuration(CONFIGURATION)
 .with_periodic(rotation::tidy)
 .with_credentials(CredentialHooks {
     // IAM users have no expiry time.
@@ -51,6 +53,15 @@ pub static BACKEND: Backend = Backend::new(
     // the periodic task rotate the key instead.
     rotate: None,
 });
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[Resource {
+        rotated: &["access_key"],
+        secrets: Some(&[("secret_key", "access_key")]),
+        ..Resource::new("config/root")
+    }],
+    excluded: &["config/rotate-root", "creds/*", "sts/*"],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(

@@ -28,6 +28,7 @@ use crate::{
     errors::{NOT_FOUND, UNSUPPORTED},
     fields::Field,
     request::{Request, Scope},
+    resource::Configuration,
 };
 
 /// The backend.
@@ -39,6 +40,7 @@ pub static BACKEND: Backend = Backend::new(
          backend is always mounted.",
     ENDPOINTS,
 )
+.with_configuration(Configuration::excluding(&["*"]))
 .built_in()
 .with_no_such_path(UNSUPPORTED);
 

@@ -42,13 +42,14 @@ use crate::{
     hooks::{CredentialHooks, CredentialRevocation, RotationHooks, ScanPage},
     records::{self, Record},
     request::{Request, Scope},
+    resource::{Configuration, Resource},
 };
 
 /// The engine.
 pub static BACKEND: Backend = Backend::new("database", MountKind::Secrets, "Issues PostgreSQL, MySQL and MariaDB users, each with its own password and lease. When the lease \
          expires or is revoked, the user is dropped and its sessions are terminated. A \
          connection defines how to reach the database, and a role defines its users' \
-         privileges.", ENDPOINTS).with_credentials(CredentialHooks {
+         privileges.", ENDPOINTS).with_configuration(CONFIGURATION).with_credentials(CredentialHooks {
         renew: Some(renew),
         revoke: revocation,
         rotate: Some(RotationHooks {
@@ -58,6 +59,32 @@ pub static BACKEND: Backend = Backend::new("database", MountKind::Secrets, "Issu
             finish: rotation::finish_attempt,
         }),
     });
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[
+        Resource {
+            inputs: &["verify_connection", "same_database"],
+            secrets: Some(&[("password", "username")]),
+            references: &[("password_policy", "/sys/policies/password")],
+            offline: r#"{"verify_connection":false}"#,
+            flatten: connection::flatten_response,
+            ..Resource::new("config/{name}")
+        },
+        Resource {
+            references: &[("db_name", "config")],
+            ..Resource::new("roles/{name}")
+        },
+        Resource {
+            fixed: &["db_name", "username"],
+            references: &[("db_name", "config")],
+            on_create: Some(
+                "the database user's password is rotated at once, so its current password stops working",
+            ),
+            ..Resource::new("static-roles/{name}")
+        },
+    ],
+    excluded: &["rotate-root/*", "rotate-role/*", "reset/*"],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(

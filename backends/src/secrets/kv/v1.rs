@@ -14,6 +14,7 @@ use crate::{
     fields::{Field, FieldKind},
     json,
     request::{Request, Scope},
+    resource::Configuration,
     watch::{LatestVersion, WatchSupport},
 };
 
@@ -25,6 +26,7 @@ pub static V1: Backend = Backend::new(
          \"ttl\" field tells clients when to read it again.",
     ENDPOINTS,
 )
+.with_configuration(Configuration::excluding(&["*"]))
 .with_version(1)
 .with_no_such_path(UNSUPPORTED);
 

@@ -35,6 +35,7 @@ use tenure_core::types::ClusterVersion;
 use crate::{
     backend::{Backend, Endpoint, MountKind},
     join::joined,
+    resource::{Configuration, Resource},
     x509::{asn1, certificate, pem, public_key, serial},
 };
 
@@ -68,6 +69,43 @@ pub static BACKEND: Backend = Backend::new(
          Publishes revocations as CRLs and through OCSP.",
     joined!(Endpoint, GROUPS),
 )
+.with_configuration(CONFIGURATION)
 .with_periodic(revocation::periodic)
 .with_credentials(revocation::LEASE_HOOKS)
 .since(ClusterVersion::V4);
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[
+        Resource {
+            references: &[("issuer_ref", "issuer")],
+            ..Resource::new("roles/{role}")
+        },
+        Resource {
+            is_replaced: true,
+            holds_key: true,
+            computed: &["usage"],
+            rejected: &[("issuer_name", "the last segment of the path is the name")],
+            references: &[("manual_chain", "issuer")],
+            ..Resource::new("issuer/{issuer_ref}")
+        },
+        Resource {
+            computed: &["default"],
+            references: &[("default", "issuer")],
+            ..Resource::new("config/issuers")
+        },
+    ],
+    // Keys are created with their issuers.
+    excluded: &[
+        "issue/*",
+        "sign*",
+        "issuer/{issuer_ref}/*",
+        "issuers/*",
+        "root/*",
+        "intermediate/*",
+        "key*",
+        "config/keys",
+        "config/ca",
+        "revoke*",
+        "tidy*",
+    ],
+};

@@ -12,6 +12,7 @@ mod tests;
 use crate::{
     backend::{Backend, Endpoint, MountKind, Verb},
     declare::Declared,
+    resource::{Configuration, Resource},
 };
 
 /// The engine.
@@ -22,7 +23,23 @@ pub static BACKEND: Backend = Backend::new(
          can also act as a provider, by generating keys for authenticator apps and \
          validating their codes. Each code is accepted only once.",
     ENDPOINTS,
-);
+)
+.with_configuration(CONFIGURATION);
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[Resource {
+        // Every write replaces the key, and `url` can supply the settings.
+        holds_key: true,
+        fixed: SETTINGS,
+        computed: SETTINGS,
+        inputs: &["generate", "exported", "key_size", "qr_size"],
+        secrets: Some(&[("key", "")]),
+        ..Resource::new("keys/{name}")
+    }],
+    excluded: &["code/*"],
+};
+
+const SETTINGS: &[&str] = &["issuer", "account_name", "period", "algorithm", "digits"];
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(Verb::List, "keys", key::list, "List all keys."),

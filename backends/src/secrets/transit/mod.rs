@@ -48,6 +48,7 @@ use crate::{
     backend::{Backend, Endpoint, EndpointHandler, MountKind, Verb},
     fields::Field,
     limits::{TRANSIT_DATA_BYTES_MAX, TRANSIT_ENCRYPT_DATA_BYTES_MAX},
+    resource::{Configuration, Resource},
     unsupported::Unsupported,
 };
 
@@ -104,7 +105,40 @@ pub static BACKEND: Backend = Backend::new(
          can still decrypt and verify.",
     ENDPOINTS,
 )
+.with_configuration(CONFIGURATION)
 .with_periodic(rotate_due);
+
+const CONFIGURATION: Configuration = Configuration {
+    resources: &[Resource {
+        update_suffix: Some("config"),
+        holds_key: true,
+        deletion_field: Some("deletion_allowed"),
+        fixed: &["type", "derived", "convergent_encryption", "key_size"],
+        one_way: &["exportable", "allow_plaintext_backup"],
+        computed: &["min_decryption_version", "min_encryption_version"],
+        flatten: |mut data| {
+            // 0 and 1 both allow every version.
+            let version = &mut data["min_decryption_version"];
+            *version = version.as_u64().max(Some(1)).into();
+            Some(data)
+        },
+        ..Resource::new("keys/{name}")
+    }],
+    excluded: &[
+        "keys/{name}/rotate",
+        "keys/{name}/trim",
+        "encrypt/*",
+        "decrypt/*",
+        "rewrap/*",
+        "datakey/*",
+        "sign/*",
+        "verify/*",
+        "hmac/*",
+        "hash*",
+        "random*",
+        "restore*",
+    ],
+};
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(Verb::List, "keys", list, "List all keys."),

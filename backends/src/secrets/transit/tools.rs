@@ -9,6 +9,7 @@ use super::{
     unsupported,
 };
 use crate::backend::{Backend, Endpoint, MountKind};
+use crate::resource::Configuration;
 
 /// The backend of `sys/tools`.
 pub static BACKEND: Backend = Backend::new(
@@ -17,6 +18,7 @@ pub static BACKEND: Backend = Backend::new(
     "Computes hashes and generates random bytes. This backend is always mounted at sys/tools.",
     ENDPOINTS,
 )
+.with_configuration(Configuration::excluding(&["*"]))
 .built_in();
 
 const ENDPOINTS: &[Endpoint] = &[

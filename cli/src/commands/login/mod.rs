@@ -7,13 +7,14 @@ mod oidc;
 
 use clap::Args;
 use tenure_client::{
-    Client,
+    Client, Secret,
     proto::{Auth, TokenInfo},
 };
 
 pub(super) use self::method::Method;
 use super::common::{CommonArgs, Context};
 use crate::{
+    connection::ConnectionArgs,
     failure::{Failure, code},
     output::{Format, OutputArgs, auth_report},
     token_file,
@@ -56,15 +57,7 @@ pub(crate) struct LoginArgs {
 }
 
 pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let method = Method::find(&args.method).ok_or_else(|| {
-        Failure::local(format!(
-            "Error: unknown auth method {:?}. Run `tenure auth list` to see the enabled \
-             methods. For a method that `tenure login` does not support, use `tenure write \
-             auth/…`",
-            args.method
-        ))
-    })?;
-    let (auth, request_id) = log_in(method, &args, context).await?;
+    let (auth, request_id) = log_in(&args, context).await?;
     let stored = match args.no_store || args.token_only {
         true => None,
         false => Some(store(&auth, context)?),
@@ -83,12 +76,43 @@ pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8
     Ok(code::OK)
 }
 
+/// Logs in for another command, and returns the token without storing it.
+pub(super) async fn token(
+    method: &str,
+    mount: Option<&str>,
+    parameters: &[String],
+    connection: &ConnectionArgs,
+    context: &mut Context<'_>,
+) -> Result<Secret, Failure> {
+    let args = LoginArgs {
+        words: parameters.to_vec(),
+        method: method.to_owned(),
+        path: mount.map(str::to_owned),
+        no_store: false,
+        no_print: true,
+        token_only: false,
+        common: CommonArgs {
+            connection: connection.clone(),
+            ..CommonArgs::default()
+        },
+    };
+    let (auth, _) = log_in(&args, context).await?;
+    Ok(Secret::new(auth.client_token))
+}
+
 /// Returns the token and the ID of the request that issued or verified it.
 async fn log_in(
-    method: Method,
     args: &LoginArgs,
     context: &mut Context<'_>,
 ) -> Result<(Auth, Option<String>), Failure> {
+    let method = Method::find(&args.method).ok_or_else(|| {
+        Failure::local(format!(
+            "Error: unknown auth method {:?}. Run `tenure auth list` to see the enabled \
+             methods. For a method that `tenure login` does not support, use `tenure write \
+             auth/…`",
+            args.method
+        ))
+    })?;
     let failed = |error| Failure::call("authenticating", &error);
     let mount = args.path.as_deref().unwrap_or(&args.method);
     let mount = mount.trim_matches('/');

@@ -1,13 +1,9 @@
 //! Connects to both clusters, and checks that the right one receives the writes.
 
-use std::fs;
-
 use clap::Args;
 use serde_json::Value;
 use tenure_client::Secret;
 use tenure_core::cluster_version::{ClusterVersion, RAISE_COMMAND};
-use tenure_outbound::https::HttpClient;
-use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
 use super::{
@@ -153,36 +149,7 @@ pub(super) fn client(
 ) -> Result<Http, Failure> {
     let invalid =
         |problem: &str| Failure::local(format!("Error: {name} has invalid settings: {problem}"));
-    let read = |path: &Option<String>| {
-        let read = |path: &String| {
-            let bytes = fs::read(path).map(Zeroizing::new);
-            bytes.map_err(|error| Failure::local(format!("Error reading {path}: {error}")))
-        };
-        path.as_ref().map(read).transpose()
-    };
-    let ca = read(&tls.ca_cert)?;
-    let ca = match &ca {
-        Some(pem) if pem.is_empty() => return Err(invalid("the CA file is empty")),
-        Some(pem) => pem.as_slice(),
-        None => tls.ca_pem.as_deref().unwrap_or_default().as_bytes(),
-    };
-    let (certificate, key) = (read(&tls.client_cert)?, read(&tls.client_key)?);
-    let identity = match (&certificate, &key) {
-        (None, None) => None,
-        (Some(certificate), Some(key)) => Some((certificate.as_slice(), key.as_slice())),
-        _ => {
-            return Err(invalid(
-                "a client certificate and its key must be used together",
-            ));
-        }
-    };
-    let mut nodes = Vec::new();
-    for address in addresses.split(',') {
-        let url = HttpUrl::parse(address.trim());
-        let url = url.map_err(|problem| invalid(&format!("address: {problem}")))?;
-        let client = HttpClient::with_pem(&url, ca, identity, tls.server_name.clone());
-        nodes.push((url.base(), client.map_err(|problem| invalid(&problem))?));
-    }
+    let nodes = tls.http_clients(name, addresses)?;
     let mut headers = Vec::new();
     for (header, value) in [
         ("X-Vault-Token", token.expose().trim()),

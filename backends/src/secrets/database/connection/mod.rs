@@ -11,7 +11,7 @@ use tenure_core::{
 
 pub(super) use self::{
     endpoints::{FIELDS, delete, exists, list, read, write},
-    record::Connection,
+    record::{Connection, flatten_response},
 };
 use crate::{
     database::{DatabaseCall, DatabaseOperation, DatabaseServer},

@@ -27,6 +27,7 @@ use crate::{
         FieldKind::{Bool, Duration, Map, Number, Numbers, Object},
     },
     request::{Request, Scope},
+    resource::Configuration,
     watch::WatchSupport,
 };
 
@@ -38,6 +39,13 @@ pub static V2: Backend = Backend::new(
          versions can be restored; destroyed versions cannot.",
     ENDPOINTS,
 )
+.with_configuration(Configuration::excluding(&[
+    "data/*",
+    "delete/*",
+    "undelete/*",
+    "destroy/*",
+    "metadata/*",
+]))
 .with_version(2)
 .with_no_such_path(RequestError::new(
     ErrorKind::NotFound,

@@ -1,0 +1,115 @@
+//! Errors, and the places in files that they refer to. No message contains a secret.
+
+use std::{fmt, sync::Arc};
+
+use crate::limits::PROBLEMS_SHOWN_MAX;
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// One or more problems, each on its own line.
+#[derive(Debug, Default)]
+pub struct Error {
+    problems: Vec<String>,
+    /// The HTTP status, if the cluster rejected a request.
+    pub(crate) status: Option<u16>,
+    pub(crate) is_transient: bool,
+}
+
+impl Error {
+    pub(crate) fn new(problem: impl fmt::Display) -> Self {
+        Self {
+            problems: vec![printable(&problem.to_string())],
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn transient(problem: impl fmt::Display) -> Self {
+        Self {
+            is_transient: true,
+            ..Self::new(problem)
+        }
+    }
+
+    /// Returns whether planning and applying again may succeed without any other change: the
+    /// cluster was unavailable, or an object changed after the plan.
+    pub fn is_transient(&self) -> bool {
+        self.is_transient
+    }
+
+    /// Rewrites each problem.
+    pub(crate) fn map(mut self, rewrite: impl Fn(&str) -> String) -> Self {
+        for problem in &mut self.problems {
+            *problem = rewrite(problem);
+        }
+        self
+    }
+
+    pub(crate) fn add(&mut self, other: Self) {
+        self.problems.extend(other.problems);
+    }
+
+    /// Returns the value of `result`, or adds its problems to this error.
+    pub(crate) fn collect<T>(&mut self, result: Result<T>) -> Option<T> {
+        result.map_err(|error| self.add(error)).ok()
+    }
+
+    /// Fails if a problem was added.
+    pub(crate) fn into_result(self) -> Result<()> {
+        match self.problems.is_empty() {
+            true => Ok(()),
+            false => Err(self),
+        }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (shown, hidden) = (self.problems).split_at(self.problems.len().min(PROBLEMS_SHOWN_MAX));
+        f.write_str(&shown.join("\n"))?;
+        match hidden.len() {
+            0 => Ok(()),
+            count => write!(f, "\nand {count} more"),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// Escapes the characters with which text could hide or forge other lines on a terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        let is_bidirectional = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        match is_bidirectional || (c.is_control() && c != '\t') {
+            true => out.extend(c.escape_default()),
+            false => out.push(c),
+        }
+    }
+    out
+}
+
+/// A line of a file.
+#[derive(Clone)]
+pub(crate) struct Location {
+    pub file: Arc<str>,
+    pub line: u32,
+}
+
+impl Location {
+    pub fn at(&self, line: u32) -> Self {
+        Self {
+            file: self.file.clone(),
+            line,
+        }
+    }
+
+    pub fn error(&self, problem: impl fmt::Display) -> Error {
+        Error::new(format_args!("{self}: {problem}"))
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.file, self.line)
+    }
+}

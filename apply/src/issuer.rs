@@ -1,0 +1,173 @@
+//! Creates PKI issuers, which are generated or imported before their settings can be written. Each
+//! step can be repeated after a crash.
+
+use serde_json::{Map, Value, json};
+use tenure_backends::fields::{Field, FieldKind};
+
+use crate::{
+    address::Address,
+    api::Api,
+    error::{Error, Result},
+    object::Object,
+    value::text,
+};
+
+/// The path under which a mount's issuers are named.
+pub(crate) const PARENT: &str = "issuer";
+/// The name by which a file refers to a default issuer that has no name.
+pub(crate) const DEFAULT: &str = "default";
+pub(crate) const GENERATE: &str = "generate";
+pub(crate) const BUNDLE: &str = "pem_bundle";
+const SIGNED_BY: &str = "signed_by";
+
+/// The fields that say where a new issuer comes from.
+pub(crate) const CREATION_FIELDS: [Field; 2] = [
+    Field::new(GENERATE, FieldKind::Object, ""),
+    Field::new(BUNDLE, FieldKind::Text, "")
+        .secret()
+        .write_only(),
+];
+
+const GENERATE_ROOT: &str = "issuers/generate/root/{type}";
+const GENERATE_CSR: &str = "issuers/generate/intermediate/{type}";
+const SIGN: &str = "issuer/{issuer_ref}/sign-intermediate";
+/// The fields of those endpoints that this module sets, or whose default it relies on.
+const RESERVED: [&str; 5] = [
+    "issuer_name",
+    "key_name",
+    "key_ref",
+    "format",
+    "private_key_format",
+];
+
+/// Returns the path of the issuer that signs a generated intermediate CA.
+pub(crate) fn signer(object: &Object) -> Option<&str> {
+    let path = object.written.get(GENERATE)?[SIGNED_BY].as_str()?;
+    Some(path.trim_matches('/'))
+}
+
+/// Validates the `generate` block. Returns the problem as `field: problem`.
+pub(crate) fn check(object: &Object) -> Result<(), String> {
+    let Some(Value::Object(generate)) = object.written.get(GENERATE) else {
+        return Ok(());
+    };
+    let invalid = |problem: &str| Err(format!("{GENERATE}: {problem}"));
+    if object.is_given(BUNDLE) {
+        return invalid("cannot be combined with pem_bundle");
+    }
+    if object.address.name == DEFAULT {
+        return invalid("a generated issuer needs a name other than default");
+    }
+    let fields = object.address.r#type.fields_at(GENERATE_ROOT);
+    for (name, value) in generate {
+        let field = fields.iter().find(|field| field.name == name);
+        match field.filter(|field| field.public && !RESERVED.contains(&field.name)) {
+            Some(field) => {
+                let parsed = field.parse(&value.to_string());
+                parsed.map_err(|error| format!("{GENERATE}: {error}"))?;
+            }
+            None if name != SIGNED_BY => return invalid(&format!("{name}: unknown field")),
+            None if signer(object).is_some_and(is_issuer_path) => {}
+            None => return invalid("signed_by: must be the path of an issuer: MOUNT/issuer/NAME"),
+        }
+    }
+    match generate.contains_key("common_name") {
+        true => Ok(()),
+        false => invalid("common_name: this field is required"),
+    }
+}
+
+fn is_issuer_path(path: &str) -> bool {
+    tenure_core::types::Path::parse_logical(path).is_ok() && path.rsplit('/').nth(1) == Some(PARENT)
+}
+
+/// Returns the names of a mount's issuers, or a description of those that have none.
+pub(crate) async fn list(api: Api<'_>, mount: &str) -> Result<Vec<Result<String, String>>> {
+    let listing = api.list(&format!("{mount}/issuers")).await?;
+    let names = details(&listing).map(|(id, issuer)| match text(&issuer["issuer_name"]) {
+        "" if issuer["is_default"] == true => Ok(DEFAULT.to_owned()),
+        "" => Err(format!("the issuer {id} of {mount}, which has no name")),
+        name => Ok(name.to_owned()),
+    });
+    Ok(names.collect())
+}
+
+fn details(listing: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    listing["key_info"].as_object().into_iter().flatten()
+}
+
+/// Creates an issuer from the creation fields of `body`, which it removes. Returns the issuer's ID.
+pub(crate) async fn create(
+    api: Api<'_>,
+    address: &Address,
+    body: &mut Map<String, Value>,
+) -> Result<String> {
+    let (mount, name) = (&address.mount, &address.name);
+    if let Some(bundle) = body.remove(BUNDLE) {
+        let path = format!("{mount}/issuers/import/bundle");
+        return imported_issuer(&api.post(&path, &json!({ BUNDLE: bundle })).await?.data);
+    }
+    let generate = body.remove(GENERATE).unwrap_or_default();
+    let fields_for = |pattern| {
+        let fields = address.r#type.fields_at(pattern).iter();
+        let given =
+            fields.filter_map(|field| Some((field.name, generate.get(field.name)?.clone())));
+        given.collect::<Value>()
+    };
+    let Some(signer) = generate[SIGNED_BY].as_str() else {
+        let mut request = fields_for(GENERATE_ROOT);
+        request["issuer_name"] = json!(name);
+        let path = format!("{mount}/issuers/generate/root/internal");
+        return Ok(text(&api.post(&path, &request).await?.data["issuer_id"]).to_owned());
+    };
+    // The key has the issuer's name, by which a later run finds what an interrupted run left.
+    let keys = api.list(&format!("{mount}/keys")).await?;
+    let key = details(&keys)
+        .find(|(_, key)| key["key_name"] == *name)
+        .map(|(id, _)| id);
+    let issuers = api.list(&format!("{mount}/issuers")).await?;
+    let unnamed = details(&issuers).find(|(_, issuer)| {
+        issuer["issuer_name"] == "" && key.is_some_and(|key| issuer["key_id"] == *key)
+    });
+    if let Some((id, _)) = unnamed {
+        return Ok(id.clone());
+    }
+    let (kind, field) = match key {
+        Some(_) => ("existing", "key_ref"),
+        None => ("internal", "key_name"),
+    };
+    let mut request = fields_for(GENERATE_CSR);
+    request[field] = json!(name);
+    let path = format!("{mount}/issuers/generate/intermediate/{kind}");
+    let csr = api.post(&path, &request).await?.data["csr"].clone();
+    let mut request = fields_for(SIGN);
+    request["csr"] = csr;
+    let path = format!("{}/sign-intermediate", signer.trim_matches('/'));
+    let signed = api.post(&path, &request).await?.data;
+    let chain = crate::value::strings(&signed["ca_chain"]);
+    let chain: Vec<_> = [text(&signed["certificate"])]
+        .into_iter()
+        .chain(chain)
+        .collect();
+    let request = json!({ "certificate": chain.join("\n") });
+    let path = format!("{mount}/intermediate/set-signed");
+    let imported = api.post(&path, &request).await?.data;
+    // In one mount, the chain's issuers have keys too. Only the new certificate is unknown.
+    let mut new = crate::value::strings(&imported["imported_issuers"]);
+    match new.find(|id| imported["mapping"][id] != "") {
+        Some(id) => Ok(id.to_owned()),
+        None => imported_issuer(&imported),
+    }
+}
+
+/// Returns the one issuer of an import that has a key, or else its only issuer.
+fn imported_issuer(response: &Value) -> Result<String> {
+    let all = Vec::from_iter(response["mapping"].as_object().into_iter().flatten());
+    let signers = Vec::from_iter(all.iter().copied().filter(|(_, key)| *key != ""));
+    match (&signers[..], &all[..]) {
+        ([(id, _)], _) | ([], [(id, _)]) => Ok((*id).clone()),
+        _ => Err(Error::new(
+            "pem_bundle: must have one CA certificate with its key and chain, or only one certificate",
+        )),
+    }
+}

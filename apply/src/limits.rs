@@ -1,0 +1,12 @@
+//! The limits of this crate.
+
+/// The maximum size of a configuration file.
+pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
+/// The maximum size of a file that a secret reference names.
+pub(crate) const SECRET_FILE_BYTES_MAX: u64 = 1 << 20;
+/// The number of reads that are in flight at once.
+pub(crate) const CONCURRENT_READS_MAX: usize = 16;
+/// The number of problems that an error prints.
+pub(crate) const PROBLEMS_SHOWN_MAX: usize = 50;
+/// The product of two texts' line counts above which a diff replaces all lines.
+pub(crate) const DIFF_CELLS_MAX: usize = 1 << 20;

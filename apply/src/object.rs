@@ -1,0 +1,246 @@
+//! An object that a file declares, and the validation of its fields' names and types.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+use tenure_backends::fields::{Field, FieldKind};
+use tenure_core::hcl::Item;
+
+use crate::{
+    address::{Address, join},
+    error::{Error, Location, Result},
+    issuer,
+    names::{auth_mount, named_in_templates},
+    schema::{Kind, Mounts},
+    secrets::{REFERENCE_FORMS, Reference},
+    system::{self, MEMBER_ENTITIES, MEMBER_GROUPS},
+    value::{self, Values, names, text},
+};
+
+/// What a read returns in place of a password.
+pub(crate) const REDACTED: &str = "***";
+
+/// A declared object.
+#[derive(Clone)]
+pub(crate) struct Object {
+    pub address: Address,
+    pub location: Location,
+    /// The line of each field.
+    lines: BTreeMap<String, u32>,
+    /// The fields that are not references, as the file spells their values.
+    pub written: Map<String, Value>,
+    pub values: Values,
+    pub secrets: BTreeMap<String, Reference>,
+}
+
+impl Object {
+    /// Validates the items of a block.
+    pub fn new(address: Address, location: &Location, items: &[Item]) -> Result<Self> {
+        let mut object = Self {
+            address,
+            location: location.clone(),
+            lines: BTreeMap::new(),
+            written: Map::new(),
+            values: Values::new(),
+            secrets: BTreeMap::new(),
+        };
+        let mut errors = Error::default();
+        for item in items {
+            if let Err(problem) = object.add(item) {
+                let (location, address) = (location.at(item.key.at.line), &object.address);
+                let name = &item.key.text;
+                let problem = problem
+                    .strip_prefix(&format!("{name}: "))
+                    .unwrap_or(&problem);
+                errors.add(location.error(format!("{address}: {name}: {problem}")));
+            }
+        }
+        errors.into_result()?;
+        if matches!(object.address.kind(), Kind::Mount(_)) && object.address.r#type.can_delete {
+            object.complete_mount();
+        }
+        object.check().map_err(|problem| object.error(&problem))?;
+        Ok(object)
+    }
+
+    fn add(&mut self, item: &Item) -> Result<(), String> {
+        let (r#type, name) = (self.address.r#type, item.key.text.as_str());
+        let any_secret = Field::new("", FieldKind::Text, "").secret().write_only();
+        let (field, name) = match r#type.field(name) {
+            _ if r#type.kind == Kind::Secret => (&any_secret, name),
+            Some(field) => (field, field.name),
+            None => return Err(self.unknown_field(name)),
+        };
+        let mut rejected = r#type.resource.rejected.iter();
+        if let Some((_, reason)) = rejected.find(|(rejected, _)| *rejected == name) {
+            return Err((*reason).to_owned());
+        }
+        if let Some(line) = self.lines.insert(name.to_owned(), item.key.at.line) {
+            return Err(format!("is already set on line {line}"));
+        }
+        if !item.labels.is_empty() {
+            return Err(format!("is a field, so write {name} = …"));
+        }
+        let value = value::from_node(&item.node, field.kind)?;
+        if value.is_null() {
+            return Ok(());
+        }
+        if !field.public && (field.write_only || value.is_object()) {
+            self.secrets
+                .insert(name.to_owned(), Reference::parse(&value)?);
+            return Ok(());
+        }
+        if field.kind == FieldKind::Text && Reference::parse(&value).is_ok() {
+            return Err("cannot be a reference, because a read would reveal the value".to_owned());
+        }
+        if !field.public && text(&value).contains(REDACTED) {
+            return Err(format!("is redacted; use a reference: {REFERENCE_FORMS}"));
+        }
+        self.set(field, value)
+    }
+
+    /// Sets a field that is not a reference.
+    pub fn set(&mut self, field: &Field, mut value: Value) -> Result<(), String> {
+        let (r#type, parsed) = (self.address.r#type, value::parse(field, &value)?);
+        if [MEMBER_ENTITIES, MEMBER_GROUPS].contains(&field.name) {
+            value = parsed.clone().unwrap_or_else(|| json!([]));
+        }
+        self.written.insert(field.name.to_owned(), value);
+        self.values.remove(field.name);
+        if r#type.readable_fields().any(|one| one.name == field.name) {
+            self.values
+                .extend(parsed.map(|parsed| (field.name, parsed)));
+        }
+        Ok(())
+    }
+
+    fn unknown_field(&self, name: &str) -> String {
+        let r#type = self.address.r#type;
+        let mut unsupported = r#type.unsupported.iter();
+        if let Some(known) = unsupported.find(|known| known.names.contains(&name)) {
+            return format!(
+                "not supported: {}",
+                known.rejection.unwrap_or("it would have no effect")
+            );
+        }
+        let fields = r#type.fields.iter().map(|field| field.name);
+        let fields: Vec<_> = fields.collect();
+        format!("unknown field; the fields are: {}", fields.join(", "))
+    }
+
+    /// Gives a mount the type and options that a read returns.
+    fn complete_mount(&mut self) {
+        let given = self.values.get("type").map(text);
+        let mut name = given.unwrap_or(&self.address.name).to_owned();
+        if let Some(version @ ("1" | "2")) = name.strip_prefix("kv-v") {
+            let options = self.values.entry("options").or_insert_with(|| json!({}));
+            // With a conflicting version, the type stays unknown and is rejected.
+            if options["version"].is_null() || options["version"] == version {
+                options["version"] = version.into();
+                name = "kv".to_owned();
+            }
+        }
+        if let Some(options) = self.values.get("options") {
+            self.written.insert("options".to_owned(), options.clone());
+            if name == "kv" && *options == json!({ "version": "1" }) {
+                self.values.remove("options");
+            }
+        }
+        self.written.insert("type".to_owned(), json!(name));
+        self.values.insert("type", json!(name));
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let mut required = self
+            .address
+            .r#type
+            .fields
+            .iter()
+            .filter(|field| field.required);
+        if let Some(field) = required.find(|field| !self.is_given(field.name)) {
+            return Err(format!("{}: this field is required", field.name));
+        }
+        match self.address.kind() {
+            Kind::Issuer => issuer::check(self),
+            Kind::Secret if self.secrets.is_empty() => Err("must have a field".to_owned()),
+            _ if self.address.r#type.backend.is_some() => Ok(()),
+            _ => system::check(&self.address, &self.values),
+        }
+    }
+
+    pub fn is_given(&self, field: &str) -> bool {
+        self.written.contains_key(field) || self.secrets.contains_key(field)
+    }
+
+    /// Returns the field that a problem of the form `field: …` names.
+    pub fn field_named_in<'p>(&self, problem: &'p str) -> Option<&'p str> {
+        let (name, _) = problem.split_once(": ")?;
+        (self.address.r#type.field(name).is_some() || self.lines.contains_key(name)).then_some(name)
+    }
+
+    /// Returns the line of a field, or else that of the block.
+    pub fn location_of(&self, field: Option<&str>) -> Location {
+        let line = field.and_then(|name| self.lines.get(name));
+        self.location
+            .at(line.copied().unwrap_or(self.location.line))
+    }
+
+    /// Returns an error at the line of the field that `problem` starts with.
+    pub fn error(&self, problem: &str) -> Error {
+        let location = self.location_of(self.field_named_in(problem));
+        location.error(format!("{}: {problem}", self.address))
+    }
+
+    /// Returns the objects that must exist before this one, each with the field that names it.
+    pub fn dependencies(&self, mounts: &Mounts) -> Vec<(&str, Address)> {
+        let (address, values) = (&self.address, &self.values);
+        let mut all = Vec::from_iter(address.owner().map(|owner| ("alias", owner)));
+        let is_mount = matches!(address.kind(), Kind::Mount(_));
+        if !is_mount && !address.mount.is_empty() && !address.mount.starts_with("sys/") {
+            all.push(("mount", Address::for_mount(&address.mount)));
+        }
+        let lists: &[(&str, fn(&str) -> Address)] = match address.kind() {
+            Kind::Group => &[
+                (MEMBER_ENTITIES, Address::entity),
+                (MEMBER_GROUPS, Address::group),
+            ],
+            Kind::GroupAlias => &[("auth", auth_mount)],
+            _ => &[],
+        };
+        for (field, to_address) in lists {
+            all.extend(names(values, field).map(|name| (*field, to_address(name))));
+        }
+        let signer = issuer::signer(self).map(|path| (issuer::GENERATE, path.to_owned()));
+        let mut paths = Vec::from_iter(signer);
+        for (field, parent) in address.r#type.resource.references {
+            let is_implicit =
+                |name: &str| *parent == issuer::PARENT && [issuer::DEFAULT, "self"].contains(&name);
+            let parent = match parent.strip_prefix('/') {
+                Some(absolute) => absolute.to_owned(),
+                None => join(&address.mount, parent),
+            };
+            let named = names(values, field).filter(|name| !is_implicit(name));
+            paths.extend(named.map(|name| (*field, join(&parent, name))));
+        }
+        for (field, path) in paths
+            .into_iter()
+            .filter(|(_, path)| *path != address.path())
+        {
+            all.extend(
+                mounts
+                    .resource(&path)
+                    .ok()
+                    .flatten()
+                    .map(|named| (field, named)),
+            );
+        }
+        for (field, value) in values {
+            all.extend(
+                named_in_templates(value)
+                    .into_iter()
+                    .map(|named| (*field, named)),
+            );
+        }
+        all
+    }
+}

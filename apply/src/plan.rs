@@ -1,0 +1,424 @@
+//! Compares all declared objects with a cluster. It writes nothing, and resolves no reference.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use tenure_core::cluster_version::RAISE_COMMAND;
+
+use crate::{
+    access::{self, AccessChange},
+    address::Address,
+    api::Api,
+    cluster::Cluster,
+    config::{Config, Objects},
+    diff::Change,
+    error::{Error, Result},
+    issuer,
+    names::{Names, for_each_string},
+    object::Object,
+    order::{self, Dependencies},
+    prune,
+    rehearse::Rehearser,
+    schema::{self, Kind, Mounts},
+    secrets::{self, SecretSources},
+    snapshot::{Snapshot, Stored},
+    value::{self, names, text},
+};
+
+/// The choices that are made outside the files.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Whether to delete objects that the files do not declare.
+    pub prune: bool,
+    /// The paths of the mounts with data, keys and issuers that may be deleted.
+    pub delete: Vec<String>,
+    /// The paths of the objects whose write-only fields are sent again. A final `*` matches any
+    /// suffix.
+    pub resend: Vec<String>,
+    /// The places in which secret references may be resolved.
+    pub sources: SecretSources,
+}
+
+impl Options {
+    pub(crate) fn allows_deleting(&self, address: &Address) -> bool {
+        let name = address.flag_name();
+        self.delete
+            .iter()
+            .any(|path| path.trim_matches('/') == name)
+    }
+}
+
+/// The changes that make a cluster match the files. `Display` prints them, without any secret.
+pub struct Plan {
+    pub(crate) changes: Vec<Change>,
+    pub(crate) access: Vec<AccessChange>,
+    pub(crate) warnings: Vec<String>,
+    /// The reasons for which the plan cannot be applied with the same options.
+    pub(crate) obstacles: Vec<String>,
+    /// The number of objects that `prune` would delete, if it is not set.
+    pub(crate) undeclared_count: usize,
+    pub(crate) names: Names,
+    /// The mounts before the changes.
+    pub(crate) old_mounts: Mounts,
+    /// The mounts after the changes, including those that are deleted.
+    pub(crate) mounts: Mounts,
+}
+
+/// Compares the files with the cluster.
+///
+/// # Errors
+/// Fails if the cluster cannot be read, or if it would reject an object.
+pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> Result<Plan> {
+    let api = Api(cluster);
+    let mut snapshot = Snapshot::read_mounts(api).await?;
+    let (objects, mounts) = config.bind_all(&snapshot.mounts)?;
+    snapshot.read_objects(api, &objects).await?;
+    let token = match api.get("auth/token/lookup-self").await {
+        Err(error) if error.status == Some(403) && !options.prune => None,
+        token => Some(token?),
+    };
+    if options.prune {
+        snapshot.require_complete("-prune")?;
+    }
+    let mut plan = Plan::new(objects, mounts, snapshot, token.as_ref(), options)?;
+    if !plan.is_empty() {
+        let status = api.get("sys/cluster-version").await.unwrap_or_default();
+        plan.check_cluster_version(status["cluster_version"].as_u64().unwrap_or(u64::MAX))?;
+    }
+    for change in plan.changes.iter().filter(|change| change.object.is_none()) {
+        let (address, Some(stored)) = (&change.address, &change.before) else {
+            continue;
+        };
+        if !options.allows_deleting(address) && prune::holds_data(api, stored).await? {
+            let name = address.flag_name();
+            (plan.obstacles).push(format!(
+                "deleting {address} destroys data; to allow that, add -delete={name}"
+            ));
+        }
+        let field = address.r#type.resource.deletion_field;
+        if let Some(field) = field.filter(|field| !stored.values.contains_key(field)) {
+            (plan.obstacles).push(format!(
+                "{address} cannot be deleted until {field} = true is applied"
+            ));
+        }
+    }
+    Ok(plan)
+}
+
+impl Plan {
+    /// Returns whether nothing would change.
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
+    /// Returns a hash of the changes, and of the objects that they replace.
+    pub fn id(&self) -> String {
+        let changes = self.changes.iter().map(|change| {
+            let before = change
+                .before
+                .as_ref()
+                .map(|stored| (&stored.id, &stored.values));
+            let secrets = change
+                .secrets()
+                .map(|(field, source)| format!("{field}={source}"));
+            let secrets: Vec<_> = secrets.collect();
+            json!([
+                change.address.key(),
+                change.object.is_some(),
+                before,
+                change.body,
+                secrets
+            ])
+        });
+        let text = changes.collect::<Value>().to_string();
+        let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
+        hex::encode(&digest.as_ref()[..16])
+    }
+
+    pub(crate) fn new(
+        mut objects: Objects,
+        mounts: Mounts,
+        mut snapshot: Snapshot,
+        token: Option<&Value>,
+        options: &Options,
+    ) -> Result<Self> {
+        let rehearser = Rehearser::new()?;
+        normalize(&mut objects, &mounts, &snapshot);
+        add_initial_objects(&objects, &mut snapshot, &rehearser);
+        let dependencies: Dependencies<'_> = (objects.iter())
+            .map(|(key, object)| (key.as_str(), object.dependencies(&mounts)))
+            .collect();
+        let mut errors = Error::default();
+        check_conflicts(&objects, &snapshot, &mut errors);
+        let resent = resent_objects(&objects, options, &mut errors);
+        let (mut changes, mut warnings) = (Vec::new(), Vec::new());
+        for (key, object) in order::sort(&objects, &dependencies)? {
+            let stored = snapshot.objects.get(key);
+            let change = match stored {
+                Some(stored) => Change::update(object, stored, resent.contains(key), &rehearser),
+                None => Change::creation(object, &rehearser).map(Some),
+            };
+            let Some(change) = errors.collect(change).flatten() else {
+                warnings.extend(stored.and_then(|stored| rotation_warning(object, stored)));
+                continue;
+            };
+            for (field, address) in dependencies.get(key).into_iter().flatten() {
+                let key = address.key();
+                if !objects.contains_key(&key) && !snapshot.objects.contains_key(&key) {
+                    errors.add(object.error(&format!(
+                        "{field}: {address} is not declared, and was not found"
+                    )));
+                }
+            }
+            changes.push(change);
+        }
+        errors.into_result()?;
+        mark_default_issuers(&mut changes);
+        let callers = token.map(|token| prune::callers_objects(token, &snapshot));
+        let callers = callers.unwrap_or_default();
+        let undeclared = prune::undeclared(&objects, &dependencies, &snapshot, &callers);
+        let undeclared_count = if options.prune {
+            0
+        } else {
+            undeclared.deletions.len()
+        };
+        if options.prune {
+            changes.extend(undeclared.deletions);
+            warnings.extend(undeclared.kept);
+        }
+        warnings.extend(change_warnings(&changes, &objects, &snapshot, &callers));
+        Ok(Self {
+            access: access::changes(&snapshot, &changes),
+            changes,
+            warnings,
+            obstacles: Vec::new(),
+            undeclared_count,
+            names: snapshot.names,
+            old_mounts: snapshot.mounts,
+            mounts,
+        })
+    }
+
+    fn check_cluster_version(&self, version: u64) -> Result<()> {
+        let mut errors = Error::default();
+        for object in self
+            .changes
+            .iter()
+            .filter_map(|change| change.object.as_ref())
+        {
+            let backend = schema::backend(&object.address, &object.values);
+            let fields = object.address.r#type.fields.iter();
+            let fields = fields.filter(|field| object.values.contains_key(field.name));
+            let mut required = (fields.map(|field| (field.name, field.min_cluster_version)))
+                .chain(backend.map(|backend| ("type", backend.min_cluster_version)));
+            if let Some((field, needed)) =
+                required.find(|(_, needed)| u64::from(needed.get()) > version)
+            {
+                errors.add(object.error(&format!(
+                    "{field}: requires cluster version {needed}: upgrade every node, then run `{RAISE_COMMAND}`"
+                )));
+            }
+        }
+        errors.into_result()
+    }
+}
+
+/// Rewrites the values that only this cluster can normalize: its accessors and IDs, and user names.
+fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
+    let keeps_case: BTreeMap<_, _> = (snapshot
+        .objects
+        .values()
+        .map(|one| (&one.address, &one.values)))
+    .chain(objects.values().map(|one| (&one.address, &one.values)))
+    .filter(|(address, _)| matches!(address.kind(), Kind::Mount(_)))
+    .map(|(address, values)| {
+        (
+            address.mount.clone(),
+            values.contains_key("case_insensitive_aliases"),
+        )
+    })
+    .collect();
+    for object in objects.values_mut() {
+        for value in object
+            .values
+            .values_mut()
+            .chain(object.written.values_mut())
+        {
+            for_each_string(value, &mut |text| snapshot.names.name_templates(text));
+        }
+        let mount = &object.address.mount;
+        if object.address.kind() == Kind::EntityAlias
+            && keeps_case.get(mount) == Some(&false)
+            && let Some(logins) = mounts
+                .0
+                .get(mount)
+                .and_then(|backend| backend.logins.as_ref())
+            && let Some(name) = object.values.get_mut("name")
+        {
+            *name = logins.normalize_name(text(name)).into();
+        }
+    }
+}
+
+/// Adds the declared settings that a new mount has from the start.
+fn add_initial_objects(objects: &Objects, snapshot: &mut Snapshot, rehearser: &Rehearser) {
+    for (key, Object { address, .. }) in objects {
+        if address.name.is_empty()
+            && !snapshot.objects.contains_key(key)
+            && let Some(values) = rehearser.initial(address)
+        {
+            let stored = Stored {
+                address: address.clone(),
+                values,
+                id: String::new(),
+                data: Value::Null,
+            };
+            snapshot.objects.insert(key.clone(), stored);
+        }
+    }
+}
+
+/// Rejects the objects that cannot exist next to others.
+fn check_conflicts(objects: &Objects, snapshot: &Snapshot, errors: &mut Error) {
+    let stored = || snapshot.objects.values().map(|stored| &stored.address);
+    let all = stored().chain(objects.values().map(|object| &object.address));
+    let mounts: Vec<_> = all
+        .filter(|address| matches!(address.kind(), Kind::Mount(_)))
+        .collect();
+    let contains = |outer: &str, inner: &str| {
+        inner
+            .strip_prefix(outer)
+            .is_some_and(|rest| rest.starts_with('/'))
+    };
+    let mut aliases = BTreeMap::new();
+    for (key, object) in objects {
+        let (address, path) = (&object.address, &object.address.mount);
+        let conflict = match address.kind() {
+            Kind::Mount(_) => (mounts.iter())
+                .find(|other| contains(path, &other.mount) || contains(&other.mount, path))
+                .map(|other| format!("the path overlaps that of {other}")),
+            Kind::EntityAlias | Kind::GroupAlias => {
+                let name = json!([path, object.values.get("auth"), object.values.get("name")]);
+                let other = aliases.insert(name.to_string(), address);
+                other.map(|other| format!("name: is also that of {other}"))
+            }
+            Kind::Issuer
+                if address.name == issuer::DEFAULT && !snapshot.objects.contains_key(key) =>
+            {
+                stored()
+                    .find(|other| other.kind() == Kind::Issuer && other.mount == *path)
+                    .map(|_| "the mount's issuers have names; use one of them".to_owned())
+            }
+            _ => None,
+        };
+        if let Some(problem) = conflict {
+            errors.add(object.error(&problem));
+        }
+    }
+}
+
+/// Returns the keys of the objects whose write-only fields are sent again.
+fn resent_objects<'o>(
+    objects: &'o Objects,
+    options: &Options,
+    errors: &mut Error,
+) -> BTreeSet<&'o str> {
+    let mut keys = BTreeSet::new();
+    for pattern in &options.resend {
+        let matching = objects.iter().filter(|(_, object)| {
+            !object.secrets.is_empty()
+                && object.address.kind() != Kind::Issuer
+                && secrets::matches(pattern.trim_matches('/'), &object.address.flag_name())
+        });
+        let matching: Vec<_> = matching.map(|(key, _)| key.as_str()).collect();
+        if matching.is_empty() {
+            errors.add(Error::new(format!(
+                "-resend={pattern}: matches no object with a secret that can be sent again"
+            )));
+        }
+        keys.extend(matching);
+    }
+    keys
+}
+
+/// Creating an issuer can change its mount's default issuer.
+fn mark_default_issuers(changes: &mut [Change]) {
+    let new = changes
+        .iter()
+        .filter(|change| change.address.kind() == Kind::Issuer && change.before.is_none());
+    let mounts: BTreeSet<_> = new.map(|change| change.address.mount.clone()).collect();
+    for change in changes
+        .iter_mut()
+        .filter(|change| mounts.contains(&change.address.mount))
+    {
+        change.volatile.push(issuer::DEFAULT);
+    }
+}
+
+fn rotation_warning(object: &Object, stored: &Stored) -> Option<String> {
+    let (address, r#type) = (&object.address, object.address.r#type);
+    let mut rotated = r#type
+        .resource
+        .rotated
+        .iter()
+        .filter_map(|name| r#type.field(name));
+    let field = rotated.find(|field| value::differs(field, &object.values, &stored.values))?;
+    Some(format!(
+        "{address}: {} differs, as it does after a root rotation; to overwrite it, add -resend={}",
+        field.name,
+        address.flag_name()
+    ))
+}
+
+/// Returns the side effects of the changes, and their likely mistakes.
+fn change_warnings(
+    changes: &[Change],
+    objects: &Objects,
+    snapshot: &Snapshot,
+    callers: &BTreeSet<String>,
+) -> Vec<String> {
+    let deleted = changes.iter().filter(|change| change.object.is_none());
+    let deleted: BTreeSet<_> = deleted.map(|change| change.address.key()).collect();
+    let mut warnings = Vec::new();
+    for change in changes {
+        let (address, resource) = (&change.address, &change.address.r#type.resource);
+        let is_mount = matches!(address.kind(), Kind::Mount(_));
+        let is_resent = change.secrets().next().is_some() && !resource.is_replaced;
+        let effect = match (&change.before, &change.object) {
+            (None, _) => resource.on_create,
+            (_, None) if is_mount => {
+                Some("its contents are deleted, and its leases and tokens revoked")
+            }
+            (_, None) => None,
+            _ if is_mount && change.changed_fields().any(|field| field.name == "options") => {
+                Some("the upgrade to kv version 2 changes the paths that clients and policies use")
+            }
+            _ if is_resent => Some("its stored secrets are overwritten, even if they were rotated"),
+            _ if callers.contains(&address.key()) => Some("the caller's own access depends on it"),
+            _ => resource.on_update,
+        };
+        warnings.extend(effect.map(|effect| format!("{address}: {effect}")));
+    }
+    let changed: BTreeSet<_> = changes.iter().map(|change| change.address.key()).collect();
+    for (key, object) in objects {
+        let values = &object.values;
+        for name in names(values, object.address.r#type.resource.policies_field)
+            .chain(names(values, "policies"))
+        {
+            let (policy, address) = (Address::policy(name).key(), &object.address);
+            let exists = name == "root"
+                || objects.contains_key(&policy)
+                || snapshot.objects.contains_key(&policy);
+            if deleted.contains(&policy)
+                || (!exists && changed.contains(key) && snapshot.denied.is_empty())
+            {
+                warnings.push(format!("{address}: the policy {name:?} will not exist"));
+            }
+        }
+    }
+    if let (Some(denied), false) = (snapshot.denied.first(), changes.is_empty()) {
+        let count = snapshot.denied.len();
+        warnings.push(format!("the access changes may be incomplete, because {count} reads were denied; the first: {denied}"));
+    }
+    warnings
+}

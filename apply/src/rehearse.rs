@@ -1,0 +1,186 @@
+//! Validates an object with its backend's own handlers, in memory. The result also shows how the
+//! server normalizes the values, and which defaults it chooses.
+
+use std::{
+    collections::BTreeMap,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use serde_json::{Map, Value};
+use tenure_backends::{Rehearsal, Rehearsed};
+use tenure_core::types::UnixMillis;
+use zeroize::Zeroizing;
+
+use crate::{
+    address::{Address, join},
+    error::{Error, Result},
+    names::Names,
+    object::{Object, REDACTED},
+    secrets::REFERENCE_FORMS,
+    snapshot::Stored,
+    value::{Values, text},
+};
+
+/// The resolved secrets of one object, by field.
+pub(crate) type Secrets = BTreeMap<String, Zeroizing<String>>;
+
+/// Stands for a secret that is not resolved. It is valid base32, as a TOTP key must be.
+const PLACEHOLDER: &str = "AAAAAAAA";
+
+/// Whether the object exists in the cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Target {
+    New,
+    /// It exists, or the cluster is not known.
+    Unknown,
+}
+
+pub(crate) struct Rehearser(Rehearsal);
+
+pub(crate) fn now() -> UnixMillis {
+    let elapsed = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
+    UnixMillis::new(elapsed.as_secs().saturating_mul(1000))
+}
+
+impl Rehearser {
+    pub fn new() -> Result<Self> {
+        let rehearsal = Rehearsal::new(now()).map(Self);
+        rehearsal.ok_or_else(|| Error::new("failed to initialize the cipher"))
+    }
+
+    /// Returns the values that a read would return once the object is written.
+    pub fn expected(&self, object: &Object, target: Target) -> Result<Values> {
+        let resource = &object.address.r#type.resource;
+        let mut body = object.written.clone();
+        let references = object.secrets.keys();
+        body.extend(references.map(|field| (field.clone(), PLACEHOLDER.into())));
+        let mut values = match self.create(&object.address, body) {
+            Rehearsed::Read(data) => parse(&object.address, data).unwrap_or_default(),
+            Rehearsed::Rejected(problem) if is_conclusive(object, &problem, target) => {
+                return Err(object.error(&problem));
+            }
+            _ => object.values.clone(),
+        };
+        for field in object.address.r#type.readable_fields() {
+            if resource.offline.contains(&format!("\"{}\"", field.name)) {
+                values.remove(field.name);
+                values.extend(
+                    object
+                        .values
+                        .get(field.name)
+                        .map(|v| (field.name, v.clone())),
+                );
+            } else if object.secrets.contains_key(field.name) {
+                values.remove(field.name);
+            } else if !field.public && values.get(field.name).is_some_and(is_redacted) {
+                return Err(object.error(&format!(
+                    "{}: is invalid or contains a password; use {{{{password}}}} in it, or a \
+                     reference: {REFERENCE_FORMS}",
+                    field.name
+                )));
+            }
+        }
+        Ok(values)
+    }
+
+    /// Checks that the backend accepts the resolved secrets.
+    pub fn check_secrets(&self, object: &Object, secrets: &Secrets) -> Result<()> {
+        if secrets.is_empty() || secrets.len() < object.secrets.len() {
+            return Ok(());
+        }
+        let mut body = object.written.clone();
+        body.extend(
+            (secrets.iter()).map(|(field, secret)| (field.clone(), secret.as_str().into())),
+        );
+        match self.create(&object.address, body) {
+            Rehearsed::Rejected(problem)
+                if (object.field_named_in(&problem))
+                    .is_some_and(|name| secrets.contains_key(name)) =>
+            {
+                Err(object.error(&without_secrets(&problem, secrets)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the object that a new mount has at `address` before any write.
+    pub fn initial(&self, address: &Address) -> Option<Values> {
+        match self
+            .0
+            .run(address.r#type.backend?, &[], &address.relative_path())
+        {
+            Rehearsed::Read(data) => parse(address, data),
+            _ => None,
+        }
+    }
+
+    /// Creates an object in a new mount, and reads it.
+    pub fn create(&self, address: &Address, mut body: Map<String, Value>) -> Rehearsed {
+        let Some(backend) = address.r#type.backend else {
+            return Rehearsed::Unknown;
+        };
+        let offline = serde_json::from_str(address.r#type.resource.offline);
+        body.append(&mut offline.unwrap_or_default());
+        let path = address.relative_path();
+        let writes = creation_writes(address, body).into_iter();
+        let writes = writes.map(|(suffix, body)| (join(&path, suffix), body.to_string()));
+        let writes: Vec<_> = writes.collect();
+        let writes = writes
+            .iter()
+            .map(|(path, body)| (path.as_str(), body.as_str()));
+        self.0.run(backend, &writes.collect::<Vec<_>>(), &path)
+    }
+}
+
+/// Returns the writes that create a backend's object, each with the suffix of its path.
+pub(crate) fn creation_writes(
+    address: &Address,
+    body: Map<String, Value>,
+) -> Vec<(&'static str, Value)> {
+    let r#type = address.r#type;
+    let Some(suffix) = r#type.resource.update_suffix else {
+        return vec![("", body.into())];
+    };
+    let fields = r#type.fields_at(r#type.resource.path);
+    let (create, update): (Map<_, _>, Map<_, _>) =
+        (body.into_iter()).partition(|(name, _)| fields.iter().any(|field| field.name == name));
+    let update = (!update.is_empty()).then(|| (suffix, update.into()));
+    [("", create.into())].into_iter().chain(update).collect()
+}
+
+/// Returns whether a cluster would reject the object too. A rehearsal lacks the real secrets, the
+/// other objects, and the object's own history.
+fn is_conclusive(object: &Object, problem: &str, target: Target) -> bool {
+    let resource = &object.address.r#type.resource;
+    let mut references = resource.references.iter().map(|(field, _)| *field);
+    match object.field_named_in(problem) {
+        Some(field) if !object.is_given(field) => true,
+        Some(field) => {
+            let needs_history = target != Target::New && resource.computed.contains(&field);
+            !(needs_history
+                || object.secrets.contains_key(field)
+                || references.any(|one| one == field))
+        }
+        None => references.next().is_none(),
+    }
+}
+
+fn parse(address: &Address, data: Value) -> Option<Values> {
+    let stored = Stored::new(address.clone(), data, &Names::default());
+    stored.map(|stored| stored.values)
+}
+
+pub(crate) fn is_redacted(value: &Value) -> bool {
+    text(value).contains(REDACTED)
+}
+
+/// Removes the secrets from a message, in case a server or a database quotes one.
+pub(crate) fn without_secrets(message: &str, secrets: &Secrets) -> String {
+    let lines = secrets.values().flat_map(|secret| secret.lines());
+    let lines = lines.map(str::trim).filter(|line| !line.is_empty());
+    lines.fold(message.to_owned(), |message, line| {
+        message.replace(line, REDACTED)
+    })
+}

@@ -1,0 +1,164 @@
+//! Prints a plan. The values of secret fields are never printed.
+
+use std::fmt;
+
+use serde_json::Value;
+use tenure_backends::fields::{Field, FieldKind};
+
+use crate::{
+    diff::Change,
+    error::printable,
+    limits::DIFF_CELLS_MAX,
+    plan::Plan,
+    value::{self, format_field, text},
+};
+
+impl Change {
+    /// Returns the sign and the verb of the change.
+    pub(crate) fn action(&self) -> (char, &'static str) {
+        match (&self.before, &self.object) {
+            (None, _) => ('+', "create"),
+            (_, Some(_)) => ('~', "update"),
+            (_, None) => ('-', "delete"),
+        }
+    }
+
+    fn describe(&self, out: &mut Vec<String>) {
+        let ((sign, verb), address) = (self.action(), &self.address);
+        let Some(object) = &self.object else {
+            return out.push(format!("{sign} {verb} {address}"));
+        };
+        out.push(format!("{sign} {verb} {address}  # {}", object.location));
+        if let Some(before) = &self.before {
+            for field in self.changed_fields() {
+                let [old, new] = [&before.values, &self.after].map(|all| value::get(all, field));
+                describe_field(field, Some(&old), &new, out);
+            }
+        } else {
+            for field in &address.r#type.fields {
+                if let Some(written) = self.body.get(field.name) {
+                    describe_field(
+                        field,
+                        None,
+                        self.after.get(field.name).unwrap_or(written),
+                        out,
+                    );
+                }
+            }
+        }
+        out.extend(
+            self.secrets()
+                .map(|(field, source)| format!("    {field} = {source}")),
+        );
+    }
+}
+
+fn describe_field(field: &Field, old: Option<&Value>, new: &Value, out: &mut Vec<String>) {
+    let name = field.name;
+    let is_multiline = |value: &Value| text(value).trim_end().contains('\n');
+    match old {
+        None if !field.public => out.push(format!("    {name} = (sensitive)")),
+        _ if !field.public => out.push(format!("    {name}: (sensitive) -> (sensitive)")),
+        _ if field.kind == FieldKind::Text
+            && (name == "policy" || is_multiline(new) || old.is_some_and(is_multiline)) =>
+        {
+            out.push(format!("    {name}:"));
+            let lines = line_diff(old.map_or("", text), text(new)).into_iter();
+            out.extend(
+                lines.map(|(sign, line)| format!("      {sign} {line}").trim_end().to_owned()),
+            );
+        }
+        None => out.push(format!("    {name} = {}", format_field(field, new))),
+        Some(old) => {
+            let [old, new] = [old, new].map(|value| format_field(field, value));
+            out.push(format!("    {name}: {old} -> {new}"));
+        }
+    }
+}
+
+/// Returns the lines of both texts, each marked as removed, added or common.
+fn line_diff<'t>(old: &'t str, new: &'t str) -> Vec<(char, &'t str)> {
+    let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
+    if old.len().saturating_mul(new.len()) > DIFF_CELLS_MAX {
+        let removed = old.into_iter().map(|line| ('-', line));
+        return removed
+            .chain(new.into_iter().map(|line| ('+', line)))
+            .collect();
+    }
+    // The length of the longest common subsequence of `old[i..]` and `new[j..]`.
+    let mut common = vec![vec![0_u32; new.len() + 1]; old.len() + 1];
+    for i in (0..old.len()).rev() {
+        for j in (0..new.len()).rev() {
+            common[i][j] = match old[i] == new[j] {
+                true => common[i + 1][j + 1] + 1,
+                false => common[i + 1][j].max(common[i][j + 1]),
+            };
+        }
+    }
+    let (mut i, mut j, mut lines) = (0, 0, Vec::new());
+    loop {
+        let line = match (old.get(i), new.get(j)) {
+            (Some(old), Some(new)) if old == new => (' ', *old),
+            (Some(old), Some(_)) if common[i + 1][j] >= common[i][j + 1] => ('-', *old),
+            (_, Some(new)) => ('+', *new),
+            (Some(old), None) => ('-', *old),
+            (None, None) => return lines,
+        };
+        i += usize::from(line.0 != '+');
+        j += usize::from(line.0 != '-');
+        lines.push(line);
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut out = Vec::new();
+        for change in &self.changes {
+            change.describe(&mut out);
+            out.push(String::new());
+        }
+        if !self.access.is_empty() {
+            out.push("Access changes:".to_owned());
+        }
+        for change in &self.access {
+            out.extend(change.principals.iter().map(|label| format!("  {label}")));
+            out.extend(change.lines.iter().map(|line| format!("      {line}")));
+            out.push(String::new());
+        }
+        for (title, items) in [
+            ("Warnings:", &self.warnings),
+            ("Cannot be applied:", &self.obstacles),
+        ] {
+            if !items.is_empty() {
+                out.push(title.to_owned());
+                out.extend(items.iter().map(|item| format!("  {item}")));
+                out.push(String::new());
+            }
+        }
+        if self.undeclared_count > 0 {
+            out.push(format!(
+                "Undeclared objects that -prune would delete: {}.",
+                self.undeclared_count
+            ));
+        }
+        if self.is_empty() {
+            out.push("No changes.".to_owned());
+        } else {
+            let counts = ["create", "update", "delete"].map(|verb| {
+                let count = self
+                    .changes
+                    .iter()
+                    .filter(|change| change.action().1 == verb)
+                    .count();
+                format!("{count} to {verb}")
+            });
+            out.push(format!("Plan {}: {}.", self.id(), counts.join(", ")));
+        }
+        f.write_str(
+            &out.iter()
+                .map(|line| printable(line))
+                .collect::<Vec<_>>()
+                .join("\n"),
+        )
+    }
+}

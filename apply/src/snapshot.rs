@@ -1,0 +1,345 @@
+//! Reads a cluster's configuration. It reads no secret, and writes nothing.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use tenure_backends::MountKind;
+use tenure_core::{
+    policy::DEFAULT_POLICY_TEXT,
+    types::{Path, PolicyName},
+};
+
+use crate::{
+    address::{Address, join},
+    api::{Api, concurrently},
+    cluster::{BoxFuture, Method},
+    config::Objects,
+    error::{Error, Result},
+    issuer,
+    names::Names,
+    schema::{self, Kind, Mounts, Type},
+    system,
+    value::{self, Values, strings, text},
+};
+
+/// An object in a cluster.
+#[derive(Clone)]
+pub(crate) struct Stored {
+    pub address: Address,
+    pub values: Values,
+    /// The accessor or ID, if the object has one.
+    pub id: String,
+    /// The flattened response.
+    pub data: Value,
+}
+
+impl Stored {
+    /// Converts the data of a read response. Returns `None` if it is not configuration.
+    pub fn new(address: Address, data: Value, names: &Names) -> Option<Self> {
+        let id = id(&address, &data).to_owned();
+        let data = Some(data).filter(Value::is_object)?;
+        let mut data = (address.r#type.resource.flatten)(data)?;
+        names.replace_ids(&address, data.as_object_mut()?);
+        let values = address.r#type.readable_fields().filter_map(|field| {
+            let read = data.get(field.name)?;
+            let parsed = value::parse(field, read).unwrap_or_else(|_| Some(read.clone()));
+            Some((field.name, parsed?))
+        });
+        Some(Self {
+            values: values.collect(),
+            address,
+            id,
+            data,
+        })
+    }
+
+    /// Returns the aliases of an entity or a group.
+    fn aliases(&self, names: &Names) -> Vec<Self> {
+        let aliases = match self.address.kind() {
+            Kind::Entity => self.data["aliases"].as_array().cloned().unwrap_or_default(),
+            Kind::Group => vec![self.data["alias"].clone()],
+            _ => Vec::new(),
+        };
+        let aliases = aliases.into_iter().filter_map(|mut data| {
+            // The path is empty once the auth method is disabled.
+            let mount = text(&data["mount_path"]).strip_suffix('/')?.to_owned();
+            data["auth"] = Address::for_mount(&mount).name.into();
+            let address = match self.address.kind() {
+                Kind::Entity => Address::new(&system::ENTITY_ALIAS, &mount, &self.address.name),
+                _ => Address::new(&system::GROUP_ALIAS, "", &self.address.name),
+            };
+            Self::new(address, data, names)
+        });
+        aliases.collect()
+    }
+
+    /// Returns whether this is an entity whose name the server generated, as it does at a login.
+    pub fn is_login_entity(&self) -> bool {
+        let suffix = self
+            .address
+            .name
+            .strip_prefix("entity_")
+            .unwrap_or_default();
+        let digits = suffix.split('.').next().unwrap_or_default();
+        let is_generated =
+            digits.len() >= 8 && digits.chars().all(|c| c == '-' || c.is_ascii_hexdigit());
+        self.address.kind() == Kind::Entity && is_generated
+    }
+}
+
+fn id<'d>(address: &Address, data: &'d Value) -> &'d str {
+    match address.kind() {
+        Kind::Mount(_) => text(&data["accessor"]),
+        Kind::Issuer => text(&data["issuer_id"]),
+        Kind::Entity | Kind::Group | Kind::EntityAlias | Kind::GroupAlias => text(&data["id"]),
+        _ => "",
+    }
+}
+
+/// The configuration of a cluster.
+#[derive(Default)]
+pub(crate) struct Snapshot {
+    /// The objects, by the key of their address.
+    pub objects: BTreeMap<String, Stored>,
+    pub mounts: Mounts,
+    pub names: Names,
+    /// The requests that the caller's policies denied.
+    pub denied: Vec<Error>,
+    /// The objects that files cannot describe.
+    pub skipped: Vec<String>,
+}
+
+impl Snapshot {
+    /// Returns the configuration of a cluster that was just initialized.
+    pub fn for_new_cluster() -> Self {
+        let mut snapshot = Self::default();
+        snapshot.add_all(vec![
+            (Address::for_mount("auth/token"), json!({ "config": {} })),
+            (
+                Address::policy("default"),
+                json!({ "policy": DEFAULT_POLICY_TEXT }),
+            ),
+        ]);
+        snapshot
+    }
+
+    /// Reads only the mounts.
+    pub async fn read_mounts(api: Api<'_>) -> Result<Self> {
+        let (mut snapshot, mut found) = (Self::default(), Vec::new());
+        for (table, prefix) in [("sys/mounts", ""), ("sys/auth", "auth")] {
+            let Value::Object(mounts) = api.send(Method::Get, table, String::new()).await?.data
+            else {
+                return Err(Error::new(format!(
+                    "failed to read {table}: unexpected response"
+                )));
+            };
+            for (path, data) in mounts {
+                let path = join(prefix, path.trim_end_matches('/'));
+                if !["sys", "identity", "cubbyhole"].contains(&path.as_str()) {
+                    found.push((Address::for_mount(&path), data));
+                }
+            }
+        }
+        snapshot.add_all(found);
+        for mount in snapshot.objects.values() {
+            snapshot.mounts.add(&mount.address, &mount.values);
+            if mount.address.r#type.can_delete
+                && schema::backend(&mount.address, &mount.values).is_none()
+            {
+                let mount = &mount.address;
+                (snapshot.skipped).push(format!("the contents of {mount}, whose type is unknown"));
+            }
+        }
+        Ok(snapshot)
+    }
+
+    /// Reads everything but the mounts. Access to the `declared` objects is required.
+    pub async fn read_objects(&mut self, api: Api<'_>, declared: &Objects) -> Result<()> {
+        let mut addresses = self.list_all(api, declared).await?;
+        addresses.retain(|_, address| {
+            let is_valid = Path::parse_logical(&address.path()).is_ok();
+            if !is_valid {
+                self.skipped
+                    .push(format!("{address}, whose name is not a valid path"));
+            }
+            is_valid
+        });
+        let mut reads: Vec<BoxFuture<'_, _>> = Vec::new();
+        for address in addresses.values() {
+            reads.push(Box::pin(fetch(api, address, &self.mounts)));
+        }
+        let (results, mut found) = (concurrently(reads).await?, Vec::new());
+        for ((key, address), result) in addresses.into_iter().zip(results) {
+            match result {
+                Ok(data) => found.extend(data.map(|data| (address, data))),
+                Err(error) if declared.contains_key(&key) => return Err(error),
+                Err(error) => self.denied.push(error),
+            }
+        }
+        self.add_all(found);
+        Ok(())
+    }
+
+    /// Returns the addresses at which objects may exist.
+    async fn list_all(
+        &mut self,
+        api: Api<'_>,
+        declared: &Objects,
+    ) -> Result<BTreeMap<String, Address>> {
+        let mut types: Vec<(&'static Type, &str)> = Vec::new();
+        types.extend([&*system::POLICY, &*system::ENTITY, &*system::GROUP].map(|one| (one, "")));
+        types.extend(system::RESOURCES.iter().map(|one| (one, "")));
+        for (mount, backend) in &self.mounts.0 {
+            types.extend(Type::all_for(backend).map(|one| (one, mount.as_str())));
+        }
+        let mut lists: Vec<BoxFuture<'_, _>> = Vec::new();
+        for (r#type, mount) in &types {
+            lists.push(Box::pin(list(api, r#type, mount)));
+        }
+        let (results, mut addresses) = (concurrently(lists).await?, Vec::new());
+        let declared_in = |r#type: &'static Type, mount: Option<&str>| -> Vec<Address> {
+            let addresses = declared.values().map(|object| &object.address);
+            let addresses = addresses.filter(|address| {
+                std::ptr::eq(address.r#type, r#type)
+                    && mount.is_none_or(|mount| address.mount == mount)
+            });
+            addresses.cloned().collect()
+        };
+        for ((r#type, mount), result) in types.into_iter().zip(results) {
+            match result {
+                Ok(names) => {
+                    for name in names {
+                        match name {
+                            Ok(name) => addresses.push(Address::new(r#type, mount, &name)),
+                            Err(skipped) => self.skipped.push(skipped),
+                        }
+                    }
+                }
+                Err(error) => {
+                    self.denied.push(error);
+                    addresses.extend(declared_in(r#type, Some(mount)));
+                }
+            }
+        }
+        addresses.extend(declared_in(&system::SECRET, None));
+        Ok(addresses
+            .into_iter()
+            .map(|address| (address.key(), address))
+            .collect())
+    }
+
+    fn add_all(&mut self, found: Vec<(Address, Value)>) {
+        for (address, data) in &found {
+            self.names.insert(address, id(address, data));
+        }
+        for (address, data) in found {
+            let Some(stored) = Stored::new(address.clone(), data, &self.names) else {
+                self.skipped.push(format!("{address}, which holds data"));
+                continue;
+            };
+            for object in stored.aliases(&self.names).into_iter().chain([stored]) {
+                self.objects.insert(object.address.key(), object);
+            }
+        }
+    }
+
+    /// Fails unless the caller could read everything, which `purpose` requires.
+    pub fn require_complete(&self, purpose: &str) -> Result<()> {
+        let mut errors = Error::default();
+        for denied in &self.denied {
+            errors.add(Error::new(format!(
+                "{purpose} must read all configuration: {denied}"
+            )));
+        }
+        errors.into_result()
+    }
+}
+
+/// Returns the names of a type's objects in a mount, or a description of those without a name.
+async fn list(
+    api: Api<'_>,
+    r#type: &'static Type,
+    mount: &str,
+) -> Result<Vec<Result<String, String>>> {
+    let Some(parent) = r#type.resource.parent() else {
+        return Ok(vec![Ok(String::new())]);
+    };
+    let path = join(mount, parent);
+    let mut names: Vec<String> = match r#type.kind {
+        Kind::Issuer => return issuer::list(api, mount).await,
+        Kind::Header => {
+            let data = api.get(&path).await?;
+            let headers = data["headers"].as_object().into_iter().flatten();
+            headers.map(|(name, _)| name.clone()).collect()
+        }
+        _ => strings(&api.list(&path).await?["keys"])
+            .map(str::to_owned)
+            .collect(),
+    };
+    if r#type.kind == Kind::Policy {
+        let built_in = [PolicyName::root(), PolicyName::response_wrapping()];
+        names.retain(|name| !built_in.iter().any(|built_in| built_in.as_str() == name));
+    }
+    Ok(names.into_iter().map(Ok).collect())
+}
+
+/// Returns the data of an object's read response, or `None` if the object does not exist.
+async fn fetch(api: Api<'_>, address: &Address, mounts: &Mounts) -> Result<Option<Value>> {
+    let (mount, name) = (&address.mount, &address.name);
+    match address.kind() {
+        Kind::Mount(kind) => {
+            let table = match kind {
+                MountKind::Auth => "sys/auth",
+                MountKind::Secrets => "sys/mounts",
+            };
+            Ok(api.get(table).await?.get(format!("{name}/")).cloned())
+        }
+        Kind::Secret => match mounts.0.get(mount).map(|backend| backend.version) {
+            None => Ok(None),
+            Some(Some(2)) => {
+                api.find(Method::Get, &format!("{mount}/metadata/{name}"))
+                    .await
+            }
+            Some(_) => {
+                let (directory, name) = name.rsplit_once('/').unwrap_or(("", name));
+                let listing = api.list(&join(mount, directory)).await?;
+                let exists = strings(&listing["keys"]).any(|key| key == name);
+                Ok(exists.then(|| json!({})))
+            }
+        },
+        _ => match api.find(Method::Get, &address.path()).await {
+            // As in Vault, some endpoints report a missing object as a bad request.
+            Err(error) if error.status == Some(400) => {
+                let names = list(api, address.r#type, mount).await?;
+                match names
+                    .iter()
+                    .flatten()
+                    .any(|one| one.eq_ignore_ascii_case(name))
+                {
+                    true => Err(error),
+                    false => Ok(None),
+                }
+            }
+            result => result,
+        },
+    }
+}
+
+/// Reads one object.
+pub(crate) async fn read(
+    api: Api<'_>,
+    address: &Address,
+    mounts: &Mounts,
+    names: &Names,
+) -> Result<Option<Stored>> {
+    let holder = address.owner().unwrap_or_else(|| address.clone());
+    let data = fetch(api, &holder, mounts).await?;
+    let stored = data.and_then(|data| Stored::new(holder, data, names));
+    Ok(match address.owner() {
+        None => stored,
+        Some(_) => {
+            let mut aliases = stored.into_iter().flat_map(|owner| owner.aliases(names));
+            aliases.find(|alias| alias.address.key() == address.key())
+        }
+    })
+}

@@ -1,0 +1,200 @@
+//! Runs writes against an empty mount in memory, to learn without a cluster whether a backend
+//! accepts them and how they read back. It never calls an external service.
+
+use std::collections::BTreeMap;
+
+use prost::bytes::Bytes;
+use serde_json::Value;
+use tenure_core::{
+    barrier::{Barrier, Keyring},
+    cache::Cache,
+    mount::token_mount,
+    random::Random,
+    request_error::RequestError,
+    state::{Op, Store, StoreError, StoredRecord, Txn, View},
+    token::{Context, Revocations, TtlConfig},
+    types::{ClusterVersion, UnixMillis},
+};
+
+use crate::{
+    backend::{Backend, Reply, Verb},
+    external_call::{ExternalCall, ExternalCalls, ExternalResult, Planning},
+    request::{Page, Request, Scope},
+    values::Body,
+};
+
+/// The result of a rehearsal.
+pub enum Rehearsed {
+    /// The writes succeeded, and the read returned this data.
+    Read(Value),
+    /// A write was rejected with this message.
+    Rejected(String),
+    /// The result depends on an external service, or there is nothing to read.
+    Unknown,
+}
+
+/// Runs rehearsals. Its keys are predictable, and protect nothing.
+pub struct Rehearsal {
+    barrier: Barrier,
+    now: UnixMillis,
+}
+
+impl Rehearsal {
+    /// Creates a rehearsal at the time `now`. Returns `None` if the cipher is unavailable.
+    pub fn new(now: UnixMillis) -> Option<Self> {
+        let barrier = Barrier::new(&Keyring::generate(now, &mut Sequence(0))).ok()?;
+        Some(Self { barrier, now })
+    }
+
+    /// Sends `writes`, each a path and a JSON body, to a new mount, and then reads `path`. Paths are
+    /// relative to the mount.
+    pub fn run(&self, backend: &'static Backend, writes: &[(&str, &str)], path: &str) -> Rehearsed {
+        let mut store = Rows::default();
+        for (path, body) in writes {
+            match self.request(&store, backend, (Verb::Write, path), body) {
+                Some(Ok((txn, _))) => store.commit(txn),
+                Some(Err(error)) => return Rehearsed::Rejected(error.to_string()),
+                None => return Rehearsed::Unknown,
+            }
+        }
+        let read = self.request(&store, backend, (Verb::Read, path), "");
+        let data = read.and_then(|read| serde_json::from_slice(&read.ok()?.1.data).ok());
+        data.map_or(Rehearsed::Unknown, Rehearsed::Read)
+    }
+
+    /// Returns `None` if the result depends on an external call.
+    fn request(
+        &self,
+        store: &Rows,
+        backend: &'static Backend,
+        target: (Verb, &str),
+        body: &str,
+    ) -> Option<Result<(Txn, Reply), RequestError>> {
+        let mut calls = ExternalCalls::default();
+        let call = match calls.plan(|calls| self.plan(store, backend, target, body, calls)) {
+            Planning::Finished(result) => return Some(result),
+            Planning::Suspended(call @ ExternalCall::Compute { .. }) => call,
+            Planning::Suspended(_) => return None,
+        };
+        // Computations, such as password hashes, are slow. An error may be due to skipping one.
+        calls.add(call, ExternalResult::Computed(Some(Vec::new().into())));
+        match calls.plan(|calls| self.plan(store, backend, target, body, calls)) {
+            Planning::Finished(Ok(planned)) => Some(Ok(planned)),
+            _ => None,
+        }
+    }
+
+    fn plan(
+        &self,
+        store: &Rows,
+        backend: &'static Backend,
+        (verb, path): (Verb, &str),
+        body: &str,
+        calls: &ExternalCalls,
+    ) -> Result<(Txn, Reply), RequestError> {
+        let segments: Vec<_> = path.split('/').collect();
+        let (endpoint, captures) = backend.endpoint(verb, &segments)?;
+        if body.len() > endpoint.data_bytes_max {
+            return Err(crate::errors::too_large(endpoint.data_bytes_max));
+        }
+        let body = Body::read(body.as_bytes())?;
+        body.check(endpoint.fields)?;
+        let view = View::new(store, &self.barrier);
+        let context = Context {
+            view: &view,
+            revocations: &Revocations::default(),
+            ttl: &TtlConfig::default(),
+            cache: &Cache::default(),
+            now: self.now,
+            parameters: &(),
+            remote: None,
+            client_certificates: &[],
+            wrap_ttl: None,
+        };
+        let mut mount = token_mount(&view)?;
+        backend.name.clone_into(&mut mount.backend);
+        let mut request = Request {
+            scope: Scope {
+                context,
+                caller: None,
+                mount: &mount,
+                captures: &captures,
+            },
+            page: Page::default(),
+            txn: Txn::default(),
+            random: &mut Sequence(store.revision),
+            body: &body,
+            calls,
+        };
+        let reply = (endpoint.run)(&mut request)?;
+        Ok((request.txn, reply))
+    }
+}
+
+/// A linear congruential generator, so that a rehearsal is repeatable.
+struct Sequence(u64);
+
+impl Random for Sequence {
+    fn fill(&mut self, bytes: &mut [u8]) {
+        for byte in bytes {
+            self.0 = (self.0.wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1);
+            [*byte, ..] = self.0.to_be_bytes();
+        }
+    }
+}
+
+#[derive(Default)]
+struct Rows {
+    records: BTreeMap<Bytes, StoredRecord>,
+    revision: u64,
+}
+
+impl Rows {
+    fn commit(&mut self, txn: Txn) {
+        self.revision += 1;
+        for op in txn.into_ops() {
+            match op {
+                Op::Put { key, value, .. } => {
+                    let record = StoredRecord {
+                        value,
+                        create_revision: self.revision,
+                        mod_revision: self.revision,
+                    };
+                    self.records.insert(key, record);
+                }
+                Op::Delete(key) => drop(self.records.remove(&key)),
+                Op::DeleteRange(start, end) => {
+                    self.records.retain(|key, _| *key < start || *key >= end);
+                }
+                // Only events are stored like this, and no backend reads them.
+                Op::PutAtRevision { .. } => {}
+            }
+        }
+    }
+}
+
+impl Store for Rows {
+    fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
+        Ok(self.records.get(key).cloned())
+    }
+
+    fn scan(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError> {
+        let rows = self.records.iter();
+        let rows = rows.filter(|(key, _)| (start..end).contains(&key.as_ref()));
+        let rows = rows.map(|(key, record)| (key.clone(), record.clone()));
+        Ok(rows.take(limit).collect())
+    }
+
+    fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    fn cluster_version(&self) -> u32 {
+        ClusterVersion::CURRENT.get()
+    }
+}

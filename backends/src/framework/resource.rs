@@ -1,0 +1,157 @@
+//! Declares which endpoints of a backend are configuration, for `tenure plan`, `apply` and `export`.
+//!
+//! A path that can be written and read back is a resource without any declaration, provided that
+//! its parent lists the names. A [`Configuration`] excludes the other writes, and describes the
+//! resources that behave differently.
+
+use serde_json::Value;
+
+use super::backend::{Backend, Endpoint, EndpointAuth, Verb};
+
+/// Names of fields.
+pub type FieldNames = &'static [&'static str];
+
+/// The exceptions to the derivation of a backend's resources.
+#[derive(Clone, Copy)]
+pub struct Configuration {
+    /// The resources that differ from [`Resource::new`].
+    pub resources: &'static [Resource],
+    /// The patterns of writes that perform an action or store data. A final `*` matches any suffix.
+    pub excluded: &'static [&'static str],
+}
+
+impl Configuration {
+    /// Creates a declaration that only excludes writes.
+    pub const fn excluding(excluded: &'static [&'static str]) -> Self {
+        Self {
+            resources: &[],
+            excluded,
+        }
+    }
+
+    /// Returns whether the write at the pattern `path` is excluded.
+    pub fn excludes(&self, path: &str) -> bool {
+        let mut excluded = self.excluded.iter();
+        excluded.any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => path.starts_with(prefix),
+            None => path == *pattern,
+        })
+    }
+}
+
+/// A type of configuration object. Its fields are those of its write endpoints.
+#[derive(Clone, Copy)]
+pub struct Resource {
+    /// The pattern of its endpoints. Only the last segment can be a variable.
+    pub path: &'static str,
+    /// The segment that follows the path in an update, if the path itself only creates.
+    pub update_suffix: Option<&'static str>,
+    /// Whether names are case-insensitive.
+    pub folds_case: bool,
+    /// Whether a write clears the write-only and computed fields that it omits.
+    pub is_replaced: bool,
+    /// Whether deleting the object destroys key material.
+    pub holds_key: bool,
+    /// The boolean field that must be set before the object can be deleted.
+    pub deletion_field: Option<&'static str>,
+    /// The fields that cannot change after creation.
+    pub fixed: FieldNames,
+    /// The boolean fields that cannot be turned off.
+    pub one_way: FieldNames,
+    /// The fields whose stored value is kept if a file omits them, because the server chooses it.
+    pub computed: FieldNames,
+    /// The fields that affect a write, but are not stored.
+    pub inputs: FieldNames,
+    /// The readable fields that a root rotation changes. They are sent only with the secrets.
+    pub rotated: FieldNames,
+    /// The fields that a file cannot set, each with the reason.
+    pub rejected: &'static [(&'static str, &'static str)],
+    /// The write-only secrets that an export refers to, each with the key of the read response that
+    /// is not empty if the secret is set, or `""` if it always is. A change of that key sends the
+    /// secret again. `None` means all write-only secrets, always.
+    pub secrets: Option<&'static [(&'static str, &'static str)]>,
+    /// The fields that name another resource, each with the parent path of that resource: relative
+    /// to the mount, or absolute if it starts with a slash.
+    pub references: &'static [(&'static str, &'static str)],
+    /// The field that lists the policies of the tokens that the object issues.
+    pub policies_field: &'static str,
+    /// A JSON object of fields with which a write calls no external service.
+    pub offline: &'static str,
+    /// Converts a read response to the fields of a write. Returns `None` for an object that is not
+    /// configuration.
+    pub flatten: fn(Value) -> Option<Value>,
+    /// The side effect of creating the object.
+    pub on_create: Option<&'static str>,
+    /// The side effect of updating the object.
+    pub on_update: Option<&'static str>,
+}
+
+impl Resource {
+    /// Creates a resource whose read returns what was written. Override the defaults with struct
+    /// update syntax.
+    pub const fn new(path: &'static str) -> Self {
+        Self {
+            path,
+            update_suffix: None,
+            folds_case: false,
+            is_replaced: false,
+            holds_key: false,
+            deletion_field: None,
+            fixed: &[],
+            one_way: &[],
+            computed: &[],
+            inputs: &[],
+            rotated: &[],
+            rejected: &[],
+            secrets: None,
+            references: &[],
+            policies_field: "token_policies",
+            offline: "{}",
+            flatten: Some,
+            on_create: None,
+            on_update: None,
+        }
+    }
+
+    /// Like [`Self::new`], with case-insensitive names.
+    pub const fn case_insensitive(path: &'static str) -> Self {
+        Self {
+            folds_case: true,
+            ..Self::new(path)
+        }
+    }
+
+    /// Returns the path under which the objects are named, or `None` if there is only one object.
+    pub fn parent(&self) -> Option<&'static str> {
+        let (parent, _) = self.path.split_once('{')?;
+        Some(parent.trim_end_matches('/'))
+    }
+}
+
+impl Backend {
+    /// Returns the endpoint with exactly this pattern.
+    pub fn endpoint_at(&self, verb: Verb, pattern: &str) -> Option<&'static Endpoint> {
+        let mut endpoints = self.endpoints.iter();
+        endpoints.find(|endpoint| endpoint.verb == verb && endpoint.path == pattern)
+    }
+
+    /// Returns the backend's resources.
+    pub fn resources(&self) -> impl Iterator<Item = Resource> {
+        let writes = self.endpoints.iter().filter(|endpoint| {
+            endpoint.verb == Verb::Write && endpoint.caller != EndpointAuth::Unauthenticated
+        });
+        writes.filter_map(|write| {
+            let mut declared = self.configuration.resources.iter();
+            if let Some(resource) = declared.find(|resource| resource.path == write.path) {
+                return Some(*resource);
+            }
+            let resource = Resource::new(write.path);
+            let is_listed = resource.parent().is_none_or(|parent| {
+                write.path.ends_with('}') && self.endpoint_at(Verb::List, parent).is_some()
+            });
+            let is_readable = self.endpoint_at(Verb::Read, write.path).is_some();
+            (is_listed && is_readable && !self.configuration.excludes(write.path))
+                .then_some(resource)
+        })
+    }
+}
