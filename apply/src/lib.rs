@@ -37,9 +37,6 @@ mod system;
 mod value;
 mod write;
 
-#[cfg(test)]
-mod tests;
-
 pub use cluster::{BoxFuture, Cluster, Method, Request, Response};
 pub use config::Config;
 pub use error::Error;

@@ -287,11 +287,8 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
         }
         (_, "auth/token/roles/{role}") if string("token_type").ends_with("batch") => {
             let limits = ["token_period", "token_explicit_max_ttl", "token_num_uses"];
-            let holds = limits.map(number) == [0; 3]
-                && values.contains_key("orphan")
-                && values.contains_key("renewable");
-            let problem = "token_type: batch tokens require orphan = true and renewable = false, \
-                           and have no period, explicit max TTL or use limit";
+            let holds = limits.map(number) == [0; 3];
+            let problem = "token_type: batch tokens have no period, explicit max TTL or use limit";
             require(holds, problem)
         }
         _ => Ok(()),

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+mod apply;
 mod dry_run;
 mod run;
 mod scripting;
