@@ -72,6 +72,15 @@ impl Change {
     ) -> Result<Option<Self>> {
         let (r#type, before) = (object.address.r#type, &stored.values);
         let resource = &r#type.resource;
+        // Some reads report whether a secret is set.
+        let resend = resend
+            || resource
+                .secrets
+                .unwrap_or_default()
+                .iter()
+                .any(|(name, is_set)| {
+                    object.secrets.contains_key(*name) && stored.data[is_set] == false
+                });
         let is_kept = |field: &Field| {
             let name = field.name;
             object.secrets.contains_key(name)

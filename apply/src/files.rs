@@ -35,11 +35,11 @@ pub(crate) struct Block {
 pub(crate) fn read_blocks(paths: &[PathBuf], errors: &mut Error) -> Vec<Block> {
     let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
     for path in paths {
-        let count = seen.len();
+        let (seen_count, file_count) = (seen.len(), files.len());
         let root = path.canonicalize().map_err(|error| io_error(path, &error));
         let found = root.and_then(|root| find_files(path, &root, &mut seen, &mut files));
         // With -prune, a wrong directory would otherwise delete everything.
-        if errors.collect(found).is_some() && files.is_empty() && seen.len() > count {
+        if errors.collect(found).is_some() && files.len() == file_count && seen.len() > seen_count {
             let path = path.display();
             errors.add(Error::new(format!(
                 "{path}: contains no .hcl or .json file"

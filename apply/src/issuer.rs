@@ -9,7 +9,7 @@ use crate::{
     api::Api,
     error::{Error, Result},
     object::Object,
-    value::text,
+    value::{strings, text},
 };
 
 /// The path under which a mount's issuers are named.
@@ -44,6 +44,25 @@ const RESERVED: [&str; 5] = [
 pub(crate) fn signer(object: &Object) -> Option<&str> {
     let path = object.written.get(GENERATE)?[SIGNED_BY].as_str()?;
     Some(path.trim_matches('/'))
+}
+
+/// Gives an issuer's values the form that a read returns.
+pub(crate) fn normalize(object: &mut Object) {
+    if let Some(usage) = object.written.get("usage") {
+        let given = strings(usage)
+            .chain(usage.as_str())
+            .flat_map(|text| text.split(','));
+        let given = given.map(str::trim).filter(|name| !name.is_empty());
+        let all = given.chain(["read-only"]).map(str::to_lowercase);
+        object.values.insert("usage", all.collect());
+    }
+    let chain = object.values.get_mut("manual_chain");
+    if let Some(first) = chain
+        .and_then(|chain| chain.get_mut(0))
+        .filter(|first| **first == "self")
+    {
+        *first = json!(object.address.name);
+    }
 }
 
 /// Validates the `generate` block. Returns the problem as `field: problem`.
@@ -144,7 +163,7 @@ pub(crate) async fn create(
     request["csr"] = csr;
     let path = format!("{}/sign-intermediate", signer.trim_matches('/'));
     let signed = api.post(&path, &request).await?.data;
-    let chain = crate::value::strings(&signed["ca_chain"]);
+    let chain = strings(&signed["ca_chain"]);
     let chain: Vec<_> = [text(&signed["certificate"])]
         .into_iter()
         .chain(chain)
@@ -153,7 +172,7 @@ pub(crate) async fn create(
     let path = format!("{mount}/intermediate/set-signed");
     let imported = api.post(&path, &request).await?.data;
     // In one mount, the chain's issuers have keys too. Only the new certificate is unknown.
-    let mut new = crate::value::strings(&imported["imported_issuers"]);
+    let mut new = strings(&imported["imported_issuers"]);
     match new.find(|id| imported["mapping"][id] != "") {
         Some(id) => Ok(id.to_owned()),
         None => imported_issuer(&imported),

@@ -59,6 +59,9 @@ impl Object {
         if matches!(object.address.kind(), Kind::Mount(_)) && object.address.r#type.can_delete {
             object.complete_mount();
         }
+        if object.address.kind() == Kind::Issuer {
+            issuer::normalize(&mut object);
+        }
         object.check().map_err(|problem| object.error(&problem))?;
         Ok(object)
     }
@@ -132,6 +135,9 @@ impl Object {
     fn complete_mount(&mut self) {
         let given = self.values.get("type").map(text);
         let mut name = given.unwrap_or(&self.address.name).to_owned();
+        if name == "generic" {
+            name = "kv".to_owned();
+        }
         if let Some(version @ ("1" | "2")) = name.strip_prefix("kv-v") {
             let options = self.values.entry("options").or_insert_with(|| json!({}));
             // With a conflicting version, the type stays unknown and is rejected.

@@ -102,6 +102,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
             ));
         }
     }
+    plan.check_sources(&options.sources);
     Ok(plan)
 }
 
@@ -197,6 +198,24 @@ impl Plan {
             old_mounts: snapshot.mounts,
             mounts,
         })
+    }
+
+    /// Notes the references outside the allowed places. Only `apply` needs any place to be allowed.
+    fn check_sources(&mut self, sources: &SecretSources) {
+        if sources.directories.is_empty()
+            && sources.variables.is_empty()
+            && sources.kv_paths.is_empty()
+        {
+            return;
+        }
+        for change in &self.changes {
+            for (field, reference) in change.secrets() {
+                if let (Err(problem), Some(object)) = (reference.check(sources), &change.object) {
+                    self.obstacles
+                        .push(object.error(&format!("{field}: {problem}")).to_string());
+                }
+            }
+        }
     }
 
     fn check_cluster_version(&self, version: u64) -> Result<()> {

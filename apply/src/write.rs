@@ -46,15 +46,17 @@ pub async fn apply(
         let result = writer.make(change, secrets).await;
         result.map_err(|error| {
             error.map(|problem| {
-                let problem = without_secrets(problem, secrets);
                 let Some(object) = &change.object else {
                     return format!("{address}: {problem}");
                 };
-                let message = problem
-                    .split_once("): ")
-                    .map_or(&*problem, |(_, message)| message);
+                // The server's message follows the HTTP status.
+                let (request, message) =
+                    problem.split_at(problem.find("): ").map_or(0, |index| index + 3));
                 let location = object.location_of(object.field_named_in(message));
-                format!("{location}: {address}: {problem}")
+                format!(
+                    "{location}: {address}: {request}{}",
+                    without_secrets(message, secrets)
+                )
             })
         })?;
         progress(&printable(&format!("{}d {address}", change.action().1)));
@@ -74,7 +76,8 @@ async fn prepare(plan: &Plan, api: Api<'_>, options: &Options) -> Result<Vec<Sec
     for obstacle in &plan.obstacles {
         errors.add(Error::new(obstacle));
     }
-    let rehearser = Rehearser::new()?;
+    errors.into_result()?;
+    let (rehearser, mut errors) = (Rehearser::new()?, Error::default());
     for change in &plan.changes {
         let mut secrets = Secrets::new();
         if let Some(object) = &change.object {

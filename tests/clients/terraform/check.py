@@ -1,4 +1,4 @@
-"""Takes the configuration in config/ through its life: apply, update, import and destroy.
+"""Takes the configuration in config/ through its life: apply, export, update, import and destroy.
 
 The plan must be empty after each apply. A change there means that a setting did not read back as
 it was written.
@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import export
 import services
 from launcher import ROOT_TOKEN, DevServer, dev_server
 
@@ -218,6 +219,8 @@ def main() -> None:
         tofu = Tofu(tools, directory / "config", server, variables | {"is_tenure": is_tenure})
         results = [report("apply, then an empty plan", apply(tofu))]
         resources = tofu.run("state", "list").splitlines()
+        if is_tenure:
+            results.append(report("export to an empty cluster", export.reproduce(binary, server, directory, variables)))
         results.append(report("update in place, then an empty plan", update(tofu)))
         results.append(report("import, then an empty plan", import_all(tofu)))
         results.append(report("destroy", destroy(tofu, server, initial)))

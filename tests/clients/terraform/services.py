@@ -23,16 +23,13 @@ SERVER_ID = "tenure.test"
 
 def start(directory: Path, stack: contextlib.ExitStack) -> dict[str, object]:
     """Starts the services, and returns the variables that describe them."""
-    postgres = others.Postgres(stack)
-    postgres.run("postgres", others.PASSWORD, "CREATE ROLE app LOGIN").check_returncode()
     aws = others.moto(str(Path(sys.executable).with_name("moto_server")), stack)
     https_stub = others.github(directory, stack)
     public_key = ec.generate_private_key(ec.SECP256R1()).public_key()
     pem = public_key.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     return {
         "directory": str(directory),
-        "postgres_url": postgres.address,
-        "mysql_url": start_mariadb(directory, stack),
+        **start_databases(directory, stack),
         "database_password": others.PASSWORD,
         "aws_url": aws,
         "aws_login": aws_login(aws),
@@ -41,6 +38,13 @@ def start(directory: Path, stack: contextlib.ExitStack) -> dict[str, object]:
         "ca_certificate": (directory / "ca.pem").read_text(),
         "public_key": pem.decode().strip(),
     }
+
+
+def start_databases(directory: Path, stack: contextlib.ExitStack) -> dict[str, str]:
+    """Starts PostgreSQL and MariaDB, each with the user `app`, and returns their variables."""
+    postgres = others.Postgres(stack)
+    postgres.run("postgres", others.PASSWORD, "CREATE ROLE app LOGIN").check_returncode()
+    return {"postgres_url": postgres.address, "mysql_url": start_mariadb(directory, stack)}
 
 
 class OidcDocuments(BaseHTTPRequestHandler):

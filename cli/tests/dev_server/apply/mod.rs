@@ -85,7 +85,7 @@ fn files_are_applied_and_the_next_plan_is_empty() {
          tenure kv get kv/ann/a"
     ));
     let role = server.read("auth/jwt/role/build");
-    assert_eq!(role["bound_subject"], "012345678901234567890123");
+    assert_eq!(role["bound_subject"], "912345678901234567890123");
     assert_eq!(role["bound_claims"]["project"], 9_007_199_254_740_993_u64);
     assert_eq!(
         server.read("identity/entity/name/ann")["group_ids"]

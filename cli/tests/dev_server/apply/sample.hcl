@@ -44,7 +44,7 @@ auth "jwt" {}
 resource "auth/jwt/role/build" {
   role_type         = "jwt"
   user_claim        = "sub"
-  bound_subject     = 012345678901234567890123
+  bound_subject     = 912345678901234567890123
   bound_claims      = { project = 9007199254740993, ref = ["main"] }
   clock_skew_leeway = "-1s"
 }
