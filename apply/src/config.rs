@@ -8,6 +8,7 @@ use crate::{
     address::Address,
     error::{Error, Result},
     files::{self, Block},
+    issuer,
     names::auth_mount,
     object::Object,
     plan::{Options, Plan},
@@ -66,6 +67,9 @@ impl Config {
         let (rehearser, mut errors) = (Rehearser::new()?, Error::default());
         for object in self.objects.values() {
             errors.collect(rehearser.expected(object, rehearse::Target::Unknown));
+            if object.address.kind() == Kind::Issuer {
+                errors.collect(issuer::rehearse(object, None));
+            }
         }
         errors.into_result()?;
         let warning = |block: &Block| {

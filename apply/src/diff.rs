@@ -30,6 +30,10 @@ pub(crate) struct Change {
     secret_fields: Vec<String>,
     /// The fields that earlier changes of the same plan may alter.
     pub volatile: Vec<&'static str>,
+    /// Whether an update sends every write-only field.
+    pub is_resent: bool,
+    /// The alias of another entity, which a new alias takes over.
+    pub displaced: Option<Address>,
 }
 
 impl Change {
@@ -43,13 +47,17 @@ impl Change {
             body: Map::new(),
             secret_fields: Vec::new(),
             volatile: references.map(|(field, _)| *field).collect(),
+            is_resent: false,
+            displaced: None,
         }
     }
 
     pub fn creation(object: &Object, rehearser: &Rehearser) -> Result<Self> {
-        let is_sourced = object.is_given(issuer::GENERATE) || object.is_given(issuer::BUNDLE);
-        if object.address.kind() == Kind::Issuer && !is_sourced {
-            return Err(object.error("does not exist, so it needs generate or pem_bundle"));
+        if object.address.kind() == Kind::Issuer {
+            if !object.is_given(issuer::GENERATE) && !object.is_given(issuer::BUNDLE) {
+                return Err(object.error("does not exist, so it needs generate or pem_bundle"));
+            }
+            issuer::rehearse(object, None)?;
         }
         Ok(Self {
             address: object.address.clone(),
@@ -59,6 +67,8 @@ impl Change {
             body: object.written.clone(),
             secret_fields: object.secrets.keys().cloned().collect(),
             volatile: Vec::new(),
+            is_resent: false,
+            displaced: None,
         })
     }
 
@@ -85,10 +95,7 @@ impl Change {
             let name = field.name;
             object.secrets.contains_key(name)
                 || (resource.computed.contains(&name) && !object.is_given(name))
-                || (resource.rotated.contains(&name)
-                    && !resend
-                    && object.is_given(name)
-                    && before.contains_key(name))
+                || (resource.rotated.contains(&name) && !resend && before.contains_key(name))
         };
         let changed_fields = |after: &Values| -> Vec<&'static Field> {
             let fields = r#type.readable_fields();
@@ -103,6 +110,12 @@ impl Change {
         let changed = changed_fields(&expected);
         if !resend && changed.is_empty() {
             return Ok(None);
+        }
+        let mut owned_secrets = resource.secrets.unwrap_or_default().iter();
+        let lost = owned_secrets
+            .find(|(name, is_set)| stored.data[is_set] == true && !object.is_given(name));
+        if let (Some((name, _)), true) = (lost, resource.is_replaced && !resend) {
+            return Err(object.error(&format!("{name}: is set in the cluster, and this update would clear it; add a reference, or clear it with -resend={}", object.address.flag_name())));
         }
         // A write that replaces a key sets every field again.
         let replaces_key = resend && resource.holds_key;
@@ -150,6 +163,8 @@ impl Change {
             body,
             secret_fields: object.secrets.keys().filter(is_sent).cloned().collect(),
             volatile: Vec::new(),
+            is_resent: resend,
+            displaced: None,
         }))
     }
 

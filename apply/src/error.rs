@@ -75,12 +75,16 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
-/// Escapes the characters with which text could hide or forge other lines on a terminal.
+/// Returns whether a character could hide or forge other text on a terminal or in a review.
+pub(crate) fn is_invisible(c: char) -> bool {
+    matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}') || (c.is_control() && c != '\t')
+}
+
+/// Escapes the characters that are [invisible](is_invisible).
 pub(crate) fn printable(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        let is_bidirectional = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        match is_bidirectional || (c.is_control() && c != '\t') {
+        match is_invisible(c) {
             true => out.extend(c.escape_default()),
             false => out.push(c),
         }

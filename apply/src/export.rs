@@ -11,7 +11,7 @@ use crate::{
     api::Api,
     cluster::Cluster,
     config::Objects,
-    error::{Result, printable},
+    error::{Result, is_invisible, printable},
     order,
     rehearse::{Rehearser, is_redacted},
     schema::{self, Kind},
@@ -145,7 +145,7 @@ fn write_fields(
         if is_referenced(stored, field) {
             let file = join(&address.path(), field.name);
             lines.push((field.name, Reference::File(file.clone()).to_string()));
-            export.secret_files.push(file);
+            export.secret_files.push(printable(&file));
         } else if needs_history.contains(&field.name) {
             let warning = format!(
                 "left out {} of {address}, which a new key cannot have",
@@ -173,7 +173,15 @@ fn write_fields(
 fn is_referenced(stored: &Stored, field: &Field) -> bool {
     match stored.address.r#type.resource.secrets {
         _ if field.public => false,
-        _ if !field.write_only => stored.values.get(field.name).is_some_and(is_redacted),
+        _ if !field.write_only => {
+            stored
+                .address
+                .r#type
+                .resource
+                .redacted
+                .contains(&field.name)
+                && stored.values.get(field.name).is_some_and(is_redacted)
+        }
         None => true,
         Some(secrets) => secrets.iter().any(|(name, evidence)| {
             *name == field.name && (evidence.is_empty() || !is_empty(&stored.data[evidence]))
@@ -205,7 +213,7 @@ fn fields_that_need_history(stored: &Stored, rehearser: &Rehearser) -> Vec<&'sta
 /// Formats a value, as a heredoc if that keeps it exactly.
 fn format_value(field: &Field, value: &Value) -> String {
     let content = text(value);
-    let is_plain = |c: char| !c.is_control() || c == '\n' || c == '\t';
+    let is_plain = |c: char| !is_invisible(c) || c == '\n';
     let is_policy = field.name == "policy";
     if !(content.ends_with('\n') || is_policy)
         || !content.chars().all(is_plain)

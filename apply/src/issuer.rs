@@ -2,13 +2,18 @@
 //! step can be repeated after a crash.
 
 use serde_json::{Map, Value, json};
-use tenure_backends::fields::{Field, FieldKind};
+use tenure_backends::{
+    Rehearsal, Rehearsed,
+    fields::{Field, FieldKind},
+};
+use zeroize::Zeroizing;
 
 use crate::{
     address::Address,
     api::Api,
     error::{Error, Result},
     object::Object,
+    rehearse::now,
     value::{strings, text},
 };
 
@@ -27,6 +32,9 @@ pub(crate) const CREATION_FIELDS: [Field; 2] = [
         .secret()
         .write_only(),
 ];
+
+const AMBIGUOUS_BUNDLE: &str =
+    "pem_bundle: must have one CA certificate with its key and chain, or only one certificate";
 
 const GENERATE_ROOT: &str = "issuers/generate/root/{type}";
 const GENERATE_CSR: &str = "issuers/generate/intermediate/{type}";
@@ -98,6 +106,55 @@ pub(crate) fn check(object: &Object) -> Result<(), String> {
 
 fn is_issuer_path(path: &str) -> bool {
     tenure_core::types::Path::parse_logical(path).is_ok() && path.rsplit('/').nth(1) == Some(PARENT)
+}
+
+/// Creates the issuer in memory, from `bundle` or else from `generate`, and writes its settings.
+pub(crate) fn rehearse(object: &Object, bundle: Option<&str>) -> Result<()> {
+    let mut settings = object.written.clone();
+    settings.remove("manual_chain");
+    let (path, source, request) = match (bundle, settings.remove(GENERATE)) {
+        (Some(bundle), _) => {
+            // Each label appears twice, and the server would import a second CA before this fails.
+            let [keys, certificates] = ["PRIVATE KEY-----", "CERTIFICATE-----"]
+                .map(|label| bundle.matches(label).count() / 2);
+            if keys > 1 || (keys == 0 && certificates > 1) {
+                return Err(object.error(AMBIGUOUS_BUNDLE));
+            }
+            ("issuers/import/bundle", BUNDLE, json!({ BUNDLE: bundle }))
+        }
+        (None, Some(mut generate)) => {
+            generate["issuer_name"] = json!(object.address.name);
+            ("issuers/generate/root/internal", GENERATE, generate)
+        }
+        (None, None) => return Ok(()),
+    };
+    let (Some(mut rehearsal), Some(pki)) = (Rehearsal::new(now()), object.address.r#type.backend)
+    else {
+        return Ok(());
+    };
+    rehearsal.computes = true;
+    let (request, settings) = (
+        Zeroizing::new(request.to_string()),
+        Value::from(settings).to_string(),
+    );
+    match rehearsal.run(
+        pki,
+        &[(path, &request), ("issuer/default", &settings)],
+        "issuer/default",
+    ) {
+        Rehearsed::Rejected(problem)
+            if object
+                .field_named_in(&problem)
+                .is_some_and(|field| object.is_given(field)) =>
+        {
+            Err(object.error(&problem))
+        }
+        // An imported certificate without a key does not become the default issuer.
+        Rehearsed::Rejected(problem) if source == GENERATE => {
+            Err(object.error(&format!("{source}: {problem}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the names of a mount's issuers, or a description of those that have none.
@@ -185,8 +242,6 @@ fn imported_issuer(response: &Value) -> Result<String> {
     let signers = Vec::from_iter(all.iter().copied().filter(|(_, key)| *key != ""));
     match (&signers[..], &all[..]) {
         ([(id, _)], _) | ([], [(id, _)]) => Ok((*id).clone()),
-        _ => Err(Error::new(
-            "pem_bundle: must have one CA certificate with its key and chain, or only one certificate",
-        )),
+        _ => Err(Error::new(AMBIGUOUS_BUNDLE)),
     }
 }

@@ -17,6 +17,7 @@ mod address;
 mod api;
 mod cluster;
 mod config;
+mod conflicts;
 mod diff;
 mod error;
 mod export;
@@ -35,6 +36,7 @@ mod secrets;
 mod snapshot;
 mod system;
 mod value;
+mod warnings;
 mod write;
 
 pub use cluster::{BoxFuture, Cluster, Method, Request, Response};

@@ -30,8 +30,7 @@ const MEMBERS: [(&str, &str, ToAddress); 2] = [
 
 /// Returns the address of the auth method that is mounted at `auth/<name>`.
 pub(crate) fn auth_mount(name: &str) -> Address {
-    let name = name.trim_matches('/');
-    Address::for_mount(&join("auth", name.strip_prefix("auth/").unwrap_or(name)))
+    Address::for_mount(&join("auth", name.trim_matches('/')))
 }
 
 /// The generated identifiers of a cluster's objects.

@@ -88,7 +88,8 @@ impl Object {
         if value.is_null() {
             return Ok(());
         }
-        if !field.public && (field.write_only || value.is_object()) {
+        let is_redacted = r#type.resource.redacted.contains(&name);
+        if (!field.public && field.write_only) || (is_redacted && value.is_object()) {
             self.secrets
                 .insert(name.to_owned(), Reference::parse(&value)?);
             return Ok(());
@@ -96,7 +97,7 @@ impl Object {
         if field.kind == FieldKind::Text && Reference::parse(&value).is_ok() {
             return Err("cannot be a reference, because a read would reveal the value".to_owned());
         }
-        if !field.public && text(&value).contains(REDACTED) {
+        if is_redacted && text(&value).contains(REDACTED) {
             return Err(format!("is redacted; use a reference: {REFERENCE_FORMS}"));
         }
         self.set(field, value)
@@ -135,9 +136,7 @@ impl Object {
     fn complete_mount(&mut self) {
         let given = self.values.get("type").map(text);
         let mut name = given.unwrap_or(&self.address.name).to_owned();
-        if name == "generic" {
-            name = "kv".to_owned();
-        }
+
         if let Some(version @ ("1" | "2")) = name.strip_prefix("kv-v") {
             let options = self.values.entry("options").or_insert_with(|| json!({}));
             // With a conflicting version, the type stays unknown and is rejected.
@@ -148,7 +147,7 @@ impl Object {
         }
         if let Some(options) = self.values.get("options") {
             self.written.insert("options".to_owned(), options.clone());
-            if name == "kv" && *options == json!({ "version": "1" }) {
+            if *options == json!({ "version": "1" }) {
                 self.values.remove("options");
             }
         }

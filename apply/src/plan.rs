@@ -11,6 +11,7 @@ use crate::{
     api::Api,
     cluster::Cluster,
     config::{Config, Objects},
+    conflicts,
     diff::Change,
     error::{Error, Result},
     issuer,
@@ -22,7 +23,8 @@ use crate::{
     schema::{self, Kind, Mounts},
     secrets::{self, SecretSources},
     snapshot::{Snapshot, Stored},
-    value::{self, names, text},
+    value::text,
+    warnings,
 };
 
 /// The choices that are made outside the files.
@@ -150,7 +152,7 @@ impl Plan {
             .map(|(key, object)| (key.as_str(), object.dependencies(&mounts)))
             .collect();
         let mut errors = Error::default();
-        check_conflicts(&objects, &snapshot, &mut errors);
+        conflicts::check(&objects, &mounts, &snapshot, &mut errors);
         let resent = resent_objects(&objects, options, &mut errors);
         let (mut changes, mut warnings) = (Vec::new(), Vec::new());
         for (key, object) in order::sort(&objects, &dependencies)? {
@@ -160,7 +162,7 @@ impl Plan {
                 None => Change::creation(object, &rehearser).map(Some),
             };
             let Some(change) = errors.collect(change).flatten() else {
-                warnings.extend(stored.and_then(|stored| rotation_warning(object, stored)));
+                warnings.extend(stored.and_then(|stored| warnings::for_rotation(object, stored)));
                 continue;
             };
             for (field, address) in dependencies.get(key).into_iter().flatten() {
@@ -173,6 +175,7 @@ impl Plan {
             }
             changes.push(change);
         }
+        conflicts::find_displaced_aliases(&mut changes, &objects, &snapshot, &mut errors);
         errors.into_result()?;
         mark_default_issuers(&mut changes);
         let callers = token.map(|token| prune::callers_objects(token, &snapshot));
@@ -186,8 +189,16 @@ impl Plan {
         if options.prune {
             changes.extend(undeclared.deletions);
             warnings.extend(undeclared.kept);
+            warnings.extend(
+                snapshot
+                    .skipped
+                    .iter()
+                    .map(|object| format!("-prune ignores {object}")),
+            );
         }
-        warnings.extend(change_warnings(&changes, &objects, &snapshot, &callers));
+        warnings.extend(warnings::for_changes(
+            &changes, &objects, &snapshot, &callers,
+        ));
         Ok(Self {
             access: access::changes(&snapshot, &changes),
             changes,
@@ -297,45 +308,6 @@ fn add_initial_objects(objects: &Objects, snapshot: &mut Snapshot, rehearser: &R
     }
 }
 
-/// Rejects the objects that cannot exist next to others.
-fn check_conflicts(objects: &Objects, snapshot: &Snapshot, errors: &mut Error) {
-    let stored = || snapshot.objects.values().map(|stored| &stored.address);
-    let all = stored().chain(objects.values().map(|object| &object.address));
-    let mounts: Vec<_> = all
-        .filter(|address| matches!(address.kind(), Kind::Mount(_)))
-        .collect();
-    let contains = |outer: &str, inner: &str| {
-        inner
-            .strip_prefix(outer)
-            .is_some_and(|rest| rest.starts_with('/'))
-    };
-    let mut aliases = BTreeMap::new();
-    for (key, object) in objects {
-        let (address, path) = (&object.address, &object.address.mount);
-        let conflict = match address.kind() {
-            Kind::Mount(_) => (mounts.iter())
-                .find(|other| contains(path, &other.mount) || contains(&other.mount, path))
-                .map(|other| format!("the path overlaps that of {other}")),
-            Kind::EntityAlias | Kind::GroupAlias => {
-                let name = json!([path, object.values.get("auth"), object.values.get("name")]);
-                let other = aliases.insert(name.to_string(), address);
-                other.map(|other| format!("name: is also that of {other}"))
-            }
-            Kind::Issuer
-                if address.name == issuer::DEFAULT && !snapshot.objects.contains_key(key) =>
-            {
-                stored()
-                    .find(|other| other.kind() == Kind::Issuer && other.mount == *path)
-                    .map(|_| "the mount's issuers have names; use one of them".to_owned())
-            }
-            _ => None,
-        };
-        if let Some(problem) = conflict {
-            errors.add(object.error(&problem));
-        }
-    }
-}
-
 /// Returns the keys of the objects whose write-only fields are sent again.
 fn resent_objects<'o>(
     objects: &'o Objects,
@@ -345,9 +317,13 @@ fn resent_objects<'o>(
     let mut keys = BTreeSet::new();
     for pattern in &options.resend {
         let matching = objects.iter().filter(|(_, object)| {
-            !object.secrets.is_empty()
-                && object.address.kind() != Kind::Issuer
-                && secrets::matches(pattern.trim_matches('/'), &object.address.flag_name())
+            let (pattern, address) = (pattern.trim_matches('/'), &object.address);
+            // Without a reference, the stored secret is cleared, so the object must be named in full.
+            let can_be_cleared =
+                address.r#type.resource.secrets.is_some() && !pattern.ends_with('*');
+            (can_be_cleared || !object.secrets.is_empty())
+                && address.kind() != Kind::Issuer
+                && secrets::matches(pattern, &address.flag_name())
         });
         let matching: Vec<_> = matching.map(|(key, _)| key.as_str()).collect();
         if matching.is_empty() {
@@ -372,72 +348,4 @@ fn mark_default_issuers(changes: &mut [Change]) {
     {
         change.volatile.push(issuer::DEFAULT);
     }
-}
-
-fn rotation_warning(object: &Object, stored: &Stored) -> Option<String> {
-    let (address, r#type) = (&object.address, object.address.r#type);
-    let mut rotated = r#type
-        .resource
-        .rotated
-        .iter()
-        .filter_map(|name| r#type.field(name));
-    let field = rotated.find(|field| value::differs(field, &object.values, &stored.values))?;
-    Some(format!(
-        "{address}: {} differs, as it does after a root rotation; to overwrite it, add -resend={}",
-        field.name,
-        address.flag_name()
-    ))
-}
-
-/// Returns the side effects of the changes, and their likely mistakes.
-fn change_warnings(
-    changes: &[Change],
-    objects: &Objects,
-    snapshot: &Snapshot,
-    callers: &BTreeSet<String>,
-) -> Vec<String> {
-    let deleted = changes.iter().filter(|change| change.object.is_none());
-    let deleted: BTreeSet<_> = deleted.map(|change| change.address.key()).collect();
-    let mut warnings = Vec::new();
-    for change in changes {
-        let (address, resource) = (&change.address, &change.address.r#type.resource);
-        let is_mount = matches!(address.kind(), Kind::Mount(_));
-        let is_resent = change.secrets().next().is_some() && !resource.is_replaced;
-        let effect = match (&change.before, &change.object) {
-            (None, _) => resource.on_create,
-            (_, None) if is_mount => {
-                Some("its contents are deleted, and its leases and tokens revoked")
-            }
-            (_, None) => None,
-            _ if is_mount && change.changed_fields().any(|field| field.name == "options") => {
-                Some("the upgrade to kv version 2 changes the paths that clients and policies use")
-            }
-            _ if is_resent => Some("its stored secrets are overwritten, even if they were rotated"),
-            _ if callers.contains(&address.key()) => Some("the caller's own access depends on it"),
-            _ => resource.on_update,
-        };
-        warnings.extend(effect.map(|effect| format!("{address}: {effect}")));
-    }
-    let changed: BTreeSet<_> = changes.iter().map(|change| change.address.key()).collect();
-    for (key, object) in objects {
-        let values = &object.values;
-        for name in names(values, object.address.r#type.resource.policies_field)
-            .chain(names(values, "policies"))
-        {
-            let (policy, address) = (Address::policy(name).key(), &object.address);
-            let exists = name == "root"
-                || objects.contains_key(&policy)
-                || snapshot.objects.contains_key(&policy);
-            if deleted.contains(&policy)
-                || (!exists && changed.contains(key) && snapshot.denied.is_empty())
-            {
-                warnings.push(format!("{address}: the policy {name:?} will not exist"));
-            }
-        }
-    }
-    if let (Some(denied), false) = (snapshot.denied.first(), changes.is_empty()) {
-        let count = snapshot.denied.len();
-        warnings.push(format!("the access changes may be incomplete, because {count} reads were denied; the first: {denied}"));
-    }
-    warnings
 }

@@ -43,7 +43,25 @@ pub(crate) fn callers_objects(token: &Value, snapshot: &Snapshot) -> BTreeSet<St
                 .ok()
                 .flatten(),
         );
-    } else if let Some((mount, ..)) = snapshot.mounts.route(path) {
+    }
+    let owners: BTreeSet<_> = own.iter().map(Address::key).collect();
+    let aliases = stored().filter(|one| {
+        one.address
+            .owner()
+            .is_some_and(|owner| owners.contains(&owner.key()))
+    });
+    let aliases: Vec<_> = aliases.collect();
+    let mut mounts: Vec<_> = aliases
+        .iter()
+        .map(|alias| text(&alias.data["mount_path"]).trim_end_matches('/'))
+        .collect();
+    own.extend(aliases.iter().map(|alias| alias.address.clone()));
+    own.extend(mounts.iter().map(|mount| Address::for_mount(mount)));
+    // A child token does not name the login that it descends from, so any alias could be that.
+    if let Some((mount, ..)) = snapshot.mounts.route(path) {
+        mounts = vec![mount];
+    }
+    for mount in mounts {
         let meta = &token["meta"];
         let names = ["role", "role_name", "username", "cert_name"].map(|key| text(&meta[key]));
         let issues_tokens = |one: &Stored| {
@@ -63,18 +81,10 @@ pub(crate) fn callers_objects(token: &Value, snapshot: &Snapshot) -> BTreeSet<St
         own.extend(needed.map(|one| one.address.clone()));
     }
     let mut keys: BTreeSet<_> = own.iter().map(Address::key).collect();
-    let mut needed = Vec::new();
-    for one in stored() {
-        if one
-            .address
-            .owner()
-            .is_some_and(|owner| keys.contains(&owner.key()))
-        {
-            needed.push(one.address.clone());
-        } else if keys.contains(&one.address.key()) {
-            needed.extend(one.values.values().flat_map(named_in_templates));
-        }
-    }
+    let values = stored()
+        .filter(|one| keys.contains(&one.address.key()))
+        .flat_map(|one| one.values.values());
+    let needed: Vec<_> = values.flat_map(named_in_templates).collect();
     keys.extend(needed.iter().map(Address::key));
     keys
 }

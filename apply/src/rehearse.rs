@@ -13,9 +13,11 @@ use zeroize::Zeroizing;
 
 use crate::{
     address::{Address, join},
-    error::{Error, Result},
+    error::{Error, Result, printable},
+    issuer,
     names::Names,
     object::{Object, REDACTED},
+    schema::Kind,
     secrets::REFERENCE_FORMS,
     snapshot::Stored,
     value::{Values, text},
@@ -61,6 +63,15 @@ impl Rehearser {
             Rehearsed::Rejected(problem) if is_conclusive(object, &problem, target) => {
                 return Err(object.error(&problem));
             }
+            // Only a read shows that an address is free of passwords, and so can be printed.
+            Rehearsed::Rejected(problem)
+                if resource
+                    .redacted
+                    .iter()
+                    .any(|name| object.values.contains_key(name)) =>
+            {
+                return Err(object.error(&problem));
+            }
             _ => object.values.clone(),
         };
         for field in object.address.r#type.readable_fields() {
@@ -74,7 +85,9 @@ impl Rehearser {
                 );
             } else if object.secrets.contains_key(field.name) {
                 values.remove(field.name);
-            } else if !field.public && values.get(field.name).is_some_and(is_redacted) {
+            } else if resource.redacted.contains(&field.name)
+                && values.get(field.name).is_some_and(is_redacted)
+            {
                 return Err(object.error(&format!(
                     "{}: is invalid or contains a password; use {{{{password}}}} in it, or a \
                      reference: {REFERENCE_FORMS}",
@@ -87,6 +100,9 @@ impl Rehearser {
 
     /// Checks that the backend accepts the resolved secrets.
     pub fn check_secrets(&self, object: &Object, secrets: &Secrets) -> Result<()> {
+        if let (Kind::Issuer, Some(bundle)) = (object.address.kind(), secrets.get(issuer::BUNDLE)) {
+            return issuer::rehearse(object, Some(bundle));
+        }
         if secrets.is_empty() || secrets.len() < object.secrets.len() {
             return Ok(());
         }
@@ -154,7 +170,11 @@ pub(crate) fn creation_writes(
 /// other objects, and the object's own history.
 fn is_conclusive(object: &Object, problem: &str, target: Target) -> bool {
     let resource = &object.address.r#type.resource;
-    let mut references = resource.references.iter().map(|(field, _)| *field);
+    let siblings = resource
+        .references
+        .iter()
+        .filter(|(_, parent)| !parent.starts_with('/'));
+    let mut references = siblings.map(|(field, _)| *field);
     match object.field_named_in(problem) {
         Some(field) if !object.is_given(field) => true,
         Some(field) => {
@@ -163,7 +183,9 @@ fn is_conclusive(object: &Object, problem: &str, target: Target) -> bool {
                 || object.secrets.contains_key(field)
                 || references.any(|one| one == field))
         }
-        None => references.next().is_none(),
+        None => {
+            object.address.kind() != Kind::Issuer && !references.any(|field| object.is_given(field))
+        }
     }
 }
 
@@ -179,8 +201,11 @@ pub(crate) fn is_redacted(value: &Value) -> bool {
 /// Removes the secrets from a message, in case a server or a database quotes one.
 pub(crate) fn without_secrets(message: &str, secrets: &Secrets) -> String {
     let lines = secrets.values().flat_map(|secret| secret.lines());
-    let lines = lines.map(str::trim).filter(|line| !line.is_empty());
+    // An error has the server's message with its white space collapsed.
+    let collapsed = |line: &str| printable(&line.split_whitespace().collect::<Vec<_>>().join(" "));
+    let lines = lines.flat_map(|line| [line.trim().to_owned(), collapsed(line)]);
+    let lines = lines.filter(|line| !line.is_empty());
     lines.fold(message.to_owned(), |message, line| {
-        message.replace(line, REDACTED)
+        message.replace(&line, REDACTED)
     })
 }

@@ -1,4 +1,4 @@
-//! Prints a plan. The values of secret fields are never printed.
+//! Prints a plan. Secrets are references, so it has none to print.
 
 use std::fmt;
 
@@ -57,8 +57,6 @@ fn describe_field(field: &Field, old: Option<&Value>, new: &Value, out: &mut Vec
     let name = field.name;
     let is_multiline = |value: &Value| text(value).trim_end().contains('\n');
     match old {
-        None if !field.public => out.push(format!("    {name} = (sensitive)")),
-        _ if !field.public => out.push(format!("    {name}: (sensitive) -> (sensitive)")),
         _ if field.kind == FieldKind::Text
             && (name == "policy" || is_multiline(new) || old.is_some_and(is_multiline)) =>
         {

@@ -181,12 +181,20 @@ impl Mounts {
     }
 }
 
+/// Returns the backend's name for a mount's type, which can be an older name.
+pub(crate) fn backend_name(mount_type: &str) -> &str {
+    match mount_type {
+        "generic" => "kv",
+        name => name,
+    }
+}
+
 /// Returns the backend of an object that is a mount.
 pub(crate) fn backend(address: &Address, values: &Values) -> Option<&'static Backend> {
     let Kind::Mount(kind) = address.r#type.kind else {
         return None;
     };
-    let name = text(values.get("type")?);
+    let name = backend_name(text(values.get("type")?));
     let version = values
         .get("options")
         .map(|options| text(&options["version"]));

@@ -1,6 +1,6 @@
 //! Reads a cluster's configuration. It reads no secret, and writes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use tenure_backends::MountKind;
@@ -107,6 +107,8 @@ pub(crate) struct Snapshot {
     pub denied: Vec<Error>,
     /// The objects that files cannot describe.
     pub skipped: Vec<String>,
+    /// The keys of those that hold data at the address of a resource.
+    pub occupied: BTreeSet<String>,
 }
 
 impl Snapshot {
@@ -235,6 +237,7 @@ impl Snapshot {
         for (address, data) in found {
             let Some(stored) = Stored::new(address.clone(), data, &self.names) else {
                 self.skipped.push(format!("{address}, which holds data"));
+                self.occupied.insert(address.key());
                 continue;
             };
             for object in stored.aliases(&self.names).into_iter().chain([stored]) {
@@ -297,8 +300,10 @@ async fn fetch(api: Api<'_>, address: &Address, mounts: &Mounts) -> Result<Optio
         Kind::Secret => match mounts.0.get(mount).map(|backend| backend.version) {
             None => Ok(None),
             Some(Some(2)) => {
-                api.find(Method::Get, &format!("{mount}/metadata/{name}"))
-                    .await
+                let metadata = api
+                    .find(Method::Get, &format!("{mount}/metadata/{name}"))
+                    .await?;
+                Ok(metadata.filter(|metadata| metadata["current_version"] != 0))
             }
             Some(_) => {
                 let (directory, name) = name.rsplit_once('/').unwrap_or(("", name));
@@ -308,8 +313,8 @@ async fn fetch(api: Api<'_>, address: &Address, mounts: &Mounts) -> Result<Optio
             }
         },
         _ => match api.find(Method::Get, &address.path()).await {
-            // As in Vault, some endpoints report a missing object as a bad request.
-            Err(error) if error.status == Some(400) => {
+            // As in Vault, some endpoints report a missing object with another status than 404.
+            Err(error) if matches!(error.status, Some(400 | 500)) && !name.is_empty() => {
                 let names = list(api, address.r#type, mount).await?;
                 match names
                     .iter()

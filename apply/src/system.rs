@@ -23,7 +23,7 @@ use tenure_core::{
 use crate::{
     address::Address,
     names::with_sample_ids,
-    schema::{Kind, Type},
+    schema::{Kind, Type, backend_name},
     value::{Values, names, text},
 };
 
@@ -249,7 +249,8 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
         (Kind::Mount(kind), _) => {
             if address.r#type.can_delete {
                 let options = values.get("options").map(string_map).unwrap_or_default();
-                check_mount(kind, string("type"), &options).map_err(|error| error.to_string())?;
+                check_mount(kind, backend_name(string("type")), &options)
+                    .map_err(|error| error.to_string())?;
             }
             let max = number("max_lease_ttl");
             let fits = max == 0 || number("default_lease_ttl") <= max;

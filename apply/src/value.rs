@@ -10,6 +10,8 @@ use tenure_core::{
     types::Cidrs,
 };
 
+use crate::error::is_invisible;
+
 /// The parsed values of an object's readable fields. A field that has its default is absent.
 pub(crate) type Values = BTreeMap<&'static str, Value>;
 
@@ -205,5 +207,13 @@ pub(crate) fn format(value: &Value) -> String {
 /// Returns a quoted HCL string.
 pub(crate) fn quote(text: &str) -> String {
     // `${` would start an interpolation, in which HCL does not decode escapes.
-    json!(text).to_string().replace("${", "$\\u007b")
+    let quoted = json!(text).to_string().replace("${", "$\\u007b");
+    let escape = |c: char| match is_invisible(c) {
+        true => format!("\\u{:04x}", u32::from(c)),
+        false => c.to_string(),
+    };
+    match quoted.contains(is_invisible) {
+        true => quoted.chars().map(escape).collect(),
+        false => quoted,
+    }
 }

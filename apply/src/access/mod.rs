@@ -45,7 +45,10 @@ pub(crate) fn changes(snapshot: &Snapshot, changes: &[Change]) -> Vec<AccessChan
         known: BTreeMap::new(),
         now: now(),
     };
-    let rebound: BTreeMap<_, _> = changes.iter().filter_map(login_change).collect();
+    let mut logins: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (scope, line) in changes.iter().flat_map(login_changes) {
+        logins.entry(scope).or_default().insert(line);
+    }
     let mut grouped: BTreeMap<Vec<String>, Vec<String>> = BTreeMap::new();
     for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
         let (old, new) = (old.get(key), new.get(key));
@@ -63,7 +66,12 @@ pub(crate) fn changes(snapshot: &Snapshot, changes: &[Change]) -> Vec<AccessChan
             ..either.clone()
         };
         let mut lines = comparison.lines([old.unwrap_or(&nobody), new.unwrap_or(&nobody)]);
-        lines.extend(rebound.get(key).cloned());
+        let scopes = [key, &either.mount].map(|scope| logins.get(scope));
+        if either.policies.iter().any(|name| name != DEFAULT)
+            || either.label.starts_with("auth/token/")
+        {
+            lines.extend(scopes.into_iter().flatten().flatten().cloned());
+        }
         if !lines.is_empty() {
             grouped.entry(lines).or_default().push(either.label.clone());
         }
@@ -76,25 +84,48 @@ pub(crate) fn changes(snapshot: &Snapshot, changes: &[Change]) -> Vec<AccessChan
     grouped
 }
 
-/// Describes a change to who is accepted as a role, an entity or a group. Returns the key of that
-/// principal too.
-fn login_change(change: &Change) -> Option<(String, String)> {
-    if let Some(owner) = change.address.owner() {
-        let line = "other logins have this access, because an alias changes";
-        return Some((owner.key(), line.to_owned()));
+/// Describes the changes to who is accepted as a role, an entity or a group. Each comes with the key
+/// of that principal, or with the path of the auth method if it affects all of its roles.
+fn login_changes(change: &Change) -> Vec<(String, String)> {
+    let (address, resource) = (&change.address, &change.address.r#type.resource);
+    let line = |cause: &str| format!("may admit other clients, because of {cause}");
+    if address.owner().is_some() {
+        let aliases = [address].into_iter().chain(&change.displaced);
+        return aliases
+            .filter_map(Address::owner)
+            .map(|owner| (owner.key(), line("an alias")))
+            .collect();
     }
+    if address.mount.starts_with("auth/") && resource.path.starts_with("config") {
+        return vec![(address.mount.clone(), line(&address.path()))];
+    }
+    let (Some(before), Some(_)) = (&change.before, &change.object) else {
+        return Vec::new();
+    };
     let selects_clients = |field: &&Field| {
         field.restricts
             && !field.name.ends_with("_ttl")
             && !field.name.ends_with("_uses")
             && field.name != "token_no_default_policy"
     };
-    let fields = change.changed_fields().filter(selects_clients);
-    let fields: Vec<_> = fields.map(|field| field.name).collect();
-    (change.object.is_some() && !fields.is_empty()).then(|| {
-        let line = format!("other clients can log in, because of {}", fields.join(", "));
-        (change.address.key(), line)
-    })
+    let fields = change
+        .changed_fields()
+        .filter(selects_clients)
+        .map(|field| -> &str { field.name });
+    let fields: Vec<_> = fields
+        .chain(change.secrets().map(|(field, _)| field))
+        .collect();
+    let mut lines = Vec::from_iter((!fields.is_empty()).then(|| line(&fields.join(", "))));
+    let is_limited = |values: &Values| {
+        values.contains_key("allowed_policies") || values.contains_key("allowed_policies_glob")
+    };
+    if is_limited(&before.values) && !is_limited(&change.after) {
+        lines.push("issues tokens with any of the caller's policies".to_owned());
+    }
+    lines
+        .into_iter()
+        .map(|line| (address.key(), line))
+        .collect()
 }
 
 struct Comparison<'w> {

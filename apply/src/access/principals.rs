@@ -23,6 +23,8 @@ use crate::{
 #[derive(Clone)]
 pub(super) struct Principal {
     pub label: String,
+    /// The auth method of a role or a user.
+    pub mount: String,
     pub policies: BTreeSet<String>,
     /// The identity that fills templates, if it is known.
     pub identity: Option<Identity>,
@@ -80,6 +82,9 @@ impl<'a> World<'a> {
         for change in changes {
             let (address, values, stored) =
                 (&change.address, &change.after, change.before.as_ref());
+            if let Some(displaced) = &change.displaced {
+                objects.remove(&displaced.key());
+            }
             if change.object.is_some() {
                 objects.insert(
                     address.key(),
@@ -181,6 +186,7 @@ impl<'a> World<'a> {
         });
         Some(Principal {
             label: entry.address.path(),
+            mount: entry.address.mount.clone(),
             policies,
             identity: None,
             fingerprint: Value::Null,
@@ -203,6 +209,7 @@ impl<'a> World<'a> {
         if entry.address.kind() == Kind::Group {
             return Principal {
                 label,
+                mount: String::new(),
                 policies,
                 identity: None,
                 fingerprint: Value::Null,
@@ -247,6 +254,7 @@ impl<'a> World<'a> {
         });
         Principal {
             label,
+            mount: String::new(),
             policies,
             identity: Some(identity),
             fingerprint: parts.collect(),

@@ -13,7 +13,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{Op, Store, StoreError, StoredRecord, Txn, View},
     token::{Context, Revocations, TtlConfig},
-    types::{ClusterVersion, UnixMillis},
+    types::{ClusterVersion, Ttl, UnixMillis},
 };
 
 use crate::{
@@ -22,6 +22,8 @@ use crate::{
     request::{Page, Request, Scope},
     values::Body,
 };
+
+const MOUNT_TTL_SECONDS: u64 = 50 * 365 * 24 * 3600;
 
 /// The result of a rehearsal.
 pub enum Rehearsed {
@@ -37,13 +39,19 @@ pub enum Rehearsed {
 pub struct Rehearsal {
     barrier: Barrier,
     now: UnixMillis,
+    /// Whether slow computations, such as key generation, are run instead of skipped.
+    pub computes: bool,
 }
 
 impl Rehearsal {
     /// Creates a rehearsal at the time `now`. Returns `None` if the cipher is unavailable.
     pub fn new(now: UnixMillis) -> Option<Self> {
         let barrier = Barrier::new(&Keyring::generate(now, &mut Sequence(0))).ok()?;
-        Some(Self { barrier, now })
+        Some(Self {
+            barrier,
+            now,
+            computes: false,
+        })
     }
 
     /// Sends `writes`, each a path and a JSON body, to a new mount, and then reads `path`. Paths are
@@ -71,16 +79,33 @@ impl Rehearsal {
         body: &str,
     ) -> Option<Result<(Txn, Reply), RequestError>> {
         let mut calls = ExternalCalls::default();
-        let call = match calls.plan(|calls| self.plan(store, backend, target, body, calls)) {
-            Planning::Finished(result) => return Some(result),
-            Planning::Suspended(call @ ExternalCall::Compute { .. }) => call,
-            Planning::Suspended(_) => return None,
-        };
-        // Computations, such as password hashes, are slow. An error may be due to skipping one.
-        calls.add(call, ExternalResult::Computed(Some(Vec::new().into())));
-        match calls.plan(|calls| self.plan(store, backend, target, body, calls)) {
-            Planning::Finished(Ok(planned)) => Some(Ok(planned)),
-            _ => None,
+        let mut has_skipped = false;
+        loop {
+            let call = match calls.plan(|calls| self.plan(store, backend, target, body, calls)) {
+                // The error may be due to the missing result.
+                Planning::Finished(Err(_)) if has_skipped => return None,
+                Planning::Finished(result) => return Some(result),
+                Planning::Suspended(call) => call,
+            };
+            let result = match &call {
+                ExternalCall::Compute { computation, input } if self.computes => {
+                    ExternalResult::Computed((computation.run)(input))
+                }
+                ExternalCall::ComputeParts {
+                    computation,
+                    inputs,
+                } if self.computes => {
+                    let outputs = inputs.iter().map(|input| (computation.run)(input));
+                    ExternalResult::ComputedParts(outputs.collect())
+                }
+                ExternalCall::Compute { .. } if !has_skipped => {
+                    has_skipped = true;
+                    ExternalResult::Computed(Some(Vec::new().into()))
+                }
+                ExternalCall::SlowPlan => ExternalResult::SlowPlanAllowed,
+                _ => return None,
+            };
+            calls.add(call, result);
         }
     }
 
@@ -113,6 +138,8 @@ impl Rehearsal {
         };
         let mut mount = token_mount(&view)?;
         backend.name.clone_into(&mut mount.backend);
+        // The real mount may allow long lifetimes.
+        mount.max_ttl = Ttl::from_seconds(MOUNT_TTL_SECONDS).ok();
         let mut request = Request {
             scope: Scope {
                 context,

@@ -50,7 +50,7 @@ pub struct Resource {
     pub folds_case: bool,
     /// Whether a write clears the write-only and computed fields that it omits.
     pub is_replaced: bool,
-    /// Whether deleting the object destroys key material.
+    /// Whether deleting the object can destroy key material, or the only copy of a password.
     pub holds_key: bool,
     /// The boolean field that must be set before the object can be deleted.
     pub deletion_field: Option<&'static str>,
@@ -64,6 +64,9 @@ pub struct Resource {
     pub inputs: FieldNames,
     /// The readable fields that a root rotation changes. They are sent only with the secrets.
     pub rotated: FieldNames,
+    /// The addresses of external services, which a read returns without any password in them. A
+    /// file can give one as a secret reference.
+    pub redacted: FieldNames,
     /// The fields that a file cannot set, each with the reason.
     pub rejected: &'static [(&'static str, &'static str)],
     /// The write-only secrets that an export refers to, each with the key of the read response that
@@ -102,6 +105,7 @@ impl Resource {
             computed: &[],
             inputs: &[],
             rotated: &[],
+            redacted: &[],
             rejected: &[],
             secrets: None,
             references: &[],

@@ -54,6 +54,7 @@ fn declarations_name_existing_endpoints_and_fields() {
                 resource.computed,
                 resource.inputs,
                 resource.rotated,
+                resource.redacted,
             ];
             let named = (lists.concat().into_iter())
                 .chain(pairs.concat().into_iter().map(|(name, _)| name))

@@ -63,6 +63,8 @@ pub static BACKEND: Backend = Backend::new("database", MountKind::Secrets, "Issu
 const CONFIGURATION: Configuration = Configuration {
     resources: &[
         Resource {
+            holds_key: true,
+            redacted: &["connection_url"],
             inputs: &["verify_connection", "same_database"],
             secrets: Some(&[("password", "username")]),
             references: &[("password_policy", "/sys/policies/password")],
@@ -75,6 +77,7 @@ const CONFIGURATION: Configuration = Configuration {
             ..Resource::new("roles/{name}")
         },
         Resource {
+            holds_key: true,
             fixed: &["db_name", "username"],
             references: &[("db_name", "config")],
             on_create: Some(

@@ -47,7 +47,7 @@ fn the_plan_names_who_gains_and_loses_access() {
         (r#"[\"read\"]"#, r#"[\"read\"] max_wrapping_ttl = 60"#, format!("{everyone}; has other parameter or wrapping constraints on kv/+/db")),
         ("entity \"bob\" {}", "entity \"bob\" { policies = [\"app\"] }", r#"entity "bob"; gains read on kv/+/db"#.to_owned()),
         (r#"= ["limits"]"#, r#"= ["limits"] secret_id_bound_cidrs = "10.0.0.0/8""#,
-         "auth/approle/role/other; other clients can log in, because of secret_id_bound_cidrs".to_owned()),
+         "auth/approle/role/other; may admit other clients, because of secret_id_bound_cidrs".to_owned()),
     ] {
         assert_eq!(changes(&server, "", old, new), expected, "{new}");
     }
@@ -80,4 +80,38 @@ fn templates_are_filled_for_entities_and_named_for_roles() {
     let expected = "entity \"ann\" (in ops, staff)\n      gains read on kv/blue/ann\n      loses read on kv/red/ann\n";
     super::assert_contains(&plan, &[expected]);
     assert!(!plan.contains("role/"), "{plan}");
+}
+
+#[test]
+fn a_change_to_logins_names_the_access_that_it_reaches() {
+    let server = DevServer::start_empty();
+    let config = PEOPLE.to_owned()
+        + r#"
+        auth "kubernetes" {}
+        resource "auth/kubernetes/config" { kubernetes_host = "https://127.0.0.1:1" }
+        resource "auth/kubernetes/role/a" { bound_service_account_names = "a"  bound_service_account_namespaces = "a"  token_policies = "app" }
+        resource "auth/token/roles/a" { allowed_policies = "app" }"#;
+    server.apply("", &config);
+    let plan = server.plan(
+        "",
+        &config
+            .replace("127.0.0.1:1", "127.0.0.1:2")
+            .replace("allowed_policies = \"app\"", ""),
+    );
+    super::assert_contains(
+        &plan,
+        &[
+            "auth/kubernetes/role/a\n      may admit other clients, because of auth/kubernetes/config",
+            "issues tokens with any of the caller's policies",
+        ],
+    );
+    let takeover = r#"entity "bob" { alias "userpass" { name = "ann" } }"#;
+    super::assert_contains(
+        &server.plan("", takeover),
+        &[
+            "moves from entity \"ann\"",
+            "auth/userpass/users/ann\n      loses read on kv/+/db",
+        ],
+    );
+    server.apply("", takeover);
 }

@@ -122,6 +122,26 @@ fn an_error_names_its_place_and_changes_nothing() {
             "resource \"pki/issuer/a\" {}",
             "needs generate or pem_bundle",
         ),
+        (
+            "secrets \"pki\" {}\nresource \"pki/issuer/a\" {\n",
+            "generate = { common_name = \"a\", key_bits = 1 } }",
+            "6: resource \"pki/issuer/a\": generate: key_bits",
+        ),
+        (
+            "secrets \"pki\" {}\nresource \"pki/issuer/a\" {\n",
+            "generate = { common_name = \"a\", signed_by = \"b/issuer/c\" } }",
+            "signed_by: is not in a pki mount",
+        ),
+        (
+            "secrets \"pki\" {}\nresource \"pki/issuer/a\" {\n",
+            "pem_bundle = { file = \"password\" } }",
+            "6: resource \"pki/issuer/a\": pem_bundle: has no PEM block",
+        ),
+        (
+            "auth \"cert\" {}\nresource \"auth/cert/certs/a\" {\n",
+            "certificate = { file = \"password\" } }",
+            "certificate: cannot be a reference",
+        ),
         ("", "path \"a\" {}", "4: path: unknown block type"),
     ] {
         server.write("config/main.hcl", &[START, header, rest].concat());

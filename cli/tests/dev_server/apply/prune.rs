@@ -11,7 +11,7 @@ fn data_keys_and_issuers_are_deleted_only_by_name() {
         &[SAMPLE, "secrets \"unused\" { type = \"kv\" }"].concat(),
     );
     let before = server.export();
-    let rest = "secrets \"transit\" {}\nsecrets \"pki\" { max_lease_ttl = \"8760h\" }";
+    let rest = "secrets \"database\" {}\nsecrets \"transit\" {}\nsecrets \"pki\" { max_lease_ttl = \"8760h\" }";
     assert_contains(
         &server.apply("", rest),
         &["that -prune would delete", "No changes."],
@@ -19,7 +19,7 @@ fn data_keys_and_issuers_are_deleted_only_by_name() {
     let names = [
         "kv",
         "aws",
-        "database",
+        "database/config/orders",
         "totp",
         "pki-web",
         "auth/userpass",
@@ -55,6 +55,7 @@ fn data_keys_and_issuers_are_deleted_only_by_name() {
     assert_eq!(
         blocks,
         [
+            "secrets \"database\" {",
             "secrets \"pki\" {",
             "secrets \"transit\" {",
             "resource \"sys/quotas/config\" {"
@@ -99,6 +100,12 @@ fn the_callers_access_and_the_entities_of_logins_are_spared() {
     assert_contains(
         &server.run(prune),
         &["policy \"admin\" is not pruned", "No changes."],
+    );
+    let child = "TENURE_TOKEN=$(tenure login -token-only -method=userpass username=ci password=@secrets/password)
+        TENURE_TOKEN=$(tenure token create -field=token) tenure plan -prune config";
+    assert_contains(
+        &server.run(child),
+        &["users/ci\" is not pruned", "No changes."],
     );
     assert_contains(
         &server.run("tenure list identity/entity/name"),

@@ -12,6 +12,8 @@ secret "kv/app" {
   password = { file = "password" }
 }
 
+secrets "legacy" { type = "generic" }
+
 auth "userpass" {
   default_lease_ttl = 600
   lockout_threshold = 3

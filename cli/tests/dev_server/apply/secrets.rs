@@ -112,6 +112,8 @@ fn write_only_fields_are_sent_at_creation_and_on_request() {
         &server.run("tenure plan config"),
         &["access_key differs", "No changes."],
     );
+    server.apply("", &config("2h", "c").replace("access_key = \"FIRST\"", ""));
+    assert_eq!(server.read("aws/config/root")["access_key"], "ROTATED");
     let output = server.apply("-resend='*'", &config("2h", "b"));
     assert_contains(&output, &["overwritten, even if they were rotated"]);
     server.run(&log_in(PASSWORD));
@@ -134,6 +136,23 @@ fn a_write_that_replaces_the_object_sends_its_secret_again() {
         server.read("auth/kubernetes/config")["token_reviewer_jwt_set"],
         true
     );
+    let without_secret = super::SAMPLE.replace("token_reviewer_jwt", "# ");
+    server.write("config/main.hcl", &without_secret);
+    server.assert_fails(
+        "tenure plan config",
+        1,
+        "token_reviewer_jwt: is set in the cluster",
+    );
+    // The reviewer must see where a stored password goes. The update itself does not send one.
+    let plan = server.plan(
+        "",
+        &config.replace("127.0.0.1:1/orders", "127.0.0.1:2/orders"),
+    );
+    assert_contains(
+        &plan,
+        &["127.0.0.1:2/orders", "password is sent to the new address"],
+    );
+    assert!(!plan.contains("password = "), "{plan}");
     let role = r#"resource "database/static-roles/app" { db_name = "orders"  username = "app"  rotation_period = "1h" }"#;
     assert_contains(
         &server.plan("", &(config + role)),

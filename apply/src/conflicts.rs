@@ -1,0 +1,107 @@
+//! Finds the declared objects that collide with others.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use crate::{
+    address::Address,
+    config::Objects,
+    diff::Change,
+    error::Error,
+    issuer,
+    schema::{Kind, Mounts},
+    snapshot::Snapshot,
+    value::Values,
+};
+
+/// Rejects the objects that cannot exist next to others.
+pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, errors: &mut Error) {
+    let stored = || snapshot.objects.values().map(|stored| &stored.address);
+    let all = stored().chain(objects.values().map(|object| &object.address));
+    let mounts: Vec<_> = all
+        .filter(|address| matches!(address.kind(), Kind::Mount(_)))
+        .collect();
+    let contains = |outer: &str, inner: &str| {
+        inner
+            .strip_prefix(outer)
+            .is_some_and(|rest| rest.starts_with('/'))
+    };
+    let mut aliases = BTreeMap::new();
+    for (key, object) in objects {
+        let (address, path) = (&object.address, &object.address.mount);
+        let is_issuer = |path| backends.resource(path).is_ok_and(|found| found.is_some());
+        let conflict = match address.kind() {
+            _ if snapshot.occupied.contains(key) => {
+                Some("holds data that this would overwrite; delete it first".to_owned())
+            }
+            Kind::Issuer
+                if !snapshot.objects.contains_key(key)
+                    && issuer::signer(object).is_some_and(|signer| !is_issuer(signer)) =>
+            {
+                Some("generate: signed_by: is not in a pki mount".to_owned())
+            }
+            Kind::Mount(_) => (mounts.iter())
+                .find(|other| contains(path, &other.mount) || contains(&other.mount, path))
+                .map(|other| format!("the path overlaps that of {other}")),
+            Kind::EntityAlias | Kind::GroupAlias => {
+                let other = aliases.insert(alias_key(address, &object.values), address);
+                other.map(|other| format!("name: is also that of {other}"))
+            }
+            Kind::Issuer
+                if address.name == issuer::DEFAULT && !snapshot.objects.contains_key(key) =>
+            {
+                stored()
+                    .find(|other| other.kind() == Kind::Issuer && other.mount == *path)
+                    .map(|_| "the mount's issuers have names; use one of them".to_owned())
+            }
+            _ => None,
+        };
+        if let Some(problem) = conflict {
+            errors.add(object.error(&problem));
+        }
+    }
+}
+
+/// Returns a string that is equal for two aliases of the same login or external group.
+fn alias_key(address: &Address, values: &Values) -> String {
+    let name = json!([address.mount, values.get("auth"), values.get("name")]).to_string();
+    match address.kind() {
+        Kind::GroupAlias => name.to_lowercase(),
+        _ => name,
+    }
+}
+
+/// Records the undeclared aliases that new entity aliases take over. The server rejects any other
+/// write of an alias whose name is in use.
+pub(crate) fn find_displaced_aliases(
+    changes: &mut [Change],
+    objects: &Objects,
+    snapshot: &Snapshot,
+    errors: &mut Error,
+) {
+    let undeclared = snapshot
+        .objects
+        .iter()
+        .filter(|(key, stored)| stored.address.owner().is_some() && !objects.contains_key(*key));
+    let taken: BTreeMap<_, _> = undeclared
+        .map(|(_, alias)| (alias_key(&alias.address, &alias.values), &alias.address))
+        .collect();
+    for change in changes
+        .iter_mut()
+        .filter(|change| change.address.owner().is_some())
+    {
+        let (Some(other), Some(object)) = (
+            taken.get(&alias_key(&change.address, &change.after)),
+            &change.object,
+        ) else {
+            continue;
+        };
+        match change.address.kind() == Kind::EntityAlias && change.before.is_none() {
+            true => change.displaced = Some((*other).clone()),
+            false => errors.add(object.error(&format!(
+                "name: is in use by {other}; delete that alias first"
+            ))),
+        }
+    }
+}
