@@ -154,11 +154,19 @@ fn three_sealed_nodes_migrate_and_serve_nothing_until_then() {
         let mut cluster = start_with_seal(scenario, "cluster", 3, &gcp).await?;
         enable(&cluster).await?;
         expect_on_every_node(&cluster, true).await?;
-        cluster.nodes.iter_mut().for_each(|node| node.kill());
         mock.set(json!({"destroyed": ["gcp/unseal/1"]})).await?;
+        // A killed node applies the end of its log again only once there is a leader.
+        let both = disabled(&gcp) + &azure;
+        restart_with(&mut cluster, 0, &both).await?;
+        wait_until("the node has caught up", WAIT_TIMEOUT, async || {
+            let status = cluster.node(0)?.status().await?;
+            ensure!(status.sealed && status.recovery_unseal, "{status:?}");
+            Ok(())
+        })
+        .await?;
 
         scenario.log("without a quorum, the node has all shares but stays sealed");
-        restart_with(&mut cluster, 0, &azure).await?;
+        cluster.nodes[1..].iter_mut().for_each(|node| node.kill());
         let client = cluster.node(0)?.client().with_deadline(WAIT_TIMEOUT);
         let shares = cluster.keys()?.quorum().to_vec();
         client.unseal_for_recovery(&shares[0]).await?;
@@ -172,9 +180,9 @@ fn three_sealed_nodes_migrate_and_serve_nothing_until_then() {
         expect_reason(root.lookup_self().await, "SEALED")?;
         ensure!(cluster.node(0)?.health("tenure.ready").await? != Health::Serving, "it is ready");
 
-        scenario.log("the others return, one of them with the old stanza too");
-        restart_with(&mut cluster, 1, &azure).await?;
-        restart_with(&mut cluster, 2, &(disabled(&gcp) + &azure)).await?;
+        scenario.log("the others return, sealed, and one of them without the old stanza");
+        restart_with(&mut cluster, 1, &both).await?;
+        restart_with(&mut cluster, 2, &azure).await?;
         if last.await?.is_err() {
             // The election took too long on a slow machine.
             recover(&cluster, 0).await?;
@@ -260,7 +268,11 @@ fn it_follows_key_changes_and_ends_when_disabled() {
         let lost = second.replace(&hex::encode([2; 32]), &hex::encode([9; 32]));
         restart_with(&mut cluster, 0, &(disabled(&lost) + &third)).await?;
         let client = cluster.node(0)?.client();
-        expect_reason(client.unseal_for_recovery(&old_share).await, "INVALID_SHARE")?;
+        // The node may still be applying the rekey again after its restart.
+        wait_until("the old share is rejected", WAIT_TIMEOUT, async || {
+            expect_reason(client.unseal_for_recovery(&old_share).await, "INVALID_SHARE")
+        })
+        .await?;
         let error = expect_reason(submit_shares(&cluster, 0).await, "SEAL_PROVIDER")?;
         ensure!(error.contains("use -recover"), "{error}");
         ensure!(!recover(&cluster, 0).await?.sealed, "the node is sealed");
