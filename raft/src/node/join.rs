@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeMap,
+    error::Error as _,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -12,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use prost::Message;
 use tenure_proto::internal as wire;
-use tonic::Status;
+use tonic::{Code, Status};
 use wire::{join_request::Proof, join_service_client::JoinServiceClient};
 use zeroize::Zeroizing;
 
@@ -302,10 +303,36 @@ pub(super) fn with_join_timeout<T>(message: T) -> tonic::Request<T> {
 }
 
 fn to_join_error(status: Status) -> JoinError {
+    let message = status.message().to_owned();
     match status.code() {
-        tonic::Code::Unavailable | tonic::Code::DeadlineExceeded => {
-            JoinError::Unreachable(status.message().to_owned())
+        // tonic reports a broken connection as UNKNOWN, and its own timeout as CANCELLED. A member
+        // that forwards the request to the leader relays those codes.
+        Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled => {
+            JoinError::Unreachable(message)
         }
-        _ => JoinError::Refused(status.message().to_owned()),
+        // Only an error of the local transport has a source.
+        _ if status.source().is_some() => JoinError::Unreachable(message),
+        _ => JoinError::Refused(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_connection_is_not_a_rejection() {
+        let reset = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
+        let mut protocol_error = Status::internal("h2 protocol error");
+        protocol_error.set_source(Arc::new(reset));
+        for status in [
+            Status::unknown("transport error"),
+            Status::cancelled("Timeout expired"),
+            protocol_error,
+        ] {
+            assert!(matches!(to_join_error(status), JoinError::Unreachable(_)));
+        }
+        let denied = to_join_error(Status::permission_denied("the token has expired"));
+        assert!(matches!(denied, JoinError::Refused(_)));
     }
 }
