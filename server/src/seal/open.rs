@@ -12,7 +12,7 @@ use tenure_core::{
         shamir::{self, Share},
     },
     seal::shared_key,
-    state::{Keyrings, View, read_plain},
+    state::{Keyrings, Store, View, read_plain},
 };
 use tenure_raft::{
     node::{ChallengeSolver, JoinCredential, JoinError, Node, Quorum},
@@ -122,16 +122,17 @@ impl Sealer {
         if verified.is_current {
             return Ok(());
         }
-        self.reverify(verified.combined_key).await
+        self.reverify(verified.root, verified.combined_key).await
     }
 
     /// Verifies the shares' key again once the state is known to be current, because the unapplied
     /// end of the log may contain a rekey. Waits briefly for the result. If no leader appears in
     /// that time, verification continues in the background.
-    async fn reverify(&self, combined_key: RootKey) -> Result<(), Error> {
+    async fn reverify(&self, root: RootKey, combined_key: RootKey) -> Result<(), Error> {
         let (node, keys) = (self.node.clone(), self.keys.clone());
-        let task =
-            tokio::spawn(async move { verify_on_current_state(&node, &keys, &combined_key).await });
+        let task = tokio::spawn(async move {
+            verify_on_current_state(&node, &keys, &root, &combined_key).await
+        });
         *self.reverify_task() = Some(task.abort_handle());
         match timeout(REVERIFY_WAIT, task).await {
             Ok(Ok(false)) => Err(wrong_shares()),
@@ -226,7 +227,12 @@ impl Sealer {
 
 /// Waits for a state that is known to be current. If `combined_key` is not the current unseal or
 /// recovery key, seals the node and returns `false`. Stops waiting if the node is sealed.
-async fn verify_on_current_state(node: &Node, keys: &Keys, combined_key: &RootKey) -> bool {
+async fn verify_on_current_state(
+    node: &Node,
+    keys: &Keys,
+    root: &RootKey,
+    combined_key: &RootKey,
+) -> bool {
     while !keys.is_sealed() {
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let read = node.read(Consistency::Quorum, deadline).await;
@@ -234,7 +240,7 @@ async fn verify_on_current_state(node: &Node, keys: &Keys, combined_key: &RootKe
             sleep(LEADER_POLL_INTERVAL).await;
             continue;
         };
-        match matches_current_key(&StateView(view), keys, combined_key) {
+        match matches_current_key(&StateView(view), keys, root, combined_key) {
             Some(true) => return true,
             Some(false) => {
                 tracing::warn!(
@@ -251,12 +257,45 @@ async fn verify_on_current_state(node: &Node, keys: &Keys, combined_key: &RootKe
 }
 
 /// Returns whether `combined_key` is the key stored in `state`, or `None` if that cannot be read.
-fn matches_current_key(state: &StateView, keys: &Keys, combined_key: &RootKey) -> Option<bool> {
-    // A node seals itself when it fails to load a newer keyring, so missing keys count as a
-    // mismatch.
+fn matches_current_key(
+    state: &dyn Store,
+    keys: &Keys,
+    root: &RootKey,
+    combined_key: &RootKey,
+) -> Option<bool> {
     let Some(keys) = keys.get() else {
-        return Some(false);
+        // A node seals itself when a newer keyring needs another root key. An operator's seal says
+        // nothing about the shares.
+        let sealed = read_plain::<Keyrings>(state, &()).ok()??;
+        let is_replaced = matches!(Keyring::open(root, &sealed), Err(KeyringError::WrongKey));
+        return is_replaced.then_some(false);
     };
     let current = shared_key(&View::new(state, &keys.barrier)).ok()?;
     Some(current == *combined_key)
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_core::{
+        state::Txn,
+        testing::{MemoryStore, TestRandom},
+        types::UnixMillis,
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_sealed_node_rejects_only_a_replaced_key() {
+        let random = &mut TestRandom::new(1);
+        let (old, current) = (RootKey::generate(random), RootKey::generate(random));
+        let keyring = Keyring::generate(UnixMillis::new(0), random);
+        let sealed = keyring.seal(&current, random).unwrap();
+        let (mut store, mut txn) = (MemoryStore::default(), Txn::default());
+        txn.insert_plain::<Keyrings>(&(), &sealed.into()).unwrap();
+        store.commit(txn.into_ops());
+
+        let matches = |key: &RootKey| matches_current_key(&store, &Keys::default(), key, key);
+        assert_eq!(matches(&current), None);
+        assert_eq!(matches(&old), Some(false));
+    }
 }
