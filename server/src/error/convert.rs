@@ -172,7 +172,8 @@ impl From<BarrierError> for Error {
     }
 }
 
-/// Logs the full error chain and returns a generic storage error to the client.
+/// Logs the full error chain and returns a generic storage error to the client, unless a snapshot
+/// replaced the state during the read.
 fn storage_error(error: &dyn std::error::Error) -> Error {
     let mut chain = error.to_string();
     let mut source = error.source();
@@ -183,6 +184,10 @@ fn storage_error(error: &dyn std::error::Error) -> Error {
         }
         chain = format!("{chain}: {cause}");
         source = cause.source();
+    }
+    // Transparent wrappers hide this cause's type, but keep its message.
+    if chain.ends_with(&state::StoreError::Replaced.to_string()) {
+        return ReadError::Replacing.into();
     }
     tracing::error!(error = chain, "failed to read or encrypt a record");
     Error::new(

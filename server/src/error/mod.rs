@@ -271,6 +271,14 @@ mod tests {
     }
 
     #[test]
+    fn a_read_that_a_snapshot_interrupts_is_not_a_storage_failure() {
+        use tenure_core::state::{ReadError, StoreError};
+        let reason = |error| Error::from(ReadError::Store(error)).reason;
+        assert_eq!(reason(StoreError::Replaced), "STATE_REPLACED");
+        assert_eq!(reason(StoreError::Failed("disk error".into())), "STORAGE");
+    }
+
+    #[test]
     fn only_errors_about_a_path_name_it() {
         assert_eq!(message_at("NO_ROUTE", "a/b"), "missing (a/b)");
         assert_eq!(message_at("TOKEN_NOT_FOUND", "a/b"), "missing");
