@@ -81,7 +81,8 @@ test-unit: ## the unit tests only; needs neither Python nor a database
 
 # Building a test as well selects the same features as `make test`, so nothing is compiled twice.
 simulate: ## the simulator, on new seeds for SECONDS (600), JOBS at a time; SEED=n replays one
-	$(CARGO) build --locked --workspace --bin tenure-sim --test seeds
+	$(CARGO) build --locked --workspace --bin tenure-sim --test seeds \
+	  $(if $(filter 0,$(OPTIMIZE)),,--config tests/sim/optimized.toml)
 	"$${CARGO_TARGET_DIR:-target}/debug/tenure-sim" $(if $(SEED),replay $(SEED) --trace $(addprefix --log=,$(LOG)),run \
 	  --seconds $(or $(SECONDS),600) $(addprefix --jobs=,$(JOBS))) $(addprefix --length=,$(LENGTH))
 

@@ -189,6 +189,7 @@ impl Reads {
                 .await
                 .map_err(|_| ReadError::Expired)?
                 .map_err(|_| ReadError::NoLeader)?;
+            pause_point("read woken by apply").await;
         }
         let view = self.state.view().map_err(to_read_error)?;
         let time_ms = self.clock.now_ms().max(point.time_ms).max(view.time_ms());

@@ -28,7 +28,10 @@ use std::{
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use rocksdb::WriteBatch;
-use tenure_platform::blocking::{JobSender, Thread};
+use tenure_platform::{
+    blocking::{JobSender, Thread},
+    pause_point,
+};
 use tokio::sync::oneshot;
 
 use self::{inner::Inner, sync::Job};
@@ -226,6 +229,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .write_opt(batch, &rocks::log_write())
             .map_err(io::Error::other)?;
         self.inner.memory().committed = committed;
+        pause_point("raft saved the commit index").await;
         Ok(())
     }
 
@@ -245,6 +249,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }) {
             job.reject(closed_error);
         }
+        pause_point("raft appended entries").await;
         Ok(())
     }
 

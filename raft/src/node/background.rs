@@ -90,13 +90,12 @@ impl Node {
             if active_term.is_some_and(|term| !leadership.is_leader || term != leadership.term) {
                 self.deactivate();
             }
-            pause_point("leadership change seen").await;
-            self.shared.leadership.send_if_modified(|known| {
-                let changed = *known != leadership;
-                *known = leadership;
-                changed
-            });
-            pause_point("leadership published").await;
+            // Only this task writes the value.
+            if *self.shared.leadership.borrow() != leadership {
+                pause_point("leadership change seen").await;
+                self.shared.leadership.send_replace(leadership);
+                pause_point("leadership published").await;
+            }
             if metrics.changed().await.is_err() {
                 // During shutdown, Raft may stop before this task does.
                 if !self.shared.stop.is_cancelled() {

@@ -8,6 +8,7 @@ use tenure_core::{
     state::{Store, View, ViewReadSet},
 };
 use tenure_edge::listen::Applied;
+use tenure_platform::pause_point;
 use tenure_raft::batch::SubmitError;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -113,6 +114,7 @@ impl Manager {
                         self.reporter.clear_deferred();
                     }
                     self.shared.deps.wakeup.wait(idle.until, idle.timeout).await;
+                    pause_point("expiration manager woken").await;
                 }
                 Err(error) => {
                     tracing::debug!(reason = error.reason, "cleanup step failed; retrying");

@@ -114,7 +114,9 @@ impl<'a> Submitter<'a> {
         }
         self.writer = self.state.node.writer();
         let uncommitted = self.writer.as_ref().and_then(Writer::uncommitted);
-        pause_point("uncommitted rows taken").await;
+        if self.turn.is_none() {
+            pause_point("uncommitted rows taken").await;
+        }
         let mut pinned = self.state.pin_local(self.deadline).await?;
         if let Some(uncommitted) = uncommitted {
             pinned.state = StateView(pinned.state.0.with(uncommitted));
@@ -144,6 +146,7 @@ impl<'a> Submitter<'a> {
         };
         reached("plan on uncommitted rows discarded");
         self.wait_until_applied(revision).await;
+        pause_point("discarded plan woken by apply").await;
         true
     }
 
@@ -175,8 +178,8 @@ impl<'a> Submitter<'a> {
         let writer = self.writer.as_ref().ok_or(SubmitError::NotActive)?;
         let conflict = match writer.sequence(txn, basis, visibility, self.deadline).await {
             Ok(sequenced) => {
-                pause_point("transaction sequenced").await;
                 self.turn = None;
+                pause_point("transaction sequenced").await;
                 return sequenced.committed().await;
             }
             Err(Rejection::Conflict(conflict)) => conflict,

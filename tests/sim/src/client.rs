@@ -1,7 +1,7 @@
 //! The clients' gRPC calls. Unlike the SDK, a call makes one attempt at one node, so that the model
 //! learns the outcome of every attempt.
 
-use std::{cell::RefCell, error::Error as _, io, marker::PhantomData, time::Duration};
+use std::{io, marker::PhantomData, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream, stream::BoxStream};
@@ -14,10 +14,10 @@ use tokio::{
     sync::Mutex,
     time::{sleep, timeout},
 };
-use tonic::{Code, ConnectError, Request, Status, Streaming, body::Body, client::Grpc};
-use tonic_types::StatusExt as _;
+use tonic::{ConnectError, Request, Status, Streaming, body::Body, client::Grpc};
 
 use crate::{
+    failure::{Failure, Target},
     machine::{self, API_PORT},
     model::{Effect, Span},
     world::{random, world},
@@ -27,14 +27,6 @@ use crate::{
 pub const DEADLINE: Duration = Duration::from_secs(4);
 /// How long a call waits for the server's response after an announced deadline.
 const GRACE: Duration = Duration::from_millis(200);
-
-/// A failed call.
-#[derive(Debug)]
-pub struct Failure {
-    /// The server's reason, or one that starts with a lowercase letter if there is none.
-    pub reason: String,
-    pub effect: Effect,
-}
 
 /// The outcome of one attempt.
 pub struct Reply<T> {
@@ -57,14 +49,23 @@ impl<T> Reply<T> {
 /// itself, and hide what the server reports at that deadline.
 pub struct Client {
     connections: Vec<Mutex<Option<SendRequest<Body>>>>,
-    root_token: RefCell<String>,
+    /// The flow-control window of each stream, unless it is the default.
+    stream_window_bytes: Option<u32>,
 }
 
 impl Client {
     pub fn new() -> Self {
         Self {
             connections: (0..world().plan.nodes).map(|_| Mutex::default()).collect(),
-            root_token: RefCell::default(),
+            stream_window_bytes: None,
+        }
+    }
+
+    /// Creates a client that buffers only this much of each stream.
+    pub fn with_stream_window(bytes: u32) -> Self {
+        Self {
+            stream_window_bytes: Some(bytes),
+            ..Self::new()
         }
     }
 
@@ -75,18 +76,16 @@ impl Client {
         }
         let address = format!("{}:{API_PORT}", machine::address(node));
         let tcp = world().network.connect(world().clients(), &address).await?;
-        let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(tcp.stream));
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        builder.initial_stream_window_size(self.stream_window_bytes);
+        let handshake = builder.handshake(TokioIo::new(tcp.stream));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         tokio::spawn(connection);
         Ok(current.insert(sender).clone())
     }
 
     pub fn root(&self) -> String {
-        self.root_token.borrow().clone()
-    }
-
-    pub fn set_root(&self, token: String) {
-        self.root_token.replace(token);
+        world().root_token.borrow().clone()
     }
 
     /// Calls any node.
@@ -150,12 +149,15 @@ impl Client {
             deadline: None,
         };
         let opened = timeout(DEADLINE, self.start(call, requests)).await;
-        let opened = opened.map_or_else(|_| Err(gave_up()), |opened| opened.map_err(failure(node)));
+        let opened = match opened {
+            Ok(opened) => opened.map_err(|status| call.target().failure(&status)),
+            Err(_) => Err(Failure::gave_up()),
+        };
         let outcome = opened
             .as_ref()
             .map_or_else(|failure| &*failure.reason, |_| "opened");
         world().trace(format_args!("{call}: {outcome}"));
-        opened.map(|stream| Messages(call.node, stream, PhantomData))
+        opened.map(|stream| Messages(call.target(), stream, PhantomData))
     }
 
     async fn unary(
@@ -172,8 +174,8 @@ impl Client {
             message.ok_or_else(|| Status::unknown("the response has no message"))
         });
         let result = match response.await {
-            Ok(response) => response.map_err(failure(call.node)),
-            Err(_) => Err(gave_up()),
+            Ok(response) => response.map_err(|status| call.target().failure(&status)),
+            Err(_) => Err(Failure::gave_up()),
         };
         let span = Span::new(start, world.now());
         match &result {
@@ -222,28 +224,38 @@ struct Call<'a> {
     deadline: Option<Duration>,
 }
 
+impl Call<'_> {
+    fn target(self) -> Target {
+        Target {
+            node: self.node,
+            method: self.method.rsplit('/').next().unwrap_or_default(),
+            is_restricted: !self.token.is_empty() && self.token != *world().root_token.borrow(),
+        }
+    }
+}
+
 impl std::fmt::Display for Call<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let method = self.method.rsplit('/').next().unwrap_or_default();
-        let token = abbreviate(self.token);
+        let (method, token) = (self.target().method, abbreviate(self.token));
         write!(f, "{} {method} as {token}", machine::name(self.node))
     }
 }
 
 /// The responses of a stream.
-pub struct Messages<M>(usize, Streaming<Bytes>, PhantomData<M>);
+pub struct Messages<M>(Target, Streaming<Bytes>, PhantomData<M>);
 
 impl<M: Message + Default> Messages<M> {
     /// Waits for the next message. The end of the stream is a failure with the reason `closed`.
     pub async fn next(&mut self, limit: Duration) -> Result<M, Failure> {
         let message = timeout(limit, self.1.message()).await;
-        let message = message.map_err(|_| gave_up())?.map_err(failure(self.0));
+        let message = message.map_err(|_| Failure::gave_up())?;
+        let message = message.map_err(|status| self.0.failure(&status));
         let message = message.inspect_err(|failure| {
-            let node = machine::name(self.0);
+            let node = machine::name(self.0.node);
             world().count("stream closed", &failure.reason);
             world().trace(format_args!("{node} closed a stream: {}", failure.reason));
         })?;
-        let message = message.ok_or_else(|| without_reason("closed", Effect::Unknown))?;
+        let message = message.ok_or_else(|| Failure::local("closed", Effect::Unknown))?;
         world().trace_bytes(&message.len().to_le_bytes());
         Ok(decode(message))
     }
@@ -262,43 +274,4 @@ pub fn encode<R: Message>(requests: impl IntoIterator<Item = R>) -> BoxStream<'s
 
 fn decode<M: Message + Default>(bytes: Bytes) -> M {
     M::decode(bytes).unwrap_or_else(|error| world().fail(format_args!("bad response: {error}")))
-}
-
-fn without_reason(reason: &str, effect: Effect) -> Failure {
-    let reason = reason.to_owned();
-    Failure { reason, effect }
-}
-
-fn gave_up() -> Failure {
-    without_reason("gave up", Effect::Unknown)
-}
-
-/// Classifies an error from `node`. Ends the run if no valid request should ever get it.
-fn failure(node: usize) -> impl Fn(Status) -> Failure {
-    move |status| {
-        let Some(info) = status.get_details_error_info() else {
-            let mut causes = std::iter::successors(status.source(), |error| (*error).source());
-            return match causes.any(|error| error.is::<ConnectError>()) {
-                true => without_reason("connection refused", Effect::NotApplied),
-                false => without_reason("connection lost", Effect::Unknown),
-            };
-        };
-        let is_bug = matches!(
-            status.code(),
-            Code::Internal | Code::DataLoss | Code::InvalidArgument | Code::Unimplemented
-        );
-        if is_bug || info.reason == "STORAGE" {
-            let (node, message) = (machine::name(node), status.message());
-            world().fail(format_args!("{node} returned {}: {message}", info.reason));
-        }
-        if matches!(&*info.reason, "SEALED" | "NOT_INITIALIZED") {
-            world().machines[node].may_be_sealed.set(true);
-        }
-        let effect = match info.metadata.get("applied").map(String::as_str) {
-            Some("no") => Effect::NotApplied,
-            _ => Effect::Unknown,
-        };
-        let reason = info.reason;
-        Failure { reason, effect }
-    }
 }

@@ -4,7 +4,7 @@
 use std::{cell::RefCell, collections::BTreeSet, rc::Rc, time::Duration};
 
 use futures_util::FutureExt as _;
-use tenure_proto::v1;
+use tenure_proto::{Rpc, v1};
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -33,6 +33,8 @@ pub enum Fault {
     Restart,
     Pause,
     Suspend,
+    /// A node is short of CPU time, so its tasks wait at the pause points.
+    CpuStarvation,
     /// A node reaches no other node. Clients still reach it.
     Isolate,
     /// Random links between nodes fail.
@@ -41,6 +43,8 @@ pub enum Fault {
     OneWayStall,
     /// A node's responses stall, and then its connections are reset.
     LostResponses,
+    /// Single connections to a node break, again and again.
+    ConnectionResets,
     Delay,
     NarrowLinks,
     SlowDisk,
@@ -63,6 +67,8 @@ pub enum Fault {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
     Process,
+    Cpu,
+    Connections,
     Disk,
     Clock,
     /// Claimed on node 0 for the whole cluster, which survives the loss of one disk at a time.
@@ -93,6 +99,9 @@ impl Fault {
         Self::ReplaceMember,
         Self::LoseDisk,
         Self::Flood,
+        // Runs with a degraded standby have these two, so the fixed seeds can end before them.
+        Self::CpuStarvation,
+        Self::ConnectionResets,
     ];
 
     /// The faults that can disable a node for as long as they last.
@@ -126,6 +135,8 @@ impl Fault {
             Self::PowerLossEverywhere => everywhere(Part::Process),
             Self::SlowDisk | Self::HungDisk => vec![(node, Part::Disk)],
             Self::SlowDisksEverywhere | Self::Flood => everywhere(Part::Disk),
+            Self::CpuStarvation => vec![(node, Part::Cpu)],
+            Self::ConnectionResets => vec![(node, Part::Connections)],
             Self::ClockDrift => vec![(node, Part::Clock)],
             _ => Vec::new(),
         }
@@ -181,6 +192,25 @@ impl Injector {
             true => world().last_active.get(),
             false => world().any_node(),
         };
+        self.start_at(node, fault, duration, heal)
+    }
+
+    /// Makes a standby fall behind and catch up in bursts, for `duration`.
+    pub fn degrade_standby(&self, duration: Duration, heal: &CancellationToken) {
+        let nodes = world().plan.nodes;
+        let node = (world().last_active.get() + 1 + random().index(nodes - 1)) % nodes;
+        for fault in [Fault::CpuStarvation, Fault::ConnectionResets] {
+            self.start_at(node, fault, duration, heal);
+        }
+    }
+
+    fn start_at(
+        &self,
+        node: usize,
+        fault: Fault,
+        duration: Duration,
+        heal: &CancellationToken,
+    ) -> Option<usize> {
         let parts = fault.parts(node);
         if parts
             .iter()
@@ -191,10 +221,11 @@ impl Injector {
         self.claimed.borrow_mut().extend(&parts);
         let (injector, heal) = (self.clone(), heal.clone());
         self.tasks.spawn_local(async move {
-            world().count("fault", &format!("{fault:?}"));
             world().trace(format_args!("FAULT {fault:?} at n{node} starts"));
             let wait = heal.run_until_cancelled(sleep(duration)).map(drop);
-            injector.inject(fault, node, wait).await;
+            if injector.inject(fault, node, wait).await {
+                world().count("fault", &format!("{fault:?}"));
+            }
             world().trace(format_args!("FAULT {fault:?} at n{node} ends"));
             injector.release(&parts);
         });
@@ -212,7 +243,8 @@ impl Injector {
         (self.claimed.borrow_mut()).retain(|part| !parts.contains(part));
     }
 
-    async fn inject(&self, fault: Fault, node: usize, wait: impl Future<Output = ()>) {
+    /// Returns false if the fault needs a call, and that failed.
+    async fn inject(&self, fault: Fault, node: usize, wait: impl Future<Output = ()>) -> bool {
         let (world, client) = (world(), self.client);
         let (machine, nodes) = (&world.machines[node], Vec::from_iter(0..world.plan.nodes));
         let with_all = |others: usize| {
@@ -241,6 +273,12 @@ impl Injector {
                 wait.await;
                 machine.scheduling.set(Scheduling::Running);
             }
+            Fault::CpuStarvation => {
+                let ms_max = random().pick(&[100, 150, 250]);
+                machine.starvation_ms_max.set(Some(ms_max));
+                wait.await;
+                machine.starvation_ms_max.set(None);
+            }
             Fault::Isolate => partition(&peers, wait).await,
             Fault::Partition => {
                 let pairs = nodes.iter().flat_map(|&a| (0..a).map(move |b| (a, b)));
@@ -250,6 +288,15 @@ impl Injector {
             Fault::OneWayStall if random().chance(50) => stall(&peers, wait).await,
             Fault::OneWayStall => stall(&reversed(&peers), wait).await,
             Fault::LostResponses => lose_responses(&peers_and_clients).await,
+            Fault::ConnectionResets => {
+                let set = |percent| {
+                    let link = |&(to, from)| world.network.link(from, to);
+                    (peers.iter().map(link)).for_each(|link| link.resets_percent.set(percent));
+                };
+                set(random().pick(&[20, 30, 40]));
+                wait.await;
+                set(0);
+            }
             Fault::Delay => {
                 let set = |latency| {
                     let action = |&(one, other)| Action::SetLatency(one, other, latency);
@@ -285,11 +332,11 @@ impl Injector {
                 wait.await;
                 offset.set(0);
             }
-            Fault::StepDown => drop(client.send(&client.root(), &v1::StepDownRequest {}).await),
+            Fault::StepDown => return try_call(client, node, &v1::StepDownRequest {}).await,
             Fault::Seal => {
-                let root = client.root();
-                client.send_to(node, &root, &v1::SealRequest {}).await;
+                let has_sealed = try_call(client, node, &v1::SealRequest {}).await;
                 machine.may_be_sealed.set(true);
+                return has_sealed;
             }
             Fault::ReplaceMember | Fault::LoseDisk => {
                 if fault == Fault::ReplaceMember {
@@ -304,7 +351,24 @@ impl Injector {
             }
             Fault::Flood => with_disks(&nodes, Disk::Slow(250), workloads::flood(client)).await,
         }
+        true
     }
+}
+
+/// Calls a node as root, a few times if necessary. Returns whether a call succeeded.
+async fn try_call(client: &Client, node: usize, request: &impl Rpc) -> bool {
+    for _ in 0..3 {
+        if client
+            .send_to(node, &client.root(), request)
+            .await
+            .result
+            .is_ok()
+        {
+            return true;
+        }
+        sleep(random().millis(0..=500)).await;
+    }
+    false
 }
 
 fn slow_disk() -> Disk {
@@ -316,7 +380,13 @@ fn reversed(links: &[(usize, usize)]) -> Vec<(usize, usize)> {
 }
 
 async fn while_down(nodes: &[usize], wait: impl Future<Output = ()>) {
-    (nodes.iter()).for_each(|node| world().request(Action::Kill(*node)));
+    let machines = &world().machines;
+    for node in nodes {
+        world().request(Action::Kill(*node));
+        machines[*node].has_restarted.set(true);
+    }
+    let restarted = machines.iter().filter(|one| one.has_restarted.get());
+    model().lifetimes.has_majority_restarted = restarted.count() > world().plan.nodes / 2;
     sleep(SETTLE_TIME).await;
     wait.await;
     (nodes.iter()).for_each(|node| world().request(Action::Start(*node)));

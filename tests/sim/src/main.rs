@@ -11,6 +11,7 @@
 #![allow(clippy::disallowed_methods, reason = "its processes open no sockets")]
 
 mod client;
+mod failure;
 mod faults;
 mod libc_overrides;
 mod logs;

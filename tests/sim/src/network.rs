@@ -26,6 +26,10 @@ use crate::{
 
 const SOCKET_BUFFER_BYTES: usize = 256 << 10;
 const SEGMENT_BYTES: usize = 16 << 10;
+/// A link that resets connections spares their first segments, or few would ever be established.
+const HANDSHAKE_SEGMENTS: u64 = 5;
+/// It also spares small segments, as a wrong MTU does, so heartbeats pass while log entries are lost.
+const SMALL_SEGMENT_BYTES: usize = 200;
 
 /// A process's request to its machine.
 enum Syscall {
@@ -42,6 +46,8 @@ pub struct Link {
     pub bytes_per_second: Cell<Option<u32>>,
     /// Resets the open connections, if it is notified in both directions.
     pub reset: Notify,
+    /// The share of large segments that are lost together with their connection.
+    pub resets_percent: Cell<u64>,
     /// When it will have sent the data that is queued.
     busy_until: Cell<Duration>,
     /// The number of partitions that include it. Only counted from the lower to the higher index.
@@ -165,9 +171,16 @@ async fn copy_both_ways(
     let (mut received, mut sent) = tcp.into_split();
     let outbound = async {
         let mut segment = vec![0; SEGMENT_BYTES];
+        let mut segments = 0;
         loop {
             let length = written.read(&mut segment).await?;
             wait_for_link(from, to, length).await;
+            segments += 1;
+            let resets_percent = world().network.link(from, to).resets_percent.get();
+            let is_at_risk = segments > HANDSHAKE_SEGMENTS && length > SMALL_SEGMENT_BYTES;
+            if is_at_risk && random().chance(resets_percent) {
+                return Err(io::ErrorKind::ConnectionReset.into());
+            }
             match length {
                 0 => return sent.shutdown().await,
                 _ => sent.write_all(&segment[..length]).await?,

@@ -29,7 +29,7 @@ pub async fn start_cluster(client: &'static Client) {
             break keys;
         }
     };
-    client.set_root(keys.root_token);
+    world().root_token.replace(keys.root_token);
     let unseal = v1::UnsealRequest {
         share: keys.shares.concat(),
         ..Default::default()

@@ -22,6 +22,10 @@ pub struct Plan {
     pub stalls_per_thousand: u64,
     /// The share of the pause points that are enabled.
     pub pause_points_percent: u64,
+    /// The longest time that a task takes to run after another one has woken it.
+    pub wakeup_ms_max: u64,
+    /// Whether one standby is degraded throughout the faults.
+    pub has_degraded_standby: bool,
     /// How long faults are injected.
     pub length: Duration,
     /// The longest time between the start of two faults.
@@ -57,7 +61,7 @@ impl Plan {
             true => (random.between(4_000..=24_000), random.between(1..=5)),
             false => (64 << 20, 10_000),
         };
-        Self {
+        let plan = Self {
             nodes: if seed % 5 == 4 { 5 } else { 3 },
             tick: Duration::from_millis(random.pick(&[2, 5, 5, 5, 5, 10])),
             heartbeat_ms: random.pick(&[50, 100, 200, 200, 200, 200]),
@@ -67,11 +71,30 @@ impl Plan {
             disk_ms_max: random.pick(&[0, 5, 20, 40]),
             stalls_per_thousand: random.pick(&[0, 0, 5, 20]),
             pause_points_percent: random.pick(&[0, 20, 40, 40, 70]),
+            wakeup_ms_max: random.pick(&[0, 0, 0, 100, 300]),
+            has_degraded_standby: false,
             length,
             fault_gap_ms_max: random.pick(&[1_000, 2_500, 6_000]),
             faults,
             workloads,
             restores,
+        };
+        match random.chance(30) {
+            true => plan.with_degraded_standby(),
+            false => plan,
+        }
+    }
+
+    /// A standby falls behind only if the other nodes are fast and mostly healthy.
+    fn with_degraded_standby(self) -> Self {
+        Self {
+            has_degraded_standby: true,
+            latency_max: Duration::from_millis(1),
+            disk_ms_max: 5,
+            pause_points_percent: 0,
+            wakeup_ms_max: 150,
+            fault_gap_ms_max: 6_000,
+            ..self
         }
     }
 }

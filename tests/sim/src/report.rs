@@ -4,6 +4,29 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use crate::faults::Fault;
 
+/// The faults that are not a [`Fault`].
+const OTHER_FAULTS: &[&str] = &["Restore", "connection stalls", "slow stream reader"];
+/// The rare paths of the server and the clients.
+const PATHS: &[&str] = &[
+    "abandoned transaction dropped",
+    "graceful shutdown completed",
+    "log purged",
+    "log truncated",
+    "majority served beside a disabled node",
+    "plan on uncommitted rows discarded",
+    "proposed entry failed",
+    "read waits for apply",
+    "request repeated with its request ID",
+    "request waits until an expiry is final",
+    "restore applied",
+    "several entries applied in one write",
+    "snapshot built",
+    "snapshot installed",
+    "transaction conflicted",
+    "transaction sequenced after an expiry that it depends on",
+    "write waits for the backlog",
+];
+
 /// The result of one seed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Summary {
@@ -59,9 +82,11 @@ pub struct Report {
 }
 
 impl Report {
-    /// Creates a report that lists every kind of fault, even if it is never injected.
+    /// Creates a report that lists every fault and rare path, even if it is never reached.
     pub fn new() -> Self {
-        let names = Fault::ALL.iter().map(|fault| format!("fault: {fault:?}"));
+        let names = (Fault::ALL.iter().map(|fault| format!("fault: {fault:?}")))
+            .chain(OTHER_FAULTS.iter().map(|name| format!("fault: {name}")))
+            .chain(PATHS.iter().map(|name| format!("path: {name}")));
         Self {
             counts: names.map(|name| (name, (0, 0))).collect(),
             ..Self::default()

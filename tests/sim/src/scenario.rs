@@ -31,6 +31,9 @@ pub async fn run() {
         .then(|| restore::save_during(client, plan.length));
 
     let (injector, heal) = (Injector::new(client), CancellationToken::new());
+    if plan.has_degraded_standby {
+        injector.degrade_standby(plan.length, &heal);
+    }
     injector.inject_for(plan.length, &plan.faults, &heal).await;
     repair(client, &injector, &heal).await;
 
@@ -40,6 +43,14 @@ pub async fn run() {
         }
     })
     .await;
+    for workload in &plan.workloads {
+        step(&format!("complete a round of {workload:?}"), async {
+            while workload.rounds() == 0 {
+                sleep(Duration::from_millis(100)).await;
+            }
+        })
+        .await;
+    }
     step("finish the workloads", load.finish()).await;
     check_model();
 

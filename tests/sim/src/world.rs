@@ -59,6 +59,7 @@ pub struct World {
     pub last_active: Cell<usize>,
     /// Whether the faults have ended. Long pauses end with them, or a node might never catch up.
     pub is_repairing: Cell<bool>,
+    pub root_token: RefCell<String>,
     /// The true time since the start.
     pub elapsed: Cell<Duration>,
     /// Actions for the main loop to take between two steps.
@@ -82,6 +83,7 @@ impl World {
             running: Cell::new(plan.nodes),
             last_active: Cell::default(),
             is_repairing: Cell::default(),
+            root_token: RefCell::default(),
             elapsed: Cell::default(),
             actions: RefCell::default(),
             model: RefCell::default(),

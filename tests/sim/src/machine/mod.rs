@@ -58,8 +58,11 @@ pub struct Machine {
     pub clock: Clock,
     pub disk: watch::Sender<Disk>,
     pub scheduling: Cell<Scheduling>,
+    /// While it is short of CPU time, the longest that a task waits at a pause point.
+    pub starvation_ms_max: Cell<Option<u64>>,
     /// Whether its process exists.
     pub is_up: Cell<bool>,
+    pub has_restarted: Cell<bool>,
     /// Whether the operator has reason to unseal it.
     pub may_be_sealed: Cell<bool>,
 }
@@ -71,7 +74,9 @@ impl Machine {
             clock: Clock::default(),
             disk: watch::Sender::new(Disk::Healthy),
             scheduling: Cell::new(Scheduling::Running),
+            starvation_ms_max: Cell::new(None),
             is_up: Cell::new(false),
+            has_restarted: Cell::new(false),
             may_be_sealed: Cell::new(false),
         }
     }

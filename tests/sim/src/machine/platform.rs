@@ -20,12 +20,18 @@ use crate::{
 
 /// The pause point that a node passes when it becomes active.
 const ACTIVATED: &str = "node activated";
+/// The pause points that follow a wait for another task have this word in their name.
+const WOKEN: &str = "woken";
 /// The longest pause once the faults have ended.
 const HEALTHY_PAUSE_MS_MAX: u64 = 2;
+/// The names of the pause points in Raft's main loop start with this. It handles one message per
+/// pause, so a node that always paused there would take no part in the cluster.
+const RAFT_LOOP: &str = "raft ";
 /// Code that reads the clock this often while no time passes is in a busy loop.
 const CLOCK_READS_MAX: u32 = 20_000;
 
 /// How a pause point behaves on one node, for a whole run. Nodes differ, so that one can fall behind.
+#[derive(Clone, Copy)]
 struct PausePoint {
     /// How often it suspends a task.
     percent: u64,
@@ -33,7 +39,16 @@ struct PausePoint {
 }
 
 impl PausePoint {
-    fn new(random: &Random) -> Self {
+    fn always(ms_max: u64) -> Self {
+        let percent = 100;
+        Self { percent, ms_max }
+    }
+
+    fn new(name: &str, random: &Random) -> Self {
+        let ms_max = world().plan.wakeup_ms_max;
+        if name.contains(WOKEN) && ms_max > 0 {
+            return Self::always(ms_max);
+        }
         let percent = match random.chance(world().plan.pause_points_percent) {
             true => random.pick(&[10, 50, 100, 100]),
             false => 0,
@@ -119,7 +134,11 @@ impl Simulation for Platform {
         }
         let mut points = self.pause_points.borrow_mut();
         let point = points.entry((world.running.get(), name));
-        let point = point.or_insert_with(|| PausePoint::new(random));
+        let point = *point.or_insert_with(|| PausePoint::new(name, random));
+        let point = match machine().starvation_ms_max.get() {
+            Some(ms_max) if !name.starts_with(RAFT_LOOP) => PausePoint::always(ms_max),
+            _ => point,
+        };
         if !random.chance(point.percent) {
             return None;
         }
@@ -128,7 +147,12 @@ impl Simulation for Platform {
             true => point.ms_max.min(HEALTHY_PAUSE_MS_MAX),
             false => point.ms_max,
         };
-        Some(Box::pin(suspend_for(random.millis(0..=ms_max))))
+        let delay = random.millis(0..=ms_max);
+        if world.options.trace && world.options.log.is_some() {
+            let node = super::name(world.running.get());
+            world.print(&format!("{node} pauses for {delay:?}: {name}"));
+        }
+        Some(Box::pin(suspend_for(delay)))
     }
 
     fn reached(&self, name: &'static str) {

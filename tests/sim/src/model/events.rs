@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Effect, Violation};
+use super::{Effect, Moment, Violation};
 
 /// What happened to a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +30,8 @@ struct Log {
 }
 
 struct Lease {
+    /// The start of the first attempt to get it.
+    requested: Moment,
     /// The strongest outcome of any attempt to get it.
     grant: Effect,
     renewals: Vec<Effect>,
@@ -43,13 +45,26 @@ pub struct Events {
 }
 
 impl Events {
-    /// Records an attempt to get the lease at `path`. All attempts have the same request ID.
-    pub fn requested(&mut self, path: &str, effect: Effect) {
-        let lease = self.leases.entry(path.to_owned()).or_insert(Lease {
-            grant: effect,
+    /// Records that a client starts to request the lease at `path`.
+    pub fn requested(&mut self, path: &str, now: Moment) {
+        let lease = Lease {
+            requested: now,
+            grant: Effect::NotApplied,
             renewals: Vec::new(),
-        });
-        lease.grant = lease.grant.max(effect);
+        };
+        self.leases.insert(path.to_owned(), lease);
+    }
+
+    /// Returns a moment before the grant of the lease at `path`.
+    pub fn requested_at(&self, path: &str) -> Option<Moment> {
+        self.leases.get(path).map(|lease| lease.requested)
+    }
+
+    /// Records an attempt to get the lease at `path`. All attempts have the same request ID.
+    pub fn attempted(&mut self, path: &str, effect: Effect) {
+        if let Some(lease) = self.leases.get_mut(path) {
+            lease.grant = lease.grant.max(effect);
+        }
     }
 
     pub fn renewed(&mut self, path: &str, effect: Effect) {
@@ -149,7 +164,8 @@ mod tests {
 
     fn is_valid(grant: Effect, logs: &[&[EventKind]]) -> bool {
         let mut model = Events::default();
-        model.requested("a", grant);
+        model.requested("a", Moment::default());
+        model.attempted("a", grant);
         model.renewed("a", Effect::Unknown);
         for (watcher, kinds) in logs.iter().enumerate() {
             let events = (1..).zip(*kinds).map(|(at, kind)| event(at, *kind));

@@ -30,8 +30,10 @@ struct Lifetime {
 #[derive(Default)]
 pub struct Lifetimes {
     subjects: Vec<Lifetime>,
-    /// Whether a wall clock was set back. After a full outage, that may extend TTLs.
     pub was_clock_set_back: bool,
+    /// Whether a majority of the nodes has restarted. Only then can a leader resume cluster time from
+    /// the wall clocks, so that one that was set back extends TTLs.
+    pub has_majority_restarted: bool,
 }
 
 impl Lifetimes {
@@ -88,6 +90,7 @@ impl Lifetimes {
     }
 
     pub fn check(&self) -> Result<(), Violation> {
+        let may_expire_late = self.was_clock_set_back && self.has_majority_restarted;
         for (index, lifetime) in self.subjects.iter().enumerate() {
             let (lineage, name) = (|| self.lineage(Subject(index)), &lifetime.name);
             for &valid in &lifetime.valid {
@@ -98,7 +101,7 @@ impl Lifetimes {
                             "{name} was valid in {valid}, after {other} was invalid in {invalid}"
                         ));
                     }
-                    if !self.was_clock_set_back && valid.start.ms > other.latest_expiry_ms() {
+                    if !may_expire_late && valid.start.ms > other.latest_expiry_ms() {
                         let other = &other.name;
                         return Err(format!(
                             "{name} was valid in {valid}, after {other} expired"
@@ -179,6 +182,17 @@ mod tests {
             after(Effect::Unknown, true) + &after(Effect::Unknown, false),
             ""
         );
+    }
+
+    #[test]
+    fn a_clock_that_was_set_back_excuses_a_late_expiry_only_with_an_outage() {
+        for had_outage in [false, true] {
+            let problem = check(|model, parent, _| {
+                (model.was_clock_set_back, model.has_majority_restarted) = (true, had_outage);
+                model.saw(parent, Span::ms(12_000, 12_000), true);
+            });
+            assert_eq!(problem.is_empty(), had_outage);
+        }
     }
 
     #[test]

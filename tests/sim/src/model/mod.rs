@@ -4,6 +4,7 @@
 //! A call takes effect at some instant of its [`Span`]. If its outcome is unknown, it may take effect
 //! at any later time instead, or never. A call that failed as "not applied" must have no effect.
 
+mod creations;
 mod events;
 mod lifetimes;
 mod quota;
@@ -12,6 +13,7 @@ mod sequences;
 use std::fmt;
 
 pub use self::{
+    creations::Creations,
     events::{Event, EventKind, Events},
     lifetimes::{Lifetimes, Subject},
     quota::Quota,
@@ -78,6 +80,7 @@ pub enum Effect {
 pub struct Model {
     pub sequences: Sequences,
     pub lifetimes: Lifetimes,
+    pub creations: Creations,
     pub quota: Quota,
     pub events: Events,
 }

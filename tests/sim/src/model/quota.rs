@@ -20,7 +20,7 @@ struct Slot {
 pub struct Quota {
     pub limit: usize,
     slots: BTreeMap<u64, Slot>,
-    rejections: Vec<Span>,
+    rejections: Vec<(u64, Span)>,
 }
 
 impl Quota {
@@ -40,8 +40,8 @@ impl Quota {
         }
     }
 
-    pub fn rejected(&mut self, span: Span) {
-        self.rejections.push(span);
+    pub fn rejected(&mut self, lease: u64, span: Span) {
+        self.rejections.push((lease, span));
     }
 
     /// Records an attempt to revoke a lease.
@@ -57,6 +57,27 @@ impl Quota {
         }
     }
 
+    /// Checks the numbers of the existing leases. No call may be in progress.
+    pub fn check_list(&self, leases: &[u64]) -> Result<(), Violation> {
+        for lease in self.slots.keys().chain(leases) {
+            let possible = match self.slots.get(lease) {
+                Some(slot) if slot.granted.is_some() && slot.releasing.is_none() => 1..=1,
+                Some(slot) if slot.released.is_none() => 0..=1,
+                _ => 0..=0,
+            };
+            let count = leases.iter().filter(|one| *one == lease).count();
+            if !possible.contains(&count) {
+                return Err(format!(
+                    "lease {lease} of the quota is listed {count} times instead of {possible:?}"
+                ));
+            }
+        }
+        match leases.len() > self.limit {
+            true => Err(format!("a quota of {} has {leases:?}", self.limit)),
+            false => Ok(()),
+        }
+    }
+
     pub fn check(&self) -> Result<(), Violation> {
         let (slots, limit) = (|| self.slots.values(), self.limit);
         for now in slots().filter_map(|slot| slot.granted) {
@@ -69,11 +90,13 @@ impl Quota {
                 return Err(format!("a quota of {limit} had {held} leases at {ms} ms"));
             }
         }
-        for span in &self.rejections {
+        for (lease, span) in &self.rejections {
+            // If an earlier attempt had got this lease, the repetition would have returned it.
+            let others = self.slots.iter().filter(|(other, _)| *other != lease);
             let may_be_held = |slot: &&Slot| {
                 slot.requested < span.end && slot.released.is_none_or(|at| at > span.start)
             };
-            let held = slots().filter(may_be_held).count();
+            let held = others.map(|(_, slot)| slot).filter(may_be_held).count();
             if held < limit {
                 return Err(format!(
                     "a quota of {limit} was full with {held} leases in {span}"
@@ -108,11 +131,22 @@ mod tests {
     }
 
     #[test]
+    fn the_list_has_exactly_the_leases_that_are_held() {
+        let mut quota = with_one_lease();
+        assert_eq!(quota.check_list(&[1]), Ok(()));
+        for leases in [&[][..], &[1, 1], &[1, 2]] {
+            assert!(quota.check_list(leases).is_err());
+        }
+        quota.released(1, Span::ms(3, 4), Effect::Applied);
+        assert!(quota.check_list(&[1]).is_err());
+    }
+
+    #[test]
     fn a_rejection_needs_a_full_quota() {
         for (effect, is_valid) in [(Effect::Applied, false), (Effect::Unknown, true)] {
             let mut quota = with_one_lease();
             quota.released(1, Span::ms(3, 4), effect);
-            quota.rejected(Span::ms(5, 6));
+            quota.rejected(2, Span::ms(5, 6));
             assert_eq!(quota.check().is_ok(), is_valid);
         }
     }

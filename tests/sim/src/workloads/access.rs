@@ -1,10 +1,13 @@
 //! Access to a secret that a policy or a group membership grants, and then withdraws. Each round has
 //! its own names, so that a delayed request cannot affect a later one.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use tenure_proto::{Rpc, v1};
+use tokio::time::sleep;
 
-use super::{Load, kv, policy_request};
+use super::{Load, Workload, kv, policy_request};
 use crate::{
     model::{Effect, Span, Subject},
     world::{model, random, world},
@@ -29,9 +32,7 @@ pub async fn start(load: &'static Load) {
         client.insist(&secret),
         client.insist(&policy)
     );
-    load.every(300..=1_500, move || async move {
-        grant_and_withdraw(load).await;
-    });
+    load.every(Workload::Access, 300..=1_500, grant_and_withdraw);
 }
 
 fn read_policy(name: &str, path: &str) -> v1::WritePolicyRequest {
@@ -60,12 +61,15 @@ async fn grant_and_withdraw(load: &Load) -> Option<()> {
         entity_alias: name.clone(),
         ..Default::default()
     };
-    let created = load.client.send(&load.client.root(), &create).await;
-    let auth = created.result.ok()?.auth?;
+    let (auth, _) = load.send_creation(None, create).await?;
     let (span, effect) = match by_group {
         true => as_root(load, &write_group(&name, &format!("{:?}", auth.entity_id))).await,
         false => as_root(load, &read_policy(&name, GATE_PATH)).await,
     };
+    if effect == Effect::NotApplied {
+        load.stop.cancelled().await;
+        expect_no_access(load, &name, &auth.client_token).await;
+    }
     // A grant of unknown outcome could be applied after the withdrawal.
     (effect == Effect::Applied).then_some(())?;
     let subject = (model().lifetimes).created(format!("access {name}"), None, None, span);
@@ -85,9 +89,25 @@ async fn grant_and_withdraw(load: &Load) -> Option<()> {
         };
         model().lifetimes.revoked(subject, span, effect);
         read_everywhere().await;
+        effect
     };
-    tokio::join!(withdraw, read(world().any_node()));
-    Some(())
+    let (effect, ()) = tokio::join!(withdraw, read(world().any_node()));
+    (effect == Effect::Applied).then_some(())
+}
+
+async fn expect_no_access(load: &Load, name: &str, token: &str) {
+    loop {
+        match load
+            .client
+            .send(token, &kv::get_request(GATE))
+            .await
+            .reason()
+        {
+            "PERMISSION_DENIED" => return,
+            "" => world().fail(format_args!("access {name} was reported as not applied")),
+            _ => sleep(Duration::from_millis(100)).await,
+        }
+    }
 }
 
 async fn read_gate(load: &Load, node: usize, token: &str, subject: Subject) {

@@ -18,6 +18,8 @@ pub const LEASE_PREFIX: &str = "sim";
 /// A TTL that no run reaches.
 const LONG_TTL_MS: u64 = 86_400_000;
 const ATTEMPTS_MAX: usize = 4;
+/// The server puts this before a token's display name.
+const DISPLAY_NAME_PREFIX: &str = "token-";
 
 #[derive(Clone)]
 pub struct Token {
@@ -38,6 +40,17 @@ pub struct Lease {
 pub fn duration(ttl_ms: Option<u64>) -> Option<prost_types::Duration> {
     let ttl = Duration::from_millis(ttl_ms.unwrap_or(LONG_TTL_MS));
     ttl.try_into().ok()
+}
+
+/// Returns the number that follows `prefix` in a name that a client chose.
+pub fn parse_number(name: &str, prefix: &str) -> u64 {
+    let number = name.strip_prefix(prefix).and_then(|rest| rest.parse().ok());
+    number.unwrap_or_else(|| world().fail(format_args!("no client created {name}")))
+}
+
+/// Returns the path that a lease was granted at.
+pub fn lease_path(id: &str) -> &str {
+    id.rsplit_once('/').map_or(id, |(path, _)| path)
 }
 
 /// Records what a reply says about the caller's own token.
@@ -64,12 +77,13 @@ pub fn record_renewal(lease: &Lease, span: Span, effect: Effect) {
 }
 
 impl Load {
-    /// Sends a request that has a request ID, and again while its outcome is unknown. Returns the
-    /// response, and a span that covers all attempts.
+    /// Sends a request. If it has a request ID, sends it again while its outcome is unknown. Returns
+    /// the response, and a span that covers all attempts.
     pub(super) async fn send_with_retries<R: Rpc>(
         &self,
         token: &str,
         request: &R,
+        has_request_id: bool,
         mut record: impl FnMut(&Reply<R::Answer>),
     ) -> Option<(R::Answer, Span)> {
         let start = world().now();
@@ -83,11 +97,53 @@ impl Load {
                     }
                     return Some((response, Span::new(start, reply.span.end)));
                 }
-                Err(failure) if failure.effect == Effect::NotApplied => break,
+                Err(failure) if failure.effect == Effect::NotApplied || !has_request_id => break,
                 Err(_) => {}
             }
         }
         None
+    }
+
+    /// Asks `parent`, or the root token, to create a token. Its display name identifies the request.
+    pub(super) async fn send_creation(
+        &self,
+        parent: Option<&Token>,
+        mut request: v1::CreateTokenRequest,
+    ) -> Option<(v1::Auth, Span)> {
+        let number = world().unique();
+        request.display_name = number.to_string();
+        let is_repeatable = random().chance(70);
+        if is_repeatable {
+            request.request_id = number.to_string();
+        }
+        let caller = parent.map_or_else(|| self.client.root(), |parent| parent.id.clone());
+        let record = |reply: &Reply<_>| {
+            parent.into_iter().for_each(|one| record_caller(one, reply));
+            model().creations.attempted(number, reply.effect());
+        };
+        let sent = self.send_with_retries(&caller, &request, is_repeatable, record);
+        let (response, span) = sent.await?;
+        Some((response.auth?, span))
+    }
+
+    /// Checks that each existing token was created by a request of its own.
+    pub(super) async fn check_token_list(&self) {
+        let mut list = v1::ListAccessorsRequest {
+            display_name_prefix: DISPLAY_NAME_PREFIX.to_owned(),
+            ..Default::default()
+        };
+        let mut requests = Vec::new();
+        loop {
+            let page = self.client.insist(&list).await;
+            let names = page.tokens.iter().map(|token| &token.display_name);
+            requests.extend(names.map(|name| parse_number(name, DISPLAY_NAME_PREFIX)));
+            list.page_token = page.next_page_token;
+            if list.page_token.is_empty() {
+                break;
+            }
+        }
+        let checked = model().creations.check_list(requests);
+        checked.unwrap_or_else(|problem| world().fail(problem));
     }
 
     /// Creates a child of `parent`, or of the root token.
@@ -99,13 +155,10 @@ impl Load {
         let request = v1::CreateTokenRequest {
             policies: vec![POLICY.to_owned()],
             ttl: duration(ttl_ms),
-            request_id: world().unique().to_string(),
             ..Default::default()
         };
-        let caller = parent.map_or_else(|| self.client.root(), |parent| parent.id.clone());
-        let record = |reply: &_| parent.into_iter().for_each(|one| record_caller(one, reply));
-        let (response, span) = self.send_with_retries(&caller, &request, record).await?;
-        let id = response.auth?.client_token;
+        let (auth, span) = self.send_creation(parent, request).await?;
+        let id = auth.client_token;
         let (name, parent) = (
             format!("token {}", abbreviate(&id)),
             parent.map(|one| one.subject),
@@ -133,12 +186,13 @@ impl Load {
         join_all((0..world().plan.nodes).map(|node| self.look_up_token(node, token))).await;
     }
 
-    pub(super) async fn renew_token(&self, token: &Token) {
+    pub(super) async fn renew_token(&self, token: &Token) -> Effect {
         let increment = duration(token.ttl_ms);
         let request = v1::RenewSelfRequest { increment };
         let reply = self.client.send(&token.id, &request).await;
         record_caller(token, &reply);
         (model().lifetimes).renewed(token.subject, reply.span, reply.effect());
+        reply.effect()
     }
 
     pub(super) async fn revoke_token(&self, token: &Token) -> Effect {
@@ -160,9 +214,12 @@ impl Load {
         };
         let record = |reply: &Reply<_>| {
             record_caller(owner, reply);
-            model().events.requested(&path, reply.effect());
+            model().events.attempted(&path, reply.effect());
         };
-        let (response, span) = self.send_with_retries(&owner.id, &request, record).await?;
+        model().events.requested(&path, world().now());
+        let (response, span) = self
+            .send_with_retries(&owner.id, &request, true, record)
+            .await?;
         let name = format!("lease {path}");
         let subject = (model().lifetimes).created(name, Some(owner.subject), ttl_ms, span);
         let lease = Lease {
@@ -177,18 +234,18 @@ impl Load {
     }
 
     /// Returns whether the node said if the lease is valid.
-    pub(super) async fn look_up_lease(&self, lease: &Lease) -> bool {
+    pub(super) async fn look_up_lease(&self, node: usize, lease: &Lease) -> bool {
         let request = v1::LookupLeaseRequest {
             lease_id: lease.id.clone(),
         };
-        let reply = self.client.send(&lease.owner.id, &request).await;
+        let reply = self.client.send_to(node, &lease.owner.id, &request).await;
         if reply.result.is_ok() {
             model().lifetimes.saw(lease.subject, reply.span, true);
         }
         record_lease(lease, &reply)
     }
 
-    pub(super) async fn renew_lease(&self, lease: &Lease) {
+    pub(super) async fn renew_lease(&self, lease: &Lease) -> Effect {
         let request = v1::RenewLeaseRequest {
             lease_id: lease.id.clone(),
             increment: duration(lease.ttl_ms),
@@ -196,10 +253,11 @@ impl Load {
         let reply = self.client.send(&lease.owner.id, &request).await;
         record_lease(lease, &reply);
         record_renewal(lease, reply.span, reply.effect());
+        reply.effect()
     }
 
     /// Revokes a lease by its ID, or by its path.
-    pub(super) async fn revoke_lease(&self, lease: &Lease) {
+    pub(super) async fn revoke_lease(&self, lease: &Lease) -> Effect {
         let (span, effect) = if random().chance(30) {
             let request = v1::RevokePrefixRequest {
                 prefix: lease.path.clone(),
@@ -217,6 +275,7 @@ impl Load {
             (reply.span, reply.effect())
         };
         model().lifetimes.revoked(lease.subject, span, effect);
+        effect
     }
 
     /// Finds out whether a token is valid.
@@ -228,7 +287,7 @@ impl Load {
 
     /// Finds out whether a lease is valid.
     pub(super) async fn settle_lease(&self, lease: &Lease) {
-        while !self.look_up_lease(lease).await {
+        while !self.look_up_lease(world().any_node(), lease).await {
             sleep(Duration::from_millis(100)).await;
         }
     }

@@ -6,10 +6,13 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    Load,
+    Load, Workload,
     calls::{Lease, Token},
 };
-use crate::world::{model, random, world};
+use crate::{
+    model::Effect,
+    world::{model, random, world},
+};
 
 enum Target {
     Token(Token),
@@ -17,9 +20,7 @@ enum Target {
 }
 
 pub fn start(load: &'static Load) {
-    load.every(200..=1_200, move || async move {
-        race_with_expiry(load).await;
-    });
+    load.every(Workload::Expiry, 200..=1_200, race_with_expiry);
 }
 
 async fn race_with_expiry(load: &Load) -> Option<()> {
@@ -35,6 +36,7 @@ async fn race_with_expiry(load: &Load) -> Option<()> {
         extended_at = Instant::now();
         Target::Lease(load.grant_lease(&owner, Some(ttl_ms)).await?)
     };
+    let mut was_renewed = false;
     for _ in 0..random().between(1..=3) {
         // How close a call must come to meet the expiry depends on the latency of the run.
         let expiry = extended_at + Duration::from_millis(ttl_ms);
@@ -46,7 +48,7 @@ async fn race_with_expiry(load: &Load) -> Option<()> {
             load.stop
                 .run_until_cancelled(sleep_until(extended_at))
                 .await?;
-            target.renew(load).await;
+            was_renewed |= target.renew(load).await == Effect::Applied;
             Some(target.look_up(load).await)
         };
         let look_up = async |at| {
@@ -64,18 +66,18 @@ async fn race_with_expiry(load: &Load) -> Option<()> {
             break;
         }
     }
-    Some(())
+    was_renewed.then_some(())
 }
 
 impl Target {
     async fn look_up(&self, load: &Load) -> bool {
         match self {
             Self::Token(token) => load.look_up_token(world().any_node(), token).await,
-            Self::Lease(lease) => load.look_up_lease(lease).await,
+            Self::Lease(lease) => load.look_up_lease(world().any_node(), lease).await,
         }
     }
 
-    async fn renew(&self, load: &Load) {
+    async fn renew(&self, load: &Load) -> Effect {
         match self {
             Self::Token(token) => load.renew_token(token).await,
             Self::Lease(lease) => load.renew_lease(lease).await,
@@ -84,9 +86,9 @@ impl Target {
 
     async fn revoke(&self, load: &Load) -> bool {
         match self {
-            Self::Token(token) => drop(load.revoke_token(token).await),
+            Self::Token(token) => load.revoke_token(token).await,
             Self::Lease(lease) => load.revoke_lease(lease).await,
-        }
+        };
         self.look_up(load).await
     }
 

@@ -1,24 +1,19 @@
 //! Reads, writes and check-and-set on a few secrets, and a watch that must see every version.
 
-use std::{cell::Cell, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use tenure_proto::v1;
 use tokio::{task::spawn_local, time::sleep};
 
-use super::{Load, Workload, expect_from_watch};
+use super::{Load, Workload, follow::expect_from_watch};
 use crate::{
-    client::{Client, Reply, encode},
+    client::{Client, Reply},
     model::{Span, Write},
     world::{model, random, world},
 };
 
 pub const KEYS: [&str; 2] = ["keys/a", "keys/b"];
-
-thread_local! {
-    /// The last version of each key that the watch has received.
-    static WATCHED: [Cell<u64>; KEYS.len()] = Default::default();
-}
 
 pub fn put_request(path: &str, value: &str) -> v1::PutSecretRequest {
     v1::PutSecretRequest {
@@ -41,29 +36,35 @@ fn parse_value(json: &str) -> u64 {
 }
 
 pub async fn start(load: &'static Load) {
-    let revision = load
-        .client
-        .insist(&v1::ListLeasesRequest::default())
-        .await
-        .revision;
-    spawn_local(watch(load.client, revision));
-    load.every(0..=600, move || async move {
-        // Calls come in bursts, so that they contend for a secret.
-        let key = random().pick(&KEYS);
-        join_all((0..random().between(1..=3)).map(async |_| {
-            load.wait(0..=20).await;
-            if random().chance(80) {
-                write(load, key).await;
-            }
-            if let Some((span, version, value)) = read(load.client, world().any_node(), key).await {
-                model().sequences.saw(key, span, version, value);
-            }
-        }))
-        .await;
-    });
+    let request = |start| v1::KvServiceWatchRequest {
+        mount: "secret".to_owned(),
+        path: "keys".to_owned(),
+        prefix: true,
+        start_revision: Some(start),
+        ..Default::default()
+    };
+    spawn_local(load.follow(load.revision().await, request, |message| {
+        (message.events.iter()).for_each(|event| record_event(load, event));
+        message.revision
+    }));
+    load.every(Workload::Secrets, 0..=600, write_and_read);
 }
 
-async fn write(load: &Load, key: &str) {
+/// Makes a burst of calls, so that they contend for a secret.
+async fn write_and_read(load: &Load) -> Option<()> {
+    let key = random().pick(&KEYS);
+    let calls = (0..random().between(1..=3)).map(async |_| {
+        load.wait(0..=20).await;
+        let has_written = random().chance(80) && write(load, key).await;
+        let (span, version, value) = read(load.client, world().any_node(), key).await?;
+        model().sequences.saw(key, span, version, value);
+        has_written.then_some(())
+    });
+    join_all(calls).await.into_iter().flatten().next()
+}
+
+/// Returns whether the write was acknowledged.
+async fn write(load: &Load, key: &str) -> bool {
     let follows = random().chance(50).then(|| model().sequences.reached(key));
     let (value, root) = (world().unique(), load.client.root());
     let mut request = put_request(key, &value.to_string());
@@ -76,17 +77,17 @@ async fn write(load: &Load, key: &str) {
             sequences.saw_at_least(key, reply.span, version + 1);
         }
     };
-    let written = if random().chance(50) {
+    let has_id = random().chance(50);
+    if has_id {
         request.request_id = value.to_string();
-        load.send_with_retries(&root, &request, record).await
-    } else {
-        let reply = load.client.send(&root, &request).await;
-        record(&reply);
-        reply.result.ok().map(|response| (response, reply.span))
-    };
-    if let Some((response, span)) = written {
-        (model().sequences).saw(key, span, response.version, Some(value));
     }
+    let written = load
+        .send_with_retries(&root, &request, has_id, record)
+        .await;
+    if let Some((response, span)) = &written {
+        (model().sequences).saw(key, *span, response.version, Some(value));
+    }
+    written.is_some()
 }
 
 /// Returns the version and the value of a secret, if the node reports them.
@@ -113,42 +114,13 @@ pub async fn settle(client: &Client, node: usize, key: &str) -> (Span, u64, Opti
     }
 }
 
-/// Follows the secrets from after `revision`, on one node after another, until a restore.
-async fn watch(client: &Client, mut revision: u64) {
-    loop {
-        let request = v1::KvServiceWatchRequest {
-            mount: "secret".to_owned(),
-            path: "keys".to_owned(),
-            prefix: true,
-            start_revision: Some(revision + 1),
-            ..Default::default()
-        };
-        let (node, root) = (world().any_node(), client.root());
-        let opened = client.open::<v1::KvServiceWatchRequest>(node, &root, encode([request]));
-        match opened.await {
-            Ok(mut messages) => {
-                while let Ok(message) = messages.next(random().millis(500..=4_000)).await {
-                    if message.revision < revision {
-                        world().fail(format_args!("a watch of secrets went back from {revision}"));
-                    }
-                    revision = message.revision;
-                    message.events.iter().for_each(record_event);
-                }
-            }
-            Err(failure) if failure.reason == "COMPACTED" => return,
-            Err(_) => {}
-        }
-        sleep(random().millis(0..=500)).await;
-    }
-}
-
-fn record_event(event: &v1::KvEvent) {
+fn record_event(load: &Load, event: &v1::KvEvent) {
     let (key, version) = (&event.path, event.version);
-    let index = KEYS.iter().position(|one| one == key);
-    let (Some(index), v1::KvOperation::Write) = (index, event.operation()) else {
+    if event.operation() != v1::KvOperation::Write {
         return;
-    };
-    let last = WATCHED.with(|watched| watched[index].replace(version));
+    }
+    let last = (load.watched_versions.borrow_mut()).insert(key.clone(), version);
+    let last = last.unwrap_or(0);
     if version != last + 1 {
         world().fail(format_args!(
             "a watch of {key} got version {version} after {last}"
@@ -172,10 +144,10 @@ pub async fn finish(load: &Load) {
 }
 
 /// Waits until the watch has received the last version of each secret.
-pub async fn wait_for_watch() {
-    for (index, key) in KEYS.into_iter().enumerate() {
+pub async fn wait_for_watch(load: &Load) {
+    for key in KEYS {
         let last = model().sequences.reached(key);
-        let has_arrived = || WATCHED.with(|watched| watched[index].get()) >= last;
+        let has_arrived = || load.watched_versions.borrow().get(key).unwrap_or(&0) >= &last;
         expect_from_watch(format_args!("version {last} of {key}"), has_arrived).await;
     }
 }

@@ -2,25 +2,22 @@
 
 use futures_util::future::join_all;
 use tenure_proto::v1::{self, LeaseEventKind, lease_event::Subject};
-use tokio::{task::spawn_local, time::sleep};
+use tokio::task::spawn_local;
 
 use super::{
-    Load,
-    calls::{LEASE_PREFIX, Lease},
-    expect_from_watch,
+    Load, Workload,
+    calls::{LEASE_PREFIX, Lease, lease_path},
+    follow::expect_from_watch,
 };
 use crate::{
-    client::encode,
-    model::{Event, EventKind, Span},
+    model::{Effect, Event, EventKind, Span},
     world::{model, random, world},
 };
 
 const WATCHERS: usize = 2;
 
 pub fn start(load: &'static Load) {
-    load.every(300..=1_500, move || async move {
-        use_leases(load).await;
-    });
+    load.every(Workload::Leases, 300..=1_500, use_leases);
 }
 
 async fn use_leases(load: &Load) -> Option<()> {
@@ -29,51 +26,33 @@ async fn use_leases(load: &Load) -> Option<()> {
         let lease = load.grant_lease(&owner, None).await?;
         load.wait(0..=300).await;
         let revoke = async {
-            match random().between(1..=4) {
-                1 => drop(load.revoke_token(&owner).await),
+            let effect = match random().between(1..=4) {
+                1 => load.revoke_token(&owner).await,
                 _ => load.revoke_lease(&lease).await,
-            }
-            load.look_up_lease(&lease).await
+            };
+            load.probe_everywhere(async |node| load.look_up_lease(node, &lease).await)
+                .await;
+            effect
         };
-        Some(tokio::join!(load.renew_lease(&lease), revoke))
+        Some(tokio::join!(load.renew_lease(&lease), revoke).1)
     };
-    join_all((0..2).map(use_lease)).await;
-    Some(())
+    let revocations = join_all((0..2).map(use_lease)).await;
+    revocations.contains(&Some(Effect::Applied)).then_some(())
 }
 
 pub async fn start_watchers(load: &'static Load) {
-    let revision = load
-        .client
-        .insist(&v1::ListLeasesRequest::default())
-        .await
-        .revision;
+    let revision = load.revision().await;
+    let request = |start| v1::WatchRequest {
+        prefix: LEASE_PREFIX.to_owned(),
+        start_revision: Some(start),
+        ..Default::default()
+    };
     for watcher in 0..WATCHERS {
         record_message(load, watcher, revision, &[]);
-        spawn_local(watch(load, watcher, revision));
-    }
-}
-
-/// Follows the leases from after `revision`, on one node after another, until a restore.
-async fn watch(load: &Load, watcher: usize, mut revision: u64) {
-    loop {
-        let request = v1::WatchRequest {
-            prefix: LEASE_PREFIX.to_owned(),
-            start_revision: Some(revision + 1),
-            ..Default::default()
-        };
-        let (node, root) = (world().any_node(), load.client.root());
-        let opened = (load.client).open::<v1::WatchRequest>(node, &root, encode([request]));
-        match opened.await {
-            Ok(mut messages) => {
-                while let Ok(message) = messages.next(random().millis(500..=4_000)).await {
-                    revision = message.revision;
-                    record_message(load, watcher, revision, &message.events);
-                }
-            }
-            Err(failure) if failure.reason == "COMPACTED" => return,
-            Err(_) => {}
-        }
-        sleep(random().millis(0..=500)).await;
+        spawn_local(load.follow(revision, request, move |message| {
+            record_message(load, watcher, message.revision, &message.events);
+            message.revision
+        }));
     }
 }
 
@@ -93,7 +72,7 @@ fn record_message(load: &Load, watcher: usize, revision: u64, events: &[v1::Leas
         }
         Some(Event {
             revision: event.revision,
-            path: id.rsplit_once('/')?.0.to_owned(),
+            path: lease_path(id).to_owned(),
             kind,
         })
     };

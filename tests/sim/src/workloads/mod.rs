@@ -4,6 +4,7 @@
 mod access;
 mod calls;
 mod expiry;
+mod follow;
 mod kv;
 mod leases;
 mod quota;
@@ -12,14 +13,14 @@ mod sessions;
 mod trees;
 mod uses;
 
-use std::{cell::RefCell, fmt, ops::RangeInclusive, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
 use futures_util::future::join_all;
 use tenure_proto::v1;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use self::calls::{Lease, Token};
+use self::calls::{LEASE_PREFIX, Lease, Token};
 pub use self::kv::put_request;
 use crate::{
     client::Client,
@@ -28,8 +29,6 @@ use crate::{
 
 /// The policy of the workloads' tokens.
 const POLICY: &str = "worker";
-/// The time within which a watch must catch up, once all faults are repaired.
-const WATCH_DELAY_MAX: Duration = Duration::from_secs(15);
 
 /// A kind of workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +63,15 @@ impl Workload {
         Self::Leases,
     ];
 
+    /// Returns how many of its rounds have succeeded. A round is one pass through its calls.
+    pub fn rounds(self) -> u64 {
+        world().counted("round", &format!("{self:?}"))
+    }
+
+    fn count_round(self) {
+        world().count("round", &format!("{self:?}"));
+    }
+
     /// Sets up the workload and starts its tasks.
     async fn start(self, load: &'static Load) {
         world().count("workload", &format!("{self:?}"));
@@ -89,6 +97,8 @@ pub struct Load {
     /// All tokens and leases whose creation was acknowledged.
     tokens: RefCell<Vec<Token>>,
     leases: RefCell<Vec<Lease>>,
+    /// The last version of each secret that the watch has received.
+    watched_versions: RefCell<BTreeMap<String, u64>>,
 }
 
 impl Load {
@@ -100,6 +110,7 @@ impl Load {
             tasks: TaskTracker::new(),
             tokens: RefCell::default(),
             leases: RefCell::default(),
+            watched_versions: RefCell::default(),
         }));
         let mount = v1::MountRequest {
             path: "secret".to_owned(),
@@ -107,7 +118,10 @@ impl Load {
             request_id: "mount".to_owned(),
             ..Default::default()
         };
-        let policy = policy_request(POLICY, "*", r#""create", "read", "update""#);
+        let mut policy = policy_request(POLICY, "*", r#""create", "read", "update""#);
+        let all_leases = format!("sys/leases/watch/{LEASE_PREFIX}*");
+        policy.policy += "\n";
+        policy.policy += &policy_request(POLICY, &all_leases, r#""read", "sudo""#).policy;
         tokio::join!(client.insist(&mount), client.insist(&policy));
         let workloads = &world().plan.workloads;
         let has_leases = |one: &Workload| {
@@ -132,13 +146,14 @@ impl Load {
         tokio::join!(
             join_all(tokens.iter().map(|token| self.settle_token(token))),
             join_all(leases.iter().map(|lease| self.settle_lease(lease))),
+            self.check_token_list(),
             kv::finish(self),
             quota::finish(self),
         );
         // A lost write would also keep the watches waiting, so report it first.
         let checked = model().check_calls();
         checked.unwrap_or_else(|problem| world().fail(problem));
-        kv::wait_for_watch().await;
+        kv::wait_for_watch(self).await;
         leases::wait_for_watchers(self, &leases).await;
     }
 
@@ -147,34 +162,43 @@ impl Load {
         self.tasks.spawn_local(task);
     }
 
-    /// Starts `task` again and again, whether or not earlier ones have finished.
-    fn every<F: Future<Output = ()> + 'static>(
+    /// Starts a workload's round again and again, whether or not earlier ones have finished. A round
+    /// returns `None` unless it has succeeded.
+    fn every<F: Future<Output = Option<()>> + 'static>(
         &'static self,
+        workload: Workload,
         interval_ms: RangeInclusive<u64>,
-        task: impl Fn() -> F + 'static,
+        round: impl Fn(&'static Self) -> F + 'static,
     ) {
         self.spawn(async move {
             while self.wait(interval_ms.clone()).await {
-                self.spawn(task());
+                let round = round(self);
+                self.spawn(async move {
+                    if round.await.is_some() {
+                        workload.count_round();
+                    }
+                });
             }
         });
+    }
+
+    /// Makes a call on every node at once, and a few more times soon after, while the nodes are still
+    /// acting on the last change.
+    async fn probe_everywhere<T>(&self, call: impl AsyncFn(usize) -> T) {
+        let spread_ms = random().pick(&[30, 100, 300]);
+        let probes = (0..world().plan.nodes)
+            .flat_map(|node| [0, spread_ms, spread_ms, spread_ms].map(|ms_max| (node, ms_max)));
+        join_all(probes.map(async |(node, ms_max)| {
+            self.wait(0..=ms_max).await;
+            call(node).await
+        }))
+        .await;
     }
 
     /// Sleeps for a random time. Returns false if the workloads are stopping.
     async fn wait(&self, ms: RangeInclusive<u64>) -> bool {
         let sleep = sleep(random().millis(ms));
         self.stop.run_until_cancelled(sleep).await.is_some()
-    }
-}
-
-/// Waits until a watch has received something, and ends the run if it does not.
-async fn expect_from_watch(what: fmt::Arguments<'_>, has_arrived: impl Fn() -> bool) {
-    let deadline = Instant::now() + WATCH_DELAY_MAX;
-    while !has_arrived() {
-        if Instant::now() > deadline {
-            world().fail(format_args!("a watch never received {what}"));
-        }
-        sleep(Duration::from_millis(50)).await;
     }
 }
 
@@ -186,7 +210,7 @@ fn policy_request(name: &str, path: &str, capabilities: &str) -> v1::WritePolicy
     }
 }
 
-/// Sends more large writes than the server may queue, and soon gives up on them.
+/// Sends more than twice the writes that the server may queue, and soon gives up on them.
 pub async fn flood(client: &Client) {
     let grant = v1::GrantLeaseRequest {
         path: "flood".to_owned(),
@@ -199,5 +223,5 @@ pub async fn flood(client: &Client) {
         client.root(),
         Duration::from_secs(1),
     );
-    join_all((0..90).map(|_| client.call(node, &root, &grant, limit, false))).await;
+    join_all((0..160).map(|_| client.call(node, &root, &grant, limit, false))).await;
 }

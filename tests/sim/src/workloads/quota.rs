@@ -1,11 +1,14 @@
 //! Leases that compete for a small lease count quota.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use tenure_proto::v1;
 use tokio::time::sleep;
 
-use super::{Load, Workload, calls::duration};
+use super::{
+    Load, Workload,
+    calls::{duration, lease_path, parse_number},
+};
 use crate::{
     client::Reply,
     model::Effect,
@@ -31,9 +34,7 @@ pub async fn start(load: &'static Load) {
     while read_quota(load).await.counting {
         sleep(Duration::from_millis(100)).await;
     }
-    load.every(0..=500, move || async move {
-        hold_lease(load).await;
-    });
+    load.every(Workload::Quota, 0..=500, hold_lease);
 }
 
 async fn read_quota(load: &Load) -> v1::LeaseCountQuota {
@@ -53,13 +54,21 @@ async fn hold_lease(load: &Load) -> Option<()> {
         request_id: number.to_string(),
         ..Default::default()
     };
+    let may_be_granted = Cell::new(false);
     let record = |reply: &Reply<_>| {
+        may_be_granted.update(|may| may || reply.effect() == Effect::Unknown);
         model().quota.requested(number, reply.span, reply.effect());
         if reply.reason() == "QUOTA_EXCEEDED" {
-            model().quota.rejected(reply.span);
+            model().quota.rejected(number, reply.span);
         }
     };
-    let (lease, _) = load.send_with_retries(&root, &grant, record).await?;
+    // An abandoned grant of unknown outcome would excuse a rejection for the rest of the run.
+    let lease = loop {
+        match load.send_with_retries(&root, &grant, true, record).await {
+            Some((lease, _)) => break lease,
+            None => (may_be_granted.get() && load.wait(50..=300).await).then_some(())?,
+        }
+    };
     let revoke = v1::RevokeLeaseRequest {
         lease_id: lease.lease_id,
         ..Default::default()
@@ -74,24 +83,34 @@ async fn hold_lease(load: &Load) -> Option<()> {
         };
         model().quota.released(number, reply.span, effect);
         match effect {
-            Effect::Applied => break,
+            Effect::Applied => return Some(()),
             Effect::Unknown => may_be_revoked = true,
             Effect::NotApplied => {}
         }
     }
-    Some(())
+    None
 }
 
-/// Waits until the quota's counter equals the number of leases. A call of unknown outcome may change
-/// them between the two reads.
+/// Checks the list of leases, and waits until the quota's counter equals their number. A call of
+/// unknown outcome may change them between the two reads.
 pub async fn finish(load: &Load) {
+    if !world().plan.workloads.contains(&Workload::Quota) {
+        return;
+    }
     let list = v1::ListLeasesRequest {
         prefix: QUOTA.to_owned(),
         ..Default::default()
     };
-    while world().plan.workloads.contains(&Workload::Quota)
-        && read_quota(load).await.count != load.client.insist(&list).await.leases.len() as u64
-    {
+    let prefix = format!("{QUOTA}/");
+    loop {
+        let leases = load.client.insist(&list).await.leases;
+        let paths = leases.iter().map(|lease| lease_path(&lease.lease_id));
+        let numbers: Vec<_> = paths.map(|path| parse_number(path, &prefix)).collect();
+        let checked = model().quota.check_list(&numbers);
+        checked.unwrap_or_else(|problem| world().fail(problem));
+        if read_quota(load).await.count == numbers.len() as u64 {
+            return;
+        }
         world().trace(format_args!("the quota's counter differs from the list"));
         sleep(Duration::from_secs(1)).await;
     }

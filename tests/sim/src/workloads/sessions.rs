@@ -1,21 +1,25 @@
 //! A service that holds a short-lived token and a lease. It renews its token through any node, renews
-//! its lease over `KeepAlive`, and watches its own leases on every node. A stream that closes with `INVALID_TOKEN`
-//! counts as a final statement about the token.
+//! its lease over `KeepAlive`, and watches leases on every node. Some of the tokens are revoked.
+//!
+//! The streams make statements about the token: it was valid when one opened or delivered a grant, and
+//! is invalid for good once one closes with `INVALID_TOKEN`.
 
-use std::ops::RangeInclusive;
+use std::{ops::RangeInclusive, pin::pin};
 
 use futures_util::StreamExt as _;
 use prost::Message as _;
-use tenure_proto::v1;
-use tokio::sync::mpsc;
+use tenure_proto::v1::{self, lease_event::Subject};
+use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use super::{
-    Load,
-    calls::{Lease, Token, duration, record_renewal},
+    Load, Workload,
+    calls::{LEASE_PREFIX, Lease, Token, duration, lease_path, record_renewal},
+    follow::WATCH_DELAY_MAX,
 };
 use crate::{
-    client::{DEADLINE, Failure, encode},
+    client::{DEADLINE, abbreviate, encode},
+    failure::Failure,
     model::{Effect, Moment, Span},
     world::{model, random, world},
 };
@@ -30,7 +34,7 @@ pub fn start(load: &'static Load) {
     });
 }
 
-/// Runs until the token is invalid.
+/// Runs until the token or the lease is invalid.
 async fn run_session(load: &'static Load) -> Option<()> {
     let ttl_ms = random().pick(&[1_000, 1_000, 2_000]);
     let token = load.create_token(None, Some(ttl_ms)).await?;
@@ -38,15 +42,26 @@ async fn run_session(load: &'static Load) -> Option<()> {
     for node in 0..world().plan.nodes {
         load.spawn(keep_watching(load, node, token.clone()));
     }
+    if random().chance(50) {
+        let token = token.clone();
+        load.spawn(async move {
+            if continues(load, &token, 500..=4_000).await {
+                load.revoke_token(&token).await;
+            }
+        });
+    }
     let continues = |wait_ms| continues(load, &token, wait_ms);
+    let has_lease = || !model().lifetimes.is_known_invalid(lease.subject);
     let renew = async {
-        while continues(ttl_ms / 10..=ttl_ms / 3).await {
+        while continues(ttl_ms / 10..=ttl_ms / 3).await && has_lease() {
             let token = token.clone();
-            load.spawn(async move { load.renew_token(&token).await });
+            load.spawn(async move {
+                load.renew_token(&token).await;
+            });
         }
     };
     let keep_alive = async {
-        while continues(0..=300).await && !model().lifetimes.is_known_invalid(lease.subject) {
+        while continues(0..=300).await && has_lease() {
             let start = world().now();
             if let Err(failure) = keep_alive(load, &lease).await {
                 record_close(load, &token, start, &failure).await;
@@ -65,11 +80,21 @@ async fn continues(load: &Load, token: &Token, wait_ms: RangeInclusive<u64>) -> 
 async fn keep_watching(load: &Load, node: usize, token: Token) {
     while continues(load, &token, 0..=300).await {
         let start = world().now();
-        let watch = watch(load, node, &token);
-        if let Some(failure) = load.stop.run_until_cancelled(watch).await {
-            record_close(load, &token, start, &failure).await;
-        }
+        let mut watch = pin!(watch(load, node, &token));
+        let failure = match load.stop.run_until_cancelled(&mut watch).await {
+            Some(failure) => failure,
+            None if !model().lifetimes.is_known_invalid(token.subject) => return,
+            None => timeout(WATCH_DELAY_MAX, watch).await.unwrap_or_else(|_| {
+                let token = abbreviate(&token.id);
+                world().fail(format_args!("a watch on n{node} outlived token {token}"))
+            }),
+        };
+        record_close(load, &token, start, &failure).await;
     }
+}
+
+fn record_valid(token: &Token, since: Moment) {
+    (model().lifetimes).saw(token.subject, Span::new(since, world().now()), true);
 }
 
 async fn record_close(load: &Load, token: &Token, opened: Moment, failure: &Failure) {
@@ -79,29 +104,46 @@ async fn record_close(load: &Load, token: &Token, opened: Moment, failure: &Fail
     }
 }
 
-/// Keeps a watch open until it fails.
+/// Keeps a watch of the token's own leases, or of all, open until it fails.
 async fn watch(load: &Load, node: usize, token: &Token) -> Failure {
-    let request = encode([v1::WatchRequest::default()]);
-    let opened = load
-        .client
-        .open::<v1::WatchRequest>(node, &token.id, request);
-    match opened.await {
-        Ok(mut messages) => loop {
-            if let Err(failure) = messages.next(DEADLINE * 3).await {
-                return failure;
-            }
-        },
-        Err(failure) => failure,
+    let request = encode([v1::WatchRequest {
+        prefix: random().pick(&["", LEASE_PREFIX]).to_owned(),
+        ..Default::default()
+    }]);
+    let start = world().now();
+    let opened = (load.client).open::<v1::WatchRequest>(node, &token.id, request);
+    let mut messages = match opened.await {
+        Ok(messages) => messages,
+        Err(failure) => return failure,
+    };
+    record_valid(token, start);
+    loop {
+        let events = match messages.next(DEADLINE * 3).await {
+            Ok(message) => message.events,
+            Err(failure) => return failure,
+        };
+        // An event is authorized against a state that contains it.
+        for event in events {
+            let (v1::LeaseEventKind::Granted, Some(Subject::LeaseId(id))) =
+                (event.kind(), &event.subject)
+            else {
+                continue;
+            };
+            let requested = model().events.requested_at(lease_path(id));
+            requested.inspect(|requested| record_valid(token, *requested));
+        }
     }
 }
 
 /// Renews a lease over one stream, until that fails or the lease is invalid.
 async fn keep_alive(load: &Load, lease: &Lease) -> Result<(), Failure> {
+    let opening = world().now();
     let (sender, requests) = mpsc::unbounded_channel();
     let (node, requests) = (world().any_node(), UnboundedReceiverStream::new(requests));
     let opened =
         (load.client).open::<v1::KeepAliveRequest>(node, &lease.owner.id, requests.boxed());
     let mut messages = opened.await?;
+    record_valid(&lease.owner, opening);
     let request = v1::KeepAliveRequest {
         renewals: vec![v1::LeaseRenewal {
             lease_id: lease.id.clone(),
@@ -123,7 +165,10 @@ async fn keep_alive(load: &Load, lease: &Lease) -> Result<(), Failure> {
             .first()
             .map(|result| result.reason.as_str())
         {
-            Some("") => record_renewal(lease, span, Effect::Applied),
+            Some("") => {
+                record_renewal(lease, span, Effect::Applied);
+                Workload::Sessions.count_round();
+            }
             Some("LEASE_NOT_FOUND") => {
                 model().lifetimes.saw(lease.subject, span, false);
                 break;

@@ -1,17 +1,13 @@
 //! Token trees that grow while some token in them is revoked.
 
-use futures_util::future::join_all;
-
-use super::Load;
+use super::{Load, Workload};
 use crate::{
     model::Effect,
     world::{random, world},
 };
 
 pub fn start(load: &'static Load) {
-    load.every(100..=1_000, move || async move {
-        grow_and_revoke(load).await;
-    });
+    load.every(Workload::Trees, 50..=700, grow_and_revoke);
 }
 
 async fn grow_and_revoke(load: &Load) -> Option<()> {
@@ -22,16 +18,20 @@ async fn grow_and_revoke(load: &Load) -> Option<()> {
     let victim = random().pick(&tree[..tree.len().div_ceil(2)]);
     let revoke = async {
         load.wait(0..=30).await;
-        if load.revoke_token(&victim).await == Effect::Applied {
-            let tokens = [&victim].into_iter().chain(tree.last());
-            join_all(tokens.map(|token| load.look_up_everywhere(token))).await;
-        }
+        (load.revoke_token(&victim).await == Effect::Applied).then_some(())?;
+        tokio::join!(
+            load.probe_everywhere(async |node| load.look_up_token(node, &victim).await),
+            load.look_up_everywhere(tree.last()?),
+        );
+        Some(())
     };
     let grow = async {
         load.wait(0..=30).await;
         load.create_token(Some(&random().pick(&tree)), None).await
     };
-    let ((), late_child) = tokio::join!(revoke, grow);
-    load.look_up_token(world().any_node(), &late_child?).await;
-    Some(())
+    let (revoked, late_child) = tokio::join!(revoke, grow);
+    if let Some(late_child) = late_child {
+        load.look_up_token(world().any_node(), &late_child).await;
+    }
+    revoked
 }

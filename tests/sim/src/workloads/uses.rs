@@ -3,10 +3,10 @@
 use futures_util::future::join_all;
 use tenure_proto::v1;
 
-use super::{Load, POLICY};
+use super::{Load, POLICY, Workload};
 use crate::{
     client::abbreviate,
-    model::Write,
+    model::{Effect, Write},
     world::{model, random, world},
 };
 
@@ -17,9 +17,7 @@ struct LimitedToken {
 }
 
 pub fn start(load: &'static Load) {
-    load.every(200..=1_200, move || async move {
-        use_up_token(load).await;
-    });
+    load.every(Workload::Uses, 200..=1_200, use_up_token);
 }
 
 async fn use_up_token(load: &Load) -> Option<()> {
@@ -29,18 +27,17 @@ async fn use_up_token(load: &Load) -> Option<()> {
         num_uses: Some(uses),
         ..Default::default()
     };
-    let created = load.client.send(&load.client.root(), &request).await;
-    let id = created.result.ok()?.auth?.client_token;
+    let id = load.send_creation(None, request).await?.0.client_token;
     let name = format!("the uses of token {}", abbreviate(&id));
     let token = LimitedToken { id, name, uses };
     let spread_ms = random().pick(&[10, 100, 1_000]);
     let spend = async |_| {
         load.wait(0..=spread_ms).await;
-        token.spend(load).await;
+        token.spend(load).await
     };
-    join_all((0..=uses).map(spend)).await;
+    let spent = join_all((0..=uses).map(spend)).await;
     token.look_up(load).await;
-    Some(())
+    spent.contains(&Effect::Applied).then_some(())
 }
 
 impl LimitedToken {
@@ -52,11 +49,12 @@ impl LimitedToken {
         spent.into()
     }
 
-    async fn spend(&self, load: &Load) {
+    async fn spend(&self, load: &Load) -> Effect {
         let reply = load.client.send(&self.id, &v1::LookupSelfRequest {}).await;
         let (value, follows) = (world().unique(), None);
         let (sequences, name, span) = (&mut model().sequences, &self.name, reply.span);
-        sequences.attempted(name, Write { value, follows }, span, reply.effect());
+        let effect = reply.effect();
+        sequences.attempted(name, Write { value, follows }, span, effect);
         match reply.result {
             Ok(response) => sequences.saw(name, span, self.spent(response.token), Some(value)),
             Err(failure) if failure.reason == "INVALID_TOKEN" => {
@@ -64,6 +62,7 @@ impl LimitedToken {
             }
             Err(_) => {}
         }
+        effect
     }
 
     /// Looks the token up as root, which spends no use.

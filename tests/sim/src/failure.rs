@@ -1,0 +1,112 @@
+//! Classifies the errors that clients get. One that a correct server would not return for the call
+//! ends the run.
+
+use std::error::Error as _;
+
+use tonic::{ConnectError, Status};
+use tonic_types::StatusExt as _;
+
+use crate::{machine, model::Effect, world::world};
+
+/// The reasons for which any call may fail while there are faults.
+const TRANSIENT: &[&str] = &[
+    "ACTIVE_NODE_LOST",
+    "CONFLICT",
+    "DEADLINE_EXCEEDED",
+    "EXPIRY_PENDING",
+    "NOT_INITIALIZED",
+    "NO_ACTIVE_NODE",
+    "OVERLOADED",
+    "SEALED",
+    "STATE_REPLACED",
+    "STOPPING",
+];
+
+/// A failed call.
+#[derive(Debug)]
+pub struct Failure {
+    /// The server's reason, or one that starts with a lowercase letter if there is none.
+    pub reason: String,
+    pub effect: Effect,
+}
+
+impl Failure {
+    /// Creates a failure that the server did not report.
+    pub fn local(reason: &str, effect: Effect) -> Self {
+        let reason = reason.to_owned();
+        Self { reason, effect }
+    }
+
+    pub fn gave_up() -> Self {
+        Self::local("gave up", Effect::Unknown)
+    }
+}
+
+/// The properties of a call that decide which errors it may get.
+#[derive(Clone, Copy)]
+pub struct Target {
+    pub node: usize,
+    /// The name of the method, without its service.
+    pub method: &'static str,
+    /// Whether the caller's token can expire, be revoked or lack a permission.
+    pub is_restricted: bool,
+}
+
+impl Target {
+    /// Classifies an error, and ends the run if it is unexpected.
+    pub fn failure(self, status: &Status) -> Failure {
+        let Some(info) = status.get_details_error_info() else {
+            let mut causes = std::iter::successors(status.source(), |error| (*error).source());
+            return match status.source() {
+                // Only the errors of the client's own transport have a cause.
+                None => self.fail("an error without a reason", status),
+                Some(_) if causes.any(|error| error.is::<ConnectError>()) => {
+                    Failure::local("connection refused", Effect::NotApplied)
+                }
+                Some(_) => Failure::local("connection lost", Effect::Unknown),
+            };
+        };
+        let reason = info.reason;
+        if !TRANSIENT.contains(&&*reason) && !self.expects(&reason) {
+            self.fail(&reason, status);
+        }
+        if matches!(&*reason, "SEALED" | "NOT_INITIALIZED") {
+            world().machines[self.node].may_be_sealed.set(true);
+        }
+        let effect = match info.metadata.get("applied").map(String::as_str) {
+            Some("no") => Effect::NotApplied,
+            _ => Effect::Unknown,
+        };
+        Failure { reason, effect }
+    }
+
+    /// Returns whether the method can fail for this reason. If the reason is a statement about the
+    /// state, the caller passes it to the model.
+    fn expects(self, reason: &str) -> bool {
+        match (self.method, reason) {
+            (_, "INVALID_TOKEN") | ("GetSecret", "PERMISSION_DENIED") => self.is_restricted,
+            ("GetSecret", "SECRET_NOT_FOUND") | ("GrantLease", "QUOTA_EXCEEDED") => {
+                !self.is_restricted
+            }
+            ("PutSecret", "CAS_MISMATCH")
+            | ("LookupToken", "TOKEN_NOT_FOUND")
+            | ("LookupLease" | "RenewLease" | "RevokeLease", "LEASE_NOT_FOUND")
+            | ("Watch", "COMPACTED" | "SLOW_CONSUMER")
+            | ("Unseal", "NOT_REPLICATED" | "NO_MEMBER_REACHED" | "TOO_MANY_SHARES")
+            | ("StepDown", "NO_TARGET" | "HAND_OVER_UNDER_WAY" | "HAND_OVER_FAILED")
+            | ("RemovePeer", "LEADER" | "NO_SUCH_MEMBER" | "NOT_REMOVED")
+            | ("SaveSnapshot", "SNAPSHOT_BROKEN_OFF")
+            | ("RestoreSnapshot", "RESTORE_UNDER_WAY" | "RESTORE_LOST")
+            | ("ResumeExpiration", "NOT_HELD") => true,
+            _ => false,
+        }
+    }
+
+    fn fail(self, error: &str, status: &Status) -> ! {
+        let (node, method) = (machine::name(self.node), self.method);
+        let (code, message) = (status.code(), status.message());
+        world().fail(format_args!(
+            "{node} returned {error} for {method}: {code:?}, {message}"
+        ))
+    }
+}
