@@ -66,12 +66,13 @@ pub(crate) fn changes(snapshot: &Snapshot, changes: &[Change]) -> Vec<AccessChan
             ..either.clone()
         };
         let mut lines = comparison.lines([old.unwrap_or(&nobody), new.unwrap_or(&nobody)]);
-        let scopes = [key, &either.mount].map(|scope| logins.get(scope));
-        if either.policies.iter().any(|name| name != DEFAULT)
-            || either.label.starts_with("auth/token/")
-        {
-            lines.extend(scopes.into_iter().flatten().flatten().cloned());
-        }
+        let scopes = [key].into_iter().chain(&either.mounts);
+        lines.extend(
+            scopes
+                .filter_map(|scope| logins.get(scope))
+                .flatten()
+                .cloned(),
+        );
         if !lines.is_empty() {
             grouped.entry(lines).or_default().push(either.label.clone());
         }

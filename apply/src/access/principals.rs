@@ -12,10 +12,10 @@ use super::DEFAULT;
 use crate::{
     address::Address,
     diff::Change,
-    names::sample_id,
+    names::{auth_mount, sample_id},
     schema::Kind,
     snapshot::{Snapshot, Stored},
-    system::{MEMBER_ENTITIES, MEMBER_GROUPS, string_map},
+    system::{GROUP_ALIAS, MEMBER_ENTITIES, MEMBER_GROUPS, string_map},
     value::{Values, names, strings, text},
 };
 
@@ -23,8 +23,8 @@ use crate::{
 #[derive(Clone)]
 pub(super) struct Principal {
     pub label: String,
-    /// The auth method of a role or a user.
-    pub mount: String,
+    /// The auth method of a role or a user, or those of an entity's or a group's aliases.
+    pub mounts: Vec<String>,
     pub policies: BTreeSet<String>,
     /// The identity that fills templates, if it is known.
     pub identity: Option<Identity>,
@@ -186,7 +186,7 @@ impl<'a> World<'a> {
         });
         Some(Principal {
             label: entry.address.path(),
-            mount: entry.address.mount.clone(),
+            mounts: vec![entry.address.mount.clone()],
             policies,
             identity: None,
             fingerprint: Value::Null,
@@ -207,9 +207,12 @@ impl<'a> World<'a> {
             label += &format!(" (in {})", names.join(", "));
         }
         if entry.address.kind() == Kind::Group {
+            let alias = Address::new(&GROUP_ALIAS, "", &entry.address.name);
+            let alias = self.objects.get(&alias.key()).into_iter();
+            let mounts = alias.flat_map(|alias| names(alias.values, "auth"));
             return Principal {
                 label,
-                mount: String::new(),
+                mounts: mounts.map(|name| auth_mount(name).mount).collect(),
                 policies,
                 identity: None,
                 fingerprint: Value::Null,
@@ -254,7 +257,10 @@ impl<'a> World<'a> {
         });
         Principal {
             label,
-            mount: String::new(),
+            mounts: aliases
+                .iter()
+                .map(|alias| alias.address.mount.clone())
+                .collect(),
             policies,
             identity: Some(identity),
             fingerprint: parts.collect(),

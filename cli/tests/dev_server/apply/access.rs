@@ -89,7 +89,8 @@ fn a_change_to_logins_names_the_access_that_it_reaches() {
         + r#"
         auth "kubernetes" {}
         resource "auth/kubernetes/config" { kubernetes_host = "https://127.0.0.1:1" }
-        resource "auth/kubernetes/role/a" { bound_service_account_names = "a"  bound_service_account_namespaces = "a"  token_policies = "app" }
+        resource "auth/kubernetes/role/a" { bound_service_account_names = "a"  bound_service_account_namespaces = "a" }
+        group "pods" { type = "external"  policies = "app"  alias "kubernetes" { name = "a" } }
         resource "auth/token/roles/a" { allowed_policies = "app" }"#;
     server.apply("", &config);
     let plan = server.plan(
@@ -101,7 +102,7 @@ fn a_change_to_logins_names_the_access_that_it_reaches() {
     super::assert_contains(
         &plan,
         &[
-            "auth/kubernetes/role/a\n      may admit other clients, because of auth/kubernetes/config",
+            "auth/kubernetes/role/a\n  group \"pods\"\n      may admit other clients, because of auth/kubernetes/config",
             "issues tokens with any of the caller's policies",
         ],
     );
