@@ -49,9 +49,11 @@ class Pod:
 
     def files(self, resources: Resources, volume: Resource) -> dict[str, str]:
         """Returns a volume's files. Generated certificates stand in for those from other sources."""
-        if volume.get("name") == "config":
+        if volume.get("name") in ("config", "apply", "pgp-keys"):
             data = resources[f"ConfigMap/{volume['configMap']['name']}"]["data"]
             return {name: self.localize(text) for name, text in data.items()}
+        if volume.get("name", "").startswith("apply-secret"):
+            return {"password": SECRET_VALUE}
         if volume.get("name") not in ("tls", "ca"):
             return {}
         secret = "tenure-tls" if self.container["name"] == "tenure" else "tenure-agent-injector-tls"
@@ -118,7 +120,7 @@ class Processes(unittest.TestCase):
             with self.subTest(name), pod.running() as log:
                 for host in hosts:
                     status = pod.request(host if "TENURE_CACERT" in pod.environment else None, "/v1/sys/seal-status")
-                    self.assertEqual(status["recovery_seal"], name == "auto-unseal")
+                    self.assertEqual(status["recovery_seal"], name in ("auto-unseal", "unattended"))
                 warnings = [line for line in log.read_text().splitlines() if "tenure.hcl:" in line]
                 self.assertEqual([line for line in warnings if not EXPECTED_WARNINGS.search(line)], [])
 

@@ -11,8 +11,9 @@ import yaml  # type: ignore[import-untyped]
 from chart import CHART, ROOT, VARIANTS, Rejected, Resources, helm, render, variant
 
 # The validator has no schemas for these.
-CUSTOM_KINDS = {"Certificate", "ServiceMonitor", "PrometheusRule"}
+CUSTOM_KINDS = {"Certificate", "ServiceMonitor", "PrometheusRule", "Route"}
 
+ROUTE = "global.openshift=true,server.route.enabled=true,server.route.host=a.example.com"
 # Arguments of --set, and a pattern for the error.
 REJECTED = [
     ("server.replicas=3", "replicas"),
@@ -23,8 +24,6 @@ REJECTED = [
     ("server.ha.config=x", "config"),
     ("server.ha.raft.enabled=false", "server.ha.raft.enabled"),
     ("csi.enabled=true", "csi.enabled"),
-    ("ui.serviceType=NodePort", "serviceType"),
-    ("global.openshift=true", "global.openshift"),
     ("global.psp.enable=true", "global.psp.enable"),
     ("injector.metrics.enabled=true", "injector.metrics.enabled"),
     ("server.ha.enabled=true,server.standalone.enabled=true", "exactly one"),
@@ -41,7 +40,23 @@ REJECTED = [
     ("tls.source=cert-manager", "issuerRef"),
     ("tls.certManager.issuerRef.name=ca", "tls.source"),
     ("injector.certs.caBundle=Y2E=", "secretName"),
-    ("ui.enabled=true,ui.serviceType=NodePort", "ui.enabled"),
+    ("ui.enabled=true,ui.serviceNodePort=30000", "ui.serviceType"),
+    ("ui.enabled=true,ui.loadBalancerSourceRanges={192.0.2.0/24}", "ui.serviceType"),
+    ("ui.enabled=true,ui.targetPort=80", "targetPort"),
+    ("ui.enabled=true,ui.servicetype=NodePort", "servicetype"),
+    ("ui.enabled=true,server.extraConfig=ui = false", "ui = false"),
+    ("server.route.enabled=true,server.route.host=a.example.com", "global.openshift"),
+    ("global.openshift=true,server.route.enabled=true", "server.route.host"),
+    (f"{ROUTE},global.tlsDisable=true", "must be edge"),
+    (f"{ROUTE},server.route.tls.termination=edge", "must be edge"),
+    (f"{ROUTE},server.service.active.enabled=false", "activeService"),
+    ("server.seal.gcpckms.key_ring=ring", "server.seal.gcpckms needs crypto_key"),
+    ("server.seal.azurekeyvault.key_name=key", "server.seal.azurekeyvault needs vault_name"),
+    ("server.seal.azurekeyvault.client_secret=literal", "client_secret"),
+    ("server.seal.awskms.kms_key_id=a,server.seal.gcpckms.key_ring=b,server.seal.gcpckms.crypto_key=c", "more than one seal"),
+    ("server.workloadIdentity.azure.tenantId=tenant", "clientId"),
+    ("server.workloadIdentity.aws.roleArn=a,server.serviceAccount.create=false,server.serviceAccount.name=b", "Annotate your own"),
+    (r"server.workloadIdentity.aws.roleArn=a,server.serviceAccount.annotations.eks\.amazonaws\.com/role-arn=b", "both set"),
     ("server.image.repository=hashicorp/vault", "image of Tenure"),
     ("server.resources.limits.memory=512Mi", "requests.memory"),
     ("server.resources.limits.cpu=0.25", "requests.cpu"),
@@ -155,8 +170,9 @@ class Rendering(unittest.TestCase):
         self.assertEqual(annotations, {"cert-manager.io/inject-ca-from": "prod/tenure-agent-injector"})
         self.assertNotIn("caBundle", webhook["webhooks"][0]["clientConfig"])
 
-    def test_values_in_the_readme_are_accepted(self) -> None:
-        examples = re.findall(r"^```yaml\n(.*?)^```", (ROOT / "deploy/README.md").read_text(), re.M | re.S)
+    def test_values_in_the_guides_are_accepted(self) -> None:
+        pages = (ROOT / "deploy/README.md").read_text() + (ROOT / "docs/operations/kubernetes.md").read_text()
+        examples = re.findall(r"^```yaml\n(.*?)^```", pages, re.M | re.S)
         self.assertTrue(examples)
         for example in examples:
             with self.subTest(example), tempfile.NamedTemporaryFile("w") as values:

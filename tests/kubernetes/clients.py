@@ -155,6 +155,14 @@ class Application:
 
     def __init__(self, release: Release) -> None:
         self.release, self.namespace = release, release.namespace
+        # An unattended installation has these settings from its files.
+        if not release.profile.is_unattended:
+            self._configure()
+        self.change_secret()
+        self.restart()
+
+    def _configure(self) -> None:
+        release = self.release
         release.cli("secrets", "enable", "-path=app", "kv")
         release.cli("policy", "write", "app", "-", stdin='path "app/*" { capabilities = ["read"] }')
         release.cli("auth", "enable", "kubernetes")
@@ -167,8 +175,6 @@ class Application:
             f"bound_service_account_namespaces={self.namespace.name}",
             "token_policies=app",
         )
-        self.change_secret()
-        self.restart()
 
     @staticmethod
     def metadata() -> dict[str, Any]:

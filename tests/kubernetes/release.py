@@ -11,8 +11,9 @@ from contextlib import ExitStack
 from enum import Enum
 from pathlib import Path
 from typing import Any
+from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
-from namespace import Namespace, check, is_ready, run, wait_for
+from namespace import TIMEOUT_SECONDS, Namespace, check, is_ready, run, wait_for
 
 CHART = Path(__file__).resolve().parents[2] / "deploy/helm/tenure"
 SERVER_PODS = "--selector=app.kubernetes.io/name=tenure"
@@ -31,6 +32,20 @@ class Profile(Enum):
     SHAMIR = "three nodes, Shamir"
     AUTO_UNSEAL = "three nodes, auto-unseal"
     LAST_RELEASE = "three nodes of the last release, auto-unseal"
+    UNATTENDED = "three nodes, self-initialization"
+    UNATTENDED_ONE_NODE = "one node, self-initialization"
+
+    @property
+    def is_shamir(self) -> bool:
+        return self in (Profile.ONE_NODE, Profile.SHAMIR)
+
+    @property
+    def is_unattended(self) -> bool:
+        return self in (Profile.UNATTENDED, Profile.UNATTENDED_ONE_NODE)
+
+    @property
+    def is_one_node(self) -> bool:
+        return self in (Profile.ONE_NODE, Profile.UNATTENDED_ONE_NODE)
 
 
 def image(variable: str) -> dict[str, str]:
@@ -44,7 +59,7 @@ class Release:
 
     def __init__(self, profile: Profile, directory: Path, cleanup: ExitStack) -> None:
         self.profile, self.directory = profile, directory
-        self.token = self.unseal_key = ""
+        self.token = self.unseal_key = self.password = ""
         self.namespace = Namespace()
         cleanup.callback(self.namespace.delete)
         # The namespace does not own the chart's cluster-wide resources.
@@ -59,7 +74,7 @@ class Release:
                 "webhook": {"namespaceSelector": only_this_namespace},
             },
         }
-        if profile in (Profile.AUTO_UNSEAL, Profile.LAST_RELEASE):
+        if not profile.is_shamir:
             key = base64.b64encode(secrets.token_bytes(32)).decode()
             self.namespace.apply("Secret", "seal", data={"key": key})
             self.values["server"] |= {
@@ -71,12 +86,41 @@ class Release:
             }
         if profile is Profile.LAST_RELEASE:
             self.values["server"]["image"] = image("TENURE_TEST_OLD_IMAGE")
+        if profile.is_unattended:
+            self.password = secrets.token_hex(16)
+            self.namespace.apply("Secret", "admin", stringData={"password": self.password})
+            configuration = Path(__file__).with_name("unattended.hcl").read_text()
+            pgp_keys = {"holder": Path(__file__).with_name("holder.asc").read_text()}
+            recovery = {"pgpKeys": pgp_keys, "threshold": 1}
+            self.values["server"] |= {
+                "selfInit": {
+                    "enabled": True,
+                    "recoveryKeys": {"waive": True} if profile.is_one_node else recovery,
+                },
+                "apply": {
+                    "files": {"main.hcl": configuration.replace("NAMESPACE", self.namespace.name)},
+                    "secrets": ["admin"],
+                    # The first attempt must succeed.
+                    "job": {"backoffLimit": 0},
+                },
+            }
 
     def install(self) -> None:
-        """Installs the chart, and initializes and unseals the cluster."""
-        self.apply_values()
+        """Installs the chart, and logs in to a ready cluster."""
+        if self.profile.is_unattended:
+            # Without --wait, the Job starts before the cluster exists. Cover both orders.
+            self.apply_values(*([] if self.profile.is_one_node else ["--wait"]))
+            login = ("login", "-token-only", "-method=userpass", "username=admin", "password=-")
+            self.token = self.cli(*login, stdin=self.password).strip()
+        else:
+            self.apply_values()
+            self.initialize()
+        self.namespace.kubectl("rollout", "status", "deployment/tenure-agent-injector")
+
+    def initialize(self) -> None:
+        """Initializes and unseals the cluster, as an operator does."""
         self.wait_until_listening("tenure-0")
-        shamir = self.profile in (Profile.ONE_NODE, Profile.SHAMIR)
+        shamir = self.profile.is_shamir
         kind = "key" if shamir else "recovery"
         init = ("operator", "init", f"-{kind}-shares=1", f"-{kind}-threshold=1", "-format=json")
         keys = json.loads(self.cli(*init, pod="tenure-0"))
@@ -87,13 +131,18 @@ class Release:
                 self.wait_until_listening(pod)
                 self.unseal(pod)
         self.wait_until_healthy()
-        self.namespace.kubectl("rollout", "status", "deployment/tenure-agent-injector")
 
-    def apply_values(self) -> None:
-        files = [CHART / "values-one-node.yaml"] if self.profile is Profile.ONE_NODE else []
+    def apply_values(self, *options: str) -> None:
+        self._helm_with_values("upgrade", "--install", *options)
+
+    def render(self, template: str) -> str:
+        return self._helm_with_values("template", f"--show-only=templates/{template}")
+
+    def _helm_with_values(self, *command: str) -> str:
+        files = [CHART / "values-one-node.yaml"] if self.profile.is_one_node else []
         options = [f"--values={file}" for file in (*files, "-")]
         values = json.dumps(self.values)
-        self.namespace.helm("upgrade", "--install", "tenure", str(CHART), *options, stdin=values)
+        return self.namespace.helm(*command, "tenure", str(CHART), *options, stdin=values)
 
     def uninstall(self) -> None:
         self.namespace.helm("uninstall", "tenure", "--ignore-not-found")
@@ -114,6 +163,14 @@ class Release:
             }
             return run(os.environ["TENURE_TEST_BINARY"], *arguments, stdin=stdin, env=env)
 
+    def seal_status(self, pod: str) -> Any:
+        context = ssl.create_default_context(cadata=self.trusted_cas())
+        opener = build_opener(ProxyHandler({}), HTTPSHandler(context=context))
+        with self.namespace.forward(pod, 8200) as port:
+            url = f"https://127.0.0.1:{port}/v1/sys/seal-status"
+            with opener.open(url, timeout=TIMEOUT_SECONDS) as response:
+                return json.load(response)
+
     def unseal(self, pod: str) -> None:
         self.cli("operator", "unseal", "-", pod=pod, stdin=self.unseal_key)
 
@@ -127,6 +184,9 @@ class Release:
     def pods(self) -> list[str]:
         replicas = self.namespace.get("statefulset", "tenure")["spec"]["replicas"]
         return [f"tenure-{number}" for number in range(replicas)]
+
+    def pod_uids(self) -> set[str]:
+        return {pod["metadata"]["uid"] for pod in self.namespace.get("pods", SERVER_PODS)["items"]}
 
     def members(self) -> list[Any]:
         peers = json.loads(self.cli("operator", "raft", "list-peers", "-format=json"))

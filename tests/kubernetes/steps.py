@@ -10,12 +10,22 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+import unattended
 from clients import Application, Load
 from namespace import check, run, wait_for
-from release import CHART, SERVER_PODS, Profile, Release, image
+from release import CHART, Profile, Release, image
 
 PLANNED_TARGET_SECONDS = 1
 LEADER_KILL_TARGET_SECONDS = 2
+
+
+@dataclass
+class Snapshot:
+    """A snapshot file, a token that it contains, and the load's position when it was saved."""
+
+    file: Path
+    token: str
+    position: int
 
 
 class Scenario:
@@ -52,10 +62,10 @@ class Scenario:
 
     def rolling_restart(self) -> None:
         """Restart the StatefulSet."""
-        before = self._pod_uids()
+        before = self.release.pod_uids()
         self.namespace.kubectl("rollout", "restart", "statefulset/tenure")
         self.release.wait_until_healthy()
-        check(before.isdisjoint(self._pod_uids()), "a pod was not restarted")
+        check(before.isdisjoint(self.release.pod_uids()), "a pod was not restarted")
 
     def services(self) -> None:
         """Check the active and standby Services, before and after a step-down."""
@@ -148,17 +158,23 @@ class Scenario:
 
     def backup_restore(self) -> None:
         """Save a snapshot, delete the release and its volumes, and restore into a new cluster."""
-        snapshot, token = str(self.release.directory / "backup.snap"), self.release.token
-        saved = self.load.mark()
-        self.release.cli("operator", "raft", "snapshot", "save", snapshot)
+        saved = self.save_snapshot()
         self.release.uninstall()
         self.namespace.kubectl("delete", "pvc", *(f"data-tenure-{n}" for n in range(3)))
-        check(not self._pod_uids(), "a pod outlived its volume")
+        check(not self.release.pod_uids(), "a pod outlived its volume")
         self.release.install()
         check("load/" not in self.release.cli("secrets", "list"), "the new cluster is not empty")
-        self.load.forget(saved)
-        self.release.cli("operator", "raft", "snapshot", "restore", "-force", snapshot)
-        self.release.token = token
+        self.restore_snapshot(saved)
+
+    def save_snapshot(self) -> Snapshot:
+        saved = Snapshot(self.release.directory / "backup.snap", self.release.token, self.load.mark())
+        self.release.cli("operator", "raft", "snapshot", "save", str(saved.file))
+        return saved
+
+    def restore_snapshot(self, saved: Snapshot) -> None:
+        self.load.forget(saved.position)
+        self.release.cli("operator", "raft", "snapshot", "restore", "-force", str(saved.file))
+        self.release.token = saved.token
         self.release.wait_until_healthy()
         self.release.cli("operator", "expiration", "resume")
 
@@ -178,9 +194,6 @@ class Scenario:
             selected = self.namespace.ready_endpoints(service)
             check(selected == expected, f"{service} selects {selected}, not {expected}")
         return active
-
-    def _pod_uids(self) -> set[str]:
-        return {pod["metadata"]["uid"] for pod in self.namespace.get("pods", SERVER_PODS)["items"]}
 
     def _set_replicas(self, replicas: int) -> None:
         self.release.values["server"]["ha"] = {"replicas": replicas}
@@ -245,4 +258,11 @@ STEPS = [
     Step(Scenario.ca_rotation),
     Step(Scenario.lost_quorum, planned=False, target_seconds=None),
     Step(Scenario.backup_restore, planned=False, target_seconds=None),
+    Step(unattended.existing_cluster),
+    Step(unattended.unattended, Profile.UNATTENDED),
+    Step(unattended.changed_value, Profile.UNATTENDED),
+    Step(unattended.kept_claim, Profile.UNATTENDED, planned=False, target_seconds=None),
+    Step(unattended.founder_volume, Profile.UNATTENDED, planned=False, target_seconds=None),
+    Step(unattended.all_volumes, Profile.UNATTENDED, planned=False, target_seconds=None),
+    Step(unattended.only_volume, Profile.UNATTENDED_ONE_NODE, planned=False, target_seconds=None),
 ]

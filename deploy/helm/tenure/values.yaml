@@ -16,6 +16,8 @@ global:
   tlsDisable: false
   # The address of an existing cluster. If set, only the injector is installed.
   externalVaultAddr: ""
+  # Let OpenShift assign user and group IDs to all pods, including injected agents.
+  openshift: false
   serverTelemetry:
     # Enables both serverTelemetry.serviceMonitor and serverTelemetry.prometheusRules.
     prometheusOperator: false
@@ -86,6 +88,82 @@ server:
       enabled: true
       # Default: 1.
       maxUnavailable: null
+
+  # Auto-unseal with a cloud KMS: awskms, gcpckms or azurekeyvault, with the keys of its seal stanza.
+  # Put other seals in extraConfig. For example:
+  #   gcpckms: {project: acme, region: global, key_ring: tenure, crypto_key: unseal}
+  seal: {}
+  # The pods' cloud identity. These annotate the service account, and label the pods for Azure.
+  workloadIdentity:
+    aws:
+      roleArn: ""
+    gcp:
+      # The IAM service account to impersonate. Leave it empty if you grant access directly to the
+      # Kubernetes service account.
+      serviceAccount: ""
+    azure:
+      clientId: ""
+      # Default: the tenant of the AKS cluster.
+      tenantId: ""
+
+  # A new cluster initializes itself, applies apply.files and revokes its root token. This needs
+  # auto-unseal, and happens only once: see claim.
+  selfInit:
+    enabled: false
+    recoveryKeys:
+      # PGP public keys by holder, ASCII-armored or in base64. Each holder gets one share.
+      pgpKeys: {}
+      # The number of shares that make a quorum.
+      threshold: null
+      # Create no recovery keys. Nobody can then generate a root token or migrate the seal.
+      waive: false
+
+  # The ConfigMap FULLNAME-claim, in which the nodes record that a cluster exists. It outlives the
+  # release and the volumes, and keeps selfInit from founding a second cluster.
+  claim:
+    # "-" enables it with selfInit. It also does with auto-unseal, so that selfInit is safe to enable
+    # later, unless authDelegator and serviceDiscovery are both disabled.
+    enabled: "-"
+
+  # Mounts, auth methods, policies and roles, in the format of `tenure apply`.
+  apply:
+    # File contents by name, ending in .hcl or .json. They are not rendered as templates. A .json
+    # file can also be written as YAML.
+    files: {}
+    # Secrets that the files can refer to, as { file = "SECRET/KEY" }.
+    secrets: []
+    # Applies the files after each install, upgrade and rollback. If it fails, so does the release.
+    job:
+      # "-" enables the Job if there are files or selfInit is enabled.
+      enabled: "-"
+      # Delete objects that the files do not declare.
+      prune: false
+      # The paths of mounts with data, keys and issuers that prune may delete.
+      delete: []
+      # The paths of objects whose write-only fields, such as passwords, are sent again.
+      resend: []
+      # How long an attempt waits for the cluster to accept its login.
+      waitSeconds: 240
+      backoffLimit: 1
+      activeDeadlineSeconds: 1200
+      # How long a finished Job and its log are kept.
+      ttlSecondsAfterFinished: 86400
+      resources:
+        requests:
+          cpu: 50m
+          memory: 64Mi
+        limits:
+          memory: 256Mi
+      # Of the pod.
+      annotations: null
+      extraLabels: {}
+      affinity: null
+      tolerations: null
+      nodeSelector: null
+      priorityClassName: ""
+      securityContext:
+        pod: null
+        container: null
 
   # HCL to append to the configuration, such as a seal stanza. It is rendered as a template and
   # stored in a ConfigMap, so refer to secrets with file:// or env://.
@@ -207,6 +285,19 @@ server:
       enabled: true
       annotations: null
 
+  # An OpenShift Route to the client port. It needs global.openshift.
+  route:
+    enabled: false
+    # A generated or cert-manager certificate includes this name.
+    host: ""
+    # In HA mode, route to FULLNAME-active instead of all ready pods.
+    activeService: true
+    labels: {}
+    annotations: null
+    # With global.tlsDisable, use edge.
+    tls:
+      termination: passthrough
+
   serviceAccount:
     create: true
     name: ""
@@ -315,6 +406,24 @@ injector:
     annotations: null
   serviceAccount:
     annotations: null
+
+# The web console, which nodes serve at /ui/ on the client port, and the Service FULLNAME-ui.
+ui:
+  # "-" follows global.enabled.
+  enabled: false
+  # Include sealed and uninitialized pods, so that the console can unseal them.
+  publishNotReadyAddresses: true
+  # In HA mode, select only the active pod. This needs server.serviceAccount.serviceDiscovery.
+  activeVaultPodOnly: false
+  serviceType: ClusterIP
+  serviceNodePort: null
+  externalPort: 8200
+  externalTrafficPolicy: Cluster
+  loadBalancerIP: ""
+  loadBalancerSourceRanges: []
+  serviceIPFamilyPolicy: ""
+  serviceIPFamilies: []
+  annotations: null
 
 # Resources for the Prometheus Operator.
 serverTelemetry:

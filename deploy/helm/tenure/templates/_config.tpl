@@ -3,6 +3,22 @@
 {{- $server := .Values.server -}}
 {{- $custom := include "tenure.ha" . | empty | ternary $server.standalone.config $server.ha.raft.config -}}
 {{- if $custom }}{{ include "tenure.tpl" (list . $custom) }}{{ else }}{{ include "tenure.config.base" . }}{{ end }}
+{{- if and (include "tenure.ui" .) (not (regexMatch `(?m)^\s*ui\s*=` (print $custom "\n" $server.extraConfig))) }}
+
+ui = true
+{{- end }}
+{{- range $type, $settings := $server.seal }}
+
+seal {{ quote $type }} {
+  {{- range $key, $value := $settings }}
+  {{ $key }} = {{ toRawJson $value }}
+  {{- end }}
+}
+{{- end }}
+{{- if ($server.selfInit).enabled }}
+
+{{ include "tenure.config.selfInit" . }}
+{{- end }}
 {{- if $server.audit.enabled }}
 
 audit "file" "file" {
@@ -70,6 +86,27 @@ log_level    = {{ .Values.server.logLevel | default "info" | quote }}
 log_format   = {{ .Values.server.logFormat | default "json" | quote }}
 {{- end }}
 
+{{- define "tenure.config.selfInit" -}}
+{{- $name := include "tenure.fullname" . }}
+{{- $recovery := .Values.server.selfInit.recoveryKeys -}}
+# The founder waits until every retry_join node is empty. TENURE_K8S_CLAIM names the claim.
+self_init {
+  founder = "{{ $name }}-0"
+  directory = "/etc/tenure/apply"
+  {{- if .Values.server.apply.secrets }}
+  allow_files = ["/etc/tenure/secrets"]
+  {{- end }}
+  {{- if $recovery.waive }}
+  waive_recovery_keys = true
+  {{- else }}
+  {{- $files := list }}
+  {{- range $holder, $_ := $recovery.pgpKeys }}{{ $files = append $files (print "/etc/tenure/pgp-keys/" $holder) }}{{ end }}
+  recovery_pgp_keys = {{ toJson $files }}
+  recovery_threshold = {{ int $recovery.threshold }}
+  {{- end }}
+}
+{{- end }}
+
 {{/* The configuration without comments, for the templates that inspect it. */}}
 {{- define "tenure.config.settings" -}}
 {{ regexReplaceAll `(?ms)^\s*(/\*.*?\*/|(#|//)[^\n]*)` (include "tenure.config" .) "" }}
@@ -85,6 +122,23 @@ log_format   = {{ .Values.server.logFormat | default "json" | quote }}
 {{- $config := include "tenure.config.settings" . -}}
 {{- $seals := regexReplaceAll `seal\s+"shamir"` $config "" -}}
 {{- if and (regexMatch `(?m)^\s*seal\s+"` $seals) (not (regexMatch `\bdisabled\s*=\s*"?true` $config)) }}true{{ end -}}
+{{- end }}
+
+{{/* Whether a seal provider is configured, in a stanza or a variable. Unlike above, a disabled one counts. */}}
+{{- define "tenure.hasSealProvider" -}}
+{{- $seals := regexReplaceAll `seal\s+"shamir"` (include "tenure.config.settings" .) "" -}}
+{{- if or (regexMatch `(?m)^\s*seal\s+"` $seals) (has "SEAL_TYPE" (include "tenure.variableNames" . | fromJsonArray)) }}true{{ end -}}
+{{- end }}
+
+{{/*
+Whether the nodes record the claim. By default, every cluster that could later enable
+self-initialization does, unless its values avoid all RBAC resources.
+*/}}
+{{- define "tenure.claim" -}}
+{{- $server := .Values.server }}{{ $own := dig "claim" "enabled" "-" $server | toString -}}
+{{- $hasRbac := or $server.authDelegator.enabled (include "tenure.discovery" .) -}}
+{{- $default := or ($server.selfInit).enabled (and $hasRbac (include "tenure.hasSealProvider" .)) -}}
+{{- if or (eq $own "true") (and (eq $own "-") $default) }}{{ include "tenure.server.enabled" . }}{{ end -}}
 {{- end }}
 
 {{- define "tenure.updateStrategy" -}}

@@ -1,4 +1,9 @@
-{{/* Names and modes. Templates that answer a question return "true" or nothing. */}}
+{{/*
+Names and modes. Templates that answer a question return "true" or nothing.
+
+`helm upgrade --reuse-values` keeps the previous chart's defaults, so a section that was added in a
+later version can be missing. Read its switch with `dig` or in parentheses.
+*/}}
 
 {{- define "tenure.fullname" -}}
 {{- $name := .Values.nameOverride | default .Chart.Name -}}
@@ -28,6 +33,11 @@ releases of the same name do not collide, unless the namespace is named after th
 {{- end }}
 
 {{- define "tenure.server.enabled" -}}
+{{- /* Every template calls this before it reads the sections that need their defaults. */}}
+{{- $server := .Values.server }}
+{{- if and (not $server.claim) (or $server.selfInit $server.apply ($server.route).enabled (.Values.ui).enabled) }}
+  {{- fail "server.selfInit, server.apply, server.route and ui need this chart's default values: use --reset-then-reuse-values instead of --reuse-values" }}
+{{- end }}
 {{- $own := toString .Values.server.enabled -}}
 {{- if and (not (include "tenure.externalAddr" .)) (or (eq $own "true") (and (eq $own "-") .Values.global.enabled)) }}true{{ end -}}
 {{- end }}
@@ -49,8 +59,31 @@ releases of the same name do not collide, unless the namespace is named after th
 {{- if and (include "tenure.ha" .) .Values.server.serviceAccount.serviceDiscovery.enabled }}true{{ end -}}
 {{- end }}
 
+{{- define "tenure.ui" -}}
+{{- $own := toString (.Values.ui).enabled -}}
+{{- if or (eq $own "true") (and (eq $own "-") .Values.global.enabled) }}{{ include "tenure.server.enabled" . }}{{ end -}}
+{{- end }}
+
 {{- define "tenure.scheme" -}}
 {{ ternary "http" "https" .Values.global.tlsDisable }}
+{{- end }}
+
+{{/* The URL of the client Service. */}}
+{{- define "tenure.address" -}}
+{{ include "tenure.scheme" . }}://{{ include "tenure.fullname" . }}.{{ .Release.Namespace }}.svc:{{ int .Values.server.service.port }}
+{{- end }}
+
+{{/* The service account annotations that select a cloud identity, as JSON. */}}
+{{- define "tenure.workloadIdentity" -}}
+{{- $identity := .Values.server.workloadIdentity | default dict }}{{ $annotations := dict }}
+{{- range $key, $value := dict
+  "eks.amazonaws.com/role-arn" ($identity.aws).roleArn
+  "iam.gke.io/gcp-service-account" ($identity.gcp).serviceAccount
+  "azure.workload.identity/client-id" ($identity.azure).clientId
+  "azure.workload.identity/tenant-id" ($identity.azure).tenantId }}
+  {{- if $value }}{{ $_ := set $annotations $key $value }}{{ end }}
+{{- end }}
+{{- toJson $annotations }}
 {{- end }}
 
 {{/* The first repository and the first tag that are set. Takes (list $ IMAGE...). */}}
@@ -115,10 +148,10 @@ app.kubernetes.io/instance: {{ quote (first .).Release.Name }}
 
 {{/*
 A container's resources. The default memory limit rises to a higher request.
-Takes (list $ KEY DEFAULT_MEMORY_LIMIT), where KEY is "server" or "injector".
+Takes (list $ KEY VALUES DEFAULT_MEMORY_LIMIT), where KEY is the name of VALUES.
 */}}
 {{- define "tenure.resources" -}}
-{{- $key := index . 1 }}{{ $resources := (get (first .).Values $key).resources | default dict | deepCopy }}
+{{- $key := index . 1 }}{{ $resources := (index . 2).resources | default dict | deepCopy }}
 {{- range $name, $limit := $resources.limits }}
   {{- $request := get ($resources.requests | default dict) $name }}
   {{- if and $limit $request (gt (include "tenure.quantity" $request | float64) (include "tenure.quantity" $limit | float64)) }}
@@ -148,7 +181,7 @@ BAO_K8S_NAMESPACE: metadata.namespace
 {{- if or .Values.global.serverTelemetry.prometheusOperator .Values.serverTelemetry.serviceMonitor.enabled }}true{{ end -}}
 {{- end }}
 
-{{/* Pod fields that the server and the injector share. Takes (list $ VALUES SECURITY_CONTEXT). */}}
+{{/* Fields that all pods share. Takes (list $ VALUES SECURITY_CONTEXT). */}}
 {{- define "tenure.podFields" -}}
 {{- $root := first . }}{{ $values := index . 1 -}}
 # Otherwise Kubernetes injects variables named after services, such as TENURE_PORT.
@@ -158,12 +191,14 @@ enableServiceLinks: false
 {{- else }}
 securityContext:
   runAsNonRoot: true
+  {{- if not $root.Values.global.openshift }}
   runAsUser: 65532
   runAsGroup: 65532
   # This group owns the volumes, which gives the user access to them.
   fsGroup: 65532
   # Avoid changing the ownership of every file at each start.
   fsGroupChangePolicy: OnRootMismatch
+  {{- end }}
   seccompProfile:
     type: RuntimeDefault
 {{- end }}

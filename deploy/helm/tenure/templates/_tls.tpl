@@ -26,8 +26,13 @@
 {{- if eq (include "tenure.tls.source" $root) (last .) }}
   {{- $name := include "tenure.fullname" $root }}
   {{- $names := list "localhost" }}
-  {{- range list $name (print $name "-active") (print $name "-standby") (print "*." $name "-internal") }}
+  {{- $services := list $name (print $name "-active") (print $name "-standby") (print "*." $name "-internal") }}
+  {{- if include "tenure.ui" $root }}{{ $services = append $services (print $name "-ui") }}{{ end }}
+  {{- range $services }}
     {{- $names = concat $names (list . (print . "." $namespace) (print . "." $namespace ".svc") (print . "." $namespace ".svc.cluster.local")) }}
+  {{- end }}
+  {{- with $root.Values.server.route }}
+    {{- if and .enabled (not (has .host $root.Values.tls.extraDnsNames)) }}{{ $names = append $names .host }}{{ end }}
   {{- end }}
   {{- $all = append $all (dict "name" $name "secret" (include "tenure.tls.secret" $root)
         "dnsNames" (concat $names $root.Values.tls.extraDnsNames)
@@ -74,4 +79,19 @@ every template must see the same new CA.
   {{- $_ := set .Release $cache (dict "keys" $keys "bundle" $bundle) }}
 {{- end }}
 {{- get .Release $cache | toJson }}
+{{- end }}
+
+{{/* The volume with the CA certificates that the server's clients trust, and without its key. */}}
+{{- define "tenure.tls.caVolume" -}}
+- name: ca
+  {{- with .Values.tls.caConfigMap }}
+  configMap:
+    name: {{ quote . }}
+  {{- else }}
+  secret:
+    secretName: {{ include "tenure.tls.secret" . }}
+  {{- end }}
+    items:
+      - key: ca.crt
+        path: ca.crt
 {{- end }}

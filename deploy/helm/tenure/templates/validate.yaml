@@ -25,7 +25,13 @@
   {{- end }}
 {{- end }}
 
-{{- if include "tenure.server.enabled" . }}
+{{- if not (include "tenure.server.enabled" .) }}
+  {{- range $key, $value := dict "selfInit" ($server.selfInit).enabled "apply.files" ($server.apply).files "route" ($server.route).enabled }}
+    {{- if $value }}
+      {{- fail (printf "server.%s needs server.enabled, and no global.externalVaultAddr" $key) }}
+    {{- end }}
+  {{- end }}
+{{- else }}
   {{- $ha := include "tenure.ha" . }}
   {{- if and (ne (toString $server.ha.enabled) "-") (eq (toString $server.ha.enabled) (toString $server.standalone.enabled)) }}
     {{- fail "enable exactly one of server.ha.enabled and server.standalone.enabled" }}
@@ -61,6 +67,9 @@
   {{- include "tenure.validate.pods" (list . $name "server" $server "server" $wanted) }}
   {{- include "tenure.validate.environment" . }}
   {{- include "tenure.validate.config" . }}
+  {{- include "tenure.validate.seal" . }}
+  {{- if $server.selfInit }}{{ include "tenure.validate.selfInit" . }}{{ end }}
+  {{- if $server.apply }}{{ include "tenure.validate.apply" . }}{{ end }}
 
   {{- range $schedule, $settings := $server.backups.schedules }}
     {{- if and (eq $settings.storage_type "local") (not $server.backups.existingClaim) (not $settings.path_prefix) }}

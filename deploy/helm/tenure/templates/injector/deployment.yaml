@@ -2,7 +2,6 @@
 {{- $name := include "tenure.injector.name" . }}
 {{- $injector := .Values.injector }}
 {{- $agent := $injector.agentDefaults }}
-{{- $address := printf "%s://%s.%s.svc:%d" (include "tenure.scheme" .) (include "tenure.fullname" .) .Release.Namespace (int .Values.server.service.port) }}
 {{- $hasCa := or .Values.tls.caConfigMap (include "tenure.tls.source" .) (and (include "tenure.externalAddr" .) .Values.tls.secretName) -}}
 apiVersion: v1
 kind: ServiceAccount
@@ -56,12 +55,13 @@ spec:
               "AGENT_INJECT_LOG_FORMAT" $injector.logFormat
               "AGENT_INJECT_TLS_CERT_FILE" (print "/etc/tenure/tls/" $injector.certs.certName)
               "AGENT_INJECT_TLS_KEY_FILE" (print "/etc/tenure/tls/" $injector.certs.keyName)
-              "AGENT_INJECT_VAULT_ADDR" (include "tenure.externalAddr" . | default $address)
+              "AGENT_INJECT_VAULT_ADDR" (include "tenure.externalAddr" . | default (include "tenure.address" .))
               "AGENT_INJECT_VAULT_CACERT_FILE" (empty $hasCa | ternary "" "/etc/tenure/ca/ca.crt")
               "AGENT_INJECT_VAULT_IMAGE" (include "tenure.image" (list . $injector.agentImage $injector.image .Values.server.image))
               "AGENT_INJECT_VAULT_AUTH_PATH" $injector.authPath
               "AGENT_INJECT_REVOKE_ON_SHUTDOWN" $injector.revokeOnShutdown
               "AGENT_INJECT_NATIVE_SIDECAR" $agent.nativeSidecar
+              "AGENT_INJECT_SET_SECURITY_CONTEXT" (empty .Values.global.openshift | ternary "" "false")
               "AGENT_INJECT_CPU_REQUEST" $agent.cpuRequest
               "AGENT_INJECT_CPU_LIMIT" $agent.cpuLimit
               "AGENT_INJECT_MEM_REQUEST" $agent.memRequest
@@ -94,7 +94,7 @@ spec:
               # Let the service stop routing requests here before the webhook stops listening.
               sleep:
                 seconds: 5
-          {{- include "tenure.resources" (list . "injector" "256Mi") }}
+          {{- include "tenure.resources" (list . "injector" $injector "256Mi") }}
           {{- include "tenure.containerSecurity" (list . $injector.securityContext) | nindent 10 }}
           volumeMounts:
             - name: tls
@@ -114,17 +114,7 @@ spec:
             defaultMode: 288
         {{- if $hasCa }}
         # Tenure's CA certificates. The injector passes them to agents, so namespaces need no copy.
-        - name: ca
-          {{- with .Values.tls.caConfigMap }}
-          configMap:
-            name: {{ quote . }}
-          {{- else }}
-          secret:
-            secretName: {{ include "tenure.tls.secret" . }}
-          {{- end }}
-            items:
-              - key: ca.crt
-                path: ca.crt
+        {{- include "tenure.tls.caVolume" . | nindent 8 }}
         {{- end }}
 {{- with $injector.podDisruptionBudget }}
 ---

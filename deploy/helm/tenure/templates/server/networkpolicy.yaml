@@ -19,6 +19,15 @@ spec:
   ingress:
     {{- with $policy.ingress }}
     {{- toYaml . | nindent 4 }}
+    {{- if include "tenure.apply.job" $ }}
+    # The Job that applies the configuration.
+    - from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/name: {{ include "tenure.apply.name" $ }}
+      ports:
+        - port: grpc
+    {{- end }}
     {{- else }}
     # Clients, from any address. Restrict this to your known clients.
     - ports:

@@ -26,6 +26,9 @@ spec:
     metadata:
       labels:
         {{- include "tenure.podLabels" (list . $name "server" $server) | nindent 8 }}
+        {{- if and (($server.workloadIdentity).azure).clientId (not (hasKey ($server.extraLabels | default dict) "azure.workload.identity/use")) }}
+        azure.workload.identity/use: "true"
+        {{- end }}
       {{- $annotations := (include "tenure.fields" (list . 0 (pick $server "annotations")) | fromYaml).annotations | default dict }}
       {{- if $server.includeConfigAnnotation }}
         {{- $_ := set $annotations "tenure.dev/config-checksum" (include "tenure.config.checksum" .) }}
@@ -92,6 +95,10 @@ spec:
             - name: TENURE_K8S_NAMESPACE
               value: $(POD_NAMESPACE)
             {{- end }}
+            {{- if include "tenure.claim" . }}
+            - name: TENURE_K8S_CLAIM
+              value: {{ $name }}-claim
+            {{- end }}
             {{- if or $server.ha.raft.config $server.standalone.config }}
             {{- include "tenure.env" (dict "TENURE_LOG_LEVEL" $server.logLevel "TENURE_LOG_FORMAT" $server.logFormat) }}
             {{- end }}
@@ -152,7 +159,7 @@ spec:
               sleep:
                 seconds: {{ . }}
           {{- end }}
-          {{- include "tenure.resources" (list . "server" "1Gi") }}
+          {{- include "tenure.resources" (list . "server" $server "1Gi") }}
           {{- include "tenure.containerSecurity" (list . $server.statefulSet.securityContext) | nindent 10 }}
           volumeMounts:
             - name: data
@@ -164,6 +171,14 @@ spec:
             - name: tls
               mountPath: /etc/tenure/tls
               readOnly: true
+            {{- end }}
+            {{- if ($server.selfInit).enabled }}
+            {{- include "tenure.apply.volumeMounts" . | nindent 12 }}
+            {{- if $server.selfInit.recoveryKeys.pgpKeys }}
+            - name: pgp-keys
+              mountPath: /etc/tenure/pgp-keys
+              readOnly: true
+            {{- end }}
             {{- end }}
             {{- if $server.auditStorage.enabled }}
             - name: audit
@@ -191,6 +206,14 @@ spec:
             secretName: {{ include "tenure.tls.secret" . }}
             # 0440 (group-readable), in decimal because YAML versions disagree on octal syntax.
             defaultMode: 288
+        {{- end }}
+        {{- if ($server.selfInit).enabled }}
+        {{- include "tenure.apply.volumes" . | nindent 8 }}
+        {{- if $server.selfInit.recoveryKeys.pgpKeys }}
+        - name: pgp-keys
+          configMap:
+            name: {{ $name }}-pgp-keys
+        {{- end }}
         {{- end }}
         {{- with $server.backups.existingClaim }}
         - name: backups

@@ -1,0 +1,32 @@
+# The configuration of the unattended installations. release.py fills in NAMESPACE.
+
+auth "userpass" { type = "userpass" }
+
+policy "admin" {
+  policy = <<-EOT
+    path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }
+  EOT
+}
+
+resource "auth/userpass/users/admin" {
+  password       = { file = "admin/password" }
+  token_policies = ["admin"]
+}
+
+secrets "app" { type = "kv" }
+
+policy "app" {
+  policy = <<-EOT
+    path "app/*" { capabilities = ["read"] }
+  EOT
+}
+
+auth "kubernetes" { type = "kubernetes" }
+
+resource "auth/kubernetes/config" { kubernetes_host = "https://kubernetes.default.svc" }
+
+resource "auth/kubernetes/role/app" {
+  bound_service_account_names      = ["default"]
+  bound_service_account_namespaces = ["NAMESPACE"]
+  token_policies                   = ["app"]
+}
