@@ -155,10 +155,10 @@ class Application:
 
     def __init__(self, release: Release) -> None:
         self.release, self.namespace = release, release.namespace
-        # An unattended installation has these settings from its files.
+        # An unattended installation has the settings and the secret from its files.
         if not release.profile.is_unattended:
             self._configure()
-        self.change_secret()
+            self.change_secret()
         self.restart()
 
     def _configure(self) -> None:
@@ -210,7 +210,9 @@ class Application:
         return value
 
     def check_file_follows_secret(self) -> None:
-        value = self.change_secret()
+        self.wait_for_file(self.change_secret())
+
+    def wait_for_file(self, value: str) -> None:
         command = ("exec", "app", "--container=main", "--", "kubernetes_load", "print", AGENT_FILE)
         wait_for("the agent to update its file", lambda: value in self.namespace.kubectl(*command))
 

@@ -59,7 +59,9 @@ class Release:
 
     def __init__(self, profile: Profile, directory: Path, cleanup: ExitStack) -> None:
         self.profile, self.directory = profile, directory
-        self.token = self.unseal_key = self.password = ""
+        self.token = self.unseal_key = ""
+        # The Secrets that unattended.hcl refers to.
+        self.passwords = {name: secrets.token_hex(16) for name in ("admin", "app")}
         self.namespace = Namespace()
         cleanup.callback(self.namespace.delete)
         # The namespace does not own the chart's cluster-wide resources.
@@ -87,8 +89,8 @@ class Release:
         if profile is Profile.LAST_RELEASE:
             self.values["server"]["image"] = image("TENURE_TEST_OLD_IMAGE")
         if profile.is_unattended:
-            self.password = secrets.token_hex(16)
-            self.namespace.apply("Secret", "admin", stringData={"password": self.password})
+            for name, password in self.passwords.items():
+                self.namespace.apply("Secret", name, stringData={"password": password})
             configuration = Path(__file__).with_name("unattended.hcl").read_text()
             pgp_keys = {"holder": Path(__file__).with_name("holder.asc").read_text()}
             recovery = {"pgpKeys": pgp_keys, "threshold": 1}
@@ -99,7 +101,7 @@ class Release:
                 },
                 "apply": {
                     "files": {"main.hcl": configuration.replace("NAMESPACE", self.namespace.name)},
-                    "secrets": ["admin"],
+                    "secrets": list(self.passwords),
                     # The first attempt must succeed.
                     "job": {"backoffLimit": 0},
                 },
@@ -111,7 +113,7 @@ class Release:
             # Without --wait, the Job starts before the cluster exists. Cover both orders.
             self.apply_values(*([] if self.profile.is_one_node else ["--wait"]))
             login = ("login", "-token-only", "-method=userpass", "username=admin", "password=-")
-            self.token = self.cli(*login, stdin=self.password).strip()
+            self.token = self.cli(*login, stdin=self.passwords["admin"]).strip()
         else:
             self.apply_values()
             self.initialize()

@@ -15,6 +15,10 @@ resource "auth/userpass/users/admin" {
 
 secrets "app" { type = "kv" }
 
+secret "app/password" {
+  value = { file = "app/password" }
+}
+
 policy "app" {
   policy = <<-EOT
     path "app/*" { capabilities = ["read"] }

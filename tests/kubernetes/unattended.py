@@ -16,10 +16,11 @@ QUOTA = "sys/quotas/rate-limit/changed"
 
 
 def unattended(scenario: Scenario) -> None:
-    """Check that one `helm install` configured three nodes, and left no root token."""
+    """Check that one `helm install` gives a pod its secret, and leaves no root token."""
     release = scenario.release
     pods = release.namespace.get("pods", SERVER_PODS)["items"]
     check([is_ready(pod) for pod in pods] == [True] * 3, "three pods are not ready")
+    scenario.application.wait_for_file(release.passwords["app"])
     policies = set()
     for accessor in json.loads(release.cli("list", "-format=json", "auth/token/accessors")):
         token = json.loads(release.cli("token", "lookup", "-format=json", "-accessor", accessor))

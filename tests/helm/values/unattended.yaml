@@ -52,14 +52,14 @@ server:
         holder: |
           -----BEGIN PGP PUBLIC KEY BLOCK-----
 
-          mDMEazDXlRYJKwYBBAHaRw8BAQdA15J4NX6DIysxYRT8xK5CwtziH/3lFEBHTEyh
-          4w1A12W0G2hvbGRlciA8aG9sZGVyQGV4YW1wbGUuY29tPoiQBBMWCAA4FiEEuScl
-          geNNvQyaijLu47ajS34maysFAmsw15UCGwMFCwkIBwIGFQoJCAsCBBYCAwECHgEC
-          F4AACgkQ47ajS34mayuo2wEAwCtHB4S9vmLP48j16F87+t8VvXpq8icfKAj/rB9C
-          B1gBAKHNkZVVIe+Y8A7svhavtfS7HHRvIcXj4ZHogjNBqGwMuDgEazDXlRIKKwYB
-          BAGXVQEFAQEHQOXAFGtPgkCi4dlu4w2vVqHOUxAzdAyuAWO99p2ozoNZAwEIB4h4
-          BBgWCAAgFiEEuSclgeNNvQyaijLu47ajS34maysFAmsw15UCGwwACgkQ47ajS34m
-          aytonAD8DwlgqkSVcKtTBK17liZOCa9LYfLzdyIqXrKpOx5HCIMA/i7hvoEnEjeK
-          Xdq3NkNBB57d+HZFQtsD94L/uHVMX+4G
-          =hnWW
+          mDMEZZIAgBYJKwYBBAHaRw8BAQdABdviZgVtI5kL4CDKGOr8Qs5MY/tls34+ZjsX
+          JNujLFi0G2hvbGRlciA8aG9sZGVyQGV4YW1wbGUuY29tPoiQBBMWCAA4FiEEeSzS
+          MsxnAsfjqIz62EaQK4wVRjkFAmWSAIACGwMFCwkIBwIGFQoJCAsCBBYCAwECHgEC
+          F4AACgkQ2EaQK4wVRjmGjwEA1FzKDCZnZxjgnGikVVd0ueQvU5nJA0xgU/3bxbdA
+          uHoA/jDXn3WDVk0TjaL8KxjLAzq7cZG4P4Tb/g/guvFGgFYAuDgEZZIAgBIKKwYB
+          BAGXVQEFAQEHQJ5b9f3ITl0M1dKBfCDTB5PpjiT+zXzYFiN4sP1FR2sNAwEIB4h4
+          BBgWCAAgFiEEeSzSMsxnAsfjqIz62EaQK4wVRjkFAmWSAIACGwwACgkQ2EaQK4wV
+          Rjl0TgD/fBBG369vgHWNYRrxGzwvPv9+Fyv06Y3b2YMtBrB9ruwBAMIAmMgT8P4P
+          4jS8jL6Qv++21YCdwRQjmsZcxg1sfjoJ
+          =8SuQ
           -----END PGP PUBLIC KEY BLOCK-----
