@@ -2,6 +2,7 @@
 
 import base64
 import os
+import re
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -48,6 +49,12 @@ def render(*arguments: str, kubeconfig: str = os.devnull) -> Resources:
 def variant(name: str) -> Resources:
     """Renders one of VARIANTS."""
     return render("--values", str(VARIANTS[name]))
+
+
+def guide_values() -> list[Resource]:
+    """Returns the example values in the chart's guides."""
+    pages = "".join((ROOT / page).read_text() for page in ["deploy/README.md", "docs/operations/kubernetes.md"])
+    return [yaml.safe_load(example) for example in re.findall(r"^```yaml\n(.*?)^```", pages, re.M | re.S)]
 
 
 def secret_text(resources: Resources, name: str, key: str) -> str:

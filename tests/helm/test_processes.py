@@ -15,7 +15,7 @@ from contextlib import ExitStack, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 
-from chart import NAMESPACE, ROOT, VARIANTS, Resource, Resources, secret_text, variant
+from chart import NAMESPACE, ROOT, VARIANTS, Resource, Resources, guide_values, render, secret_text, variant
 
 TENURE = os.environ["TENURE_TEST_BINARY"]
 FIELDS = {"metadata.name": "tenure-0", "metadata.namespace": NAMESPACE, "status.podIP": "127.0.0.1", "status.hostIP": "127.0.0.1"}
@@ -32,12 +32,12 @@ class Pod:
         self.container = spec["containers"][0]
         self.directory = directory
         with ExitStack() as stack:
-            ports = [port["containerPort"] for port in self.container["ports"]]
+            ports = [port["containerPort"] for port in self.container.get("ports", [])]
             self.ports = {port: stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for port in ports}
         volumes = {volume["name"]: volume for volume in spec["volumes"]}
         for mount in self.container["volumeMounts"]:
-            path = directory / mount["name"]
-            path.mkdir()
+            path = Path(self.localize(mount["mountPath"]))
+            path.mkdir(parents=True)
             for name, text in self.files(resources, volumes.get(mount["name"], {})).items():
                 (path / name).write_text(text)
         self.environment: dict[str, str] = {}
@@ -54,6 +54,8 @@ class Pod:
             return {name: self.localize(text) for name, text in data.items()}
         if volume.get("name", "").startswith("apply-secret"):
             return {"password": SECRET_VALUE}
+        if volume.get("name") == "login":
+            return {"token": SECRET_VALUE}
         if volume.get("name") not in ("tls", "ca"):
             return {}
         secret = "tenure-tls" if self.container["name"] == "tenure" else "tenure-agent-injector-tls"
@@ -63,9 +65,8 @@ class Pod:
     def localize(self, text: str) -> str:
         text = re.sub(r"tenure-\d\.tenure-internal[\w.]*|\[::\]|^(?=:\d)", "127.0.0.1", text)
         text = re.sub(r"(?<=127.0.0.1:)\d+", lambda found: str(self.ports.get(int(found[0]), found[0])), text)
-        for mount in self.container["volumeMounts"]:
-            text = text.replace(mount["mountPath"], str(self.directory / mount["name"]))
-        return text
+        mounts = [re.escape(mount["mountPath"]) for mount in self.container["volumeMounts"]]
+        return re.sub("|".join(["/etc/tenure/", *mounts]), lambda found: f"{self.directory}{found[0]}", text)
 
     @contextmanager
     def running(self) -> Iterator[Path]:
@@ -104,8 +105,8 @@ class Processes(unittest.TestCase):
     def pods(self, workload: str, command: str) -> Iterator[tuple[str, Pod]]:
         """Yields the pod of each variant that has this workload."""
         usage = subprocess.run([TENURE, command, "-help"], capture_output=True, text=True, check=True).stdout
-        # The help omits the variables of service registration.
-        known = usage + "TENURE_ADDR TENURE_CACERT TENURE_K8S_POD_NAME TENURE_K8S_NAMESPACE"
+        # The help omits the variables of service registration and the claim.
+        known = usage + "TENURE_ADDR TENURE_CACERT TENURE_K8S_POD_NAME TENURE_K8S_NAMESPACE TENURE_K8S_CLAIM"
         for name in VARIANTS:
             if workload in variant(name):
                 directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -120,9 +121,29 @@ class Processes(unittest.TestCase):
             with self.subTest(name), pod.running() as log:
                 for host in hosts:
                     status = pod.request(host if "TENURE_CACERT" in pod.environment else None, "/v1/sys/seal-status")
-                    self.assertEqual(status["recovery_seal"], name in ("auto-unseal", "unattended"))
+                    self.assertEqual(status["recovery_seal"], name in ("auto-unseal", "unattended", "gcp", "azure"))
                 warnings = [line for line in log.read_text().splitlines() if "tenure.hcl:" in line]
                 self.assertEqual([line for line in warnings if not EXPECTED_WARNINGS.search(line)], [])
+
+    def test_the_job_accepts_its_arguments_and_files(self) -> None:
+        """Without a cluster, the Job gets as far as connecting."""
+        resources = render("--values", str(VARIANTS["unattended"]), "--set", "server.apply.job.waitSeconds=1")
+        pod = Pod(resources, resources["Job/tenure-apply"], Path(self.enterContext(tempfile.TemporaryDirectory())))
+        arguments = [pod.localize(argument) for argument in pod.container["args"]]
+        subprocess.run([TENURE, "plan", "-validate", arguments[-1]], env={}, check=True, capture_output=True)
+        environment = {**pod.environment, "TENURE_ADDR": "https://127.0.0.1:9"}
+        done = subprocess.run([TENURE, *arguments], env=environment, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("127.0.0.1:9", done.stderr)
+
+    def test_the_files_in_the_guides_are_valid(self) -> None:
+        files = [file for values in guide_values() for file in values.get("server", {}).get("apply", {}).get("files", {}).items()]
+        self.assertTrue(files)
+        directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for name, content in files:
+            (directory / name).write_text(content if isinstance(content, str) else json.dumps(content))
+        done = subprocess.run([TENURE, "plan", "-validate", directory], env={}, capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
 
     def test_the_injector_adds_a_native_sidecar(self) -> None:
         review = (ROOT / "agent/src/inject/tests/review.json").read_text()

@@ -1,6 +1,5 @@
 """Checks what the chart renders, and which values it rejects."""
 
-import re
 import subprocess
 import sys
 import tempfile
@@ -8,7 +7,7 @@ import unittest
 from pathlib import Path
 
 import yaml  # type: ignore[import-untyped]
-from chart import CHART, ROOT, VARIANTS, Rejected, Resources, helm, render, variant
+from chart import CHART, ROOT, VARIANTS, Rejected, Resources, guide_values, helm, render, variant
 
 # The validator has no schemas for these.
 CUSTOM_KINDS = {"Certificate", "ServiceMonitor", "PrometheusRule", "Route"}
@@ -53,7 +52,7 @@ REJECTED = [
     ("server.seal.gcpckms.key_ring=ring", "server.seal.gcpckms needs crypto_key"),
     ("server.seal.azurekeyvault.key_name=key", "server.seal.azurekeyvault needs vault_name"),
     ("server.seal.azurekeyvault.client_secret=literal", "client_secret"),
-    ("server.seal.awskms.kms_key_id=a,server.seal.gcpckms.key_ring=b,server.seal.gcpckms.crypto_key=c", "more than one seal"),
+    ("server.seal.awskms.kms_key_id=a,server.seal.azurekeyvault.vault_name=b,server.seal.azurekeyvault.key_name=c", "more than one seal"),
     ("server.workloadIdentity.azure.tenantId=tenant", "clientId"),
     ("server.workloadIdentity.aws.roleArn=a,server.serviceAccount.create=false,server.serviceAccount.name=b", "Annotate your own"),
     (r"server.workloadIdentity.aws.roleArn=a,server.serviceAccount.annotations.eks\.amazonaws\.com/role-arn=b", "both set"),
@@ -171,11 +170,10 @@ class Rendering(unittest.TestCase):
         self.assertNotIn("caBundle", webhook["webhooks"][0]["clientConfig"])
 
     def test_values_in_the_guides_are_accepted(self) -> None:
-        pages = (ROOT / "deploy/README.md").read_text() + (ROOT / "docs/operations/kubernetes.md").read_text()
-        examples = re.findall(r"^```yaml\n(.*?)^```", pages, re.M | re.S)
+        examples = guide_values()
         self.assertTrue(examples)
         for example in examples:
             with self.subTest(example), tempfile.NamedTemporaryFile("w") as values:
-                values.write(example)
+                yaml.safe_dump(example, values)
                 values.flush()
                 render("--values", values.name)

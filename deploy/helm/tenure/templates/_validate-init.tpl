@@ -12,7 +12,7 @@
 {{- /* The keys that each seal requires, and the variable that can replace each. */}}
 {{- $required := dict
   "awskms" (dict "kms_key_id" "AWSKMS_SEAL_KEY_ID")
-  "gcpckms" (dict "key_ring" "GCPCKMS_SEAL_KEY_RING" "crypto_key" "GCPCKMS_SEAL_CRYPTO_KEY")
+  "gcpckms" (dict "project" "GOOGLE_PROJECT" "region" "GOOGLE_REGION" "key_ring" "GCPCKMS_SEAL_KEY_RING" "crypto_key" "GCPCKMS_SEAL_CRYPTO_KEY")
   "azurekeyvault" (dict "vault_name" "AZUREKEYVAULT_VAULT_NAME" "key_name" "AZUREKEYVAULT_KEY_NAME") }}
 {{- $variables := include "tenure.variableNames" . | fromJsonArray }}
 {{- range $type, $settings := $server.seal }}
