@@ -12,14 +12,14 @@ from chart import Rejected, Resources, render, secret_text
 
 SECRETS = ["tenure-tls", "tenure-agent-injector-tls"]
 # The resources that the chart looks up: API version and kind, by plural name.
-KINDS = {"secrets": ("v1", "Secret"), "statefulsets": ("apps/v1", "StatefulSet")}
+KINDS = {"secrets": ("v1", "Secret"), "configmaps": ("v1", "ConfigMap"), "statefulsets": ("apps/v1", "StatefulSet")}
 DISCOVERY = {
     f"/{'apis' if '/' in version else 'api'}/{version}": {
         "kind": "APIResourceList",
         "groupVersion": version,
-        "resources": [{"name": plural, "kind": kind, "namespaced": True, "verbs": ["get"]}],
+        "resources": [{"name": plural, "kind": kind, "namespaced": True, "verbs": ["get"]} for plural, (its, kind) in KINDS.items() if its == version],
     }
-    for plural, (version, kind) in KINDS.items()
+    for version, _ in KINDS.values()
 }
 
 
@@ -77,6 +77,17 @@ class Certificates(unittest.TestCase):
         self.upgrade("server.ha.replicas=3")
         with self.assertRaisesRegex(Rejected, "from 3 nodes to 1 would lose the quorum"):
             self.upgrade("server.standalone.enabled=true")
+
+    def test_self_initialization_is_not_added_to_a_cluster_that_may_be_lost(self) -> None:
+        seal, self_init = "server.seal.awskms.kms_key_id=key", "server.selfInit.enabled=true,server.selfInit.recoveryKeys.waive=true"
+        for resource, evidence in [("StatefulSet/tenure", {"status": {"readyReplicas": 1}}), ("ConfigMap/tenure-claim", {"data": {"consumed": "true"}})]:
+            self.upgrade(seal)
+            with self.assertRaisesRegex(Rejected, "could found a second cluster"):
+                self.upgrade(seal, self_init)
+            self.installed[resource] |= evidence
+            self.upgrade(seal, self_init)
+        # An upgrade can still repair a first install that is blocked.
+        self.upgrade(seal, self_init)
 
     def test_a_new_name_or_old_age_renews_the_certificate_under_the_same_ca(self) -> None:
         named = self.upgrade("tls.extraDnsNames={secrets.example.com}")

@@ -20,6 +20,8 @@ FILE = r"server.apply.files.a\.hcl=# empty"
 # Arguments of --set, and a pattern for the error.
 REJECTED = [
     ("server.selfInit.enabled=true,server.selfInit.recoveryKeys.waive=true", "needs auto-unseal"),
+    ("server.selfInit.recoveryKeys.waive=true", "needs server.selfInit.enabled"),
+    (f"{WAIVED},server.apply.job.enabled=false", "nobody could log in"),
     (SELF_INIT, "pgpKeys, or recoveryKeys.waive"),
     (f"{TWO_KEYS},server.selfInit.recoveryKeys.waive=true", "cannot be combined"),
     (TWO_KEYS, "threshold must be from 2 to 2"),
@@ -110,6 +112,10 @@ class Unattended(unittest.TestCase):
         [certificate] = [one["secret"] for one in job["spec"]["volumes"] if one["name"] == "ca"]
         self.assertEqual([item["key"] for item in certificate["items"]], ["ca.crt"])
 
+    def test_the_job_follows_an_install_only_if_it_can_log_in(self) -> None:
+        for values, hooks in [(WAIVED, "post-install,post-upgrade,post-rollback"), (FILE, "post-upgrade,post-rollback")]:
+            self.assertEqual(render("--set", values)["Job/tenure-apply"]["metadata"]["annotations"]["helm.sh/hook"], hooks)
+
     def test_rendering_is_stable_without_generated_certificates(self) -> None:
         supplied = "tls.source=secret,tls.certManager.issuerRef=null,injector.certs.secretName=own,injector.certs.caBundle=Y2E="
         for options in [(), ("--set", supplied)]:
@@ -164,6 +170,8 @@ class Platforms(unittest.TestCase):
         self.assertIn("tenure-ui.prod.svc", resources["Certificate/tenure"]["spec"]["dnsNames"])
         for enabled in [resources, render("--set", "ui.enabled=true,server.extraConfig=ui = true")]:
             self.assertEqual(config(enabled).splitlines().count("ui = true"), 1)
+        self.assertNotIn("publishNotReadyAddresses", service)
+        self.assertTrue(render("--set", "ui.enabled=true")["Service/tenure-ui"]["spec"]["publishNotReadyAddresses"])
         self.assertNotIn("Service/tenure-ui", variant("vault-helm"))
 
     def test_workload_identity_marks_the_account_and_the_pods(self) -> None:

@@ -103,7 +103,7 @@ class Release:
                     "files": {"main.hcl": configuration.replace("NAMESPACE", self.namespace.name)},
                     "secrets": list(self.passwords),
                     # The first attempt must succeed.
-                    "job": {"backoffLimit": 0},
+                    "job": {"backoffLimit": 0, "waitSeconds": 240},
                 },
             }
 
@@ -112,12 +112,16 @@ class Release:
         if self.profile.is_unattended:
             # Without --wait, the Job starts before the cluster exists. Cover both orders.
             self.apply_values(*([] if self.profile.is_one_node else ["--wait"]))
-            login = ("login", "-token-only", "-method=userpass", "username=admin", "password=-")
-            self.token = self.cli(*login, stdin=self.passwords["admin"]).strip()
+            self.log_in()
         else:
             self.apply_values()
             self.initialize()
         self.namespace.kubectl("rollout", "status", "deployment/tenure-agent-injector")
+
+    def log_in(self) -> None:
+        """Logs in as the user that unattended.hcl declares."""
+        login = ("login", "-token-only", "-method=userpass", "username=admin", "password=-")
+        self.token = self.cli(*login, stdin=self.passwords["admin"]).strip()
 
     def initialize(self) -> None:
         """Initializes and unseals the cluster, as an operator does."""

@@ -265,4 +265,5 @@ STEPS = [
     Step(unattended.founder_volume, Profile.UNATTENDED, planned=False, target_seconds=None),
     Step(unattended.all_volumes, Profile.UNATTENDED, planned=False, target_seconds=None),
     Step(unattended.only_volume, Profile.UNATTENDED_ONE_NODE, planned=False, target_seconds=None),
+    Step(unattended.start_over, Profile.UNATTENDED_ONE_NODE, planned=False, target_seconds=None),
 ]

@@ -123,6 +123,23 @@ def only_volume(scenario: Scenario) -> None:
     scenario.restore_snapshot(saved)
 
 
+def start_over(scenario: Scenario) -> None:
+    """Delete the volume and the claim, install with a mistake, and correct it by upgrade."""
+    release, namespace = scenario.release, scenario.namespace
+    saved, apply = scenario.save_snapshot(), release.values["server"]["apply"]
+    release.uninstall()
+    namespace.kubectl("delete", "pvc/data-tenure-0", "configmap/tenure-claim")
+    apply["secrets"].remove("admin")
+    release.apply_values("--no-hooks")
+    wait_for("the error", lambda: "main.hcl:" in namespace.kubectl("logs", "tenure-0"))
+    check("data" not in namespace.get("configmap", "tenure-claim"), "the mistake consumed the claim")
+    apply["secrets"].append("admin")
+    release.apply_values("--no-hooks")
+    namespace.kubectl("delete", "pod", SERVER_PODS)
+    release.log_in()
+    scenario.restore_snapshot(saved)
+
+
 def existing_cluster(scenario: Scenario) -> None:
     """Add the Job and self-initialization to a manually initialized cluster."""
     release, namespace = scenario.release, scenario.namespace

@@ -132,7 +132,8 @@ server:
     files: {}
     # Secrets that the files can refer to, as { file = "SECRET/KEY" }.
     secrets: []
-    # Applies the files after each install, upgrade and rollback. If it fails, so does the release.
+    # Applies the files after each upgrade and rollback. If it fails, so does the release. Its login
+    # comes from selfInit. To add it to an existing cluster, see docs/operations/kubernetes.md.
     job:
       # "-" enables the Job if there are files or selfInit is enabled.
       enabled: "-"
@@ -143,7 +144,7 @@ server:
       # The paths of objects whose write-only fields, such as passwords, are sent again.
       resend: []
       # How long an attempt waits for the cluster to accept its login.
-      waitSeconds: 240
+      waitSeconds: 120
       backoffLimit: 1
       activeDeadlineSeconds: 1200
       # How long a finished Job and its log are kept.
@@ -411,8 +412,9 @@ injector:
 ui:
   # "-" follows global.enabled.
   enabled: false
-  # Include sealed and uninitialized pods, so that the console can unseal them.
-  publishNotReadyAddresses: true
+  # Include sealed pods, so that the console can unseal them, and also uninitialized pods. "-" does
+  # so only without auto-unseal.
+  publishNotReadyAddresses: "-"
   # In HA mode, select only the active pod. This needs server.serviceAccount.serviceDiscovery.
   activeVaultPodOnly: false
   serviceType: ClusterIP

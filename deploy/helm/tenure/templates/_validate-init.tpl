@@ -55,6 +55,18 @@
   {{- if and (gt $replicas 1) (lt (len (regexFindAll `\bleader_(api|peer)_addr\b` $config -1)) $replicas) }}
     {{- fail "server.selfInit needs a retry_join stanza for every pod in server.ha.raft.config, because the founder checks that each is empty" }}
   {{- end }}
+  {{- if not (or (include "tenure.apply.job" .) $server.apply.files (regexMatch `(?m)^\s*initialize\s+"` $config)) }}
+    {{- fail "server.selfInit needs server.apply.files or server.apply.job.enabled: otherwise nobody could log in to the new cluster" }}
+  {{- end }}
+  {{- /* An installation with no ready pod and no record in the claim may have lost its volumes. */}}
+  {{- $name := include "tenure.fullname" . }}
+  {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+    {{- $installed := lookup "v1" "ConfigMap" $.Release.Namespace (print $name "-config") | dig "data" "tenure.hcl" "" }}
+    {{- $claim := lookup "v1" "ConfigMap" $.Release.Namespace (print $name "-claim") }}
+    {{- if not (or (.status).readyReplicas $claim.data (contains "self_init" $installed)) }}
+      {{- fail "server.selfInit cannot be added while no pod is ready, because it could found a second cluster. Bring the cluster back first. If there never was one, uninstall the release and install it again" }}
+    {{- end }}
+  {{- end }}
   {{- if $recovery.waive }}
     {{- if or $recovery.pgpKeys $recovery.threshold }}
       {{- fail "server.selfInit.recoveryKeys.waive cannot be combined with pgpKeys or threshold" }}
@@ -67,6 +79,8 @@
       {{- fail (printf "server.selfInit.recoveryKeys.threshold must be from %d to %d, the number of pgpKeys" $lowest $shares) }}
     {{- end }}
   {{- end }}
+{{- else if or $recovery.pgpKeys $recovery.threshold $recovery.waive }}
+  {{- fail "server.selfInit.recoveryKeys needs server.selfInit.enabled" }}
 {{- end }}
 {{- range $holder, $key := $recovery.pgpKeys }}
   {{- if not (regexMatch `^[A-Za-z0-9_][\w.-]*$` $holder) }}

@@ -15,8 +15,9 @@ kind: Job
 metadata:
   {{- include "tenure.metadata" (list . $name $name) | nindent 2 }}
   annotations:
-    # Argo CD runs this as a PostSync hook. An install can find an existing cluster on kept volumes.
-    helm.sh/hook: post-install,post-upgrade,post-rollback
+    # Argo CD runs this as a PostSync hook. Without self-initialization, a new cluster has no login
+    # for it. With it, an install can find an existing cluster on kept volumes.
+    helm.sh/hook: {{ if $server.selfInit.enabled }}post-install,{{ end }}post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation
     helm.sh/hook-output-log-policy: hook-failed
 spec:

@@ -32,7 +32,8 @@ spec:
   ipFamilyPolicy: {{ . }}
   {{- end }}
   {{- include "tenure.fields" (list . 2 (dict "loadBalancerSourceRanges" $ui.loadBalancerSourceRanges "ipFamilies" $ui.serviceIPFamilies)) }}
-  {{- if $ui.publishNotReadyAddresses }}
+  {{- $notReady := toString $ui.publishNotReadyAddresses }}
+  {{- if or (eq $notReady "true") (and (eq $notReady "-") (not (include "tenure.hasSealProvider" .))) }}
   publishNotReadyAddresses: true
   {{- end }}
   selector:
