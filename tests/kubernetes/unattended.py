@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from namespace import CheckFailed, check, is_ready, wait_for
@@ -49,7 +50,7 @@ def changed_value(scenario: Scenario) -> None:
     check(rate() == 5000, "the rollback did not restore the rate")
 
     files["invalid.hcl"] = 'resource "auth/kubernetes/role/other" {\n  no_such_field = 1\n}\n'
-    error = failure_of_upgrade(release)
+    error = failure_of(release.apply_values)
     check("tenure-apply" in error, f"Helm does not name the Job: {error}")
     log = release.namespace.kubectl("logs", "job/tenure-apply")
     check("invalid.hcl:2" in log and "no_such_field" in log, f"the Job's log is {log}")
@@ -70,10 +71,8 @@ def kept_claim(scenario: Scenario) -> None:
     manifest = release.render("server/claim.yaml")
     namespace.kubectl("apply", "--filename=-", stdin=manifest)
     namespace.kubectl("apply", "--server-side", "--force-conflicts", "--filename=-", stdin=manifest)
-    try:
-        namespace.kubectl("replace", "--filename=-", stdin=manifest)
-    except CheckFailed as error:
-        check("immutable" in str(error), str(error))
+    error = failure_of(lambda: namespace.kubectl("replace", "--filename=-", stdin=manifest))
+    check("immutable" in error, error)
     check(claim(release) == before, "a sync changed the claim")
 
     release.uninstall()
@@ -107,7 +106,7 @@ def all_volumes(scenario: Scenario) -> None:
     # The Job would wait for a cluster.
     release.apply_values("--no-hooks")
     check_founder_waits(release, CLAIM_CONSUMED)
-    release.initialize()
+    initialize_for_restore(release)
     scenario.restore_snapshot(saved)
     release.apply_values()
 
@@ -119,7 +118,7 @@ def only_volume(scenario: Scenario) -> None:
     namespace.kubectl("delete", "pvc", "data-tenure-0", "--wait=false")
     namespace.kubectl("delete", "pod", "tenure-0")
     check_founder_waits(release, CLAIM_CONSUMED)
-    release.initialize()
+    initialize_for_restore(release)
     scenario.restore_snapshot(saved)
 
 
@@ -169,12 +168,21 @@ def claim(release: Release) -> dict[str, Any]:
     return {"uid": found["metadata"]["uid"], **own}
 
 
-def failure_of_upgrade(release: Release) -> str:
+def failure_of(action: Callable[[], object]) -> str:
+    """Returns the error of an action that must fail."""
     try:
-        release.apply_values()
+        action()
     except CheckFailed as error:
         return str(error)
-    raise CheckFailed("the upgrade succeeded")
+    raise CheckFailed("a command succeeded that should have failed")
+
+
+def initialize_for_restore(release: Release) -> None:
+    error = failure_of(release.initialize)
+    check(CLAIM_CONSUMED in error, error)
+    consent = "tenure/allow-manual-init=true"
+    release.namespace.kubectl("annotate", "configmap", "tenure-claim", consent)
+    release.initialize()
 
 
 def check_founder_waits(release: Release, reason: str) -> None:
