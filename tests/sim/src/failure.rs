@@ -3,7 +3,7 @@
 
 use std::error::Error as _;
 
-use tonic::{ConnectError, Status};
+use tonic::{Code, ConnectError, Status};
 use tonic_types::StatusExt as _;
 
 use crate::{machine, model::Effect, world::world};
@@ -67,7 +67,11 @@ impl Target {
             };
         };
         let reason = info.reason;
-        if !TRANSIENT.contains(&&*reason) && !self.expects(&reason) {
+        let is_bug = matches!(
+            status.code(),
+            Code::Internal | Code::DataLoss | Code::InvalidArgument | Code::Unimplemented
+        );
+        if is_bug || !(TRANSIENT.contains(&&*reason) || self.expects(&reason)) {
             self.fail(&reason, status);
         }
         if matches!(&*reason, "SEALED" | "NOT_INITIALIZED") {
