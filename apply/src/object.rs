@@ -204,7 +204,8 @@ impl Object {
         if !is_mount && !address.mount.is_empty() && !address.mount.starts_with("sys/") {
             all.push(("mount", Address::for_mount(&address.mount)));
         }
-        let lists: &[(&str, fn(&str) -> Address)] = match address.kind() {
+        type ToAddress = fn(&str) -> Address;
+        let lists: &[(&str, ToAddress)] = match address.kind() {
             Kind::Group => &[
                 (MEMBER_ENTITIES, Address::entity),
                 (MEMBER_GROUPS, Address::group),
