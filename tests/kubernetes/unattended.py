@@ -143,7 +143,7 @@ def existing_cluster(scenario: Scenario) -> None:
     """Add the Job and self-initialization to a manually initialized cluster."""
     release, namespace = scenario.release, scenario.namespace
     cluster_id = release.seal_status("tenure-0")["cluster_id"]
-    wait_for("the claim", lambda: claim(release).get("tenure/cluster-id") == cluster_id)
+    wait_for("the claim", lambda: claim(release)["tenure/state"] == "recorded")
 
     policy = {"policy": 'path "added/*" { capabilities = ["read"] }'}
     release.values["server"] |= {
