@@ -78,7 +78,11 @@ pub(super) async fn record(
                 .and_then(|pinned| recovery_shares(state, &pinned));
         }
         let new = updated(stored.claim.as_ref(), &cluster_id, shares.as_ref());
-        if stored.claim.as_ref() == Some(&new) || location.replace(&stored, &new).await? {
+        // A write withdraws the consent to a manual initialization, which a running cluster does
+        // not need.
+        let has_stale_consent = stored.allows_manual_init && new.cluster_id == cluster_id;
+        let is_current = stored.claim.as_ref() == Some(&new) && !has_stale_consent;
+        if is_current || location.replace(&stored, &new).await? {
             return Ok(shares);
         }
     }
