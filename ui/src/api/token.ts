@@ -5,7 +5,7 @@ import { checkToken } from "./grpc";
 import { read, write } from "./http";
 import { endSession, session, startSession, tokenRejected } from "./session";
 
-/** How long after the expiry the server has to report that another client has renewed the token. */
+/** How long the server has, once the expiry is noticed, to report that another client has renewed the token. */
 const GRACE_MILLISECONDS = 2000;
 
 interface Lookup {
@@ -37,11 +37,16 @@ export const tokenInfo = new Store<TokenInfo | undefined>(undefined);
 
 session.subscribe(() => tokenInfo.set(undefined));
 
+/** When the expiry was noticed. In a hidden tab or after a sleep, that can be long after it passed. */
+let noticedAt: number | undefined;
+
 // One long timer would not advance while the computer sleeps.
 setInterval(() => {
-  const overdue = Date.now() - (tokenInfo.value?.expiresAt ?? Infinity);
-  if (overdue > GRACE_MILLISECONDS) endSession("Your token has expired. Sign in again.");
-  else if (overdue > 0) refreshToken();
+  const now = Date.now();
+  noticedAt = now > (tokenInfo.value?.expiresAt ?? Infinity) ? (noticedAt ?? now) : undefined;
+  if (noticedAt === undefined) return;
+  if (now - noticedAt > GRACE_MILLISECONDS) endSession("Your token has expired. Sign in again.");
+  else refreshToken();
 }, 1000);
 
 const lookUp = (token?: string) => orElse(read<Lookup>("auth/token/lookup-self", { token }), undefined, "denied");
