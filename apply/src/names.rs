@@ -69,8 +69,10 @@ impl Names {
         {
             for (field, id_field, _) in MEMBERS {
                 let ids = data.remove(id_field).unwrap_or_default();
-                let names = strings(&ids).map(|id| self.name(id));
-                data.insert(field.to_owned(), names.collect());
+                // The server sorts them by ID, which differs between clusters.
+                let mut names: Vec<_> = strings(&ids).map(|id| self.name(id)).collect();
+                names.sort_unstable();
+                data.insert(field.to_owned(), names.into());
             }
         }
         for (field, parent) in address.r#type.resource.references {

@@ -96,7 +96,9 @@ def replace(text: str, replacements: dict[str, str]) -> str:
 
 def secret_for(reference: str) -> str:
     if reference.endswith("pem_bundle"):
-        command = "openssl req -x509 -newkey rsa:2048 -nodes -keyout - -subj /CN=CA".split()
+        # An issuer's revocation_signature_algorithm depends on its type of key.
+        key = "ec -pkeyopt ec_paramgen_curve:P-384" if reference.startswith("pki-root/") else "rsa:2048"
+        command = f"openssl req -x509 -newkey {key} -nodes -keyout - -subj /CN=CA".split()
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout
     return "root" if reference.endswith("secret_key") else str(others.PASSWORD)
 

@@ -111,7 +111,8 @@ fn a_change_to_logins_names_the_access_that_it_reaches() {
         &server.plan("", takeover),
         &[
             "moves from entity \"ann\"",
-            "auth/userpass/users/ann\n      loses read on kv/+/db",
+            "Access changes:\n  auth/userpass/users/ann\n",
+            "loses read on kv/+/db",
         ],
     );
     server.apply("", takeover);

@@ -217,10 +217,10 @@ fn an_export_has_an_empty_plan_and_reproduces_the_cluster() {
         } else {
             "GEZDGNBV"
         };
-        target.write(&format!("secrets/{name}"), secret);
+        target.write(&format!("supplied/{name}"), secret);
     }
     target.apply(
-        "",
+        "-allow-file=supplied",
         &exported.replace(
             "  plugin_name",
             "  verify_connection = false\n  plugin_name",

@@ -112,7 +112,8 @@ fn write_only_fields_are_sent_at_creation_and_on_request() {
         &server.run("tenure plan config"),
         &["access_key differs", "No changes."],
     );
-    server.apply("", &config("2h", "c").replace("access_key = \"FIRST\"", ""));
+    let key = r#"access_key = "FIRST"  secret_key = { file = "password" }"#;
+    server.apply("", &config("2h", "c").replace(key, ""));
     assert_eq!(server.read("aws/config/root")["access_key"], "ROTATED");
     let output = server.apply("-resend='*'", &config("2h", "b"));
     assert_contains(&output, &["overwritten, even if they were rotated"]);
