@@ -67,6 +67,9 @@ def read_all(server: DevServer) -> Iterator[tuple[str, Any]]:
 
 def normalize(value: Any, names: dict[str, str]) -> Any:
     """Replaces IDs with names and durations with seconds, and drops what the server generates."""
+    if value == {"version": "1"}:
+        # A kv mount without options has version 1 too.
+        return None
     if isinstance(value, dict):
         kept = {key: item for key, item in value.items() if key not in GENERATED and LEGACY.get(key) not in value}
         return {key: normalize(item, names) for key, item in kept.items()}
