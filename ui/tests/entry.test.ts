@@ -117,6 +117,14 @@ test("entry: a revoked token is noticed at the next request", {}, async (t) => {
   await see(page, "expired or was revoked");
 });
 
+test("entry: a session outlasts a sleep if another client has renewed its token", {}, async (t) => {
+  const token = await t.cluster.tokenWith("sleeper", "# Only the default policy.", { ttl: "1h" });
+  const page = await t.signIn(token, "secrets");
+  await t.cluster.write("auth/token/renew", { token, increment: "9h30m" });
+  await page.clock.setSystemTime(Date.now() + 2 * 3600_000);
+  await see(page, /9h \d+m left/);
+});
+
 test("entry: secrets leave the page when the token expires, even without a connection", {}, async (t) => {
   const { auth } = await t.cluster.write("auth/token/create", { policies: ["team"], ttl: "10m" });
   const page = await t.signIn(auth.client_token, "secrets/secret/team/database");
