@@ -9,6 +9,6 @@ server:
       tenant_id: 00000000-0000-0000-0000-000000000001
       client_id: 00000000-0000-0000-0000-000000000002
       client_secret: env://CLIENT_SECRET
-      endpoint: http://127.0.0.1:9
-      authority_host: http://127.0.0.1:9
+      endpoint: https://127.0.0.1:9
+      authority_host: https://127.0.0.1:9
       metadata_endpoint: http://127.0.0.1:9

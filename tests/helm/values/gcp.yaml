@@ -8,5 +8,5 @@ server:
       region: global
       key_ring: tenure
       crypto_key: unseal
-      endpoint: http://127.0.0.1:9
+      endpoint: https://127.0.0.1:9
       metadata_endpoint: http://127.0.0.1:9
