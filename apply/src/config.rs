@@ -6,11 +6,13 @@ use tenure_core::types::{Path, PolicyName};
 
 use crate::{
     address::Address,
+    conflicts,
     error::{Error, Result},
     files::{self, Block},
     issuer,
     names::auth_mount,
     object::Object,
+    order,
     plan::{Options, Plan},
     rehearse::{self, Rehearser},
     schema::{Kind, Mounts},
@@ -62,7 +64,7 @@ impl Config {
     /// for each block that cannot be checked, because the files do not declare its mount.
     ///
     /// # Errors
-    /// Fails if a backend rejects an object.
+    /// Fails if a backend rejects an object, if mounts overlap, or if objects depend on each other.
     pub fn validate(&self) -> Result<Vec<String>> {
         let (rehearser, mut errors) = (Rehearser::new()?, Error::default());
         for object in self.objects.values() {
@@ -71,7 +73,11 @@ impl Config {
                 errors.collect(issuer::rehearse(object, None));
             }
         }
+        let addresses = self.objects.values().map(|object| &object.address);
+        conflicts::check_mounts(&self.objects, addresses, &mut errors);
         errors.into_result()?;
+        let mounts = self.mounts_after(&Snapshot::for_new_cluster().mounts);
+        order::sort(&self.objects, &order::dependencies(&self.objects, &mounts))?;
         let warning = |block: &Block| {
             let problem = format!(
                 "{:?} was not checked, because its mount is not declared",
@@ -109,12 +115,17 @@ impl Config {
         errors.into_result()
     }
 
-    /// Returns all objects, and the mounts that a cluster with `existing` has once they are applied.
-    pub(crate) fn bind_all(&self, existing: &Mounts) -> Result<(Objects, Mounts)> {
-        let (mut objects, mut mounts) = (self.objects.clone(), existing.clone());
-        for object in objects.values() {
+    fn mounts_after(&self, existing: &Mounts) -> Mounts {
+        let mut mounts = existing.clone();
+        for object in self.objects.values() {
             mounts.add(&object.address, &object.values);
         }
+        mounts
+    }
+
+    /// Returns all objects, and the mounts that a cluster with `existing` has once they are applied.
+    pub(crate) fn bind_all(&self, existing: &Mounts) -> Result<(Objects, Mounts)> {
+        let (mut objects, mounts) = (self.objects.clone(), self.mounts_after(existing));
         let mut errors = Error::default();
         for block in &self.unbound {
             let missing = || invalid(block, "no such mount is declared or exists");

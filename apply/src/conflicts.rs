@@ -19,14 +19,7 @@ use crate::{
 pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, errors: &mut Error) {
     let stored = || snapshot.objects.values().map(|stored| &stored.address);
     let all = stored().chain(objects.values().map(|object| &object.address));
-    let mounts: Vec<_> = all
-        .filter(|address| matches!(address.kind(), Kind::Mount(_)))
-        .collect();
-    let contains = |outer: &str, inner: &str| {
-        inner
-            .strip_prefix(outer)
-            .is_some_and(|rest| rest.starts_with('/'))
-    };
+    check_mounts(objects, all, errors);
     let mut aliases = BTreeMap::new();
     for (key, object) in objects {
         let (address, path) = (&object.address, &object.address.mount);
@@ -41,9 +34,6 @@ pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, e
             {
                 Some("generate: signed_by: is not in a pki mount".to_owned())
             }
-            Kind::Mount(_) => (mounts.iter())
-                .find(|other| contains(path, &other.mount) || contains(&other.mount, path))
-                .map(|other| format!("the path overlaps that of {other}")),
             Kind::EntityAlias | Kind::GroupAlias => {
                 let other = aliases.insert(alias_key(address, &object.values), address);
                 other.map(|other| format!("name: is also that of {other}"))
@@ -59,6 +49,29 @@ pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, e
         };
         if let Some(problem) = conflict {
             errors.add(object.error(&problem));
+        }
+    }
+}
+
+/// Rejects the declared mounts whose paths overlap that of a mount among `all`.
+pub(crate) fn check_mounts<'a>(
+    objects: &Objects,
+    all: impl Iterator<Item = &'a Address>,
+    errors: &mut Error,
+) {
+    let is_mount = |address: &Address| matches!(address.kind(), Kind::Mount(_));
+    let mounts: Vec<_> = all.filter(|address| is_mount(address)).collect();
+    let contains = |outer: &str, inner: &str| {
+        inner
+            .strip_prefix(outer)
+            .is_some_and(|rest| rest.starts_with('/'))
+    };
+    for object in objects.values().filter(|object| is_mount(&object.address)) {
+        let path = &object.address.mount;
+        let other = (mounts.iter())
+            .find(|other| contains(path, &other.mount) || contains(&other.mount, path));
+        if let Some(other) = other {
+            errors.add(object.error(&format!("the path overlaps that of {other}")));
         }
     }
 }

@@ -3,11 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    address::Address, config::Objects, error::Result, issuer, object::Object, schema::Kind,
+    address::Address,
+    config::Objects,
+    error::Result,
+    issuer,
+    object::Object,
+    schema::{Kind, Mounts},
 };
 
 /// The dependencies of each declared object, by its key, each with the field that names it.
 pub(crate) type Dependencies<'o> = BTreeMap<&'o str, Vec<(&'o str, Address)>>;
+
+/// Returns the dependencies of each object.
+pub(crate) fn dependencies<'o>(objects: &'o Objects, mounts: &Mounts) -> Dependencies<'o> {
+    (objects.iter())
+        .map(|(key, object)| (key.as_str(), object.dependencies(mounts)))
+        .collect()
+}
 
 /// Returns the stage in which an object is written. Deletions run in the reverse order.
 pub(crate) fn stage(address: &Address) -> u8 {

@@ -17,8 +17,7 @@ use crate::{
     issuer,
     names::{Names, for_each_string},
     object::Object,
-    order::{self, Dependencies},
-    prune,
+    order, prune,
     rehearse::Rehearser,
     schema::{self, Kind, Mounts},
     secrets::{self, SecretSources},
@@ -104,6 +103,12 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
             ));
         }
     }
+    for path in &options.delete {
+        let mut deletions = plan.changes.iter().filter(|change| change.object.is_none());
+        if !deletions.any(|change| change.address.flag_name() == path.trim_matches('/')) {
+            (plan.warnings).push(format!("-delete={path} names no object that is deleted"));
+        }
+    }
     plan.check_sources(&options.sources);
     Ok(plan)
 }
@@ -148,9 +153,7 @@ impl Plan {
         let rehearser = Rehearser::new()?;
         normalize(&mut objects, &mounts, &snapshot);
         add_initial_objects(&objects, &mut snapshot, &rehearser);
-        let dependencies: Dependencies<'_> = (objects.iter())
-            .map(|(key, object)| (key.as_str(), object.dependencies(&mounts)))
-            .collect();
+        let dependencies = order::dependencies(&objects, &mounts);
         let mut errors = Error::default();
         conflicts::check(&objects, &mounts, &snapshot, &mut errors);
         let resent = resent_objects(&objects, options, &mut errors);

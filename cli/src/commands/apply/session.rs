@@ -107,6 +107,8 @@ async fn token(
         return token_file::find(context.env, context.console);
     };
     let mount = args.login_path.as_deref();
-    let token = login::token(method, mount, &args.login, &args.connection, context).await?;
+    let token = login::token(method, mount, &args.login, &args.connection, context).await;
+    // The usual exit code of a rejected login would mean that a plan has changes.
+    let token = token.map_err(|failure| Failure::local(failure.message().unwrap_or_default()))?;
     Ok(Some(token))
 }

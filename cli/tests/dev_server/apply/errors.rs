@@ -207,3 +207,32 @@ fn links_are_followed_only_within_the_directory() {
     let script = "ln -s ../secrets/password config/b.hcl; tenure plan -validate config";
     server.assert_fails(script, 1, "config/b.hcl: is a symbolic link that leads out");
 }
+
+#[test]
+fn conflicts_between_blocks_are_found_without_a_server() {
+    let server = DevServer::start_empty();
+    for (config, expected) in [
+        (
+            "secrets \"a\" { type = \"kv\" }\nsecrets \"a/b\" { type = \"kv\" }",
+            "the path overlaps that of",
+        ),
+        (
+            "group \"a\" { member_groups = [\"b\"] }\ngroup \"b\" { member_groups = [\"a\"] }",
+            "forms a cycle with",
+        ),
+    ] {
+        server.write("a.hcl", config);
+        server.assert_fails("TENURE_ADDR=none tenure plan -validate a.hcl", 1, expected);
+    }
+}
+
+#[test]
+fn mistaken_flags_are_reported() {
+    let server = DevServer::start_empty();
+    server.write("a.hcl", "auth \"userpass\" {}");
+    let output = server.run("tenure apply -prune -delete=typo a.hcl");
+    assert!(output.contains("-delete=typo names no object"), "{output}");
+    // Exit code 2 would mean that the plan has changes.
+    let plan = "tenure plan -login-method=userpass -login=username=a -login=password=b a.hcl";
+    server.assert_fails(plan, 1, "invalid username or password");
+}
