@@ -124,7 +124,7 @@ fn full_configuration_is_parsed() {
         config.telemetry.prometheus_address.unwrap().to_string(),
         "127.0.0.1:9102"
     );
-    assert_eq!(config.warnings.len(), 2, "{:?}", config.warnings);
+    assert_eq!(config.warnings.len(), 1, "{:?}", config.warnings);
     assert!(config.warnings[0].contains("tenure.hcl:40:1: disable_mlock: ignored"));
 }
 
