@@ -302,7 +302,6 @@ fn path_item(pattern: &str) -> Value {
             "schema": { "type": "string" },
         });
         if variable.ends_with("...") {
-            parameter["description"] = "May contain slashes.".into();
             parameter["x-tenure-multi-segment"] = true.into();
         }
         parameter

@@ -38,7 +38,12 @@ pub(super) fn query_parameters(fields: &[Field]) -> Vec<Value> {
     let parameters = named.flat_map(|field| {
         schemas_by_name(field).map(|(name, schema)| {
             let required = field.required && name == field.name;
-            json!({ "name": name, "in": "query", "required": required, "schema": schema })
+            let mut parameter = json!({ "name": name, "in": "query", "schema": schema });
+            // OpenAPI's default is left out, as in Vault, to keep large documents below 4 MiB.
+            if required {
+                parameter["required"] = true.into();
+            }
+            parameter
         })
     });
     parameters.collect()
