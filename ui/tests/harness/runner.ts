@@ -84,7 +84,7 @@ export class Context {
 }
 
 async function startCluster(binary: string): Promise<[Cluster, Context["tokens"]]> {
-  const cluster = await (options.dev ? Cluster.dev(binary) : Cluster.ofThree(binary));
+  const cluster = await (options.dev ? Cluster.dev(binary) : Cluster.ofThree(binary, options.quick === true));
   if (!options.dist) {
     const served = await (await fetch(`${cluster.nodes[0].url}/ui/app.js`)).text();
     assert(served === committedScript(), `${binary} does not embed the current ui/dist; rebuild it, or pass --dist`);

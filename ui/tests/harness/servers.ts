@@ -114,7 +114,7 @@ export class Cluster {
   }
 
   /** Starts nodes that join each other once the first is initialized. */
-  static async uninitialized(binary: string, size: number): Promise<Cluster> {
+  static async uninitialized(binary: string, size: number, stableLeader = false): Promise<Cluster> {
     const ports = await freePorts(2 * size);
     const root = mkdtempSync(join(scratch, "cluster-"));
     const nodes = ports.slice(0, size).map((port, index) => {
@@ -136,6 +136,7 @@ export class Cluster {
            path = "data"
            node_id = "${name}"
            ${index === 0 ? "" : retryJoin}
+           ${stableLeader ? "performance { election_max_ms = 8000 }" : ""}
          }`,
       );
       return new Node(name, port, join(root, name), [binary, "server", "-config=server.hcl"]);
@@ -144,9 +145,12 @@ export class Cluster {
     return new Cluster(binary, nodes as [Node, ...Node[]]);
   }
 
-  /** Starts three unsealed voters. Two of three key shares unseal a node. */
-  static async ofThree(binary: string): Promise<Cluster> {
-    const cluster = await Cluster.uninitialized(binary, 3);
+  /**
+   * Starts three unsealed voters. Two of three key shares unseal a node. With `stableLeader`, a stall of
+   * a few seconds causes no election, but a failover takes that long.
+   */
+  static async ofThree(binary: string, stableLeader = false): Promise<Cluster> {
+    const cluster = await Cluster.uninitialized(binary, 3, stableLeader);
     const reply = await cluster.nodes[0].send("POST", "sys/init", { secret_shares: 3, secret_threshold: 2 });
     ({ keys: cluster.unsealKeys, root_token: cluster.rootToken } = JSON.parse(reply) as { keys: string[]; root_token: string });
     await cluster.heal();
