@@ -85,7 +85,7 @@ impl Names {
         }
     }
 
-    /// Replaces the accessors and IDs in the template variables of a text.
+    /// Replaces the accessors and IDs in template variables with names.
     pub fn name_templates(&self, text: &mut String) {
         for (prefix, function, _) in TEMPLATES {
             rewrite_after(text, prefix, |rest| {
@@ -142,7 +142,7 @@ pub(crate) fn sample_id(address: &Address) -> String {
     format!("{name}_{}", hex::encode(&digest.as_ref()[..4]))
 }
 
-/// Replaces the names in a text's template variables with their [`sample_id`].
+/// Replaces the names in template variables with their [`sample_id`].
 pub(crate) fn with_sample_ids(text: &str) -> String {
     let mut text = text.to_owned();
     fill_templates(&mut text, &mut sample_id);

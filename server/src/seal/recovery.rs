@@ -99,7 +99,7 @@ impl Sealer {
         self.recover_keys(&recovery_key)?;
         self.check_seal_is_new().await?;
         let seal = self.new_seal().await?;
-        // Only Raft is told that this node is unsealed, so that it can lead.
+        // Mark the node as unsealed only in Raft, so that it can become the leader.
         self.node.set_unsealed(true).await;
         let committed = self.commit_recovery(&recovery_key, shares, &seal).await;
         self.node.set_unsealed(false).await;
