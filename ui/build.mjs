@@ -60,13 +60,13 @@ function fail(message) {
   process.exit(1);
 }
 
+generateStubs();
 if (process.argv.includes("--tests")) {
   const imports = readdirSync("tests").filter((name) => name.endsWith(".test.ts")).sort().map((name) => `import "./${name}";`);
   const contents = `${imports.join("")} import { main } from "./harness/runner"; await main();`;
   const options = { bundle: true, platform: "node", format: "esm", packages: "external", sourcemap: "inline" };
   await build({ stdin: { contents, resolveDir: `${root}tests` }, outfile: "build/tests.mjs", ...options });
 } else {
-  generateStubs();
   const files = await bundle();
   const gzipped = [...files.values()].reduce((sum, bytes) => sum + gzipSync(bytes).length, 0);
   if (gzipped > MAX_GZIPPED_BYTES) fail(`the bundle has ${gzipped} bytes gzipped; the limit is ${MAX_GZIPPED_BYTES}`);
