@@ -380,6 +380,20 @@ impl Reply {
                 content_type,
                 body,
                 http_status,
+                max_age_seconds: 0,
+            }),
+            ..Self::default()
+        }
+    }
+
+    /// Like [`Self::raw`], for public content that clients and proxies may cache.
+    pub fn cacheable(content_type: &'static str, body: Vec<u8>, max_age_seconds: u32) -> Self {
+        Self {
+            raw: Some(RawBody {
+                content_type,
+                body,
+                http_status: 200,
+                max_age_seconds,
             }),
             ..Self::default()
         }
@@ -394,6 +408,8 @@ pub struct RawBody {
     pub body: Vec<u8>,
     /// The HTTP status.
     pub http_status: u16,
+    /// How long the content may be cached, in seconds. If 0, it must not be stored.
+    pub max_age_seconds: u32,
 }
 
 /// A successful login.

@@ -179,6 +179,7 @@ fn raw_body(raw: RawBody) -> v1::RawBody {
         content_type: raw.content_type.to_owned(),
         body: raw.body,
         http_status: raw.http_status.into(),
+        max_age_seconds: raw.max_age_seconds,
     }
 }
 

@@ -414,6 +414,12 @@ impl Reply {
                 Some(HeaderValue::from_static(content_type)),
             )
         };
+        let max_age = match &self.content {
+            Content::Raw(raw) if raw.max_age_seconds > 0 => {
+                HeaderValue::try_from(format!("max-age={}", raw.max_age_seconds)).ok()
+            }
+            _ => None,
+        };
         let (body, content_type) = match self.content {
             Content::Empty => (Body::empty(), None),
             Content::Plain(plain, content_type) => text(plain.into_bytes(), content_type),
@@ -432,8 +438,8 @@ impl Reply {
         let mut response = Response::new(body);
         *response.status_mut() = self.status;
         let headers = response.headers_mut();
-        let static_value = HeaderValue::from_static;
-        headers.insert(header::CACHE_CONTROL, static_value("no-store"));
+        let cache_control = max_age.unwrap_or(HeaderValue::from_static("no-store"));
+        headers.insert(header::CACHE_CONTROL, cache_control);
         for (name, value) in self.headers {
             headers.insert(name, value);
         }
