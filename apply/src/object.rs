@@ -88,6 +88,12 @@ impl Object {
         if value.is_null() {
             return Ok(());
         }
+        for (rejected, reason) in r#type.resource.rejected {
+            let member = rejected.split_once('.').filter(|(owner, _)| *owner == name);
+            if member.is_some_and(|(_, member)| value.get(member).is_some()) {
+                return Err((*reason).to_owned());
+            }
+        }
         let is_redacted = r#type.resource.redacted.contains(&name);
         if (!field.public && field.write_only) || (is_redacted && value.is_object()) {
             self.secrets

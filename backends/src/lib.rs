@@ -44,7 +44,7 @@ pub use framework::{
     },
     database, declare, document, external_call,
     failed_logins::{FailedLogins, LoginAttempt},
-    fields, follow_up, help, hooks,
+    fields, follow_up, google, help, hooks,
     hooks::{CredentialRevocation, DuePasswords},
     https_server, intent,
     lockout::lock,

@@ -171,6 +171,18 @@ pub const JWT_CLOCK_SKEW_SECONDS_DEFAULT: i64 = 60;
 pub const JWT_LEEWAY_SECONDS_DEFAULT: i64 = 150;
 /// Time within which an OIDC login must finish. Matches Vault.
 pub const OIDC_LOGIN_MS_MAX: u64 = 10 * 60_000;
+/// Interval between the polls of a device login, unless the role or the provider sets one.
+pub const OIDC_POLL_SECONDS_DEFAULT: u64 = 5;
+/// Maximum interval between the polls of a device login.
+pub const OIDC_POLL_SECONDS_MAX: u64 = 300;
+/// Maximum number of groups that a jwt login fetches from a provider's directory.
+pub const JWT_FETCHED_GROUPS_MAX: usize = 20_000;
+/// Maximum number of queries that one login sends to a provider's directory.
+pub const JWT_DIRECTORY_QUERIES_MAX: usize = 2_000;
+/// Maximum number of those queries that must wait for each other: pages and levels of nesting.
+pub const JWT_DIRECTORY_ROUNDS_MAX: usize = 128;
+/// Number of reported groups from which resolving their aliases counts as a slow plan.
+pub const JWT_SLOW_GROUPS_MIN: usize = 1_000;
 /// Page size of GitHub API requests. Each team includes its whole organization, about 5 KB.
 pub const GITHUB_PAGE_ROWS: usize = 50;
 /// Maximum number of pages fetched for a user's organizations, and for their teams.

@@ -28,6 +28,7 @@ use crate::{
         ExternalCall, ExternalCalls, ExternalResult, HttpError, HttpMode, HttpResponse, HttpResult,
         HttpsRequest, OutboundCall, Planning, ServiceAccount,
     },
+    google::GoogleIdentity,
     lock, renew_login, run_periodic,
     secrets::kv::{V1, V2},
 };
@@ -135,6 +136,8 @@ pub struct TestCluster {
     pub database: DatabaseOutcome,
     /// The mock for HTTPS calls.
     pub https_mock: HttpsMock,
+    /// The node's Google Cloud identity.
+    pub google_identity: Option<GoogleIdentity>,
     /// The service account of the node's pod.
     pub service_account: Option<ServiceAccount>,
     /// The mock for AWS calls.
@@ -172,6 +175,7 @@ impl TestCluster {
             downloads: Box::new(|_| Err(connection_refused())),
             database: DatabaseOutcome::Done,
             https_mock: Box::new(|_| None),
+            google_identity: None,
             service_account: None,
             aws: Box::new(|_| AwsOutcome::Unreachable("connection refused".to_owned())),
         };
@@ -326,6 +330,18 @@ impl TestCluster {
             }
             ExternalCall::SlowPlan => ExternalResult::SlowPlanAllowed,
             ExternalCall::Http(call) => ExternalResult::Http(self.call_http(call)),
+            ExternalCall::ApiQueries(queries) => {
+                let responses = queries.iter().map(|query| match (self.https_mock)(query) {
+                    None | Some((429 | 500.., _)) => Err(connection_refused()),
+                    Some((status, json)) => {
+                        Ok(HttpResponse::new(status, json.to_string().into_bytes()))
+                    }
+                });
+                ExternalResult::ApiQueries(responses.collect())
+            }
+            ExternalCall::GoogleIdentity(_) => {
+                ExternalResult::GoogleIdentity(self.google_identity.clone())
+            }
             ExternalCall::ServiceAccount => {
                 ExternalResult::ServiceAccount(self.service_account.clone())
             }

@@ -181,6 +181,10 @@ pub const SEAL_REQUEST_MS_MAX: u64 = 10_000;
 pub use tenure_outbound::limits::OUTBOUND_REQUEST_MS_MAX;
 /// Retries of an auth method's HTTPS request after a transient failure.
 pub const HTTPS_RETRIES: u32 = 3;
+/// Retries of a query to a rate-limited API, such as Microsoft Graph.
+pub const API_QUERY_RETRIES: u32 = 5;
+/// Maximum number of such queries that one request has in progress.
+pub const API_QUERIES_CONCURRENT_MAX: usize = 8;
 /// How long a cached document, such as an issuer's keys, is used while its server is reachable.
 pub const DOCUMENT_FRESH_MS: u64 = 5 * 60_000;
 /// The age at which a cached document is fetched again in the background. It leaves time for that

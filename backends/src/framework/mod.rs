@@ -14,6 +14,7 @@ pub mod external_call;
 pub(crate) mod failed_logins;
 pub mod fields;
 pub mod follow_up;
+pub mod google;
 pub mod help;
 pub mod hooks;
 pub mod https_server;

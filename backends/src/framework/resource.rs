@@ -67,7 +67,8 @@ pub struct Resource {
     /// The addresses of external services, which a read returns without any password in them. A
     /// file can give one as a secret reference.
     pub redacted: FieldNames,
-    /// The fields that a file cannot set, each with the reason.
+    /// The fields that a file cannot set, each with the reason. A member of an object is written
+    /// `field.member`.
     pub rejected: &'static [(&'static str, &'static str)],
     /// The write-only secrets that an export refers to, each with the key of the read response that
     /// is not empty if the secret is set, or `""` if it always is. A change of that key sends the

@@ -96,8 +96,13 @@ pub fn check_unused_fields<'a>(
 }
 
 /// Returns a warning that lists ignored names, or `None` if there are none. `kind` is a plural
-/// such as "fields". Clients choose the names, so the list is bounded and escaped.
+/// such as "fields".
 pub fn warning(kind: &str, names: &[impl AsRef<str>]) -> Option<String> {
+    list_names(names).map(|list| format!("these {kind} were ignored: {list}"))
+}
+
+/// Returns a bounded and escaped list of names that a client chose, or `None` if there are none.
+pub(crate) fn list_names(names: &[impl AsRef<str>]) -> Option<String> {
     if names.is_empty() {
         return None;
     }
@@ -107,10 +112,7 @@ pub fn warning(kind: &str, names: &[impl AsRef<str>]) -> Option<String> {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    Some(format!(
-        "these {kind} were ignored: {}{more}",
-        listed.join(", ")
-    ))
+    Some(format!("{}{more}", listed.join(", ")))
 }
 
 /// Returns a name as it is if it is an ordinary identifier, and otherwise quoted and escaped.

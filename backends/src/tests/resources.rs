@@ -63,7 +63,8 @@ fn declarations_name_existing_endpoints_and_fields() {
                 .chain(offline.keys().cloned());
             for name in named {
                 let (backend, path) = (backend.name, resource.path);
-                assert!(names.contains(&*name), "{backend} {path}: {name}");
+                let field = name.split('.').next().unwrap();
+                assert!(names.contains(field), "{backend} {path}: {name}");
             }
         }
     }

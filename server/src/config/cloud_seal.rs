@@ -13,7 +13,7 @@ use super::seal::{KeySource, as_key_source};
 /// The default `endpoint` of `seal "gcpckms"`.
 pub(super) const GCP_ENDPOINT: &str = "https://cloudkms.googleapis.com";
 /// The default `metadata_endpoint` in both clouds.
-pub(super) const METADATA_ENDPOINT: &str = "http://169.254.169.254";
+pub(crate) const METADATA_ENDPOINT: &str = "http://169.254.169.254";
 /// Azure's clouds: the name, the DNS suffix of Key Vault, and the authority host.
 const AZURE_CLOUDS: [(&str, &str, &str); 3] = [
     (

@@ -36,6 +36,7 @@ use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 pub use audit::{AuditConfig, AuditDevice};
 pub use aws_seal::AwsKmsSeal;
 pub use changes::{matching_listeners, needs_restart};
+pub(crate) use cloud_seal::METADATA_ENDPOINT;
 pub use cloud_seal::{AzureIdentity, AzureKeyVaultSeal, ClientCredential, GcpKmsSeal};
 pub use initialize::{EvalType, Expression, InitializeRequest, InitializeStanza, Source};
 pub use listener::{Listener, UnauthenticatedAccess};

@@ -4,7 +4,9 @@ use tenure_backends::external_call::{Computation, ExternalCall, ExternalResult, 
 use tokio::{task::spawn_blocking, time::Instant};
 use zeroize::Zeroizing;
 
-use super::{credentials::commit, https, registry::Drivers, service_account};
+use super::{
+    api_queries, credentials::commit, google_identity, https, registry::Drivers, service_account,
+};
 use crate::{error::Error, state::State};
 
 /// Executes an external call. Here, a computation uses a single thread and starts at once, with no
@@ -39,6 +41,12 @@ pub async fn execute(
             HttpMode::Document(options) => drivers.documents.get(call, options, deadline).await,
             _ => https::send(call, deadline).await,
         }),
+        ExternalCall::ApiQueries(queries) => {
+            ExternalResult::ApiQueries(api_queries::send(queries, deadline).await)
+        }
+        ExternalCall::GoogleIdentity(scopes) => {
+            ExternalResult::GoogleIdentity(google_identity::fetch(scopes, deadline).await)
+        }
         ExternalCall::ServiceAccount => {
             ExternalResult::ServiceAccount(service_account::read().await)
         }

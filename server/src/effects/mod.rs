@@ -1,5 +1,6 @@
 //! Executes calls to external systems. Backends only describe these calls.
 
+mod api_queries;
 mod aws;
 pub mod calls;
 pub mod client_certificate;
@@ -9,6 +10,7 @@ mod documents;
 pub mod driver;
 #[doc(hidden)]
 pub mod fuzz;
+mod google_identity;
 pub mod https;
 pub mod kubernetes_api;
 #[cfg(test)]

@@ -25,6 +25,8 @@ mod share_rate;
 mod snapshot;
 mod unseal;
 
+pub(crate) use provider::{Credentials, GoogleCredentials};
+
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,

@@ -105,6 +105,22 @@ pub async fn request_up_to(
     response.await
 }
 
+/// Like [`request`], but also returns the response's headers.
+///
+/// # Errors
+/// See [`request`].
+pub async fn request_with_headers(
+    outgoing: &HttpsRequest,
+    policy: EgressPolicy,
+    delivery: Delivery,
+    time_limit: Duration,
+) -> Result<Response<Zeroizing<Vec<u8>>>, SendError> {
+    let client = HttpClient::shared(&outgoing.url, &outgoing.ca_certs, policy)?;
+    let body_max = OUTBOUND_RESPONSE_BYTES_MAX;
+    let response = client.request_with_headers(outgoing, delivery, body_max, time_limit);
+    response.await
+}
+
 /// A client for one server.
 #[derive(Clone)]
 pub struct HttpClient {

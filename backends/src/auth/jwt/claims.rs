@@ -20,6 +20,9 @@ const TOKEN_CLAIMS: [&str; 8] = [
     "auth_time",
 ];
 
+/// The deepest nesting that setting a claim creates.
+const POINTER_DEPTH_MAX: usize = 32;
+
 fn invalid_claim(name: &str, problem: &str) -> RequestError {
     RequestError::invalid(format!("error validating claims: claim {name:?} {problem}"))
 }
@@ -69,12 +72,32 @@ impl Claims {
     }
 
     /// Returns a claim by name, or by JSON pointer if the selector starts with a slash.
-    fn select(&self, selector: &str) -> Option<&Value> {
+    pub fn select(&self, selector: &str) -> Option<&Value> {
         let value = match selector.starts_with('/') {
             true => self.0.pointer(selector),
             false => self.0.get(selector),
         };
         value.filter(|value| !value.is_null())
+    }
+
+    /// Sets a claim by name, or by JSON pointer. It replaces anything in the way with an object.
+    pub fn set(&mut self, selector: &str, value: Value) {
+        let unescape = |name: &str| name.replace("~1", "/").replace("~0", "~");
+        let names = match selector.strip_prefix('/') {
+            Some(pointer) => pointer
+                .splitn(POINTER_DEPTH_MAX, '/')
+                .map(unescape)
+                .collect(),
+            None => vec![selector.to_owned()],
+        };
+        let mut target = &mut self.0;
+        for name in names {
+            if !target.is_object() {
+                *target = Value::Null;
+            }
+            target = &mut target[name];
+        }
+        *target = value;
     }
 
     /// Adds the claims of a UserInfo response, which take precedence where they describe the user.
@@ -166,8 +189,8 @@ impl Claims {
         items(&self.0["aud"]).iter().any(|item| item != "")
     }
 
-    /// Checks the role's bound audiences, subject and claims.
-    pub fn check_bindings(&self, role: &Role) -> Result<(), RequestError> {
+    /// Checks the role's bound audiences and subject.
+    pub fn check_audience_and_subject(&self, role: &Role) -> Result<(), RequestError> {
         let audiences = &role.bound_audiences;
         if !audiences.is_empty() && !audiences.iter().any(|one| self.has_audience(one)) {
             return Err(invalid_token(
@@ -177,6 +200,12 @@ impl Claims {
         if !role.bound_subject.is_empty() && self.text("sub") != Some(role.bound_subject.as_str()) {
             return Err(invalid_token("invalid subject (sub) claim"));
         }
+        Ok(())
+    }
+
+    /// Checks the role's bound audiences, subject and claims.
+    pub fn check_bindings(&self, role: &Role) -> Result<(), RequestError> {
+        self.check_audience_and_subject(role)?;
         let is_match = |bound: &Value, actual: &Value| match (bound, actual) {
             (Value::String(glob), Value::String(text)) if role.uses_globs => {
                 matches_glob(glob, text)

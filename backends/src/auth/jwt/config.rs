@@ -1,10 +1,13 @@
 //! The configuration: where the verification keys come from, and the OIDC client's settings.
 
 use serde_json::{Map, Value, json};
-use tenure_core::{random, request_error::RequestError};
+use tenure_core::{random, request_error::RequestError, types::ClusterVersion};
 use tenure_url::HttpUrl;
 
-use super::provider::{AUTHORIZATION_ENDPOINT, DISCOVERY_PATH, Provider, TOKEN_ENDPOINT};
+use super::{
+    directory::settings::{ProviderConfig, parse_key},
+    provider::{AUTHORIZATION_ENDPOINT, DISCOVERY_PATH, Provider, TOKEN_ENDPOINT},
+};
 use crate::{
     auth::jws::{PublicKey, algorithm_names},
     backend::Reply,
@@ -24,19 +27,13 @@ const CODE: &str = "code";
 const ID_TOKEN: &str = "id_token";
 const FORM_POST: &str = "form_post";
 
-pub(super) const UNSUPPORTED: &[Unsupported] = &[
-    Unsupported::rejected(
-        &["provider_config"],
-        "groups are not fetched from a provider's own API; have the provider put them in a claim",
-    ),
-    Unsupported::rejected(
-        &[
-            "unsupported_critical_cert_extensions",
-            "override_allowed_server_names",
-        ],
-        "the provider's certificate is always verified in full",
-    ),
-];
+pub(super) const UNSUPPORTED: &[Unsupported] = &[Unsupported::rejected(
+    &[
+        "unsupported_critical_cert_extensions",
+        "override_allowed_server_names",
+    ],
+    "the provider's certificate is always verified in full",
+)];
 
 record! {
     /// The location of a JSON Web Key Set.
@@ -97,6 +94,18 @@ record! {
         /// Stored for compatibility, and kept if omitted. It has no effect without namespaces.
         #[prost(bool, tag = 13)]
         namespace_in_state: bool = Bool.default("true");
+        /// Settings for fetching groups from the provider's API, which is "azure" or "gsuite" in
+        /// the member provider.
+        #[prost(message, required, tag = 16)]
+        pub provider_config: ProviderConfig = Object.secret().since(ClusterVersion::V5), readable();
+        /// JSON key of a Google service account, as an alternative to the same member of
+        /// provider_config.
+        #[prost(message, required, tag = 17)]
+        pub google_key: SecretBytes = Text.named("gsuite_service_account")
+            .secret()
+            .write_only()
+            .since(ClusterVersion::V5),
+            parse(|request, field| parse_key(request, field, &Config::FIELD.provider_config));
     }
     inputs {
         /// If true, the configuration is stored without contacting the provider.
@@ -116,7 +125,7 @@ record! {
         pub state_key: SecretBytes;
     }
     check = Self::check;
-    respond = Self::add_unsupported;
+    respond = Self::add_key_status;
 }
 
 /// Parses the client secret. One that was read from a file ends with a line break.
@@ -151,9 +160,11 @@ impl Config {
         self.oidc_response_types.iter().any(|one| one == ID_TOKEN)
     }
 
-    /// Adds the empty value of a field that Vault's clients expect.
-    fn add_unsupported(&self, data: &mut Value) {
-        data["provider_config"] = json!({});
+    /// Reports whether a Google Workspace configuration has a key.
+    fn add_key_status(&self, data: &mut Value) {
+        if self.provider_config.is_gsuite() {
+            data["gsuite_service_account_set"] = json!(!self.google_key.expose().is_empty());
+        }
     }
 
     /// Rejects invalid values and combinations.
@@ -219,7 +230,7 @@ impl Config {
     }
 
     /// Returns each configured URL, with the name of its field.
-    fn urls(&self) -> impl Iterator<Item = (&'static str, &String)> {
+    pub fn urls(&self) -> impl Iterator<Item = (&'static str, &String)> {
         let pairs = self.jwks_pairs.iter();
         let single = [
             (Config::FIELD.discovery_url.name, &self.discovery_url),
@@ -353,6 +364,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             ));
         }
     }
+    warnings.extend(config.provider_config.check(config.google_key.expose())?);
     if !request
         .boolean(&Config::FIELD.skip_jwks_validation)?
         .unwrap_or_default()

@@ -11,6 +11,7 @@ use zeroize::Zeroizing;
 use super::{
     claims::Claims,
     config::Config,
+    directory::{self, AccessToken},
     provider::Provider,
     role::{ROLE_METADATA_KEY, Role},
 };
@@ -18,8 +19,8 @@ use crate::{
     auth::jws::invalid_token,
     backend::{Login, Reply},
     fields::{Field, FieldKind},
+    limits::JWT_SLOW_GROUPS_MIN,
     request::Request,
-    unsupported::Unsupported,
 };
 
 pub(super) const ROLE: Field = Field::new(
@@ -30,10 +31,14 @@ pub(super) const ROLE: Field = Field::new(
 const JWT: Field = Field::new("jwt", FieldKind::Text, "The signed token.")
     .required()
     .secret();
+const GRAPH_TOKEN: Field = Field::new(
+    "distributed_claim_access_token",
+    FieldKind::Text,
+    "Access token for Microsoft Graph, if the provider azure must fetch the subject's groups.",
+)
+.secret();
 
-pub(super) const FIELDS: &[Field] = &[ROLE, JWT];
-pub(super) const UNSUPPORTED: &[Unsupported] =
-    &[Unsupported::ignored(&["distributed_claim_access_token"])];
+pub(super) const FIELDS: &[Field] = &[ROLE, JWT, GRAPH_TOKEN];
 
 /// The data stored with a token for renewal. The JWT usually expires long before a renewal.
 #[derive(prost::Message)]
@@ -67,7 +72,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = role_name(request, &config)?;
     let jwt = Zeroizing::new(request.text(&JWT)?.unwrap_or_default());
     // Verify the signature first, so that a forged token reveals nothing about the roles.
-    let claims = Provider::cached(request, &config).verify(&jwt)?;
+    let mut claims = Provider::cached(request, &config).verify(&jwt)?;
     claims.check_issuer(&config.bound_issuer)?;
     let role = find_role(request, &name)?;
     if !role.is_for_jwt {
@@ -82,20 +87,50 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "audience claim found in JWT but no audiences bound to the role",
         ));
     }
+    let graph_token = Zeroizing::new(request.text(&GRAPH_TOKEN)?.unwrap_or_default());
+    let mut warnings = Vec::new();
+    let access_token = match graph_token.trim() {
+        "" => AccessToken::None,
+        _ if !config.provider_config.is_azure() => {
+            warnings.push(format!(
+                "{} has no effect unless the provider is azure",
+                GRAPH_TOKEN.name
+            ));
+            AccessToken::None
+        }
+        token if token.bytes().all(|byte| byte.is_ascii_graphic()) => AccessToken::Presented(token),
+        _ => {
+            return Err(RequestError::argument(
+                GRAPH_TOKEN.name,
+                "is not a valid access token",
+            ));
+        }
+    };
+    directory::add_claims(request, (&config, &role), access_token, &mut claims)?;
     Ok(Reply {
-        login: Some(authorize(&name, &role, &claims)?),
+        login: Some(authorize(request, &name, &role, &claims)?),
+        warnings,
         ..Reply::default()
     })
 }
 
 /// Checks the claims against the role's bindings, and returns the login that they describe.
-pub(super) fn authorize(name: &str, role: &Role, claims: &Claims) -> Result<Login, RequestError> {
+pub(super) fn authorize(
+    request: &Request<'_>,
+    name: &str,
+    role: &Role,
+    claims: &Claims,
+) -> Result<Login, RequestError> {
     claims.check_bindings(role)?;
     let user = claims.user(role)?.to_owned();
     let mut metadata = claims.mapped(role)?;
     metadata.push((ROLE_METADATA_KEY.to_owned(), name.to_owned()));
     let metadata = Meta::new(metadata)
         .map_err(|error| RequestError::invalid(format!("error mapping claims: {error}")))?;
+    let groups = claims.groups(role)?;
+    if groups.len() >= JWT_SLOW_GROUPS_MIN {
+        request.begin_slow_plan()?;
+    }
     let renewal = Renewal {
         role: name.to_owned(),
         user: user.clone(),
@@ -105,7 +140,7 @@ pub(super) fn authorize(name: &str, role: &Role, claims: &Claims) -> Result<Logi
             display_name: user.clone(),
             meta: metadata.clone(),
             alias_meta: metadata,
-            group_aliases: Some(claims.groups(role)?),
+            group_aliases: Some(groups),
             ..role.token.to_params()?
         },
         alias: user,

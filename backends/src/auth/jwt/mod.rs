@@ -3,6 +3,8 @@
 
 mod claims;
 mod config;
+mod directory;
+mod form;
 mod login;
 mod oidc;
 mod provider;
@@ -52,7 +54,14 @@ const CONFIGURATION: Configuration = Configuration {
         Resource {
             is_replaced: true,
             inputs: &["skip_jwks_validation"],
-            secrets: Some(&[("oidc_client_secret", "oidc_client_id")]),
+            secrets: Some(&[
+                ("oidc_client_secret", "oidc_client_id"),
+                ("gsuite_service_account", "gsuite_service_account_set"),
+            ]),
+            rejected: &[(
+                "provider_config.gsuite_service_account",
+                "must not contain the key; set gsuite_service_account next to it, as a reference",
+            )],
             offline: r#"{"skip_jwks_validation":true}"#,
             on_update: Some("OIDC logins in progress must start again"),
             ..Resource::new("config")
@@ -67,7 +76,7 @@ const ENDPOINTS: &[Endpoint] = &[
         Verb::Read,
         "config",
         config::read,
-        "Read the configuration, without the client secret.",
+        "Read the configuration, without the client secret and the service account key.",
     ),
     Endpoint {
         fields: config::Config::FIELDS,
@@ -106,7 +115,6 @@ const ENDPOINTS: &[Endpoint] = &[
     ),
     Endpoint {
         fields: login::FIELDS,
-        unsupported: login::UNSUPPORTED,
         caller: EndpointAuth::Unauthenticated,
         ..Endpoint::new(
             Verb::Write,
@@ -122,7 +130,19 @@ const ENDPOINTS: &[Endpoint] = &[
             Verb::Write,
             "oidc/auth_url",
             oidc::auth_url,
-            "Start an OIDC login, and return the provider's URL to open in a browser.",
+            "Start an OIDC login, and return the provider's URL to open in a browser. For a device \
+             role, also return the user_code, state and poll_interval.",
+        )
+    },
+    Endpoint {
+        fields: oidc::POLL_FIELDS,
+        caller: EndpointAuth::Unauthenticated,
+        ..Endpoint::new(
+            Verb::Write,
+            "oidc/poll",
+            oidc::poll,
+            "Complete a device login, and receive a token. Fails with authorization_pending or \
+             slow_down until the user has approved it.",
         )
     },
     Endpoint {

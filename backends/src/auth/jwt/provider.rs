@@ -25,6 +25,7 @@ type Checked<T> = Result<T, String>;
 
 /// The members of a discovery document that name the endpoints of an OIDC login.
 pub(super) const AUTHORIZATION_ENDPOINT: &str = "authorization_endpoint";
+pub(super) const DEVICE_ENDPOINT: &str = "device_authorization_endpoint";
 pub(super) const TOKEN_ENDPOINT: &str = "token_endpoint";
 pub(super) const USERINFO_ENDPOINT: &str = "userinfo_endpoint";
 const JWKS_URI: &str = "jwks_uri";

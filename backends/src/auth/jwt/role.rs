@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use tenure_core::{
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
-    types::Meta,
+    types::{ClusterVersion, Meta},
 };
 
 use super::claims::items;
@@ -16,6 +16,7 @@ use crate::{
     declare::{Declared, record},
     errors::NOT_FOUND,
     fields::Field,
+    limits::OIDC_POLL_SECONDS_MAX,
     records::Record,
     request::{Request, Scope},
     setting::{Parsed, Setting},
@@ -29,11 +30,6 @@ pub(super) const UNSUPPORTED: &[Unsupported] = &[
     token_fields::ALIAS_METADATA,
     token_fields::STRICTLY_BIND_IP,
     Unsupported::rejected(
-        &["callback_mode"],
-        "the direct and device flows are not implemented",
-    )
-    .with_default("client"),
-    Unsupported::rejected(
         &["oauth2_metadata"],
         "the provider's tokens are never returned to the client",
     ),
@@ -43,7 +39,6 @@ pub(super) const UNSUPPORTED: &[Unsupported] = &[
     )
     .with_default("false"),
     Unsupported::ignored(&["oidc_disable_confirmation"]).with_default("false"),
-    Unsupported::ignored(&["poll_interval"]).with_default("0"),
 ];
 
 record! {
@@ -98,8 +93,8 @@ record! {
         /// and -1 means no time.
         #[prost(sint64, tag = 12)]
         pub not_before_leeway: i64 = Duration;
-        /// Allowed values of redirect_uri. Required for oidc roles. The port of a loopback address
-        /// is not compared.
+        /// Allowed values of redirect_uri. Required for oidc roles, except in the device flow. The
+        /// port of a loopback address is not compared.
         #[prost(string, repeated, tag = 13)]
         pub allowed_redirect_uris: Vec<String> = StringList.restricts();
         /// Scopes to request in addition to openid.
@@ -111,6 +106,17 @@ record! {
         /// Stored for compatibility. It has no effect, because tokens and claims are never logged.
         #[prost(bool, tag = 16)]
         verbose_oidc_logging: bool = Bool;
+        /// "client" if the provider redirects the browser to the client, or "device" if the user
+        /// enters a code on any device while the client polls.
+        #[prost(bool, tag = 18)]
+        pub uses_device_flow: bool = Choice(&["client", "device"])
+            .named("callback_mode")
+            .default(r#""client""#)
+            .since(ClusterVersion::V5),
+            parse(unless_empty);
+        /// Seconds between the polls of a device login, up to 300. If 0, the provider decides.
+        #[prost(uint64, tag = 19)]
+        pub poll_interval: u64 = Number.since(ClusterVersion::V5), drop_if_too_new(), omit_if_empty();
     }
     inputs {
         /// Deprecated name of token_num_uses.
@@ -190,7 +196,11 @@ impl Role {
         if let Err(error) = Meta::new(keys.iter().map(|key| (key.to_string(), name.to_owned()))) {
             return invalid(Self::FIELD.claim_mappings, &error.to_string());
         }
-        if !self.is_for_jwt && self.allowed_redirect_uris.is_empty() {
+        if self.poll_interval > OIDC_POLL_SECONDS_MAX {
+            let problem = format!("must be at most {OIDC_POLL_SECONDS_MAX} seconds");
+            return invalid(Self::FIELD.poll_interval, &problem);
+        }
+        if !self.is_for_jwt && !self.uses_device_flow && self.allowed_redirect_uris.is_empty() {
             return invalid(
                 Self::FIELD.allowed_redirect_uris,
                 "must be set if role_type is oidc or unspecified",
@@ -245,6 +255,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut reply = Reply::default();
     if request.boolean(&Role::FIELD.verbose_oidc_logging)? == Some(true) {
         let warning = "verbose_oidc_logging has no effect: tokens and claims are never logged";
+        reply.warnings.push(warning.to_owned());
+    }
+    if request.number(&Role::FIELD.poll_interval)? > Some(0) && !role.uses_device_flow {
+        let warning = "poll_interval has no effect unless callback_mode is device";
         reply.warnings.push(warning.to_owned());
     }
     Ok(reply)

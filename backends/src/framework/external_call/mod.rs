@@ -27,6 +27,7 @@ use super::{
     errors::UNREACHABLE,
     failed_logins::{FailedLogins, LoginAttempt},
     follow_up::FollowUp,
+    google::GoogleIdentity,
     intent::IntentRecord,
 };
 
@@ -53,6 +54,12 @@ pub enum ExternalCall {
     SlowPlan,
     /// An HTTP request.
     Http(Box<OutboundCall>),
+    /// Read-only queries to a rate-limited web API. They run concurrently, and are retried while the
+    /// API throttles them or fails. Plain HTTP is allowed. Runs only on the active node.
+    ApiQueries(Vec<HttpsRequest>),
+    /// Obtains a token with these scopes for the node's Google Cloud identity. Runs only on the
+    /// active node.
+    GoogleIdentity(&'static [&'static str]),
     /// A database call. Runs only on the active node.
     Database(Box<DatabaseCall>),
     /// Reads the Kubernetes service account of the node's pod.
@@ -70,6 +77,7 @@ impl ExternalCall {
     pub fn is_for_active_node(&self) -> bool {
         match self {
             Self::Database(_) | Self::Aws(_) | Self::WriteIntent(_) => true,
+            Self::ApiQueries(_) | Self::GoogleIdentity(_) => true,
             Self::Http(call) => matches!(call.mode, HttpMode::AtMostOnce | HttpMode::Document(_)),
             Self::Compute { .. }
             | Self::ComputeParts { .. }
@@ -129,6 +137,10 @@ pub enum ExternalResult {
     SlowPlanAllowed,
     /// The response to an HTTP request, or why there is none.
     Http(HttpResult),
+    /// The response to each query, or why one of them has none.
+    ApiQueries(Result<Vec<HttpResponse>, HttpError>),
+    /// The node's Google Cloud identity, if it has one.
+    GoogleIdentity(Option<GoogleIdentity>),
     /// The result of a database call.
     Database(DatabaseOutcome),
     /// The service account, if the node runs in a pod that has one.

@@ -2,6 +2,7 @@
 
 mod aws;
 mod callback_listener;
+mod device;
 mod method;
 mod oidc;
 

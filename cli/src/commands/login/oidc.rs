@@ -1,5 +1,5 @@
 //! OIDC login. The CLI opens the provider's page in a browser, receives the provider's response on
-//! a local port, and passes it to the server.
+//! a local port, and passes it to the server. `device.rs` has the flow for device roles.
 
 use std::{collections::BTreeMap, process::Stdio, time::Duration};
 
@@ -30,9 +30,13 @@ Usage: tenure login -method=oidc [role=ROLE]
 
       $ tenure login -method=oidc role=engineer
 
+  If the role's callback_mode is device, the CLI instead prints a URL and a code to enter on any
+  device. That also works over SSH.
+
 Parameters:
 
   role              Role to log in to. Default: the auth method's default_role.
+  callbackmode      If device, require a device role and listen on no port. Default: client.
   skip_browser      If true, print the provider's URL without opening it. Default: false.
   abort_on_error    If true, fail if no browser can be opened. Default: false.
   listenaddress     Address on which to receive the provider's response. Default: localhost.
@@ -41,8 +45,9 @@ Parameters:
                     Scheme, host and port of the redirect URI, if a tunnel or proxy leads to the
                     listener. Default: http, localhost, and the listener's port.";
 
-const PARAMETERS: [&str; 8] = [
+const PARAMETERS: [&str; 9] = [
     "role",
+    "callbackmode",
     "skip_browser",
     "abort_on_error",
     "listenaddress",
@@ -53,7 +58,7 @@ const PARAMETERS: [&str; 8] = [
 ];
 
 /// How long the server accepts the provider's response.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// How long to wait for the browser's launcher to fail. It may also run as long as the browser.
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The program that opens a URL in the user's browser.
@@ -81,6 +86,19 @@ impl OidcLogin<'_> {
             |name: &str, default: &'static str| provided.get(name).copied().unwrap_or(default);
         let skip_browser = boolean(&provided, "skip_browser")?;
         let abort_on_error = boolean(&provided, "abort_on_error")?;
+        let (role, client_nonce) = (text("role", ""), random_nonce()?);
+        match text("callbackmode", "") {
+            "" | "client" => {}
+            "device" => {
+                let started = self.start(role, "", &client_nonce).await?;
+                return self.poll(&started, &client_nonce, console).await;
+            }
+            _ => {
+                return Err(Failure::local(
+                    "Error: callbackmode must be client or device",
+                ));
+            }
+        }
         let callback_port = port(&provided, "callbackport")?;
         let address = text("listenaddress", "localhost").trim_matches(['[', ']']);
         let listen_port = port(&provided, "port")?.unwrap_or(8250);
@@ -88,7 +106,8 @@ impl OidcLogin<'_> {
         let mut listener = listener.map_err(|error| {
             Failure::local(format!(
                 "Error listening on {address} port {listen_port} for the provider's response: \
-                 {error}. Use port=PORT to choose another port"
+                 {error}. Use port=PORT to choose another port, or callbackmode=device for a device \
+                 role"
             ))
         })?;
         let redirect_uri = format!(
@@ -98,16 +117,19 @@ impl OidcLogin<'_> {
             callback_port.unwrap_or(listener.port),
             callback_listener::PATH,
         );
-        let client_nonce = random_nonce()?;
-        let role = text("role", "");
-        let url = self.auth_url(role, &redirect_uri, &client_nonce).await?;
+        let started = self.start(role, &redirect_uri, &client_nonce).await?;
+        if started["state"].is_string() {
+            drop(listener);
+            return self.poll(&started, &client_nonce, console).await;
+        }
+        let url = started["auth_url"].as_str().unwrap_or_default();
         let query = url.split_once('?').unwrap_or_default().1;
         let state = parse_parameters(query).remove("state").unwrap_or_default();
 
         console.error(&format!(
             "Complete the login with your OIDC provider at:\n\n    {url}\n"
         ));
-        if !skip_browser && let Err(problem) = open_browser(&url).await {
+        if !skip_browser && let Err(problem) = open_browser(url).await {
             let message = format!("Error opening a browser: {problem}");
             match abort_on_error {
                 true => return Err(Failure::local(message)),
@@ -143,13 +165,13 @@ impl OidcLogin<'_> {
         response.map_err(|error| Failure::call("authenticating", &error))
     }
 
-    /// Starts the login, and returns the provider's URL.
-    async fn auth_url(
+    /// Starts the login, and returns the server's response. Its `auth_url` is an HTTP URL.
+    async fn start(
         &self,
         role: &str,
         redirect_uri: &str,
         client_nonce: &str,
-    ) -> Result<String, Failure> {
+    ) -> Result<Value, Failure> {
         let data =
             json!({"role": role, "redirect_uri": redirect_uri, "client_nonce": client_nonce});
         let response = self.write("auth_url", &data).await?;
@@ -160,7 +182,7 @@ impl OidcLogin<'_> {
                  role's allowed_redirect_uris"
             ))),
             // The launcher would also open files and other applications.
-            url if url.starts_with("https://") || url.starts_with("http://") => Ok(url.to_owned()),
+            url if url.starts_with("https://") || url.starts_with("http://") => Ok(data),
             _ => Err(Failure::local(
                 "Error: the server returned an authorization URL that is not an HTTP URL",
             )),

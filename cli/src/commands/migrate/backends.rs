@@ -165,7 +165,7 @@ impl Contents<'_> {
             }
             "jwt" => {
                 self.login_settings(fields::jwt_config).await;
-                self.roles("role/", fields::role).await;
+                self.roles("role/", fields::jwt_role).await;
             }
             "cert" => {
                 self.settings("config", Some(json!({})), fields::unchanged)

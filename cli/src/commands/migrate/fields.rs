@@ -11,6 +11,9 @@ use super::{
     record::Record,
 };
 
+/// The field with which Tenure reports that a jwt configuration has a Google service account key.
+const GOOGLE_KEY_SET: &str = "gsuite_service_account_set";
+
 /// Adapts a record and reports what differs. Returns whether to copy it.
 pub(super) type Adapter = fn(&Migration, &mut Record) -> Result<bool>;
 
@@ -162,8 +165,34 @@ pub(super) fn jwt_config(migration: &Migration, record: &mut Record) -> Result<b
             "Write the whole configuration again, with oidc_client_id and oidc_client_secret. \
              Add Tenure's redirect URIs to the provider and the roles.",
         );
+    } else if record.fields.get("provider_config").is_some_and(is_gsuite) {
+        record.secret_marker = Some(GOOGLE_KEY_SET);
+    }
+    // Vault does not report whether it has a key.
+    let lacks_key = record.fields.remove(GOOGLE_KEY_SET) == Some(Value::Bool(false));
+    let settings = record.fields.get_mut("provider_config");
+    let settings = settings.filter(|settings| !lacks_key && is_gsuite(settings));
+    if let Some(settings) = settings.and_then(Value::as_object_mut) {
+        // This endpoint is valid only together with a key.
+        settings.remove("directory_endpoint");
+        migration.not_copied(
+            &record.name,
+            "gsuite_service_account cannot be read. Until it has that key, Tenure uses the Google \
+             credentials of its node, and denies the logins whose lookup fails.",
+            "If the source has a key, write the whole configuration again with the key file's \
+             content. Otherwise give Tenure's nodes the source's Google Cloud permissions.",
+        );
     }
     Ok(true)
+}
+
+fn is_gsuite(provider_config: &Value) -> bool {
+    provider_config["provider"] == "gsuite"
+}
+
+pub(super) fn jwt_role(migration: &Migration, record: &mut Record) -> Result<bool> {
+    normalize_both(record, |fields| add_missing(fields, &["poll_interval"]));
+    role(migration, record)
 }
 
 pub(super) fn aws_config(migration: &Migration, record: &mut Record) -> Result<bool> {

@@ -160,3 +160,37 @@ fn a_write_that_replaces_the_object_sends_its_secret_again() {
         &["password is rotated at once"],
     );
 }
+
+#[test]
+fn a_google_key_is_a_reference_next_to_provider_config() {
+    let server = DevServer::start();
+    server.run(
+        r#"mkdir secrets; key=$(openssl genrsa 2048 | sed 's/$/\\n/' | tr -d '\n')
+           printf '{"type":"service_account","client_email":"a@b.test","private_key":"%s"}' "$key" >secrets/key"#,
+    );
+    let config = |members: &str, fields: &str| {
+        format!(
+            "auth \"jwt\" {{}}\n\
+             resource \"auth/jwt/config\" {{\n\
+               jwks_url = \"http://127.0.0.1:1\"\n skip_jwks_validation = true\n {fields}\n\
+               provider_config = {{ provider = \"gsuite\", fetch_groups = true, {members} }}\n\
+             }}"
+        )
+    };
+    let reference = r#"gsuite_service_account = { file = "key" }"#;
+    server.write("config/main.hcl", &config(reference, ""));
+    server.assert_fails("tenure plan config", 1, "must not contain the key");
+    for members in ["groups_recurse_max_depth = 1", r#"domain = "b.test""#] {
+        server.apply("", &config(members, reference));
+        assert_eq!(
+            server.read("auth/jwt/config")["gsuite_service_account_set"],
+            true
+        );
+    }
+    assert_contains(
+        &server.export(),
+        &["auth/jwt/config/gsuite_service_account", "b.test"],
+    );
+    server.write("config/main.hcl", &config("", ""));
+    server.assert_fails("tenure plan config", 1, "this update would clear it");
+}

@@ -19,6 +19,7 @@ pub use self::interface::ProviderError;
 use self::{
     aws_kms::AwsKms, azure::AzureKeyVault, gcp::GcpKms, static_key::StaticKey, transit::Transit,
 };
+pub(crate) use self::{cloud::Credentials, gcp::GoogleCredentials};
 pub use self::{
     interface::SealProvider,
     wrapping::{decrypt_stored_key, encrypt_and_verify, provider_failed, provider_mismatch},

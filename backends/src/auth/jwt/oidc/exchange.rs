@@ -1,13 +1,17 @@
 //! The requests to the provider's token and UserInfo endpoints.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde_json::Value;
 use tenure_core::{request_error::RequestError, token::ErrorKind};
 use zeroize::Zeroizing;
 
 use super::{
-    super::{claims::Claims, config::Config, provider::Provider},
+    super::{
+        claims::Claims,
+        config::Config,
+        form::{self, encode_parameters, escape, header},
+        provider::Provider,
+    },
     state::LoginState,
 };
 use crate::{
@@ -16,32 +20,32 @@ use crate::{
     request::Request,
 };
 
-/// The characters that a query or a form must escape.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
-
-fn escape(value: impl AsRef<[u8]>) -> String {
-    percent_encode(value.as_ref(), RESERVED).to_string()
-}
-
-/// Encodes parameters as a query or a form.
-pub(super) fn encode_parameters(parameters: &[(&str, &str)]) -> String {
-    let pairs = parameters.iter();
-    let pairs = pairs.map(|(name, value)| format!("{name}={}", escape(value)));
-    pairs.collect::<Vec<_>>().join("&")
-}
-
-/// The tokens for an authorization code.
+/// The tokens that the provider has issued for a login.
 pub(super) struct Tokens {
     pub id_token: Zeroizing<String>,
     pub access_token: Option<Zeroizing<String>>,
 }
 
-fn header(name: &str, value: impl Into<String>) -> (String, Zeroizing<String>) {
-    (name.to_owned(), Zeroizing::new(value.into()))
+impl Tokens {
+    /// Returns the tokens in a response of the token endpoint, if it is a success.
+    pub fn from_response(status: u16, body: &Value) -> Option<Self> {
+        let token = |name: &str| body[name].as_str().map(|text| Zeroizing::new(text.into()));
+        Some(Self {
+            id_token: token("id_token").filter(|_| status == 200)?,
+            access_token: token("access_token"),
+        })
+    }
+}
+
+/// Where a request has the client's secret.
+#[derive(Clone, Copy)]
+pub(super) enum ClientAuth {
+    /// In the `Authorization` header.
+    Basic,
+    /// In the form.
+    Form,
+    /// Nowhere. The form has only the client's ID.
+    Public,
 }
 
 /// Sends a request once. Returns the status and body, or `None` if there was no response.
@@ -55,6 +59,31 @@ fn send<'a>(
         mode: HttpMode::AtMostOnce,
     })?;
     Ok((response.ok()).map(|response| (response.status, response.body.as_slice())))
+}
+
+/// Posts a form once, with the client's credentials. Returns the status and the JSON body, or `None`
+/// if there was no response.
+pub(super) fn post_as_client(
+    request: &Request<'_>,
+    config: &Config,
+    endpoint: &str,
+    form: &str,
+    method: ClientAuth,
+) -> Result<Option<(u16, Value)>, Pending> {
+    let id = escape(&config.client_id);
+    let secret = Zeroizing::new(escape(config.client_secret.expose()));
+    let form = match method {
+        ClientAuth::Basic => form.to_owned(),
+        ClientAuth::Form => format!("{form}&client_id={id}&client_secret={}", *secret),
+        ClientAuth::Public => format!("{form}&client_id={id}"),
+    };
+    let mut outgoing = form::post(endpoint, form, &config.discovery_ca_pem);
+    if let ClientAuth::Basic = method {
+        let basic = format!("Basic {}", STANDARD.encode(format!("{id}:{}", *secret)));
+        outgoing.headers.push(header("authorization", basic));
+    }
+    let response = send(request, outgoing)?;
+    Ok(response.map(|(status, body)| (status, serde_json::from_slice(body).unwrap_or_default())))
 }
 
 /// Exchanges an authorization code for tokens.
@@ -71,57 +100,30 @@ pub(super) fn redeem_code(
         ("redirect_uri", &state.redirect_uri),
         ("code_verifier", &state.code_verifier(config)),
     ]));
-    let post = |form: String, authorization: Option<String>| {
-        let mut headers = vec![
-            header("accept", "application/json"),
-            header("content-type", "application/x-www-form-urlencoded"),
-        ];
-        headers.extend(authorization.map(|value| header("authorization", value)));
-        let outgoing = HttpsRequest {
-            method: "POST",
-            url: endpoint.to_owned(),
-            headers,
-            body: Zeroizing::new(form.into_bytes()),
-            ca_certs: config.discovery_ca_pem.clone(),
-        };
-        match send(request, outgoing)? {
-            None | Some((429 | 500.., _)) => Err(external_unreachable(
-                "the provider's token endpoint failed or did not respond",
-            )),
-            Some((status, body)) => {
-                let body: Value = serde_json::from_slice(body).unwrap_or_default();
-                Ok((status, body))
-            }
-        }
+    let post = |method| match post_as_client(request, config, endpoint, &grant, method)? {
+        None | Some((429 | 500.., _)) => Err(external_unreachable(
+            "the provider's token endpoint failed or did not respond",
+        )),
+        Some(response) => Ok(response),
     };
-    let id = escape(&config.client_id);
-    let secret = Zeroizing::new(escape(config.client_secret.expose()));
-    let basic = format!("Basic {}", STANDARD.encode(format!("{id}:{}", *secret)));
-    let (mut status, mut body) = post(grant.to_string(), Some(basic))?;
+    let (mut status, mut body) = post(ClientAuth::Basic)?;
     // A provider can require a client to send its credentials in the form instead, and providers
     // report that in many ways. Unless it has issued a token, the code is still valid.
     let has_token = |body: &Value| body["id_token"].is_string() || body["access_token"].is_string();
     if !has_token(&body) {
-        let form = format!("{}&client_id={id}&client_secret={}", *grant, *secret);
-        let retried = post(form, None)?;
+        let retried = post(ClientAuth::Form)?;
         // If the code was invalid, a rejection of the form would hide that.
         if has_token(&retried.1) || body["error"] != "invalid_grant" {
             (status, body) = retried;
         }
     }
-    let token = |name: &str| body[name].as_str().map(|text| Zeroizing::new(text.into()));
-    match token("id_token") {
-        Some(id_token) if status == 200 => Ok(Tokens {
-            id_token,
-            access_token: token("access_token"),
-        }),
-        _ => Err(exchange_error(status, &body)),
-    }
+    Tokens::from_response(status, &body)
+        .ok_or_else(|| exchange_error("exchanging the OIDC code", status, &body))
 }
 
 /// Returns the error for a failed exchange. It omits the provider's description, which may quote
 /// the code or the client secret.
-fn exchange_error(status: u16, body: &Value) -> RequestError {
+pub(super) fn exchange_error(action: &str, status: u16, body: &Value) -> RequestError {
     let problem = match body["error"].as_str() {
         Some("invalid_grant") => "invalid_grant: the code has expired or was already used".into(),
         Some(error @ ("invalid_client" | "unauthorized_client" | "access_denied")) => {
@@ -132,7 +134,7 @@ fn exchange_error(status: u16, body: &Value) -> RequestError {
         }
         _ => format!("the provider responded {status} without an ID token"),
     };
-    RequestError::invalid(format!("error exchanging the OIDC code: {problem}"))
+    RequestError::invalid(format!("error {action}: {problem}"))
 }
 
 /// Adds the UserInfo endpoint's claims to those of the ID token. As in Vault, the login continues

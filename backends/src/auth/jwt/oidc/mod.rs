@@ -1,22 +1,27 @@
-//! The OpenID Connect login: the authorization code flow with PKCE, or the implicit flow.
+//! The OpenID Connect login: the authorization code flow with PKCE, the implicit flow, or the device
+//! flow.
 
+mod device;
 mod exchange;
 mod state;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::json;
-use tenure_core::request_error::RequestError;
+use tenure_core::{request_error::RequestError, token::ErrorKind};
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
+pub(super) use self::device::{POLL_FIELDS, poll};
 use self::{
-    exchange::{Tokens, add_user_info, encode_parameters, redeem_code},
+    exchange::{Tokens, add_user_info, redeem_code},
     state::{AuthenticatedUser, LoginState, UsedState, invalid_state},
 };
 use super::{
     claims::Claims,
     config::Config,
+    directory::{self, AccessToken},
+    form::encode_parameters,
     login::{ROLE, authorize, find_role, role_name},
     provider::{AUTHORIZATION_ENDPOINT, Provider, TOKEN_ENDPOINT, USERINFO_ENDPOINT},
     role::Role,
@@ -24,7 +29,7 @@ use super::{
 use crate::{
     auth::jws::{UnverifiedToken, invalid_token},
     backend::{Login, Reply},
-    errors::UNSUPPORTED,
+    errors::{UNSUPPORTED, external_rejection},
     fields::{Field, FieldKind},
     request::Request,
 };
@@ -32,20 +37,20 @@ use crate::{
 const REDIRECT_URI: Field = Field::new(
     "redirect_uri",
     FieldKind::Text,
-    "Where the provider sends its response. Must be in the role's allowed_redirect_uris.",
-)
-.required();
+    "Where the provider sends its response. Must be in the role's allowed_redirect_uris. \
+     Required, except in the device flow.",
+);
 const CLIENT_NONCE: Field = Field::new(
     "client_nonce",
     FieldKind::Text,
-    "Random value of the client. If auth_url received one, only a callback with the same value \
-     receives the token.",
+    "Random value of the client. If auth_url received one, only a request with the same value \
+     receives the token. Required in the device flow.",
 )
 .secret();
 const STATE: Field = Field::new(
     "state",
     FieldKind::Text,
-    "The state parameter of the authorization URL.",
+    "The state parameter of the authorization URL, or the state of a device login.",
 )
 .required()
 .secret();
@@ -132,9 +137,13 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
     let config = load_config(request)?;
     let name = role_name(request, &config)?;
     let role = find_role(request, &name)?;
+    if role.uses_device_flow {
+        return device::start(request, &config, name, &role);
+    }
     let redirect_uri = non_empty(request, &REDIRECT_URI)?;
-    let redirect_uri = redirect_uri
-        .ok_or_else(|| RequestError::argument(REDIRECT_URI.name, "this field is required"))?;
+    let problem = "this field is required, because the role's callback_mode is not device";
+    let redirect_uri =
+        redirect_uri.ok_or_else(|| RequestError::argument(REDIRECT_URI.name, problem))?;
     let mut allowed_uris = role.allowed_redirect_uris.iter();
     if !allowed_uris.any(|allowed| is_same_redirect(allowed, &redirect_uri)) {
         // Vault's clients recognize this case by the empty URL.
@@ -152,10 +161,15 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
     Ok(Reply::json(json!({"auth_url": url}).to_string()))
 }
 
-fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> String {
+/// Returns the `scope` parameter.
+fn scope(role: &Role) -> String {
     let scopes = role.oidc_scopes.iter().map(String::as_str);
     let scopes = std::iter::once("openid").chain(scopes.filter(|scope| *scope != "openid"));
-    let scope = scopes.collect::<Vec<_>>().join(" ");
+    scopes.collect::<Vec<_>>().join(" ")
+}
+
+fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> String {
+    let scope = scope(role);
     let challenge = digest(&SHA256, state.code_verifier(config).as_bytes());
     let challenge = URL_SAFE_NO_PAD.encode(challenge);
     let (nonce, parameter) = (state.nonce(config), state.to_parameter(config));
@@ -184,7 +198,7 @@ fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> Stri
     encode_parameters(&parameters)
 }
 
-/// A request with the provider's response to a login in progress.
+/// A request that continues a login in progress.
 struct Callback {
     config: Config,
     state: LoginState,
@@ -192,16 +206,30 @@ struct Callback {
 }
 
 impl Callback {
-    fn load(request: &Request<'_>, config: Config) -> Result<Self, RequestError> {
+    /// Loads the login. Its state and its role must both belong to the endpoint's flow.
+    fn load(request: &Request<'_>, config: Config, is_device: bool) -> Result<Self, RequestError> {
         let parameter = request.text(&STATE)?.unwrap_or_default();
         let state = LoginState::from_parameter(&parameter, &config, request.context.now);
         let state = state.ok_or_else(invalid_state)?;
         let role = find_role(request, &state.role)?;
+        if state.is_device_login() != is_device || role.uses_device_flow != is_device {
+            return Err(invalid_state());
+        }
         Ok(Self {
             config,
             state,
             role,
         })
+    }
+
+    fn check_client_nonce(&self, request: &Request<'_>) -> Result<(), RequestError> {
+        let client_nonce = request.text(&CLIENT_NONCE)?.unwrap_or_default();
+        match self.state.accepts_client_nonce(&self.config, &client_nonce) {
+            true => Ok(()),
+            false => Err(RequestError::invalid(
+                "invalid client_nonce: it differs from the one that started the login",
+            )),
+        }
     }
 
     /// Verifies the provider's response, and returns the user's claims.
@@ -240,6 +268,18 @@ impl Callback {
             }
             _ => return Err(RequestError::invalid("no code or id_token received")),
         };
+        self.verify(request, &tokens)
+    }
+
+    /// Verifies the provider's tokens, and returns the user's claims from all sources.
+    fn verify(
+        &self,
+        request: &Request<'_>,
+        tokens: &Tokens,
+    ) -> Result<AuthenticatedUser, RequestError> {
+        let config = &self.config;
+        let provider = Provider::cached(request, config);
+        let discovery = provider.discovery()?;
         let mut claims = provider.verify(&tokens.id_token)?;
         claims.check_issuer(discovery.issuer())?;
         self.check_id_token(request, &claims)?;
@@ -252,6 +292,10 @@ impl Callback {
                 Err(problem) => Some(problem),
             };
         }
+        let access_token = tokens.access_token.as_ref();
+        let access_token = access_token.map_or(AccessToken::None, |one| AccessToken::Issued(one));
+        directory::add_claims(request, (config, &self.role), access_token, &mut claims)
+            .map_err(without_retry)?;
         let warning =
             warning.map(|problem| format!("{problem}, so only the ID token's claims were used"));
         Ok(AuthenticatedUser {
@@ -271,7 +315,10 @@ impl Callback {
                 "the audience (aud) or authorized party (azp) claim is not oidc_client_id",
             ));
         }
-        if claims.text("nonce") != Some(self.state.nonce(config).as_str()) {
+        // The device flow has no nonce. Its ID token comes straight from the provider.
+        if !self.state.is_device_login()
+            && claims.text("nonce") != Some(self.state.nonce(config).as_str())
+        {
             return Err(invalid_token("the nonce belongs to another login"));
         }
         if claims.text("sub").is_none() || claims.time("exp")?.is_none() {
@@ -283,36 +330,55 @@ impl Callback {
 
     /// Checks the user against the role. A failure may be due to missing UserInfo claims, so the
     /// error includes the warnings.
-    fn authorize(&self, user: &AuthenticatedUser) -> Result<Login, RequestError> {
+    fn authorize(
+        &self,
+        request: &Request<'_>,
+        user: &AuthenticatedUser,
+    ) -> Result<Login, RequestError> {
         let claims = Claims::new(serde_json::from_str(&user.claims_json).unwrap_or_default());
-        authorize(&self.state.role, &self.role, &claims).map_err(|error| {
+        authorize(request, &self.state.role, &self.role, &claims).map_err(|error| {
             let message = [&[error.to_string()][..], &user.warnings[..]].concat();
             error.with_message(message.join("; "))
         })
     }
+
+    /// Completes the login. The state is marked as used in the transaction that creates the token,
+    /// so only one of several concurrent requests succeeds.
+    fn complete(
+        &self,
+        request: &mut Request<'_>,
+        user: AuthenticatedUser,
+    ) -> Result<Reply, RequestError> {
+        let login = self.authorize(request, &user)?;
+        self.state.mark_used(request, None)?;
+        Ok(Reply {
+            login: Some(login),
+            warnings: user.warnings,
+            ..Reply::default()
+        })
+    }
 }
 
-/// Completes a login. The state is marked as used in the transaction that creates the token, so
-/// only one of several concurrent callbacks succeeds.
-pub(super) fn callback(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let callback = Callback::load(request, load_config(request)?)?;
-    let state = &callback.state;
-    let client_nonce = request.text(&CLIENT_NONCE)?.unwrap_or_default();
-    if !state.accepts_client_nonce(&callback.config, &client_nonce) {
-        let problem = "invalid client_nonce: it differs from the one that started the login";
-        return Err(RequestError::invalid(problem));
+/// Makes an outage final. The provider's code has been used, so a client that repeated the request
+/// would only get an error about that.
+fn without_retry(error: RequestError) -> RequestError {
+    match error.kind {
+        ErrorKind::Unavailable => {
+            external_rejection("").with_message(format!("{error}. Start the login again"))
+        }
+        _ => error,
     }
-    let user = match state.record(request)? {
+}
+
+/// Completes a login with the provider's response.
+pub(super) fn callback(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let callback = Callback::load(request, load_config(request)?, false)?;
+    callback.check_client_nonce(request)?;
+    let user = match callback.state.record(request)? {
         Some(used) => used.pending.ok_or_else(invalid_state)?,
         None => callback.authenticate(request, None)?,
     };
-    let login = callback.authorize(&user)?;
-    state.mark_used(request, None)?;
-    Ok(Reply {
-        login: Some(login),
-        warnings: user.warnings,
-        ..Reply::default()
-    })
+    callback.complete(request, user)
 }
 
 /// Accepts a response that the browser posts. It is verified before anything is stored.
@@ -322,12 +388,12 @@ pub(super) fn form_post(request: &mut Request<'_>) -> Result<Reply, RequestError
         let message = "the callback accepts a POST only if oidc_response_mode is form_post";
         return Err(UNSUPPORTED.with_message(message));
     }
-    let callback = Callback::load(request, config)?;
+    let callback = Callback::load(request, config, false)?;
     if callback.state.record(request)?.is_some() {
         return Err(invalid_state());
     }
     let user = callback.authenticate(request, non_empty(request, &ID_TOKEN)?)?;
-    callback.authorize(&user)?;
+    callback.authorize(request, &user)?;
     callback.state.mark_used(request, Some(user))?;
     Ok(Reply::raw(
         "text/html; charset=utf-8",

@@ -5,7 +5,11 @@
 //! are derived from it. A record is written only once the provider has authenticated a user whom
 //! the role allows, and it makes the state single-use.
 
-use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
+use aws_lc_rs::{
+    aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey},
+    constant_time::verify_slices_are_equal,
+    hmac,
+};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use prost::Message;
 use tenure_core::{random, request_error::RequestError, types::UnixMillis};
@@ -35,7 +39,7 @@ fn keyed_hash(config: &Config, purpose: &str, parts: &[&[u8]]) -> hmac::Tag {
     context.sign()
 }
 
-/// A login in progress. The browser and the provider can read it, so it holds no secret.
+/// A login in progress. The browser and the provider can read it, so it holds no secret in clear.
 #[derive(prost::Message)]
 pub(super) struct LoginState {
     /// 16 random bytes.
@@ -50,6 +54,17 @@ pub(super) struct LoginState {
     /// The keyed hash of `client_nonce`, or empty if the client sent none.
     #[prost(bytes = "vec", tag = "5")]
     client_nonce_hash: Vec<u8>,
+    /// The encrypted [`DeviceGrant`]. Empty unless this is a device login.
+    #[prost(bytes = "vec", tag = "6")]
+    device_grant: Vec<u8>,
+}
+
+/// The provider's side of a device login.
+pub(super) struct DeviceGrant {
+    /// The device code. The client must not learn it, because it may yield the provider's tokens.
+    pub code: Zeroizing<String>,
+    /// The index of the client authentication method that the provider has accepted.
+    pub client_auth: usize,
 }
 
 impl LoginState {
@@ -68,11 +83,52 @@ impl LoginState {
             role,
             redirect_uri,
             client_nonce_hash: Vec::new(),
+            device_grant: Vec::new(),
         };
         if !client_nonce.is_empty() {
             state.client_nonce_hash = state.hash_client_nonce(config, client_nonce);
         }
         state
+    }
+
+    /// Returns the key and nonce of the device grant. Each login has its own key, and uses it once.
+    fn device_cipher(&self, config: &Config) -> Option<(LessSafeKey, Nonce)> {
+        let key = keyed_hash(config, "device", &[&self.id]);
+        let key = UnboundKey::new(&AES_256_GCM, key.as_ref()).ok()?;
+        Some((LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12])))
+    }
+
+    /// Turns a new login into a device login.
+    pub fn with_device_grant(
+        mut self,
+        config: &Config,
+        grant: &DeviceGrant,
+    ) -> Result<Self, RequestError> {
+        let mut bytes = [&[grant.client_auth as u8], grant.code.as_bytes()].concat();
+        let cipher = self.device_cipher(config);
+        let sealed = cipher.and_then(|(key, nonce)| {
+            key.seal_in_place_append_tag(nonce, Aad::empty(), &mut bytes)
+                .ok()
+        });
+        sealed.ok_or_else(invalid_state)?;
+        self.device_grant = bytes;
+        Ok(self)
+    }
+
+    pub fn is_device_login(&self) -> bool {
+        !self.device_grant.is_empty()
+    }
+
+    /// Returns the grant of a device login.
+    pub fn device_grant(&self, config: &Config) -> Option<DeviceGrant> {
+        let (key, nonce) = self.device_cipher(config)?;
+        let mut bytes = Zeroizing::new(self.device_grant.clone());
+        let plaintext = key.open_in_place(nonce, Aad::empty(), &mut bytes).ok()?;
+        let (client_auth, code) = plaintext.split_first()?;
+        Some(DeviceGrant {
+            code: Zeroizing::new(str::from_utf8(code).ok()?.to_owned()),
+            client_auth: usize::from(*client_auth),
+        })
     }
 
     /// Returns the value of the `state` parameter.

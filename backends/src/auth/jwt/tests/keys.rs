@@ -226,7 +226,7 @@ fn invalid_configurations_are_rejected_and_change_nothing() {
         (json!({"oidc_response_types": "id_token"}), "form_post"),
         (json!({"jwks_ca_pem": "/etc/ca.pem"}), "jwks_ca_pem"),
         (
-            json!({"provider_config": {"provider": "azure"}}),
+            json!({"provider_config": {"provider": "okta"}}),
             "not supported",
         ),
         (without_keys(json!({"jwks_url": "keys.json"})), "must begin"),

@@ -1,5 +1,8 @@
 //! Tests of the jwt and oidc auth methods, and the issuer that they share.
 
+mod azure;
+mod device;
+mod gsuite;
 mod keys;
 mod oidc;
 mod roles;
@@ -12,9 +15,12 @@ use aws_lc_rs::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use der::{Decode, asn1::UintRef};
-use tenure_core::{request_error::RequestError, token::CreatedToken};
+use tenure_core::{
+    request_error::RequestError,
+    token::{CreatedToken, Plan},
+};
 
-use crate::testing::*;
+use crate::{Reply, Target, Verb, external_call::HttpsRequest, testing::*};
 
 const CONFIG: &str = "auth/jwt/config";
 const ROLE: &str = "auth/jwt/role/ci";
@@ -136,6 +142,40 @@ fn new_cluster() -> TestCluster {
     let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "tenure"});
     cluster.write(ROLE, role).unwrap();
     cluster
+}
+
+/// Sends a request to an endpoint that needs no token.
+fn send(
+    cluster: &mut TestCluster,
+    verb: Verb,
+    endpoint: &str,
+    data: Value,
+) -> Result<Reply, RequestError> {
+    let (path, data) = (format!("auth/jwt/{endpoint}"), data.to_string());
+    cluster.execute(|context, random, calls| {
+        let target = Target::find_unauthenticated(context, &path, verb, data.as_bytes());
+        let planned = target
+            .unwrap()
+            .run_unauthenticated(context, random, calls)?;
+        Ok(Plan {
+            txn: planned.txn,
+            response: planned.reply,
+        })
+    })
+}
+
+/// Returns the group names that a login reports.
+#[track_caller]
+fn groups_of(reply: Result<Reply, RequestError>) -> Vec<String> {
+    let login = reply.unwrap().login.unwrap();
+    login.token_params.group_aliases.unwrap()
+}
+
+/// Returns a request's `Authorization` header, or the empty string.
+fn authorization_of(request: &HttpsRequest) -> &str {
+    let mut headers = request.headers.iter();
+    let header = headers.find(|(name, _)| name == "authorization");
+    header.map_or("", |(_, value)| value.as_str())
 }
 
 fn log_in(cluster: &mut TestCluster, jwt: &str) -> Result<CreatedToken, RequestError> {

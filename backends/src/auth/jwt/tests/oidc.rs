@@ -4,20 +4,19 @@ use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use percent_encoding::percent_decode_str;
-use tenure_core::{state::BackendRows, token::Plan};
+use tenure_core::state::BackendRows;
 
 use super::*;
 use crate::auth::jws::UnverifiedToken;
-use crate::{Reply, Target, Verb, external_call::HttpsRequest};
 
 const REDIRECT_URI: &str = "http://localhost:8250/oidc/callback";
 const USED: &str = "Expired or missing OAuth state";
 /// The `at_hash` of the access token `access`, for algorithms that use SHA-256.
 const ACCESS_HASH: &str = "oFYf1knNtrqnhAVfBRuteQ";
 
-type Parameters = BTreeMap<String, String>;
+pub(super) type Parameters = BTreeMap<String, String>;
 
-fn parse(query: &str) -> Parameters {
+pub(super) fn parse(query: &str) -> Parameters {
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let decode = |text| percent_decode_str(text).decode_utf8().unwrap().into_owned();
     pairs
@@ -26,15 +25,15 @@ fn parse(query: &str) -> Parameters {
 }
 
 /// A provider that accepts the code `good` any number of times.
-struct MockProvider {
-    key: Key,
+pub(super) struct MockProvider {
+    pub key: Key,
     /// The last authorization request.
     authorization: Parameters,
-    id_token_changes: Value,
+    pub id_token_changes: Value,
     user_info: (u16, Value),
     /// The response to credentials in the header, if the provider wants them in the form.
     basic_rejection: Option<(u16, Value)>,
-    discovery_changes: Value,
+    pub discovery_changes: Value,
 }
 
 impl MockProvider {
@@ -44,9 +43,7 @@ impl MockProvider {
     }
 
     fn respond(&self, request: &HttpsRequest) -> (u16, Value) {
-        let mut headers = request.headers.iter();
-        let authorization = headers.find(|(name, _)| name == "authorization");
-        let authorization = authorization.map_or("", |(_, value)| value.as_str());
+        let authorization = authorization_of(request);
         let url = |path| format!("{ISSUER}/{path}");
         match request.url.strip_prefix(ISSUER).unwrap() {
             "/keys" => (200, json!({"keys": [self.key.jwk("a")]})),
@@ -83,13 +80,13 @@ impl MockProvider {
     }
 }
 
-struct Fixture {
-    cluster: TestCluster,
-    provider: Rc<RefCell<MockProvider>>,
+pub(super) struct Fixture {
+    pub cluster: TestCluster,
+    pub provider: Rc<RefCell<MockProvider>>,
 }
 
 impl Fixture {
-    fn new(config: Value) -> Self {
+    pub fn new(config: Value) -> Self {
         let provider = Rc::new(RefCell::new(MockProvider {
             key: Key::generate("P-256"),
             authorization: Parameters::new(),
@@ -117,18 +114,16 @@ impl Fixture {
         self.cluster.write(CONFIG, changed(base, changes)).unwrap();
     }
 
-    fn send(&mut self, verb: Verb, endpoint: &str, data: Value) -> Result<Reply, RequestError> {
-        let (path, data) = (format!("auth/jwt/oidc/{endpoint}"), data.to_string());
-        self.cluster.execute(|context, random, calls| {
-            let target = Target::find_unauthenticated(context, &path, verb, data.as_bytes());
-            let planned = target
-                .unwrap()
-                .run_unauthenticated(context, random, calls)?;
-            Ok(Plan {
-                txn: planned.txn,
-                response: planned.reply,
-            })
-        })
+    pub fn send(&mut self, verb: Verb, endpoint: &str, data: Value) -> Result<Reply, RequestError> {
+        send(&mut self.cluster, verb, &format!("oidc/{endpoint}"), data)
+    }
+
+    /// Lets `mock` serve the requests to which it has a response.
+    pub fn intercept(&mut self, mock: impl Fn(&HttpsRequest) -> Option<(u16, Value)> + 'static) {
+        let provider = Rc::clone(&self.provider);
+        self.cluster.https_mock = Box::new(move |request| {
+            mock(request).or_else(|| Some(provider.borrow().respond(request)))
+        });
     }
 
     fn auth_url(&mut self, redirect_uri: &str) -> String {
@@ -138,7 +133,7 @@ impl Fixture {
     }
 
     /// Starts a login, and returns the parameters of its callback.
-    fn start(&mut self) -> Value {
+    pub fn start(&mut self) -> Value {
         let query = parse(self.auth_url(REDIRECT_URI).split_once('?').unwrap().1);
         let callback = json!({"state": query["state"], "code": "good", "client_nonce": "mine"});
         self.provider.borrow_mut().authorization = query;
@@ -153,12 +148,12 @@ impl Fixture {
         self.send(Verb::Write, "callback", changed(callback.clone(), changes))
     }
 
-    fn log_in(&mut self) -> Result<Reply, RequestError> {
+    pub fn log_in(&mut self) -> Result<Reply, RequestError> {
         let callback = self.start();
         self.get(&callback, json!({}))
     }
 
-    fn rows(&self) -> usize {
+    pub fn rows(&self) -> usize {
         self.cluster.rows::<BackendRows>().len()
     }
 }

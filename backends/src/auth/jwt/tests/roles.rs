@@ -205,7 +205,8 @@ fn an_update_keeps_omitted_fields_and_an_invalid_one_changes_nothing() {
         (json!({"claim_mappings": {"a": "x", "b": "x"}}), "used once"),
         (json!({"claim_mappings": {"a": ""}}), "claim_mappings"),
         (json!({"max_age": -1}), "max_age"),
-        (json!({"callback_mode": "device"}), "not supported"),
+        (json!({"callback_mode": "direct"}), "callback_mode"),
+        (json!({"poll_interval": 301}), "at most 300"),
     ] {
         assert_outcome(cluster.write(ROLE, changes), expected);
         assert_eq!(cluster.read(ROLE).unwrap(), before);

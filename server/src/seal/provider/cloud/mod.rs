@@ -13,10 +13,11 @@ use tenure_edge::limits::FILE_BYTES_MAX;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
+pub(crate) use self::token::Credentials;
 use self::token::TokenCache;
 pub(super) use self::{
     service::{Request, Service},
-    token::{AccessToken, Credentials},
+    token::AccessToken,
 };
 use crate::limits::SEAL_REQUEST_MS_MAX;
 

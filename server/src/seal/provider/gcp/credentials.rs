@@ -7,14 +7,9 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use aws_lc_rs::{
-    rand::SystemRandom,
-    signature::{RSA_PKCS1_SHA256, RsaKeyPair},
-};
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use rustls_pki_types::{PrivateKeyDer, pem::PemObject};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tenure_backends::google::{self, ASSERTION_GRANT, PLATFORM_SCOPE, TOKEN_URI};
 use zeroize::{Zeroize, Zeroizing};
 
 use crate::{
@@ -23,9 +18,6 @@ use crate::{
 };
 
 const KMS_SCOPE: &str = "https://www.googleapis.com/auth/cloudkms";
-/// The scope that impersonating a service account needs.
-const PLATFORM_SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
-const DEFAULT_TOKEN_URI: &str = "https://oauth2.googleapis.com/token";
 const DEFAULT_STS_URL: &str = "https://sts.googleapis.com/v1/token";
 /// The lifetime that is requested for assertions and impersonated tokens.
 const LIFETIME: Duration = Duration::from_secs(3600);
@@ -77,7 +69,9 @@ struct ImpersonatedToken {
 }
 
 /// The node's Google Cloud identity.
-pub(super) struct GoogleCredentials {
+pub(crate) struct GoogleCredentials {
+    /// The scopes to request. `None` means Cloud KMS, or the instance's own at the metadata server.
+    scopes: Option<&'static [&'static str]>,
     file: Option<KeySource>,
     metadata_endpoint: String,
     metadata: Service,
@@ -89,7 +83,10 @@ impl Credentials for GoogleCredentials {
     async fn fetch_token(&self) -> Result<AccessToken, String> {
         let Some(source) = &self.file else {
             let path = "computeMetadata/v1/instance/service-accounts/default/token";
-            let request = Request::metadata(&format!("{}/{path}", self.metadata_endpoint), &[]);
+            let scopes = self.scopes.map(|scopes| scopes.join(","));
+            let query = scopes.as_deref().map(|scopes| ("scopes", scopes));
+            let url = format!("{}/{path}", self.metadata_endpoint);
+            let request = Request::metadata(&url, query.as_slice());
             let request = request.header("metadata-flavor", "Google");
             return Ok(self.metadata.send(&request).await?);
         };
@@ -116,14 +113,16 @@ impl Credentials for GoogleCredentials {
                 "{source:?}: a token URL does not use TLS, so credentials cross the network in plain text"
             );
         }
-        let token_uri = file.token_uri.as_deref().unwrap_or(DEFAULT_TOKEN_URI);
+        let token_uri = file.token_uri.as_deref().unwrap_or(TOKEN_URI);
         let request = match file.r#type.as_str() {
             "external_account" => return self.federate(&file).await,
             "service_account" => {
-                let assertion = sign_assertion(&file, token_uri)
+                let assertion = sign_assertion(&file, token_uri, self.scopes())
                     .map_err(|problem| format!("{source:?}: {problem}"))?;
-                let grant = "urn:ietf:params:oauth:grant-type:jwt-bearer";
-                let fields = [("grant_type", grant), ("assertion", assertion.as_str())];
+                let fields = [
+                    ("grant_type", ASSERTION_GRANT),
+                    ("assertion", assertion.as_str()),
+                ];
                 Request::form(token_uri, &fields).secret(&assertion)
             }
             "authorized_user" => {
@@ -148,13 +147,26 @@ impl Credentials for GoogleCredentials {
 
 impl GoogleCredentials {
     /// Uses the credentials `file`, or the metadata server if there is none.
-    pub(super) fn new(file: Option<KeySource>, metadata_endpoint: String) -> Self {
+    pub(crate) fn new(file: Option<KeySource>, metadata_endpoint: String) -> Self {
         Self {
+            scopes: None,
             file,
             metadata_endpoint,
             metadata: Service::new("the metadata server"),
             oauth: Service::new("Google's token service"),
         }
+    }
+
+    /// Requests tokens for other scopes than Cloud KMS.
+    pub(crate) fn with_scopes(self, scopes: &'static [&'static str]) -> Self {
+        Self {
+            scopes: Some(scopes),
+            ..self
+        }
+    }
+
+    fn scopes(&self) -> &'static [&'static str] {
+        self.scopes.unwrap_or(&[KMS_SCOPE])
     }
 
     /// Exchanges an external identity's token (RFC 8693), and then impersonates a service account
@@ -182,7 +194,7 @@ impl GoogleCredentials {
         let Some(url) = impersonation_url else {
             return Ok(federated);
         };
-        let body = json!({"scope": [KMS_SCOPE], "lifetime": format!("{}s", LIFETIME.as_secs())});
+        let body = json!({"scope": self.scopes(), "lifetime": format!("{}s", LIFETIME.as_secs())});
         let request = Request::json(url, &body)?.bearer(&federated.value);
         let token: ImpersonatedToken = self.oauth.send(&request).await?;
         Ok(AccessToken {
@@ -226,33 +238,19 @@ impl GoogleCredentials {
 }
 
 /// Signs the JWT with which a service account requests a token (RFC 7523).
-fn sign_assertion(file: &CredentialsFile, audience: &str) -> Result<Zeroizing<String>, String> {
-    let key = match PrivateKeyDer::from_pem_slice(file.private_key.as_bytes()) {
-        Ok(PrivateKeyDer::Pkcs8(key)) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()).ok(),
-        Ok(PrivateKeyDer::Pkcs1(key)) => RsaKeyPair::from_der(key.secret_pkcs1_der()).ok(),
-        _ => None,
-    };
-    let key = key.ok_or("private_key is not an RSA private key in PEM")?;
+fn sign_assertion(
+    file: &CredentialsFile,
+    audience: &str,
+    scopes: &[&str],
+) -> Result<Zeroizing<String>, String> {
     let now = (SystemTime::now().duration_since(UNIX_EPOCH)).unwrap_or_default();
-    let header = json!({"alg": "RS256", "typ": "JWT", "kid": file.private_key_id});
     let claims = json!({
         "iss": file.client_email,
-        "scope": KMS_SCOPE,
+        "scope": scopes.join(" "),
         "aud": audience,
         "iat": now.as_secs(),
         "exp": (now + LIFETIME).as_secs(),
     });
-    let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
-    let signed = signed.join(".");
-    let mut signature = vec![0; key.public_modulus_len()];
-    let random = SystemRandom::new();
-    (key.sign(
-        &RSA_PKCS1_SHA256,
-        &random,
-        signed.as_bytes(),
-        &mut signature,
-    ))
-    .map_err(|_| "failed to sign with private_key")?;
-    let signature = URL_SAFE_NO_PAD.encode(signature);
-    Ok(Zeroizing::new(format!("{signed}.{signature}")))
+    google::sign_assertion(&file.private_key, &file.private_key_id, &claims)
+        .ok_or_else(|| "private_key is not an RSA private key in PEM".to_owned())
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tenure_core::{barrier::RootKey, state::StoredRootKey};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use self::credentials::GoogleCredentials;
+pub(crate) use self::credentials::GoogleCredentials;
 use super::{
     cloud::{KeyService, RENEW_INTERVAL},
     interface::{PROBE, ProviderError, SealProvider},
