@@ -77,9 +77,8 @@ impl Sealer {
     /// As [`Sealer::check_migrate_flag`], but catches up with a leader before it fails, because
     /// this node may have been down during a migration.
     pub(super) async fn catch_up_and_check_migrate_flag(&self, migrate: bool) -> Result<(), Error> {
-        if self.check_migrate_flag(migrate).is_err() {
-            self.node.is_current(Instant::now() + CATCH_UP_WAIT).await;
-        }
+        let is_allowed = || self.check_migrate_flag(migrate).is_ok();
+        self.catch_up_until(CATCH_UP_WAIT, is_allowed).await;
         match self.keys.is_sealed() {
             true => self.check_migrate_flag(migrate),
             false => Ok(()),

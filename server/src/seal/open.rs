@@ -111,6 +111,20 @@ impl Sealer {
         Ok(())
     }
 
+    /// Waits up to `wait` for a state that passes `check`, or is known to be current. A node that
+    /// was killed applies the end of its log again only once a leader has been elected.
+    pub(super) async fn catch_up_until(&self, wait: Duration, check: impl Fn() -> bool) {
+        let deadline = Instant::now() + wait;
+        while !check()
+            && self.node.is_initialized()
+            && self.keys.is_sealed()
+            && !self.node.is_current(deadline).await
+            && Instant::now() < deadline
+        {
+            sleep(LEADER_POLL_INTERVAL).await;
+        }
+    }
+
     /// Unseals this node with a verified root key.
     pub(super) async fn unseal_verified(&self, verified: VerifiedRootKey) -> Result<(), Error> {
         // Cancel the pending verification from an earlier unseal.

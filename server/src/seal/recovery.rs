@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use super::{
-    CATCH_UP_WAIT, SealStatus, Sealer, Unsealed,
+    SealStatus, Sealer, Unsealed,
     migration::{COMMIT_TIMEOUT, no_migration},
     provider::decrypt_stored_key,
     wrong_shares,
@@ -35,6 +35,8 @@ use crate::{
 const ELECTION_WAIT: Duration = Duration::from_secs(25);
 /// The polling interval during that wait.
 const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a node that has just restarted may need to elect itself and apply its log.
+const RESTART_WAIT: Duration = Duration::from_secs(8);
 
 impl Sealer {
     /// Returns whether recovery unseal is enabled in this node's state.
@@ -49,10 +51,9 @@ impl Sealer {
     /// FAILED_PRECONDITION if recovery unseal is not enabled or not needed. INVALID_ARGUMENT for
     /// invalid shares. After UNAVAILABLE, submitting any of the shares again retries the migration.
     pub async fn recover(&self, share: Share, source: Option<IpAddr>) -> Result<SealStatus, Error> {
-        if self.check_can_recover().is_err() && self.keys.is_sealed() {
-            // This node may have been down when recovery unseal was enabled.
-            self.node.is_current(Instant::now() + CATCH_UP_WAIT).await;
-        }
+        // This node's state may be from before recovery unseal was enabled.
+        let is_allowed = || self.check_can_recover().is_ok();
+        self.catch_up_until(RESTART_WAIT, is_allowed).await;
         self.check_can_recover()?;
         let Some((shares, validity)) = self.collect_share(share, source).await? else {
             return self.status();

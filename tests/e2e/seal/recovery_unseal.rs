@@ -310,13 +310,6 @@ fn a_crash_leaves_the_old_seal_or_the_new_one() {
             cluster.node_mut(0)?.environment.push(("FAILPOINTS".to_owned(), action));
             restart_with(&mut cluster, 0, &new).await?;
             cluster.node_mut(0)?.environment.pop();
-            // A killed node applies the end of its log again only once it has elected itself.
-            wait_until("the node has caught up", WAIT_TIMEOUT, async || {
-                let status = cluster.node(0)?.status().await?;
-                ensure!(status.sealed && status.recovery_unseal, "{status:?}");
-                Ok(())
-            })
-            .await?;
             let client = cluster.node(0)?.client().with_retry_window(Duration::ZERO);
             let shares = cluster.keys()?.quorum();
             client.unseal_for_recovery(&shares[0]).await?;
