@@ -39,7 +39,8 @@ type PolicyServiceClient interface {
 	// A draft that WritePolicy would reject is not an error: the response describes the problem.
 	// Requires `update` on `sys/capabilities-self`, or with `accessor`, on
 	// `sys/capabilities-accessor`. Also requires `read` on `sys/policies/acl/<name>` for each stored
-	// policy that is combined with the draft.
+	// policy that is combined with the draft. With `accessor`, or for a draft larger than 64 KiB, the
+	// caller must also be allowed to write a policy with the draft's name.
 	CheckPolicy(ctx context.Context, in *CheckPolicyRequest, opts ...grpc.CallOption) (*CheckPolicyResponse, error)
 	// Returns the merged rules of the caller's policies, including those of its entity. Requires
 	// `read` on `sys/internal/ui/resultant-acl`, which the `default` policy grants.
@@ -143,7 +144,8 @@ type PolicyServiceServer interface {
 	// A draft that WritePolicy would reject is not an error: the response describes the problem.
 	// Requires `update` on `sys/capabilities-self`, or with `accessor`, on
 	// `sys/capabilities-accessor`. Also requires `read` on `sys/policies/acl/<name>` for each stored
-	// policy that is combined with the draft.
+	// policy that is combined with the draft. With `accessor`, or for a draft larger than 64 KiB, the
+	// caller must also be allowed to write a policy with the draft's name.
 	CheckPolicy(context.Context, *CheckPolicyRequest) (*CheckPolicyResponse, error)
 	// Returns the merged rules of the caller's policies, including those of its entity. Requires
 	// `read` on `sys/internal/ui/resultant-acl`, which the `default` policy grants.
