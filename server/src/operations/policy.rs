@@ -11,7 +11,7 @@ use tenure_core::{
     types::{PolicyName, PolicySet},
 };
 use tenure_proto::v1::{self, get_capabilities_request};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::Code;
 
 use super::{
@@ -172,7 +172,6 @@ impl Call for v1::CheckPolicyRequest {
         permit: &Permit<'_, ShowCapabilities>,
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        static CHECKS: Semaphore = Semaphore::const_new(POLICY_CHECKS_MAX);
         let draft = PolicyRecord {
             name: parse_name(&self.name)?,
             text: self.policy.clone(),
@@ -187,10 +186,7 @@ impl Call for v1::CheckPolicyRequest {
         if !self.accessor.is_empty() || draft.text.len() > UNPRIVILEGED_DRAFT_BYTES_MAX {
             require_writable(scope, &draft.name)?;
         }
-        let _slot = CHECKS.try_acquire().map_err(|_| {
-            let message = "too many policies are being checked; retry shortly";
-            Error::new(Code::ResourceExhausted, "OVERLOADED", message)
-        })?;
+        let _slot = check_slot()?;
         // This compiles the policies without the cache, which can take a while.
         let report = run_blocking(|| policy::check_draft(permit, &draft, &others))?;
         Ok(Planned::read_only(v1::CheckPolicyResponse {
@@ -203,6 +199,15 @@ impl Call for v1::CheckPolicyRequest {
             paths: reports_to_proto(&self.paths, report.paths),
         }))
     }
+}
+
+/// Reserves one of the node's slots for checking a draft.
+fn check_slot() -> Result<SemaphorePermit<'static>, Error> {
+    static CHECKS: Semaphore = Semaphore::const_new(POLICY_CHECKS_MAX);
+    CHECKS.try_acquire().map_err(|_| {
+        let message = "too many policies are being checked; retry shortly";
+        Error::new(Code::ResourceExhausted, "OVERLOADED", message)
+    })
 }
 
 /// Fails unless the caller may write the policy with this name.
@@ -275,5 +280,18 @@ fn rule_to_proto(rule: DecidingRule) -> v1::DecidingRule {
         allowed_parameters: rule.allowed_parameters,
         denied_parameters: rule.denied_parameters,
         required_parameters: rule.required_parameters,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_third_draft_is_rejected_until_a_check_has_finished() {
+        let (first, _second) = (check_slot().unwrap(), check_slot().unwrap());
+        assert_eq!(check_slot().unwrap_err().reason, "OVERLOADED");
+        drop(first);
+        assert!(check_slot().is_ok());
     }
 }

@@ -4,10 +4,12 @@ use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Stdio};
 
 use prost::Message;
+use serde_json::json;
 use tenure_client::proto;
 use tenure_proto::Rpc;
 use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 
+use crate::support::http_client::Http;
 use crate::{TestResult, run, start};
 
 const GRPC_WEB: &str = "content-type: application/grpc-web+proto";
@@ -209,6 +211,27 @@ fn grpc_web_serves_only_the_same_origin() {
         };
         ensure!(trailers.contains("grpc-status:16"), "{trailers}");
         ensure!(watch.wait()?.success(), "the stream was not closed cleanly");
+        Ok(())
+    });
+}
+
+#[test]
+fn grpc_web_calls_are_audited_and_rate_limited() {
+    run(async |scenario| {
+        let device = r#"audit "file" "file" { options { file_path = "{dir}/audit.log" } }"#;
+        let cluster = start(scenario, options(&format!("ui = true\n{device}\n"))?).await?;
+        let log = cluster.node(0)?.dir.join("audit.log");
+        let mut api = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+        let quota = json!({ "path": "auth/token/", "rate": 1, "interval": "1h" });
+        api.request("PUT", "sys/quotas/rate-limit/q", &quota.to_string()).await?.must_be(204)?;
+
+        call(&cluster, &write_policy("audited"), &["-H", GRPC_WEB])?;
+        let records = std::fs::read_to_string(&log)?;
+        assert_eq!(records.matches(r#""path":"sys/policies/acl/audited""#).count(), 2, "{records}");
+
+        let lookup = || call(&cluster, &proto::LookupSelfRequest {}, &["-H", GRPC_WEB]);
+        assert_eq!(lookup()?.header("grpc-status"), None);
+        assert_eq!(lookup()?.header("grpc-status"), Some("8"));
         Ok(())
     });
 }
