@@ -6,6 +6,8 @@ Add new record types here. A feature that an older binary lacks goes behind `Rec
 from __future__ import annotations
 
 import base64
+import json
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -242,6 +244,14 @@ def write_jwt(r: Recorder) -> None:
     r.store("auth/oidc/config", provider | {"oidc_client_id": "a", "oidc_client_secret": "b"})
     redirect = {"allowed_redirect_uris": "http://localhost:8250/oidc/callback"}
     r.store("auth/oidc/role/staff", redirect | {"user_claim": "sub", "oidc_scopes": "email"})
+    if r.node.call("GET", path)["data"]["cluster_version"] < 5:
+        return
+    r.store("auth/oidc/role/remote", {"user_claim": "sub", "callback_mode": "device", "poll_interval": 7})
+    private_key = subprocess.run(["openssl", "genrsa", "2048"], check=True, capture_output=True, text=True).stdout
+    account = {"type": "service_account", "client_email": "a@b.invalid", "private_key": private_key}
+    gsuite = {"provider": "gsuite", "fetch_groups": True, "gsuite_service_account": json.dumps(account)}
+    r.write("sys/auth/gsuite", {"type": "oidc"})
+    r.store("auth/gsuite/config", provider | {"provider_config": gsuite})
 
 
 def write_cloud_settings(r: Recorder) -> None:

@@ -122,6 +122,22 @@ def check_form_post_to_server(server: DevServer) -> None:
     assert "Expired or missing OAuth state" in shell(collect).stderr
 
 
+def check_device_login(server: DevServer) -> None:
+    role = {"callback_mode": "device", "poll_interval": 1, "oidc_scopes": "email", "user_claim": "email", "max_age": "1h"}
+    server.call("POST", "auth/sso/role/remote", role)
+    command = "tenure login -no-store -format=json -method=oidc -path=sso role=remote callbackmode=device".split()
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stderr is not None
+            url = next(line.strip() for line in process.stderr if "https://" in line)
+            # The script plays the user even if Chromium is selected, which knows only the login page.
+            assert "Success" in succeed(f"TENURE_TEST_BROWSER= node browser.mjs '{url}'")
+            output, errors = process.communicate(timeout=TIMEOUT_SECONDS)
+        finally:
+            process.kill()
+    assert output and json.loads(output)["auth"]["metadata"] == {"role": "remote"}, errors
+
+
 def check_machine_login(issuer: str) -> None:
     """Logs in with a JWT access token from the client credentials grant."""
     credentials = base64.b64encode(f"tenure:{urllib.parse.quote(CLIENT_SECRET)}".encode()).decode()
@@ -185,6 +201,8 @@ def main() -> None:
             assert log_in("-wrap-ttl=1m")["wrap_info"]["creation_path"] == "auth/sso/oidc/callback"
             check_machine_login(issuer)
             print("ok: refusals, wrapping and a JWT login", flush=True)
+            check_device_login(server)
+            print("ok: the device flow", flush=True)
         with provider(int(issuer.rpartition(":")[2])):
             check_login()
             check_machine_login(issuer)

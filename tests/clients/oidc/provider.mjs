@@ -8,6 +8,7 @@ import { text } from "node:stream/consumers";
 import Provider from "oidc-provider";
 
 const GROUPS = { ann: ["engineering", "staff"], bob: ["staff"] };
+const DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code";
 
 const server = createServer({ cert: readFileSync("tls.pem"), key: readFileSync("tls.key") });
 await once(server.listen(Number(process.argv[2]), "127.0.0.1"), "listening");
@@ -26,7 +27,7 @@ const provider = new Provider(issuer, {
   jwks: { keys: [key] },
   cookies: { keys: [randomUUID()] },
   clients: [
-    client("tenure", { grant_types: ["authorization_code", "client_credentials"] }),
+    client("tenure", { grant_types: ["authorization_code", "client_credentials", DEVICE_GRANT] }),
     client("signed", { userinfo_signed_response_alg: "RS256" }),
     client("implicit", { grant_types: ["implicit"], response_types: ["id_token"] }),
   ],
@@ -39,6 +40,7 @@ const provider = new Provider(issuer, {
   }),
   features: {
     devInteractions: { enabled: false },
+    deviceFlow: { enabled: true },
     jwtUserinfo: { enabled: true },
     clientCredentials: { enabled: true },
     resourceIndicators: {

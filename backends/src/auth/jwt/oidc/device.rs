@@ -134,9 +134,17 @@ pub(crate) fn poll(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let tokens = match (body["error"].as_str(), status) {
         (Some("authorization_pending"), _) => Err(RequestError::invalid("authorization_pending")),
         (Some("slow_down"), _) | (_, 429) => Err(RequestError::invalid("slow_down")),
-        (Some(error @ ("access_denied" | "authorization_declined" | "expired_token")), _) => Err(
-            RequestError::invalid(format!("authorization failed: {error}")),
-        ),
+        (
+            Some(
+                error @ ("access_denied"
+                | "authorization_declined"
+                | "expired_token"
+                | "invalid_grant"),
+            ),
+            _,
+        ) => Err(RequestError::invalid(format!(
+            "authorization failed: {error}"
+        ))),
         _ => Tokens::from_response(status, &body)
             .ok_or_else(|| exchange_error("redeeming the device code", status, &body)),
     };
