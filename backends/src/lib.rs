@@ -46,7 +46,7 @@ pub use framework::{
     failed_logins::{FailedLogins, LoginAttempt},
     fields, follow_up, google, help, hooks,
     hooks::{CredentialRevocation, DuePasswords},
-    https_server, intent,
+    https_server, intent, ldap,
     lockout::lock,
     postgres_url,
     records::Record,

@@ -183,6 +183,17 @@ pub const JWT_DIRECTORY_QUERIES_MAX: usize = 2_000;
 pub const JWT_DIRECTORY_ROUNDS_MAX: usize = 128;
 /// Number of reported groups from which resolving their aliases counts as a slow plan.
 pub const JWT_SLOW_GROUPS_MIN: usize = 1_000;
+/// Maximum number of servers of an ldap mount.
+pub const LDAP_URLS_MAX: usize = 32;
+/// Maximum size of an LDAP filter template.
+pub const LDAP_FILTER_BYTES_MAX: usize = 32 << 10;
+/// Maximum nesting of an LDAP filter.
+pub const LDAP_FILTER_DEPTH_MAX: usize = 32;
+/// Maximum number of a user's groups in a directory, and in the user's mapping. Active Directory
+/// allows about 1,000 security groups.
+pub const LDAP_GROUPS_MAX: usize = 5_000;
+/// A login with more LDAP groups than this is planned on a worker.
+pub const LDAP_GROUPS_QUICK_MAX: usize = 250;
 /// Page size of GitHub API requests. Each team includes its whole organization, about 5 KB.
 pub const GITHUB_PAGE_ROWS: usize = 50;
 /// Maximum number of pages fetched for a user's organizations, and for their teams.

@@ -38,6 +38,7 @@ pub static ALL: &[&Backend] = &[
     &auth::jwt::OIDC,
     &auth::kubernetes::BACKEND,
     &auth::github::BACKEND,
+    &auth::ldap::BACKEND,
 ];
 
 impl Backend {

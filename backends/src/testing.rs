@@ -29,6 +29,7 @@ use crate::{
         HttpsRequest, OutboundCall, Planning, ServiceAccount,
     },
     google::GoogleIdentity,
+    ldap::{LdapCall, LdapOutcome},
     lock, renew_login, run_periodic,
     secrets::kv::{V1, V2},
 };
@@ -142,6 +143,8 @@ pub struct TestCluster {
     pub service_account: Option<ServiceAccount>,
     /// The mock for AWS calls.
     pub aws: Box<dyn Fn(&AwsCall) -> AwsOutcome>,
+    /// The mock for LDAP calls.
+    pub ldap: Box<dyn Fn(&LdapCall) -> LdapOutcome>,
 }
 
 /// A mock HTTPS server. Returns a status and body, or `None` if it is unreachable.
@@ -178,6 +181,7 @@ impl TestCluster {
             google_identity: None,
             service_account: None,
             aws: Box::new(|_| AwsOutcome::Unreachable("connection refused".to_owned())),
+            ldap: Box::new(|_| LdapOutcome::Unreachable),
         };
         cluster.write_policy("maker", CREATE_TOKEN_POLICY);
         let root = cluster.commit(|context, random| token::create_root(context, None, random));
@@ -347,6 +351,7 @@ impl TestCluster {
             }
             ExternalCall::Database(_) => ExternalResult::Database(self.database.clone()),
             ExternalCall::Aws(call) => ExternalResult::Aws((self.aws)(call)),
+            ExternalCall::Ldap(call) => ExternalResult::Ldap((self.ldap)(call)),
             ExternalCall::WriteIntent(intent) => {
                 self.commit(|context, random| {
                     let txn = intent.plan(context, random)?;

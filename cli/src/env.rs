@@ -53,7 +53,8 @@ impl Env {
         Some(PathBuf::from(self.get("HOME")?).join(name))
     }
 
-    fn get(&self, name: &str) -> Option<String> {
+    /// Returns a variable, unless it is empty.
+    pub(crate) fn get(&self, name: &str) -> Option<String> {
         (self.lookup)(name).filter(|value| !value.is_empty())
     }
 }

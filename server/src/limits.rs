@@ -185,6 +185,12 @@ pub const HTTPS_RETRIES: u32 = 3;
 pub const API_QUERY_RETRIES: u32 = 5;
 /// Maximum number of such queries that one request has in progress.
 pub const API_QUERIES_CONCURRENT_MAX: usize = 8;
+/// Maximum number of LDAP connections. Further logins and renewals wait.
+pub const LDAP_CONNECTIONS_MAX: usize = 64;
+/// Maximum number of LDAP logins and renewals that are running or waiting.
+pub const LDAP_CALLS_WAITING_MAX: usize = 1_024;
+/// How long an LDAP server that has failed is tried after the other servers.
+pub const LDAP_OUTAGE_MEMORY_MS: u64 = 5 * 60_000;
 /// How long a cached document, such as an issuer's keys, is used while its server is reachable.
 pub const DOCUMENT_FRESH_MS: u64 = 5 * 60_000;
 /// The age at which a cached document is fetched again in the background. It leaves time for that

@@ -11,19 +11,21 @@ use crate::config::{AgentConfig, Options};
 const PREFIXES: [&str; 3] = ["TENURE_", "BAO_", "VAULT_"];
 
 /// For a method and one of its files, the variable that replaces the file, without its prefix.
-const VARIABLES: [(&str, &str, &str); 6] = [
+const VARIABLES: [(&str, &str, &str); 7] = [
     ("approle", "role_id_file_path", "ROLE_ID"),
     ("approle", "secret_id_file_path", "SECRET_ID"),
     ("github", "token_file_path", "AUTH_GITHUB_TOKEN"),
     ("jwt", "path", "JWT"),
+    ("ldap", "password_file_path", "LDAP_PASSWORD"),
     ("token_file", "token_file_path", "TOKEN"),
     ("userpass", "password_file_path", "PASSWORD"),
 ];
 
 /// The agent deletes these methods' files by default, but a command may be run again.
-const REMOVAL_KEYS: [(&str, &str); 2] = [
+const REMOVAL_KEYS: [(&str, &str); 3] = [
     ("approle", "remove_secret_id_file_after_reading"),
     ("jwt", "remove_jwt_after_reading"),
+    ("ldap", "remove_password_after_reading"),
 ];
 
 /// The variables from which the `aws` method can take credentials.

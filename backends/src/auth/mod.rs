@@ -7,5 +7,6 @@ pub mod github;
 pub(crate) mod jws;
 pub mod jwt;
 pub mod kubernetes;
+pub mod ldap;
 pub mod token_fields;
 pub mod userpass;

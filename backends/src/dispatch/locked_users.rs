@@ -10,7 +10,7 @@ use tenure_core::{
 };
 
 use crate::framework::{
-    backend::LoginSupport,
+    backend::{Backend, LoginSupport},
     external_call::ExternalCalls,
     failed_logins::{Failures, LockoutRules},
     records::{Record, decode},
@@ -147,7 +147,11 @@ pub fn unlock_user(
     if let Some((mount, logins)) =
         mount.and_then(|mount| Some((mount, LoginSupport::for_mount(mount)?)))
     {
-        calls.unlock(context, mount.id, &logins.normalize_name(name), &mut txn);
+        let name = match Backend::for_mount(mount) {
+            Some(backend) if backend.has_case_insensitive_lockout => name.to_lowercase(),
+            _ => logins.normalize_name(name),
+        };
+        calls.unlock(context, mount.id, &name, &mut txn);
     }
     Ok(txn)
 }

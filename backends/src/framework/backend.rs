@@ -52,6 +52,8 @@ pub struct Backend {
     pub no_such_path: RequestError,
     /// Login behaviour. Set only for auth methods.
     pub logins: Option<LoginSupport>,
+    /// Whether users are locked out under their lower-case names, although aliases keep their case.
+    pub has_case_insensitive_lockout: bool,
     /// A task that the active node runs on each mount about once a minute, without a caller. It is
     /// paginated like a list.
     pub periodic: Option<EndpointHandler>,
@@ -82,6 +84,7 @@ impl Backend {
             endpoints,
             no_such_path: NO_SUCH_PATH,
             logins: None,
+            has_case_insensitive_lockout: false,
             periodic: None,
             credentials: None,
             min_cluster_version: ClusterVersion::V1,
@@ -111,6 +114,12 @@ impl Backend {
     /// Sets the login behaviour of an auth method.
     pub const fn with_logins(mut self, logins: LoginSupport) -> Self {
         mem::forget(self.logins.replace(logins));
+        self
+    }
+
+    /// Declares that users are locked out under their lower-case names.
+    pub const fn with_case_insensitive_lockout(mut self) -> Self {
+        self.has_case_insensitive_lockout = true;
         self
     }
 

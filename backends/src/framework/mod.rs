@@ -20,6 +20,7 @@ pub mod hooks;
 pub mod https_server;
 pub mod intent;
 pub(crate) mod join;
+pub mod ldap;
 pub(crate) mod lockout;
 pub(crate) mod name_template;
 pub(crate) mod parameters;

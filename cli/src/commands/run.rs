@@ -22,6 +22,7 @@ inherits none of them:
   approle     TENURE_ROLE_ID, TENURE_SECRET_ID
   github      TENURE_AUTH_GITHUB_TOKEN
   jwt         TENURE_JWT
+  ldap        TENURE_LDAP_PASSWORD
   token_file  TENURE_TOKEN
   userpass    TENURE_PASSWORD
 
@@ -48,8 +49,8 @@ pub(crate) struct RunArgs {
     #[arg(long)]
     restart: bool,
 
-    /// Auth method to log in with: approle, aws, cert, github, jwt, kubernetes, token_file or
-    /// userpass
+    /// Auth method to log in with: approle, aws, cert, github, jwt, kubernetes, ldap, token_file
+    /// or userpass
     #[arg(long, value_name = "TYPE")]
     method: Option<String>,
 

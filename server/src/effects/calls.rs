@@ -54,6 +54,7 @@ pub async fn execute(
             ExternalResult::Database(drivers.call_database(call, deadline).await)
         }
         ExternalCall::Aws(call) => ExternalResult::Aws(drivers.call_aws(call, deadline).await),
+        ExternalCall::Ldap(call) => ExternalResult::Ldap(drivers.ldap.call(call, deadline).await),
         ExternalCall::WriteIntent(intent) => {
             commit(state, &|context, random| Ok(intent.plan(context, random)?)).await?;
             intent.committed_result()

@@ -1,4 +1,4 @@
-//! Parses the client certificate of a database connection.
+//! Parses the client certificate of a database or LDAP connection.
 
 use rustls::{
     Error,

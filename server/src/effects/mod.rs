@@ -13,6 +13,7 @@ pub mod fuzz;
 mod google_identity;
 pub mod https;
 pub mod kubernetes_api;
+mod ldap;
 #[cfg(test)]
 pub(crate) mod mock_server;
 pub mod mysql;

@@ -15,6 +15,7 @@ use super::{
     cloud_driver::CloudDriver,
     documents::DocumentCache,
     driver::{ClusterId, CreationResult, DatabaseDriver, IsInTime},
+    ldap::LdapDriver,
 };
 use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
 
@@ -22,6 +23,8 @@ use crate::limits::{AWS_ISSUE_BEGIN_MS_MAX, DATABASE_ISSUE_BEGIN_MS_MAX};
 pub struct Drivers {
     databases: Vec<Box<dyn DatabaseDriver>>,
     aws: AwsDriver,
+    /// The client for LDAP logins.
+    pub(super) ldap: LdapDriver,
     /// The cache of documents that backends fetch.
     pub(super) documents: DocumentCache,
 }
@@ -35,6 +38,7 @@ impl Default for Drivers {
                 Box::new(super::mysql::MysqlDriver::default()),
             ],
             aws: AwsDriver::default(),
+            ldap: LdapDriver::default(),
             documents: DocumentCache::default(),
         }
     }

@@ -27,7 +27,10 @@ use crate::{
         credentials::CredentialManager,
     },
     error::Error,
-    limits::{COMPUTATIONS_WAITING_MAX, SHORT_COMPUTATIONS_WAITING_MAX, SLOW_PLANS_WAITING_MAX},
+    limits::{
+        COMPUTATIONS_WAITING_MAX, LDAP_CALLS_WAITING_MAX, LDAP_CONNECTIONS_MAX,
+        SHORT_COMPUTATIONS_WAITING_MAX, SLOW_PLANS_WAITING_MAX,
+    },
     state::State,
 };
 
@@ -38,6 +41,8 @@ pub struct ExternalWork {
     short: Pool,
     /// For plans that are slow themselves, such as those that encode a large CRL.
     plans: Pool,
+    /// Bounds the connections that unauthenticated clients can make the node open to directories.
+    ldap: Pool,
     started: Instant,
     /// The failed logins that this node has counted.
     pub(super) failed_logins: Arc<FailedLogins>,
@@ -83,6 +88,10 @@ impl ExternalWork {
             slow: Pool::new(COMPUTATIONS_WAITING_MAX),
             short: Pool::new(SHORT_COMPUTATIONS_WAITING_MAX),
             plans: Pool::new(SLOW_PLANS_WAITING_MAX),
+            ldap: Pool {
+                workers: Arc::new(Semaphore::new(LDAP_CONNECTIONS_MAX)),
+                ..Pool::new(LDAP_CALLS_WAITING_MAX)
+            },
             started: Instant::now(),
             failed_logins: Arc::default(),
             credentials,
@@ -122,6 +131,11 @@ impl ExternalWork {
             } => {
                 let outputs = self.compute(&self.short, *work, inputs.clone(), slot_class, context);
                 ExternalResult::ComputedParts(outputs.await?)
+            }
+            ExternalCall::Ldap(_) => {
+                let slot = self.enter(&self.ldap, slot_class, context)?;
+                let _connection = self.ldap.worker(&slot, context.deadline).await?;
+                calls::execute(&call, state, &self.credentials.drivers, context.deadline).await?
             }
             call => {
                 calls::execute(call, state, &self.credentials.drivers, context.deadline).await?

@@ -8,6 +8,8 @@ mod common;
 mod files;
 mod jwt;
 mod kubernetes;
+mod ldap;
+mod rotating_file;
 mod secret_file;
 mod token_file;
 
@@ -23,6 +25,7 @@ pub(crate) use self::files::VARIABLE_SCHEME;
 pub(super) use self::files::read as read_secret;
 use self::jwt::Jwt;
 use self::kubernetes::Kubernetes;
+use self::ldap::Ldap;
 use self::secret_file::{Github, Userpass};
 use self::token_file::TokenFile;
 
@@ -33,6 +36,7 @@ pub const TABLES: &[&KeyTable] = &[
     &cert::CERT,
     &jwt::JWT,
     &kubernetes::KUBERNETES,
+    &ldap::LDAP,
     &secret_file::USERPASS,
     &secret_file::GITHUB,
     &token_file::TOKEN_FILE,
@@ -51,6 +55,8 @@ pub enum Method {
     Jwt(Jwt),
     /// A pod's service account token.
     Kubernetes(Kubernetes),
+    /// A username and password in an LDAP directory.
+    Ldap(Ldap),
     /// A username and password.
     Userpass(Userpass),
     /// A GitHub personal access token.
@@ -82,12 +88,13 @@ impl Method {
             "cert" => Cert::read(config, warnings).map(Box::new).map(Self::Cert),
             "jwt" => Jwt::read(config, warnings).map(Self::Jwt),
             "kubernetes" => Kubernetes::read(config, warnings).map(Self::Kubernetes),
+            "ldap" => Ldap::read(config, warnings).map(Self::Ldap),
             "userpass" => Userpass::read(config, warnings).map(Self::Userpass),
             "github" => Github::read(config, warnings).map(Self::Github),
             "token_file" => TokenFile::read(config, warnings).map(Self::TokenFile),
             _ => {
-                let problem = "is not one of approle, aws, cert, github, jwt, kubernetes, token_file, \
-                     userpass";
+                let problem = "is not one of approle, aws, cert, github, jwt, kubernetes, ldap, \
+                     token_file, userpass";
                 Err(section.error("type", format!("{kind:?} {problem}")))
             }
         }
@@ -105,7 +112,7 @@ impl Method {
 
     /// Returns whether failed logins lock out the user or role.
     pub(super) fn has_lockout(&self) -> bool {
-        matches!(self, Self::Approle(_) | Self::Userpass(_))
+        matches!(self, Self::Approle(_) | Self::Ldap(_) | Self::Userpass(_))
     }
 
     /// Returns the current credentials. `client` has no token.
@@ -122,6 +129,7 @@ impl Method {
             Self::Cert(method) => method.credentials(client).await,
             Self::Jwt(method) => method.credentials().await,
             Self::Kubernetes(method) => method.credentials().await,
+            Self::Ldap(method) => method.credentials().await,
             Self::Userpass(method) => method.credentials().await,
             Self::Github(method) => method.credentials().await,
             Self::TokenFile(method) => method.credentials().await,
@@ -144,7 +152,8 @@ impl Method {
         match self {
             Self::Aws(method) => method.changed().await,
             Self::Cert(method) => method.changed().await,
-            Self::Jwt(method) => method.changed().await,
+            Self::Jwt(method) => method.file.changed().await,
+            Self::Ldap(method) => method.file.changed().await,
             _ => std::future::pending().await,
         }
     }
@@ -154,7 +163,8 @@ impl Method {
         match self {
             Self::Approle(method) => method.after_login().await,
             Self::Userpass(method) => method.after_login().await,
-            Self::Jwt(method) => method.after_login().await,
+            Self::Jwt(method) => method.file.after_login().await,
+            Self::Ldap(method) => method.file.after_login().await,
             Self::Aws(_)
             | Self::Cert(_)
             | Self::Kubernetes(_)

@@ -11,8 +11,7 @@ use super::files::SecretFile;
 /// Keys of `method "userpass"`.
 pub const USERPASS: KeyTable = KeyTable {
     stanza: "method \"userpass\": config",
-    about: "Logs in with a username and password. The keys match those of Vault Agent's \
-         \"ldap\" method.",
+    about: "Logs in with a username and password.",
     keys: &[
         key("username", TEXT, required, "Username."),
         key(

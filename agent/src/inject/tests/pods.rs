@@ -285,6 +285,7 @@ fn methods_without_roles_ignore_the_role_with_a_warning() {
     for (kind, keys) in [
         ("approle", &["role-id-file-path"][..]),
         ("github", &["token-file-path"]),
+        ("ldap", &["username", "password-file-path"]),
         ("token_file", &["token-file-path"]),
         ("userpass", &["username", "password-file-path"]),
         ("aws", &["type"]),

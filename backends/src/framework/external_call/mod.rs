@@ -29,6 +29,7 @@ use super::{
     follow_up::FollowUp,
     google::GoogleIdentity,
     intent::IntentRecord,
+    ldap::{LdapCall, LdapOutcome},
 };
 
 /// An operation that runs outside planning. Does not implement `Debug` because it may hold secrets.
@@ -66,6 +67,8 @@ pub enum ExternalCall {
     ServiceAccount,
     /// An AWS call. Runs only on the active node.
     Aws(Box<AwsCall>),
+    /// An LDAP login or renewal. Runs only on the active node.
+    Ldap(Box<LdapCall>),
     /// Commits an intent record before the request continues. The record holds the information
     /// needed to clean up if the request is interrupted.
     WriteIntent(IntentRecord),
@@ -76,8 +79,8 @@ impl ExternalCall {
     /// cluster.
     pub fn is_for_active_node(&self) -> bool {
         match self {
-            Self::Database(_) | Self::Aws(_) | Self::WriteIntent(_) => true,
             Self::ApiQueries(_) | Self::GoogleIdentity(_) => true,
+            Self::Database(_) | Self::Aws(_) | Self::Ldap(_) | Self::WriteIntent(_) => true,
             Self::Http(call) => matches!(call.mode, HttpMode::AtMostOnce | HttpMode::Document(_)),
             Self::Compute { .. }
             | Self::ComputeParts { .. }
@@ -147,6 +150,8 @@ pub enum ExternalResult {
     ServiceAccount(Option<ServiceAccount>),
     /// The result of an AWS call.
     Aws(AwsOutcome),
+    /// The result of an LDAP call.
+    Ldap(LdapOutcome),
     /// The intent record's data, as committed.
     IntentWritten(Secret<Vec<u8>>),
 }

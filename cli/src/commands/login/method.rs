@@ -18,6 +18,8 @@ pub(crate) enum Method {
     Token,
     /// A username and password.
     Userpass,
+    /// A username and password in an LDAP directory.
+    Ldap,
     /// A role ID and secret ID.
     Approle,
     /// A TLS client certificate.
@@ -46,6 +48,7 @@ impl Method {
         match name {
             "token" => Some(Self::Token),
             "userpass" => Some(Self::Userpass),
+            "ldap" => Some(Self::Ldap),
             "approle" => Some(Self::Approle),
             "cert" => Some(Self::Cert),
             "kubernetes" => Some(Self::Kubernetes),
@@ -62,6 +65,7 @@ impl Method {
         match self {
             Self::Token => TOKEN_HELP,
             Self::Userpass => USERPASS_HELP,
+            Self::Ldap => LDAP_HELP,
             Self::Approle => APPROLE_HELP,
             Self::Cert => CERT_HELP,
             Self::Kubernetes => KUBERNETES_HELP,
@@ -95,6 +99,20 @@ Parameters:
   username    Username.
   password    Password. Default: prompt. Use password=- to read it from standard input, or
               password=@file.";
+
+const LDAP_HELP: &str = "\
+Usage: tenure login -method=ldap [username=NAME] [password=PASSWORD]
+
+  Logs in with a username and password in an LDAP directory, such as Active Directory.
+
+      $ tenure login -method=ldap username=ann
+      Password (will be hidden):
+
+Parameters:
+
+  username    Username. Default: LOGNAME or USER.
+  password    Password. Default: TENURE_LDAP_PASSWORD, VAULT_LDAP_PASSWORD, or a prompt. Use
+              password=- to read it from standard input, or password=@file.";
 
 const APPROLE_HELP: &str = "\
 Usage: tenure login -method=approle role_id=ID [secret_id=SECRET_ID]
@@ -214,6 +232,34 @@ pub(super) async fn userpass(
     let source = provided.get("password");
     let source = source.map(|text| Source::parse(text, "Password"));
     let password = password(source.transpose()?, context.console).await?;
+    credentials(format!("login/{name}"), &[("password", password.expose())])
+}
+
+/// Builds an LDAP login request, by default for the operating system's user.
+pub(super) async fn ldap(
+    arguments: &[String],
+    context: &mut Context<'_>,
+) -> Result<LoginCredentials, Failure> {
+    let provided = parameters(arguments, &["username", "password"])?;
+    let name = provided.get("username").map(|name| (*name).to_owned());
+    let name = name.or_else(|| {
+        ["LOGNAME", "USER"]
+            .iter()
+            .find_map(|name| context.env.get(name))
+    });
+    let Some(name) = name.filter(|name| !name.is_empty()) else {
+        return Err(Failure::local("Error: username=NAME is required"));
+    };
+    let password = match (
+        provided.get("password"),
+        context.env.setting("LDAP_PASSWORD"),
+    ) {
+        (None, Some(password)) => Secret::new(password),
+        (text, _) => {
+            let source = text.map(|text| Source::parse(text, "Password"));
+            password(source.transpose()?, context.console).await?
+        }
+    };
     credentials(format!("login/{name}"), &[("password", password.expose())])
 }
 

@@ -133,6 +133,7 @@ async fn log_in(
             return Ok((auth_from_lookup(found), client.last_request_id()));
         }
         Method::Userpass => method::userpass(&args.words, context).await?,
+        Method::Ldap => method::ldap(&args.words, context).await?,
         Method::Approle => method::approle(&args.words, context).await?,
         Method::Cert => method::cert(&args.words)?,
         Method::Kubernetes => method::kubernetes(&args.words, context).await?,

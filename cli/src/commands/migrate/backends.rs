@@ -6,7 +6,7 @@ use super::{
     database, dependencies,
     error::{Error, Result},
     fields::{self, Adapter},
-    kv, leftovers,
+    kv, ldap, leftovers,
     migration::Migration,
     mounts::Mount,
     record::Record,
@@ -154,6 +154,7 @@ impl Contents<'_> {
                 self.roles("role/", fields::kubernetes_role).await;
             }
             "github" => self.copy_github().await,
+            "ldap" => self.copy_ldap().await,
             "aws" => {
                 // Its server ID header restricts logins, so roles must not exist without it.
                 self.settings("config/client", None, fields::aws_config)
@@ -194,10 +195,27 @@ impl Contents<'_> {
 
     /// The configuration admits the whole organization, so it depends on every mapping.
     async fn copy_github(&self) {
-        let (migration, mount) = (self.migration, self.mount);
         self.roles("map/teams/", fields::github_mapping).await;
         self.roles("map/users/", fields::github_mapping).await;
-        let mapping = migration.failure_under(&format!("{}map/", mount.path));
+        self.settings_after(&["map/"], fields::role).await;
+    }
+
+    /// The configuration admits the whole directory, so it depends on every mapping.
+    async fn copy_ldap(&self) {
+        let (migration, path) = (self.migration, format!("{}config", self.mount.path));
+        migration.step(&path, ldap::prepare(migration, &path)).await;
+        self.require("config");
+        self.roles("groups/", fields::unchanged).await;
+        self.roles("users/", fields::unchanged).await;
+        self.settings_after(&["groups/", "users/"], ldap::config)
+            .await;
+    }
+
+    /// Copies a `config` that admits users, unless a mapping in one of `directories` has failed.
+    async fn settings_after(&self, directories: &[&str], adapt: Adapter) {
+        let (migration, mount) = (self.migration, self.mount);
+        let mapping = (directories.iter())
+            .find_map(|directory| migration.failure_under(&format!("{}{directory}", mount.path)));
         let blocker = mapping.and_then(|name| dependencies::on(migration, &name));
         dependencies::block_mount(migration, mount, blocker);
         let path = format!("{}config", mount.path);
@@ -206,7 +224,7 @@ impl Contents<'_> {
         };
         let copy = async {
             let mut record = Record::at(&path, data.parse()?);
-            fields::role(migration, &mut record)?;
+            adapt(migration, &mut record)?;
             self.guard_role(&mut record);
             Ok(record.copy(migration).await?.0)
         };
@@ -224,7 +242,8 @@ impl Contents<'_> {
         record.blocker = dependencies::for_role(self.migration, self.mount, &record.fields);
         record.withdrawal = match self.mount.backend.as_str() {
             "github" if record.fields.contains_key("value") => Withdrawal::Keep,
-            "github" | "userpass" => {
+            "ldap" if record.fields.contains_key("policies") => Withdrawal::Keep,
+            "github" | "ldap" | "userpass" => {
                 Withdrawal::Disable(json!({ "token_bound_cidrs": [NO_CLIENT] }))
             }
             "approle" => Withdrawal::Disable(

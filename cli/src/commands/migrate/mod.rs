@@ -21,6 +21,7 @@ mod id_map;
 mod identity;
 mod kv;
 mod kv_plan;
+mod ldap;
 mod leftovers;
 mod migration;
 mod mounts;

@@ -16,13 +16,14 @@ use super::{
 
 /// The types of mounts whose contents are copied.
 const ENGINES: [&str; 6] = ["aws", "database", "kv", "pki", "totp", "transit"];
-const AUTH_METHODS: [&str; 8] = [
+const AUTH_METHODS: [&str; 9] = [
     "approle",
     "aws",
     "cert",
     "github",
     "jwt",
     "kubernetes",
+    "ldap",
     "token",
     "userpass",
 ];

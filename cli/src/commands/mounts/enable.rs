@@ -22,7 +22,7 @@ use crate::{
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EnableArgs {
     /// Type to enable. Secrets engines: aws, database, kv, kv-v2, pki, totp, transit. Auth methods:
-    /// approle, aws, cert, github, jwt, kubernetes, oidc, userpass
+    /// approle, aws, cert, github, jwt, kubernetes, ldap, oidc, userpass
     #[arg(value_name = "TYPE")]
     pub(super) kind: String,
 

@@ -38,7 +38,7 @@ pub(super) struct StoredPolicy {
     pub special_characters: Vec<char>,
 }
 
-/// A role, a user or a GitHub mapping.
+/// A role, a user or a GitHub or LDAP mapping.
 pub(super) struct Role {
     /// The path of its auth method.
     pub mount: String,
@@ -168,6 +168,7 @@ impl Snapshot {
             "userpass" => &["users/"],
             "cert" => &["certs/"],
             "github" => &["map/teams/", "map/users/"],
+            "ldap" => &["groups/", "users/"],
             _ => &["role/"],
         };
         let mut objects = Vec::new();
@@ -186,7 +187,7 @@ impl Snapshot {
                 objects.push((path, alias, fields));
             }
         }
-        if mount.backend == "github" {
+        if matches!(mount.backend.as_str(), "github" | "ldap") {
             let path = format!("{}config", mount.path);
             objects.extend(server.read(&path).await?.map(|config| (path, None, config)));
         }

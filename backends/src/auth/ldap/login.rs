@@ -1,0 +1,215 @@
+//! Logs users in, and checks them again when their tokens are renewed.
+
+use std::collections::BTreeSet;
+
+use aws_lc_rs::digest::{Context, SHA256};
+use prost::Message;
+use tenure_core::{
+    identity::{self, EntityLookup},
+    request_error::RequestError,
+    token::{ErrorKind, TokenError, TokenPrecondition},
+    types::Meta,
+};
+use zeroize::Zeroizing;
+
+use super::{
+    account,
+    config::Config,
+    mapping::{self, User},
+};
+use crate::{
+    backend::{Login, Reply},
+    errors::{NOT_CONFIGURED, UNREACHABLE, external_rejection, external_unreachable},
+    external_call::{ExternalCall, ExternalResult},
+    fields::{Field, FieldKind},
+    ldap::{ACCOUNT_VERSION_ATTRIBUTES, LdapCall, LdapEntry, LdapOutcome, dn},
+    limits::LDAP_GROUPS_QUICK_MAX,
+    request::Request,
+};
+
+pub(super) const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.")
+    .required()
+    .secret();
+
+const SEE_LOG: &str = "see the server log for the LDAP error";
+
+/// The data stored with a token for renewal. It does not include the password.
+#[derive(prost::Message)]
+#[prost(skip_debug)]
+struct Renewal {
+    #[prost(string, tag = "1")]
+    username: String,
+    /// A digest of what must be the same at a renewal. See [`fingerprint`].
+    #[prost(bytes = "vec", tag = "2")]
+    fingerprint: Vec<u8>,
+}
+
+pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let config = request.get::<Config>("")?.ok_or(NOT_CONFIGURED)?;
+    let username = request.segments("username").join("/");
+    if username.trim() != username {
+        let problem = "must not start or end with a space";
+        return Err(RequestError::argument("username", problem));
+    }
+    // A directory treats a bind without a password as anonymous, and reports success.
+    let password = Zeroizing::new(request.text(&PASSWORD)?.unwrap_or_default());
+    if password.is_empty() {
+        return Err(RequestError::argument(PASSWORD.name, "must not be empty"));
+    }
+    require_same_config(request, &config)?;
+
+    // Only the directory knows whether the user exists, so both kinds of lock are checked first.
+    let lockout_name = username.to_lowercase();
+    for exists in [true, false] {
+        request.begin_login_attempt(&lockout_name, &lockout_name, exists)?;
+    }
+    match call_directory(request, config.call(&username, Some(password))?)? {
+        LdapOutcome::Found { user, groups } => Ok(Reply {
+            login: Some(login(request, &config, &username, user, groups)?),
+            ..Reply::default()
+        }),
+        outcome => {
+            let alias = EntityLookup::Alias(&request.mount.accessor, &lockout_name);
+            let exists = matches!(outcome, LdapOutcome::Denied { exists: true })
+                || identity::find(request.context, alias)?.is_some();
+            request.begin_login_attempt(&lockout_name, &lockout_name, exists)?;
+            Err(TokenError::WrongCredentials.into())
+        }
+    }
+}
+
+/// Searches for the user and the groups again, without binding as the user.
+pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestError> {
+    let no_login = || RequestError::from(TokenError::from(TokenPrecondition::NoLogin));
+    let changed = || {
+        no_login().with_message(
+            "the token cannot be renewed: its directory account has changed, is disabled or \
+             cannot be found; log in again",
+        )
+    };
+    let username = Renewal::decode(renewal).map_err(|_| no_login())?.username;
+    let config = request.get::<Config>("")?.ok_or_else(no_login)?;
+    let outcome = match call_directory(request, config.call(&username, None)?) {
+        // Many directories reject anonymous searches, so only a new login can succeed.
+        Err(error) if error.kind == ErrorKind::FailedPrecondition && config.binddn.is_empty() => {
+            return Err(changed());
+        }
+        outcome => outcome?,
+    };
+    match outcome {
+        LdapOutcome::Found { user, groups } if !account::is_disabled(user, request.context.now) => {
+            let login = login(request, &config, &username, user, groups)?;
+            (login.renewal == renewal)
+                .then_some(login)
+                .ok_or_else(changed)
+        }
+        _ => Err(changed()),
+    }
+}
+
+/// Fails if the configuration differs from that of the request's first plan. Another configuration
+/// would be another call, which would bind as the user a second time.
+fn require_same_config(request: &Request<'_>, config: &Config) -> Result<(), RequestError> {
+    let encoded = Zeroizing::new(config.encode_to_vec());
+    match request.remember("ldap config", || Some(encoded.clone())) {
+        Some(first) if first == encoded => Ok(()),
+        _ => Err(UNREACHABLE.with_message("the configuration changed during the login; try again")),
+    }
+}
+
+/// Returns [`LdapOutcome::Found`] or [`LdapOutcome::Denied`]. The caller may be unauthenticated, so
+/// errors do not describe the directory.
+fn call_directory<'a>(
+    request: &Request<'a>,
+    call: LdapCall,
+) -> Result<&'a LdapOutcome, RequestError> {
+    match request.call_external(ExternalCall::Ldap(Box::new(call)))? {
+        ExternalResult::Ldap(LdapOutcome::Failed) => Err(external_rejection(SEE_LOG)),
+        ExternalResult::Ldap(LdapOutcome::Unreachable) => Err(external_unreachable(SEE_LOG)),
+        ExternalResult::Ldap(outcome) => Ok(outcome),
+        _ => Err(UNREACHABLE),
+    }
+}
+
+/// Returns the name of the user's entity alias, and the name of the user's mapping.
+fn names(
+    config: &Config,
+    username: &str,
+    user: &LdapEntry,
+) -> Result<(String, String), RequestError> {
+    if config.username_as_alias {
+        // As in Vault, a DN that starts with `userattr` supplies the spelling.
+        let first = dn::components(&user.dn).into_iter().flatten().next();
+        let first = first.filter(|(name, _)| name.eq_ignore_ascii_case(&config.userattr));
+        let name = config.mapping_name(first.as_ref().map_or(username, |(_, value)| value));
+        return Ok((name.clone(), name));
+    }
+    let missing = || external_rejection("the user's entry has no readable value for userattr");
+    let alias = user.texts(&config.userattr).next().ok_or_else(missing)?;
+    Ok((alias.to_owned(), config.mapping_name(username)))
+}
+
+/// Returns a digest of the alias, and of the attributes that change with the account's password.
+fn fingerprint(
+    config: &Config,
+    alias: &str,
+    user: &LdapEntry,
+    groups: &BTreeSet<String>,
+) -> Vec<u8> {
+    let mut digest = Context::new(&SHA256);
+    let mut add = |bytes: &[u8]| {
+        digest.update(&(bytes.len() as u64).to_be_bytes());
+        digest.update(bytes);
+    };
+    add(alias.as_bytes());
+    for name in ACCOUNT_VERSION_ATTRIBUTES {
+        add(&user.values(name).concat());
+    }
+    // Without a service account, a login searches as the user and a renewal anonymously. A group
+    // that the renewal cannot see must not count as one that the user has left.
+    if config.binddn.is_empty() && !config.anonymous_group_search {
+        groups.iter().for_each(|group| add(group.as_bytes()));
+    }
+    digest.finish().as_ref().to_vec()
+}
+
+fn login(
+    request: &Request<'_>,
+    config: &Config,
+    username: &str,
+    user: &LdapEntry,
+    group_entries: &[LdapEntry],
+) -> Result<Login, RequestError> {
+    let (alias, mapping_name) = names(config, username, user)?;
+    let mut groups = account::group_names(config, group_entries);
+    let renewal = Renewal {
+        username: username.to_owned(),
+        fingerprint: fingerprint(config, &alias, user, &groups),
+    };
+    let mapping: User = request.get(mapping_name.as_str())?.unwrap_or_default();
+    groups.extend(mapping.groups.iter().cloned());
+    if groups.len() > LDAP_GROUPS_QUICK_MAX {
+        request.begin_slow_plan()?;
+    }
+    let mut params = config.token.to_params()?;
+    let mapped_policies = mapping::policies(request, config, mapping, &groups)?;
+    params.policies = params.policies.union(&mapped_policies);
+    params.group_aliases = Some(groups.into_iter().collect());
+    params.display_name = username.to_owned();
+    let meta = |entries: &[(&str, &str)]| {
+        let entries = entries.iter();
+        Meta::new(entries.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())))
+            .map_err(|error| RequestError::argument("username", error))
+    };
+    params.meta = meta(&[("username", username)])?;
+    params.alias_meta = meta(&[
+        ("name", username),
+        ("rawUsername", username),
+        ("effectiveUsername", &alias),
+    ])?;
+    Ok(Login {
+        alias,
+        token_params: params,
+        renewal: renewal.encode_to_vec(),
+    })
+}

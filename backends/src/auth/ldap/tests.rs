@@ -1,0 +1,235 @@
+//! Tests of the LDAP auth method with a mock directory. `tests/ldap` uses real ones.
+
+use std::{cell::RefCell, rc::Rc};
+
+use tenure_core::{
+    request_error::RequestError,
+    token::{CreatedToken, Plan},
+    types::ClusterVersion,
+};
+
+use super::BACKEND;
+use crate::{
+    MountKind, check_cluster_version,
+    ldap::{LdapCall, LdapEntry, LdapOutcome},
+    limits::{LDAP_GROUPS_MAX, LDAP_URLS_MAX, LOGIN_FAILURES_MAX},
+    testing::*,
+};
+
+const CONFIG: &str = "auth/ldap/config";
+
+/// The mock's only user, and the calls that it has received.
+#[derive(Default)]
+struct Directory {
+    attributes: Vec<(&'static str, &'static str)>,
+    groups: Vec<&'static str>,
+    calls: Vec<LdapCall>,
+}
+
+impl Directory {
+    fn respond(&mut self, call: &LdapCall) -> LdapOutcome {
+        self.calls.push(call.clone());
+        if call.password.as_ref().is_some_and(|sent| **sent != "pw") {
+            return LdapOutcome::Denied { exists: true };
+        }
+        let attributes = self.attributes.iter().chain(&[("uid", "Ann")]);
+        let attributes = attributes.map(|(name, value)| (name.to_string(), vec![(*value).into()]));
+        let group = |name| LdapEntry {
+            dn: format!("cn={name},dc=a"),
+            attributes: Vec::new(),
+        };
+        LdapOutcome::Found {
+            user: LdapEntry {
+                dn: "uid=Ann,dc=a".to_owned(),
+                attributes: attributes.collect(),
+            },
+            groups: self.groups.iter().map(group).collect(),
+        }
+    }
+}
+
+fn setup(settings: Value) -> (TestCluster, Rc<RefCell<Directory>>) {
+    let (mut cluster, directory) = (TestCluster::new(1), Rc::<RefCell<Directory>>::default());
+    let mock = Rc::clone(&directory);
+    cluster.ldap = Box::new(move |call| mock.borrow_mut().respond(call));
+    cluster.mount("auth/ldap", &BACKEND);
+    let base = json!({"userdn": "dc=a", "userattr": "uid", "groupdn": "dc=a"});
+    for body in [base, settings] {
+        cluster.write(CONFIG, body).unwrap();
+    }
+    (cluster, directory)
+}
+
+fn service_account() -> Value {
+    json!({"binddn": "cn=service", "bindpass": "secret"})
+}
+
+fn log_in(
+    cluster: &mut TestCluster,
+    name: &str,
+    password: &str,
+) -> Result<CreatedToken, RequestError> {
+    let path = format!("auth/ldap/login/{name}");
+    cluster.log_in(&path, json!({ "password": password }))
+}
+
+#[test]
+fn usernames_stay_text_in_every_kind_of_bind() {
+    let domain = json!({"upndomain": "a.test", "enable_samaccountname_login": true});
+    for (settings, bind_name, filter) in [
+        (service_account(), None, r"(uid=\2a,x)"),
+        (json!({}), Some(r"uid=*\2cx,dc=a"), r"(uid=\2a,x)"),
+        (
+            domain,
+            Some("*,x@a.test"),
+            r"(|(userPrincipalName=\2a,x@a.test)(sAMAccountName=\2a,x))",
+        ),
+    ] {
+        let (mut cluster, directory) = setup(settings);
+        assert_eq!(
+            reason(log_in(&mut cluster, "*,x", "no")),
+            "WRONG_CREDENTIALS"
+        );
+        let calls = &directory.borrow().calls;
+        assert_eq!(calls.len(), 1);
+        assert_eq!(calls[0].bind_name.as_deref(), bind_name);
+        assert_eq!(calls[0].user_search.filter, filter);
+    }
+}
+
+#[test]
+fn rejected_logins_do_not_reach_the_directory() {
+    let (mut cluster, directory) = setup(json!({"deny_null_bind": false}));
+    for (name, password) in [("ann", ""), ("ann ", "pw")] {
+        assert_eq!(
+            reason(log_in(&mut cluster, name, password)),
+            "INVALID_ARGUMENT"
+        );
+    }
+    for name in ["ann", "ANN"]
+        .iter()
+        .cycle()
+        .take(LOGIN_FAILURES_MAX as usize)
+    {
+        assert_eq!(
+            reason(log_in(&mut cluster, name, "no")),
+            "WRONG_CREDENTIALS"
+        );
+    }
+    assert_eq!(
+        reason(log_in(&mut cluster, "Ann", "pw")),
+        "PERMISSION_DENIED"
+    );
+    cluster.write(CONFIG, json!({"binddn": "cn=a"})).unwrap();
+    let without_bindpass = log_in(&mut cluster, "bob", "pw").err().unwrap();
+    assert!(without_bindpass.message.contains("no bindpass"));
+    assert_eq!(directory.borrow().calls.len(), LOGIN_FAILURES_MAX as usize);
+}
+
+#[test]
+fn an_outage_is_not_a_failed_login() {
+    let (mut cluster, _) = setup(json!({}));
+    cluster.ldap = Box::new(|_| LdapOutcome::Unreachable);
+    for _ in 0..=LOGIN_FAILURES_MAX {
+        assert_eq!(
+            reason(log_in(&mut cluster, "ann", "pw")),
+            "SYSTEM_UNREACHABLE"
+        );
+    }
+}
+
+#[test]
+fn renewal_notices_account_changes_without_the_password() {
+    let (mut cluster, directory) = setup(service_account());
+    let token = log_in(&mut cluster, "ann", "pw").unwrap().id;
+    for (attribute, is_renewed) in [
+        (("userAccountControl", "512"), true),
+        (("userAccountControl", "514"), false),
+        (("msDS-User-Account-Control-Computed", "16"), false),
+        (("accountExpires", "0"), true),
+        (("accountExpires", "9223372036854775807"), true),
+        (("accountExpires", "132000000000000000"), false),
+        (("nsaccountlock", "TRUE"), false),
+        (("pwdAccountLockedTime", "000001010000Z"), false),
+        (("pwdLastSet", "1"), false),
+        (("entryUUID", "another"), false),
+        (("uid", "another"), false),
+    ] {
+        directory.borrow_mut().attributes = vec![attribute];
+        assert_eq!(cluster.renew(&token).is_ok(), is_renewed, "{attribute:?}");
+    }
+    let renewals = &directory.borrow().calls[1..];
+    assert!(renewals.iter().all(|call| call.password.is_none()));
+}
+
+#[test]
+fn renewal_checks_groups() {
+    // An anonymous search may not see every group, so even an unmapped one must stay.
+    for (settings, may_leave_unmapped) in [(service_account(), true), (json!({}), false)] {
+        let (mut cluster, directory) = setup(settings);
+        let mapping = json!({"policies": "app"});
+        cluster.write("auth/ldap/groups/DEV", mapping).unwrap();
+        directory.borrow_mut().groups = vec!["Dev", "other"];
+        let token = log_in(&mut cluster, "ann", "pw").unwrap().id;
+        cluster.renew(&token).unwrap();
+        directory.borrow_mut().groups = vec!["Dev"];
+        assert_eq!(cluster.renew(&token).is_ok(), may_leave_unmapped);
+        directory.borrow_mut().groups = vec!["other"];
+        assert!(cluster.renew(&token).is_err());
+    }
+}
+
+#[test]
+fn invalid_settings_are_rejected_by_name() {
+    let (mut cluster, _) = setup(service_account());
+    let urls = |count| vec!["ldap://a.test"; count].join(",");
+    let valid = json!({"url": urls(LDAP_URLS_MAX), "insecure_tls": true});
+    cluster.write(CONFIG, valid).unwrap();
+    let before = cluster.read(CONFIG).unwrap();
+    for (body, field) in [
+        (json!({"url": urls(LDAP_URLS_MAX + 1)}), "url"),
+        (
+            json!({"url": "ldap://a.test,ldaps://b.test"}),
+            "insecure_tls",
+        ),
+        (json!({"starttls": true}), "insecure_tls"),
+        (
+            json!({"url": "ldaps://[::1]", "insecure_tls": false}),
+            "url",
+        ),
+        (json!({"tls_min_version": "tls13"}), "tls_max_version"),
+        (json!({"tls_max_version": "tls11"}), "tls_max_version"),
+        (json!({"certificate": "ca.pem"}), "certificate"),
+        (json!({"userfilter": "(uid=ann)"}), "userfilter"),
+        (json!({"groupfilter": "(a={{.UserAttr}})"}), "groupfilter"),
+        (json!({"userattr": "a)(b"}), "userattr"),
+    ] {
+        let message = cluster.write(CONFIG, body).unwrap_err().message;
+        assert!(message.starts_with(&format!("{field}: ")), "{message}");
+    }
+    assert_eq!(cluster.read(CONFIG).unwrap(), before);
+}
+
+#[test]
+fn a_user_mapping_has_a_limited_number_of_groups() {
+    let (mut cluster, _) = setup(json!({}));
+    let mut write = |count: usize| {
+        let groups: Vec<_> = (0..count).map(|number| number.to_string()).collect();
+        cluster.write("auth/ldap/users/ann", json!({"groups": groups.join(",")}))
+    };
+    assert_eq!(reason(write(LDAP_GROUPS_MAX + 1)), "INVALID_ARGUMENT");
+    write(LDAP_GROUPS_MAX).unwrap();
+    log_in(&mut cluster, "ann", "pw").unwrap();
+}
+
+#[test]
+fn mounting_needs_cluster_version_5() {
+    let mut cluster = TestCluster::new(1);
+    cluster.store.set_cluster_version(ClusterVersion::V4);
+    let checked = cluster.commit(|context, _| {
+        let response = check_cluster_version(context.view, MountKind::Auth, "ldap")?;
+        let txn = Default::default();
+        Ok::<_, RequestError>(Plan { txn, response })
+    });
+    assert!(checked.unwrap_err().message.contains("cluster version 5"));
+}

@@ -1,0 +1,86 @@
+//! Escapes and parses distinguished names (RFC 4514).
+
+/// Escapes text for use as an attribute value in a DN.
+pub fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    for (index, c) in text.char_indices() {
+        let is_outer_space = c == ' ' && (index == 0 || index + 1 == text.len());
+        match is_outer_space || "\"#+,;<=>\\\0".contains(c) {
+            true => escaped.push_str(&format!("\\{:02x}", u32::from(c))),
+            false => escaped.push(c),
+        }
+    }
+    escaped
+}
+
+/// Returns the attribute types and unescaped values of a DN, or `None` if `text` is not one.
+pub fn components(text: &str) -> Option<Vec<(&str, String)>> {
+    let (mut components, mut rest) = (Vec::new(), text);
+    while !rest.is_empty() {
+        let (name, tail) = rest.split_once('=')?;
+        let (value, tail) = value(tail.trim_start_matches(' '))?;
+        components.push((Some(name.trim()).filter(|name| is_attribute(name))?, value));
+        rest = tail;
+    }
+    Some(components)
+}
+
+/// Returns whether `text` is an attribute description: a name or an OID, with any options.
+pub fn is_attribute(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && (text.chars()).all(|c| c.is_ascii_alphanumeric() || "-.;".contains(c))
+}
+
+/// Returns the value at the start of `text`, and the text after its separator.
+fn value(text: &str) -> Option<(String, &str)> {
+    let (bytes, mut index) = (text.as_bytes(), 0);
+    // `length` excludes trailing spaces that are not escaped.
+    let (mut value, mut length) = (Vec::new(), 0);
+    while let Some(&byte) = bytes.get(index) {
+        index += 1;
+        match byte {
+            b',' | b'+' | b';' => break,
+            b'\\' => match bytes.get(index..index + 2).map(hex::decode) {
+                Some(Ok(decoded)) => {
+                    value.extend(decoded);
+                    index += 2;
+                }
+                _ => {
+                    value.push(*bytes.get(index)?);
+                    index += 1;
+                }
+            },
+            _ => value.push(byte),
+        }
+        if byte != b' ' {
+            length = value.len();
+        }
+    }
+    value.truncate(length);
+    Some((String::from_utf8(value).ok()?, text.get(index..)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn both_escape_forms_are_parsed() {
+        let parsed = components(r"CN=a\, b\C3\A9 , ou = x\ +l=y").unwrap();
+        let expected = [("CN", "a, bé"), ("ou", "x "), ("l", "y")];
+        assert_eq!(parsed, expected.map(|(name, value)| (name, value.into())));
+        for text in ["admins", "a b=c", "cn=a,b", "cn=a\\", r"cn=\ff"] {
+            assert_eq!(components(text), None, "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn an_escaped_value_stays_one_value(text in "[ a,=+#;\\\\\"é0]{0,12}") {
+            let dn = format!("uid={},dc=a", escape(&text));
+            prop_assert_eq!(components(&dn), Some(vec![("uid", text), ("dc", "a".into())]));
+        }
+    }
+}

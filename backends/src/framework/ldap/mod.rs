@@ -1,0 +1,183 @@
+//! The external call that authenticates a user with an LDAP directory and finds the user's groups.
+//! These types hold secrets, so they do not implement `Debug`.
+
+pub mod dn;
+pub mod filter;
+pub mod url;
+
+use std::time::Duration;
+
+use zeroize::Zeroizing;
+
+use self::{filter::FilterTemplate, url::LdapUrl};
+
+/// Finds a user's entry and groups. Runs only on the active node.
+#[derive(Clone, PartialEq, Eq)]
+pub struct LdapCall {
+    /// The directory.
+    pub server: LdapServer,
+    /// The name that the user logs in with.
+    pub username: String,
+    /// The password to verify, which must not be empty. It is never sent again after a failure,
+    /// because that would lock the account sooner. `None` at a renewal, which only searches.
+    pub password: Option<Zeroizing<String>>,
+    /// The name to bind as before the user's entry is known. `None`: search for the entry first.
+    pub bind_name: Option<String>,
+    /// The search that must find exactly the user's entry.
+    pub user_search: LdapSearch,
+    /// The attribute that names the user.
+    pub user_attribute: String,
+    /// Whether `username` keeps its case in a group filter.
+    pub is_case_sensitive: bool,
+    /// Where the user's groups come from.
+    pub groups: GroupSource,
+    /// Whether groups are searched anonymously.
+    pub is_group_search_anonymous: bool,
+}
+
+/// How to connect to a directory.
+#[derive(Clone, PartialEq, Eq)]
+pub struct LdapServer {
+    /// The replicas, in order of preference.
+    pub urls: Vec<LdapUrl>,
+    /// Whether `ldap://` connections are upgraded with StartTLS.
+    pub start_tls: bool,
+    /// PEM-encoded CA certificates. If empty, the system's are used.
+    pub ca_certificates: String,
+    /// A PEM-encoded client certificate and its key, or nothing.
+    pub client_identity: Zeroizing<Vec<u8>>,
+    /// Whether TLS 1.2 is allowed.
+    pub allows_tls12: bool,
+    /// Whether TLS 1.3 is allowed.
+    pub allows_tls13: bool,
+    /// The name and password of the account that searches.
+    pub service_account: Option<(String, Zeroizing<String>)>,
+    /// The time limit for connecting to one replica.
+    pub connection_timeout: Duration,
+    /// The time limit for one bind or search.
+    pub request_timeout: Duration,
+    /// The `derefAliases` value of searches (RFC 4511, section 4.5.1.3).
+    pub dereference_aliases: u8,
+}
+
+/// A search.
+#[derive(Clone, PartialEq, Eq)]
+pub struct LdapSearch {
+    /// The DN at which the search starts.
+    pub base: String,
+    /// Whether the search includes the entries below `base`.
+    pub is_subtree: bool,
+    /// The filter.
+    pub filter: String,
+}
+
+/// Where a user's groups come from.
+#[derive(Clone, PartialEq, Eq)]
+pub enum GroupSource {
+    /// The user has no groups.
+    None,
+    /// Active Directory's `tokenGroups` attribute, which includes nested groups.
+    TokenGroups,
+    /// A search of a subtree.
+    Search {
+        /// The DN of the subtree.
+        base: String,
+        /// The filter, with the variables `UserDN` and `Username`.
+        filter: FilterTemplate,
+        /// The attribute to return.
+        attribute: String,
+        /// The number of entries in a page. If 0, the search is not paged.
+        page_size: i32,
+    },
+}
+
+/// An entry of a directory.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct LdapEntry {
+    /// The distinguished name.
+    pub dn: String,
+    /// The attributes and their values.
+    pub attributes: Vec<(String, Vec<Vec<u8>>)>,
+}
+
+/// The result of an [`LdapCall`].
+#[derive(Clone)]
+pub enum LdapOutcome {
+    /// The user exists, and the password is correct if the call had one.
+    Found {
+        /// The user's entry.
+        user: LdapEntry,
+        /// The entries that the group search found.
+        groups: Vec<LdapEntry>,
+    },
+    /// There is no such user, or the directory rejected the password.
+    Denied {
+        /// Whether a search found the user.
+        exists: bool,
+    },
+    /// The configuration does not fit the directory. The server log has the cause.
+    Failed,
+    /// No replica responded. The server log has the cause.
+    Unreachable,
+}
+
+/// Attributes that change when an account is created again or gets a new password.
+pub const ACCOUNT_VERSION_ATTRIBUTES: &[&str] = &[
+    "entryUUID",
+    "nsUniqueId",
+    "objectGUID",
+    "krbLastPwdChange",
+    "pwdChangedTime",
+    "pwdLastSet",
+    "shadowLastChange",
+];
+
+/// Operational attributes that mark an account as locked. A search must ask for them by name.
+pub const ACCOUNT_LOCK_ATTRIBUTES: &[&str] = &[
+    "msDS-User-Account-Control-Computed",
+    "nsAccountLock",
+    "pwdAccountLockedTime",
+];
+
+impl LdapEntry {
+    /// Returns the values of an attribute, whose name can be in any case.
+    pub fn values(&self, name: &str) -> &[Vec<u8>] {
+        let mut attributes = self.attributes.iter();
+        let found = attributes.find(|(known, _)| known.eq_ignore_ascii_case(name));
+        found.map_or(&[], |(_, values)| values)
+    }
+
+    /// Returns the values of an attribute that are text.
+    pub fn texts(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let values = self.values(name).iter();
+        values.filter_map(|value| str::from_utf8(value).ok())
+    }
+
+    /// Returns the value of an attribute that equals `text`, ignoring case.
+    pub fn spelling(&self, name: &str, text: &str) -> Option<&str> {
+        let text = text.to_lowercase();
+        self.texts(name).find(|value| value.to_lowercase() == text)
+    }
+
+    /// Returns whether `username` occurs in one of the entry's values, ignoring case. Directories
+    /// also ignore extra spaces, accents and Unicode variants. Each such spelling would have its own
+    /// lockout count, and would miss the user's policy mapping.
+    pub fn mentions(&self, username: &str) -> bool {
+        let username = username.to_lowercase();
+        let values = self.attributes.iter().flat_map(|(_, values)| values);
+        let texts = values.filter_map(|value| str::from_utf8(value).ok());
+        let mut texts = texts.chain([self.dn.as_str()]);
+        texts.any(|text| text.to_lowercase().contains(&username))
+    }
+}
+
+impl LdapCall {
+    /// Renders a group filter for the user's entry. It uses the directory's spelling of the
+    /// username, because attributes such as `memberUid` match case.
+    pub fn group_filter(&self, template: &FilterTemplate, user: &LdapEntry) -> String {
+        let spelling = user.spelling(&self.user_attribute, &self.username);
+        let spelling = spelling.filter(|_| !self.is_case_sensitive);
+        let username = spelling.unwrap_or(&self.username);
+        template.render(&[(filter::USER_DN, &user.dn), (filter::USERNAME, username)])
+    }
+}

@@ -1,0 +1,196 @@
+//! Executes the calls of the LDAP auth method. Each call has its own connection. It fails over to
+//! another replica only until the user's password has been sent.
+
+mod connection;
+mod entry;
+mod groups;
+
+use std::{
+    collections::HashMap,
+    panic::AssertUnwindSafe,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use futures_util::FutureExt;
+use tenure_backends::ldap::{
+    ACCOUNT_LOCK_ATTRIBUTES, ACCOUNT_VERSION_ATTRIBUTES, LdapCall, LdapEntry, LdapOutcome,
+    LdapSearch, url::LdapUrl,
+};
+use tokio::time::{Instant, timeout_at};
+
+use self::connection::{Connection, Failure, NO_ATTRIBUTES, NO_SUCH_OBJECT};
+use crate::limits::LDAP_OUTAGE_MEMORY_MS;
+
+/// The result codes with which directories reject a user: constraintViolation, noSuchObject,
+/// invalidDNSyntax, inappropriateAuthentication, invalidCredentials, insufficientAccessRights and
+/// unwillingToPerform.
+const USER_REJECTED: [u32; 7] = [19, 32, 34, 48, 49, 50, 53];
+
+/// The LDAP client.
+#[derive(Default)]
+pub(super) struct LdapDriver {
+    /// When each replica last failed, by URL. These are tried after the others.
+    outages: Mutex<HashMap<String, Instant>>,
+}
+
+impl LdapDriver {
+    /// Executes a call, and logs the cause of a failure.
+    pub async fn call(&self, call: &LdapCall, deadline: Instant) -> LdapOutcome {
+        // Leave time to report an outage before the request's own deadline.
+        let now = Instant::now();
+        let deadline = now + deadline.saturating_duration_since(now).mul_f32(0.9);
+        let mut urls: Vec<_> = call.server.urls.iter().collect();
+        urls.sort_by_cached_key(|url| self.recent_outages().get(&url.to_string()).copied());
+        for (index, url) in urls.iter().enumerate() {
+            let mut attempt = Attempt {
+                call,
+                has_sent_password: false,
+            };
+            // `ldap3` panics on some malformed responses.
+            let run = AssertUnwindSafe(attempt.run(url, urls.len() - index, deadline));
+            let failure = match run.catch_unwind().await {
+                Ok(Ok(outcome)) => return outcome,
+                Ok(Err(failure)) => failure,
+                Err(_) => Failure::outage("the response is malformed"),
+            };
+            tracing::warn!(%url, problem = failure.problem, "LDAP request failed");
+            if !failure.is_outage {
+                return LdapOutcome::Failed;
+            }
+            let mut outages = self.recent_outages();
+            outages.insert(url.to_string(), Instant::now());
+            if attempt.has_sent_password {
+                break;
+            }
+        }
+        LdapOutcome::Unreachable
+    }
+
+    fn recent_outages(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
+        let mut outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner);
+        outages.retain(|_, at| at.elapsed() < Duration::from_millis(LDAP_OUTAGE_MEMORY_MS));
+        outages
+    }
+}
+
+/// A call's attempt on one replica.
+struct Attempt<'a> {
+    call: &'a LdapCall,
+    has_sent_password: bool,
+}
+
+impl Attempt<'_> {
+    /// `replicas` is the number of replicas, including this one, that share the remaining time.
+    async fn run(
+        &mut self,
+        url: &LdapUrl,
+        replicas: usize,
+        deadline: Instant,
+    ) -> Result<LdapOutcome, Failure> {
+        let (call, now) = (self.call, Instant::now());
+        let share = deadline.saturating_duration_since(now) / u32::try_from(replicas).unwrap_or(1);
+        let connect = async {
+            let mut connection = Connection::open(&call.server, url).await?;
+            if call.server.service_account.is_some() {
+                connection.bind_as_service().await?;
+            } else if replicas > 1 {
+                // Detect a hung replica while failover is still possible. Any result will do.
+                let root = base_search(String::new());
+                connection.search(&root, NO_ATTRIBUTES, 0, 1).await?;
+            }
+            Ok::<_, Failure>(connection)
+        };
+        let connected = timeout_at(now + share.min(call.server.connection_timeout), connect).await;
+        let mut connection = connected.map_err(|_| Failure::outage("connecting timed out"))??;
+        let outcome = timeout_at(deadline, self.look_up(&mut connection)).await;
+        connection.close().await;
+        outcome.map_err(|_| Failure::outage("the request's deadline has passed"))?
+    }
+
+    async fn look_up(&mut self, connection: &mut Connection<'_>) -> Result<LdapOutcome, Failure> {
+        let call = self.call;
+        if let Some(name) = &call.bind_name
+            && !self.bind_as_user(connection, name).await?
+        {
+            return Ok(LdapOutcome::Denied { exists: false });
+        }
+        let Some(user) = self.find_user(connection).await? else {
+            return Ok(LdapOutcome::Denied { exists: false });
+        };
+        // A bind with a principal name that the entry lacks may have been to another account.
+        let is_verified = call.bind_name.as_ref().is_some_and(|name| {
+            !call.user_search.is_subtree || user.spelling("userPrincipalName", name).is_some()
+        });
+        if !is_verified && !self.bind_as_user(connection, &user.dn).await? {
+            return Ok(LdapOutcome::Denied { exists: true });
+        }
+        if call.is_group_search_anonymous {
+            let result = connection.bind("", "").await?;
+            Failure::check("the anonymous bind", &result)?;
+        } else if self.has_sent_password {
+            connection.bind_as_service().await?;
+        }
+        let groups = groups::find(connection, call, &user).await?;
+        Ok(LdapOutcome::Found { user, groups })
+    }
+
+    /// Returns whether the directory accepts the password. A renewal has none, and does not bind.
+    async fn bind_as_user(
+        &mut self,
+        connection: &mut Connection<'_>,
+        name: &str,
+    ) -> Result<bool, Failure> {
+        let Some(password) = &self.call.password else {
+            return Ok(true);
+        };
+        // Either would make the bind anonymous (RFC 4513, section 5.1).
+        if name.is_empty() || password.is_empty() {
+            return Ok(false);
+        }
+        self.has_sent_password = true;
+        let result = connection.bind(name, password).await?;
+        if USER_REJECTED.contains(&result.rc) {
+            let (code, message) = (result.rc, result.text);
+            tracing::debug!(
+                code,
+                detail = message,
+                "the directory rejected a user's bind"
+            );
+            return Ok(false);
+        }
+        Failure::check("the user's bind", &result).map(|()| true)
+    }
+
+    /// Returns the only entry that matches the user search.
+    async fn find_user(&self, connection: &Connection<'_>) -> Result<Option<LdapEntry>, Failure> {
+        let (call, search) = (self.call, &self.call.user_search);
+        let own = ["*", call.user_attribute.as_str()];
+        let attributes = [&own, ACCOUNT_VERSION_ATTRIBUTES, ACCOUNT_LOCK_ATTRIBUTES].concat();
+        let (mut entries, result) = connection.search(search, &attributes, 0, 1).await?;
+        let is_missing = result.rc == NO_SUCH_OBJECT && !search.is_subtree;
+        if entries.len() > 1 {
+            tracing::warn!("LDAP login denied: userfilter matches more than one entry");
+            return Ok(None);
+        } else if !is_missing {
+            Failure::check("the search under userdn", &result)?;
+        }
+        let user = entries.pop().filter(|user| user.mentions(&call.username));
+        if user.is_none() && self.has_sent_password {
+            tracing::warn!(
+                "LDAP login denied after a successful bind: no entry under userdn matches \
+                 userfilter and the username"
+            );
+        }
+        Ok(user)
+    }
+}
+
+/// Returns the search that reads one entry.
+fn base_search(base: String) -> LdapSearch {
+    LdapSearch {
+        base,
+        is_subtree: false,
+        filter: "(objectClass=*)".to_owned(),
+    }
+}
