@@ -7,7 +7,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help simulate suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -50,6 +50,7 @@ test: ## the main suite: the demos, units, properties, crash tests, clusters of 
 test-scripts:
 	.ci/stage clients .ci/isolated tests/foreign/run $(TENURE)
 	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
+	.ci/stage ldap tests/ldap/run $(TENURE)
 	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/versions && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage conformance $(CONFORMANCE)
 	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check "$$0" && tests/sdk/services --guides && tests/clients/node/run --lint' $(TENURE)
@@ -126,6 +127,12 @@ test-go-latest: build test-setup #: S=go-latest the Go SDK's tests and scenarios
 
 test-migrate: build test-setup #: S=migrate `tenure migrate` from a real Vault and OpenBao with 10,000 secrets each; needs micromamba
 	tests/migrate/run $(TENURE)
+
+test-ldap-vault: build test-setup #: S=ldap-vault LDAP logins, hvac's LDAP tests and a migration, compared with Vault; needs micromamba
+	tests/ldap/run $(TENURE) vault
+
+test-active-directory: build #: S=active-directory LDAP logins against Samba's Active Directory; needs root
+	tests/ldap/run $(TENURE) active-directory
 
 test-cloud-seals: #: S=cloud-seals the mock of Google Cloud KMS and Azure Key Vault against the vendors' Python clients
 	tests/cloud-seals/run

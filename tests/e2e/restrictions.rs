@@ -20,6 +20,7 @@ const WRITES: &[(&str, &str)] = &[
     ("auth/aws/role/NAME", r#"{"bound_iam_principal_arn":"arn:aws:iam::123456789012:*"}"#),
     ("auth/cert/certs/NAME", r#"{"certificate":CERT}"#),
     ("auth/github/config", r#"{"organization":"o","organization_id":1}"#),
+    ("auth/ldap/config", "{}"),
     ("auth/jwt/config", r#"{"jwt_validation_pubkeys":[CERT]}"#),
     ("auth/jwt/role/NAME", r#"{"user_claim":"sub","allowed_redirect_uris":"https://app.test/"}"#),
     (
@@ -111,7 +112,7 @@ fn mount_of(path: &str) -> String {
 /// Mounts every backend, creates the objects named `fixed`, and returns a CA certificate.
 async fn prepare(server: &mut DevServer) -> TestResult<Value> {
     for (group, kinds) in [
-        ("auth", "approle aws cert github jwt kubernetes userpass"),
+        ("auth", "approle aws cert github jwt kubernetes ldap userpass"),
         ("mounts", "aws database pki totp transit"),
     ] {
         for kind in kinds.split(' ') {

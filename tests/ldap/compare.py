@@ -6,14 +6,13 @@ differs.txt does not list, and on a listed one that is gone."""
 import json
 import sys
 import tempfile
-import urllib.error
 import urllib.parse
-import urllib.request
 from pathlib import Path
 from typing import Any
 
 from directory import BASE, GROUPS, ODD_NAME, PASSWORD, PEOPLE, Directory, dead_url, directory
 from launcher import DevServer, dev_server
+from mount import log_in
 
 # Vault returns these fields, which Tenure does not have.
 VAULT_ONLY = """alias_metadata disable_automated_rotation password_policy rotation_period rotation_policy
@@ -46,21 +45,17 @@ class Session:
     def record(self, label: str, method: str, path: str, body: Any = None, only: str = "") -> int:
         status, response = self.request(method, path, body)
         data = {name: value for name, value in ((response or {}).get("data") or {}).items() if name not in VAULT_ONLY}
+        if "keys" in data:
+            data["keys"].sort()
         self.results[label] = [status, data.get(only) if only else data] if status < 300 else [status]
         self.errors[label] = str((response or {}).get("errors") or (response or {}).get("warnings") or "")
         return status
 
     def log_in(self, label: str, mount: str, name: str, body: Any = None) -> str:
         """Records the token's policies and identity. Returns the token."""
-        request = urllib.request.Request(
-            f"{self.server.address}/v1/{mount}/login/{urllib.parse.quote(name)}",
-            json.dumps({"password": PASSWORD} if body is None else body).encode(),
-        )
-        try:
-            with urllib.request.urlopen(request) as response:
-                login = json.load(response)
-        except urllib.error.HTTPError as error:
-            self.results[label], self.errors[label] = [error.code], error.read().decode()
+        status, login = log_in(self.server, mount, name, {"password": PASSWORD} if body is None else body)
+        if status != 200:
+            self.results[label], self.errors[label] = [status], str(login)
             return ""
         auth = login["auth"]
         [alias] = self.server.call("GET", f"identity/entity/id/{auth['entity_id']}")["data"]["aliases"]
@@ -141,6 +136,8 @@ def logins(s: Session, ldap: Directory, dead: str) -> None:
         ("case-sensitive", {"case_sensitive_names": True}, ["ann", "bob", "Bob"]),
         ("username_as_alias", {"username_as_alias": True}, ["BOB", "ann"]),
         ("username_as_alias, case-sensitive", {"username_as_alias": True, "case_sensitive_names": True}, ["BOB"]),
+        ("username_as_alias, upn", {"username_as_alias": True, "upndomain": "example.com"}, ["L.oner"]),
+        ("username_as_alias, mail", {"username_as_alias": True, "userattr": "mail"}, ["Robert@example.com"]),
         ("cn", {"userattr": "cn"}, ["ann smith", "ann  smith", "twin"]),
         ("mail", {"userattr": "MAIL"}, ["ann@example.com", "robert@example.com"]),
         ("missing attribute", {"userattr": "mail", "userfilter": "(uid={{.Username}})"}, ["ann", "loner"]),

@@ -2,16 +2,17 @@
 
 import base64
 import contextlib
+import json
 import os
 import re
 import shutil
 import socket
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "launcher"))
 from launcher import free_ports, running
 
 BASE = "dc=example,dc=com"
@@ -76,9 +77,7 @@ def content() -> str:
         group("Dev", ann, bob),
         group("ops", ann, user_dn(ODD_NAME), user_dn("zoë")),
         group("R&D/Lab", bob),
-        # These two contain each other.
-        group("engineering", f"cn=Dev,{GROUPS}", f"cn=company,{GROUPS}"),
-        group("company", f"cn=engineering,{GROUPS}"),
+        group("engineering", f"cn=Dev,{GROUPS}"),
         entry(f"cn=unix,{GROUPS}", {"objectClass": "posixGroup", "cn": "unix", "gidNumber": "7", "memberUid": "ann"}),
         *(group(f"team-{number}", user_dn("many")) for number in range(SIZE_LIMIT + 5)),
     ]
@@ -184,3 +183,14 @@ def directory(home: Path, settings: str = "") -> Iterator[Directory]:
     command = [program("slapd"), "-d", "stats", "-f", str(config), "-h", f"{server.url} {server.tls_url}"]
     with running(command, home / "slapd.log", None, lambda: is_listening(server.tls_port)):
         yield server
+
+
+def main() -> None:
+    """Prints the auth method's settings as JSON, and serves until standard input is closed."""
+    with tempfile.TemporaryDirectory() as home, directory(Path(home)) as server:
+        print(json.dumps(server.config()), flush=True)
+        sys.stdin.read()
+
+
+if __name__ == "__main__":
+    main()

@@ -461,6 +461,13 @@ def write_version_5(r: Recorder) -> None:
     options = {f"allow_{kind}_in_identity_templates": True for kind in ("slashes", "wildcards")}
     r.store("sys/policies/acl/templated", {"policy": policy} | options)
 
+    # None of these requests contacts the directory.
+    r.write("sys/auth/ldap", {"type": "ldap"})
+    service = {"binddn": "cn=tenure,dc=example", "bindpass": "correct horse", "userdn": "dc=example"}
+    r.store("auth/ldap/config", service | {"url": "ldaps://ldap.invalid", "max_page_size": 500, "token_ttl": "3h"})
+    r.store("auth/ldap/groups/ops", {"policies": ["app"]})
+    r.store("auth/ldap/users/alice", {"policies": ["app"], "groups": ["ops"]})
+
     r.write("sys/auth/anycase", {"type": "userpass", "config": {"case_insensitive_aliases": True}})
     r.read("sys/auth/anycase/tune")
     accessor = r.node.call("GET", "sys/auth")["data"]["anycase/"]["accessor"]

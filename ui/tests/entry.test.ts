@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { commandIn, control, everythingIn, field, gone, MARKUP, see } from "./harness/browser";
+import { startDirectory } from "./harness/ldap-directory";
 import { CLIENT, startProvider } from "./harness/oidc-provider";
 import { MEMBER_PASSWORD, test } from "./harness/runner";
 import { Cluster } from "./harness/servers";
@@ -53,16 +54,25 @@ test("entry: a token without the default policy can read its secrets", {}, async
   await see(page, "team-password");
 });
 
-test("entry: LDAP posts to Vault's login path", {}, async (t) => {
-  // The server has no LDAP method. A userpass mount has the same login endpoint.
-  await t.cluster.write("sys/auth/ldap", { type: "userpass" });
-  await t.cluster.write("auth/ldap/users/kim", { password: "directory", token_policies: ["team"] });
-  const page = await t.visit("");
-  await control(page, "LDAP").click();
-  await field(page, "Username").fill("kim");
-  await field(page, "Password").fill("directory");
-  await control(page, "Sign in").click();
-  await see(page, "ldap-kim");
+test("entry: LDAP signs in with a directory's password and groups", {}, async (t) => {
+  const directory = await startDirectory();
+  await t.cluster.write("sys/auth/ldap", { type: "ldap" });
+  try {
+    await t.cluster.write("auth/ldap/config", directory.config);
+    await t.cluster.write("auth/ldap/groups/ops", { policies: ["team"] });
+    const page = await t.visit("secrets/secret/team/");
+    await control(page, "LDAP").click();
+    await field(page, "Username").fill("zoë");
+    await field(page, "Password").fill("wrong");
+    await control(page, "Sign in").click();
+    await see(page.getByRole("alert"), "nvalid credentials");
+    await field(page, "Password").fill("user-password");
+    await control(page, "Sign in").click();
+    await control(page, "database").waitFor();
+  } finally {
+    directory.close();
+    await t.cluster.send("DELETE", "sys/auth/ldap");
+  }
 });
 
 test("entry: OIDC signs in through the provider, with Vault's callback path", {}, async (t) => {

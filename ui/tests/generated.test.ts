@@ -283,7 +283,7 @@ test("forms: editing one field keeps the others, also where a write replaces the
 test("forms: every tab of every backend opens", {}, async (t) => {
   const mounts = [
     ...["kv-v2", "database", "aws", "pki", "transit", "totp"].map((type) => ["mounts", "engines", type]),
-    ...["approle", "aws", "cert", "github", "jwt", "kubernetes", "oidc"].map((type) => ["auth", "auth", type]),
+    ...["approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "oidc"].map((type) => ["auth", "auth", type]),
   ];
   for (const [table, , type] of mounts) await t.cluster.write(`sys/${table}/tour-${type}`, { type });
   const page = await t.admin("settings");

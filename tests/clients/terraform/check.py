@@ -58,6 +58,7 @@ NOT_IMPORTED = {
     "vault_jwt_auth_backend": {"oidc_client_secret", "description", "disable_remount"},
     "vault_kubernetes_auth_backend_config": {"token_reviewer_jwt"},
     "vault_kv_secret_v2": {"data_json", "delete_all_versions", "disable_read"},
+    "vault_ldap_auth_backend": {"bindpass", "disable_remount"},
     "vault_token": {"ttl", "explicit_max_ttl"},
 }
 # The resource types that the provider replaces on any change, which the update leaves alone.

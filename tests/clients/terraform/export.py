@@ -26,6 +26,7 @@ MOUNTED = {
     "jwt": ["config", "role/"],
     "kubernetes": ["config", "role/"],
     "kv": ["config"],
+    "ldap": ["config", "groups/", "users/"],
     "oidc": ["config", "role/"],
     "pki": ["roles/", "issuer/default", *(f"config/{name}" for name in "issuers urls cluster crl auto-tidy".split())],
     "token": ["roles/"],

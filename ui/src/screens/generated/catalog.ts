@@ -200,6 +200,11 @@ export const CATALOG: Record<string, Section[]> = {
     { title: "Teams", noun: "team", list: "map/teams/", item: "map/teams/*", columns: "value" },
     { title: "Users", noun: "user", list: "map/users/", item: "map/users/*", columns: "value" },
   ],
+  "auth/ldap": [
+    configuration("config", `url starttls certificate binddn bindpass userdn userattr groupdn ${TOKEN}`),
+    { title: "Groups", noun: "group", list: "groups/", item: "groups/*", columns: "policies", replaces: true },
+    { title: "Users", noun: "user", list: "users/", item: "users/*", columns: "policies groups", replaces: true },
+  ],
   "auth/token": [
     roles("roles", "allowed_policies orphan renewable token_period token_explicit_max_ttl", {
       columns: "allowed_policies token_period",

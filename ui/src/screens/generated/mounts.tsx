@@ -62,6 +62,7 @@ const AUTH_METHODS: MountKind = {
   loss: "deletes all of its data and revokes the tokens that it issued",
   types: {
     userpass: "People, with a password",
+    ldap: "People, with a directory password",
     oidc: "People, through single sign-on",
     github: "People, with a GitHub token",
     approle: "Services, with a role ID and a secret ID",
