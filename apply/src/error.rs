@@ -16,6 +16,12 @@ pub struct Error {
 }
 
 impl Error {
+    /// Returns whether a read failed only because the object does not exist.
+    pub(crate) fn reports_absence(&self, resource: &tenure_backends::resource::Resource) -> bool {
+        let is_match = |message| self.to_string().contains(message);
+        self.status == Some(400) && resource.absent_error.is_some_and(is_match)
+    }
+
     pub(crate) fn new(problem: impl fmt::Display) -> Self {
         Self {
             problems: vec![printable(&problem.to_string())],

@@ -181,12 +181,10 @@ pub(crate) async fn holds_data(api: Api<'_>, stored: &Stored) -> Result<bool> {
         .filter(|one| one.parent().is_none() && one.secrets.is_some())
         .collect();
     for resource in secrets {
-        if !api
-            .get(&join(&address.mount, resource.path))
-            .await?
-            .is_null()
-        {
-            return Ok(true);
+        match api.get(&join(&address.mount, resource.path)).await {
+            Ok(Value::Null) => {}
+            Err(error) if error.reports_absence(&resource) => {}
+            result => return result.map(|_| true),
         }
     }
     Ok(false)

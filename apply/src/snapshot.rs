@@ -313,6 +313,7 @@ async fn fetch(api: Api<'_>, address: &Address, mounts: &Mounts) -> Result<Optio
             }
         },
         _ => match api.find(Method::Get, &address.path()).await {
+            Err(error) if error.reports_absence(&address.r#type.resource) => Ok(None),
             // As in Vault, some endpoints report a missing object with another status than 404.
             Err(error) if matches!(error.status, Some(400 | 500)) && !name.is_empty() => {
                 let names = list(api, address.r#type, mount).await?;

@@ -119,6 +119,8 @@ pub const PKI_NAMES_MAX: usize = 1_000;
 pub const PKI_NAME_BYTES_MAX: usize = 2_048;
 /// Maximum size of a CSR, or of an imported certificate or key.
 pub const PKI_CERTIFICATE_BYTES_MAX: usize = 128 << 10;
+/// Maximum number of principals in an SSH certificate. OpenSSH rejects more.
+pub const SSH_PRINCIPALS_MAX: usize = 256;
 /// Maximum number of public keys of a Kubernetes cluster. Each token is checked against all of
 /// them.
 pub const KUBERNETES_KEYS_MAX: usize = 16;

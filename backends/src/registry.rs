@@ -27,6 +27,7 @@ pub static ALL: &[&Backend] = &[
     &secrets::transit::tools::BACKEND,
     &secrets::totp::BACKEND,
     &secrets::pki::BACKEND,
+    &secrets::ssh::BACKEND,
     &identity::BACKEND,
     &password_policy::BACKEND,
     &plugin_reload::BACKEND,

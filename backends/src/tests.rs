@@ -102,6 +102,7 @@ fn invalid_values(field: &Field) -> Vec<Value> {
             vec![json!({CANARY: CANARY}), json!([[CANARY]])]
         }
         FieldKind::Others => Vec::new(),
+        FieldKind::Map if field.merges_objects => vec![json!(CANARY), json!([CANARY])],
         FieldKind::Objects => vec![json!(CANARY), json!([CANARY]), json!({CANARY: CANARY})],
         _ => vec![json!(CANARY), json!([CANARY]), json!([{CANARY: CANARY}])],
     }
@@ -187,7 +188,7 @@ fn tables_are_well_formed() {
                     "{name} {path}: this verb always needs a token"
                 );
                 assert!(
-                    backend.kind == MountKind::Auth || name == "pki",
+                    backend.kind == MountKind::Auth || ["pki", "ssh"].contains(&name),
                     "{name} {path}: only logins and public certificate data need no token"
                 );
             }

@@ -22,6 +22,33 @@ pub(crate) fn double_dashes<I: IntoIterator<Item = OsString>>(argv: I) -> Vec<Os
         .collect()
 }
 
+/// Inserts `--` before the first operand of a command that passes its operands to another program,
+/// so that [`double_dashes`] leaves that program's flags alone.
+pub(crate) fn separate_trailing(mut argv: Vec<OsString>, root: &clap::Command) -> Vec<OsString> {
+    let command = argv.get(1).and_then(|name| root.find_subcommand(name));
+    let has_trailing = |command: &&clap::Command| {
+        (command.get_arguments()).any(|arg| arg.is_trailing_var_arg_set())
+    };
+    let Some(command) = command.filter(has_trailing) else {
+        return argv;
+    };
+    let mut index = 2;
+    while let Some(word) = argv.get(index).filter(|word| *word != "--") {
+        if !word.as_encoded_bytes().starts_with(b"-") {
+            argv.insert(index, "--".into());
+            break;
+        }
+        let name = word.to_str().map(|word| word.trim_start_matches('-'));
+        let takes_next = command.get_arguments().any(|arg| {
+            arg.get_long() == name
+                && arg.get_action().takes_values()
+                && !arg.is_require_equals_set()
+        });
+        index += 1 + usize::from(takes_next);
+    }
+    argv
+}
+
 fn is_long_with_one_dash(word: &OsStr) -> bool {
     let [b'-', rest @ ..] = word.as_encoded_bytes() else {
         return false;

@@ -87,8 +87,8 @@ writes, and then from ~/.vault-token.";
 /// Runs the command line and returns the exit code.
 pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
     let mut console = Console::new();
-    let argv = args::double_dashes(argv);
     let mut root = definition();
+    let argv = args::double_dashes(args::separate_trailing(argv.into_iter().collect(), &root));
     let parsed = root
         .try_get_matches_from_mut(&argv)
         .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));

@@ -49,6 +49,7 @@ const WRITES: &[(&str, &str)] = &[
     ("pki/roles/NAME", "{}"),
     ("!pki/root/generate/internal", r#"{"common_name":"CA","key_type":"ec"}"#),
     ("secret/config", "{}"),
+    ("ssh/roles/NAME", r#"{"key_type":"ca","allow_user_certificates":true}"#),
     ("transit/config/keys", "{}"),
     ("transit/keys/NAME", "{}"),
     ("!transit/keys/fixed/config", "{}"),
@@ -113,7 +114,7 @@ fn mount_of(path: &str) -> String {
 async fn prepare(server: &mut DevServer) -> TestResult<Value> {
     for (group, kinds) in [
         ("auth", "approle aws cert github jwt kubernetes ldap userpass"),
-        ("mounts", "aws database pki totp transit"),
+        ("mounts", "aws database pki ssh totp transit"),
     ] {
         for kind in kinds.split(' ') {
             let (path, body) = (format!("sys/{group}/{kind}"), json!({ "type": kind }));

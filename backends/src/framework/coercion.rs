@@ -203,7 +203,7 @@ impl Field {
         &self,
         value: &str,
     ) -> Result<BTreeMap<String, Option<String>>, RequestError> {
-        let Some(entries) = json::inner_object(value) else {
+        let Some(entries) = json::inner_object(value).or_else(|| self.merged_objects(value)) else {
             return self.pairs(value);
         };
         let entries = entries.into_iter().map(|(name, value)| {
@@ -220,10 +220,28 @@ impl Field {
         entries.collect()
     }
 
+    /// Returns the entries of a list of objects, if the field accepts that and none is empty.
+    fn merged_objects<'v>(&self, value: &'v str) -> Option<json::Object<'v>> {
+        let items = json::items(value).filter(|_| self.merges_objects)?;
+        let objects = items.into_iter().map(json::inner_object);
+        let objects = objects.map(|object| object.filter(|entries| !entries.is_empty()));
+        Some(
+            objects
+                .collect::<Option<Vec<_>>>()?
+                .into_iter()
+                .flatten()
+                .collect(),
+        )
+    }
+
     /// Parses a map in command-line form: `name=value`, or a list of such pairs.
     fn pairs(&self, value: &str) -> Result<BTreeMap<String, Option<String>>, RequestError> {
         let invalid = || self.invalid("must be a JSON object or a list of name=value pairs");
-        let texts = self.statements(value).map_err(|_| invalid())?;
+        let texts = match self.merges_objects {
+            true => self.verbatim_list(value),
+            false => self.statements(value),
+        };
+        let texts = texts.map_err(|_| invalid())?;
         let pairs = texts.iter().map(|text| {
             let (name, value) = text.split_once('=').ok_or_else(invalid)?;
             Ok((name.to_owned(), Some(value.to_owned())))

@@ -32,6 +32,7 @@ pub struct Field {
     pub(super) blanks: BlankEntries,
     pub(super) empty_values: EmptyValues,
     pub(super) splits_entries: bool,
+    pub(crate) merges_objects: bool,
     pub(super) compared_as: Option<Normalization>,
 }
 
@@ -107,6 +108,7 @@ impl Field {
             members: &[],
             empty_values: EmptyValues::ByType,
             splits_entries: false,
+            merges_objects: false,
             compared_as: None,
             blanks: match kind {
                 FieldKind::Networks => BlankEntries::RejectedIfAll,
@@ -231,6 +233,15 @@ impl Field {
     pub const fn split_entries(self) -> Self {
         Self {
             splits_entries: true,
+            ..self
+        }
+    }
+
+    /// Lets a map be given as a list of objects too, as HCL 1 encodes it. Blank entries are then
+    /// rejected.
+    pub const fn merges_objects(self) -> Self {
+        Self {
+            merges_objects: true,
             ..self
         }
     }

@@ -84,6 +84,8 @@ pub struct Resource {
     /// Converts a read response to the fields of a write. Returns `None` for an object that is not
     /// configuration.
     pub flatten: fn(Value) -> Option<Value>,
+    /// The error with which a read reports that the object does not exist, if it is not a 404.
+    pub absent_error: Option<&'static str>,
     /// The side effect of creating the object.
     pub on_create: Option<&'static str>,
     /// The side effect of updating the object.
@@ -113,6 +115,7 @@ impl Resource {
             policies_field: "token_policies",
             offline: "{}",
             flatten: Some,
+            absent_error: None,
             on_create: None,
             on_update: None,
         }

@@ -105,6 +105,7 @@ fn documented_data_limits_match_the_constants() {
         count(PKI_NAMES_MAX),
         bytes(PKI_NAME_BYTES_MAX),
         bytes(PKI_CERTIFICATE_BYTES_MAX),
+        count(SSH_PRINCIPALS_MAX),
         count(DATABASE_CONNECTIONS_MAX),
         bytes(TEMPLATE_BYTES_MAX),
         bytes(AWS_POLICY_BYTES_MAX),

@@ -6,5 +6,6 @@ pub mod database;
 pub mod kv;
 pub mod pki;
 mod settings;
+pub mod ssh;
 pub mod totp;
 pub mod transit;

@@ -63,6 +63,12 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ),
     ("pki", "root/generate/internal", PKI_ROOT),
     ("pki", "issuer/default", r#"{"issuer_name":"a"}"#),
+    ("ssh", "config/ca", r#"{"key_type":"ed25519"}"#),
+    (
+        "ssh",
+        "roles/a",
+        r#"{"key_type":"ca","allow_user_certificates":true}"#,
+    ),
     ("totp", "keys/a", r#"{"key":"GEZDGNBV"}"#),
 ];
 const JWT_CONFIG: &str = r#"{"jwt_validation_pubkeys":[CERT]}"#;

@@ -29,6 +29,7 @@ mod reconnect;
 mod run;
 mod self_init;
 mod server;
+mod ssh;
 mod status;
 mod token;
 mod token_kind;
@@ -101,6 +102,9 @@ pub(crate) enum Command {
     /// Enable, list, tune, move and disable secrets engines
     #[command(subcommand, arg_required_else_help = true)]
     Secrets(mounts::MountsCommand),
+    /// Sign your SSH key, and connect to a host with the certificate
+    #[command(after_help = ssh::HELP)]
+    Ssh(Box<ssh::SshArgs>),
     /// Print the API help for a mount or path
     PathHelp(path_help::PathHelpArgs),
     /// Grant, look up, renew, revoke, list and watch leases
@@ -189,6 +193,7 @@ fn dispatch(
         Command::Secrets(command) => {
             interruptible(mounts::run(mounts::Kind::Secrets, command, context))
         }
+        Command::Ssh(args) => interruptible(ssh::run(*args, context)),
         Command::PathHelp(args) => interruptible(path_help::run(args, context)),
         Command::Migrate(args) => interruptible(migrate::run(*args, context)),
         Command::Plan(args) => interruptible(apply::plan(*args, context)),

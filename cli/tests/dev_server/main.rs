@@ -7,6 +7,7 @@ mod dry_run;
 mod run;
 mod scripting;
 mod sessions;
+mod ssh;
 
 use std::{
     io::{BufRead, BufReader},

@@ -73,17 +73,16 @@ fn curve(kind: KeyKind) -> Option<&'static EcdsaSigningAlgorithm> {
 impl KeyPair {
     /// Generates a key. The result is the same each time the request is planned.
     pub fn generate(request: &Request<'_>, kind: KeyKind) -> Result<Self, RequestError> {
-        let index = GENERATED_KINDS.iter().position(|known| *known == kind);
-        let index = index.and_then(|index| u8::try_from(index).ok());
-        let input = Zeroizing::new(Vec::from_iter(index));
-        let decoded = match kind.is_slow() {
-            true => Self::decode(request.compute(GENERATE, input)?),
-            false => {
-                let generated = request.remember(kind.name(), || generate(&input));
-                Self::decode(generated.ok_or(MALFORMED)?.as_slice())
-            }
-        };
-        decoded.map_err(|_| MALFORMED)
+        if kind.is_slow() {
+            return Self::generate_in_pool(request, kind);
+        }
+        let generated = request.remember(kind.name(), || generate(&generation_input(kind)));
+        Self::decode(generated.ok_or(MALFORMED)?.as_slice()).map_err(|_| MALFORMED)
+    }
+
+    /// Like [`Self::generate`], but always in the compute pool, so that a rehearsal skips it.
+    pub fn generate_in_pool(request: &Request<'_>, kind: KeyKind) -> Result<Self, RequestError> {
+        Self::decode(request.compute(GENERATE, generation_input(kind))?).map_err(|_| MALFORMED)
     }
 
     /// Parses and validates a key in PKCS #1, SEC 1 or PKCS #8. This is slow for RSA.
@@ -225,6 +224,12 @@ impl KeyPair {
         let signature = asn1::bit_string(&self.sign(request, algorithm, body)?);
         Ok(asn1::sequence(&[body, &algorithm.identifier(), &signature]))
     }
+}
+
+/// Returns the input of [`generate`].
+fn generation_input(kind: KeyKind) -> Zeroizing<Vec<u8>> {
+    let index = GENERATED_KINDS.iter().position(|known| *known == kind);
+    Vec::from_iter(index.and_then(|index| u8::try_from(index).ok())).into()
 }
 
 /// Generates the kind of key that has the given index in [`GENERATED_KINDS`].

@@ -11,7 +11,7 @@ use super::{
     mounts::Mount,
     record::Record,
     report::{Kind, Outcome},
-    transit,
+    ssh, transit,
     withdrawal::Withdrawal,
 };
 
@@ -70,6 +70,10 @@ impl Contents<'_> {
                 self.report("static-roles/", finding).await;
             }
             "pki" => self.copy_pki().await,
+            "ssh" => {
+                self.roles("roles/", ssh::role).await;
+                ssh::report_ca(migration, mount).await;
+            }
             "totp" => {
                 let finding = (
                     "The seed of a TOTP key cannot be read.",

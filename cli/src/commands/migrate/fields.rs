@@ -54,23 +54,22 @@ pub(super) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
         .values_mut()
         .filter_map(Value::as_array_mut)
         .flatten();
-    for item in items {
-        let Some(template) = item.as_str().filter(|item| item.contains("{{")) else {
-            continue;
-        };
-        let rewritten = migration.ids.borrow().rewrite(template);
-        for id in rewritten.missing {
-            let problem =
-                format!("A template refers to {id}, which was not copied, so it never matches.");
-            migration.differs(
-                &record.name,
-                &problem,
-                "Replace the accessor or ID in the role.",
-            );
-        }
-        *item = rewritten.text.into();
-    }
+    items.for_each(|item| rewrite_template(migration, &record.name, item));
     Ok(true)
+}
+
+/// Replaces the source's identifiers in a value of the role `name`, if it is a template.
+pub(super) fn rewrite_template(migration: &Migration, name: &str, value: &mut Value) {
+    let Some(template) = value.as_str().filter(|text| text.contains("{{")) else {
+        return;
+    };
+    let rewritten = migration.ids.borrow().rewrite(template);
+    for id in rewritten.missing {
+        let problem =
+            format!("A template refers to {id}, which was not copied, so it never matches.");
+        migration.differs(name, &problem, "Replace the accessor or ID in the role.");
+    }
+    *value = rewritten.text.into();
 }
 
 /// Adds fields that a server omits when they are empty, so that they are compared and cleared.

@@ -30,6 +30,7 @@ mod record;
 mod rehearsal;
 mod report;
 mod source;
+mod ssh;
 mod state;
 mod target;
 mod transit;

@@ -15,7 +15,7 @@ use super::{
 };
 
 /// The types of mounts whose contents are copied.
-const ENGINES: [&str; 6] = ["aws", "database", "kv", "pki", "totp", "transit"];
+const ENGINES: [&str; 7] = ["aws", "database", "kv", "pki", "ssh", "totp", "transit"];
 const AUTH_METHODS: [&str; 9] = [
     "approle",
     "aws",

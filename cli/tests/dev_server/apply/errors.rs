@@ -114,7 +114,7 @@ fn an_error_names_its_place_and_changes_nothing() {
         ),
         (
             "",
-            "secrets \"a\" { type = \"ssh\" }",
+            "secrets \"a\" { type = \"nomad\" }",
             "4: secrets \"a\": type: no such secrets engine",
         ),
         (
