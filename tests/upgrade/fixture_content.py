@@ -481,6 +481,12 @@ def write_version_5(r: Recorder) -> None:
     lookup = {"alias_name": "BOB.smith", "alias_mount_accessor": accessor}
     r.expect("POST", "identity/lookup/entity", lookup, response={"data": {"id": entity}})
 
+    r.write("sys/mounts/ssh", {"type": "ssh"})
+    r.store("ssh/config/ca", {"key_type": "ed25519"})
+    ssh_role = {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "ann", "default_user": "ann"}
+    r.store("ssh/roles/ops", ssh_role | {"default_extensions": {"permit-pty": ""}, "allowed_user_key_lengths": {"ec": 256}})
+    r.expect("POST", "ssh/issue/ops", {"key_type": "ec"}, response={"data": {"private_key_type": "ec"}})
+
     r.store("transit/cache-config", {"size": 500})
     r.store("pki/roles/ed25519", {"key_type": "ed25519", "key_bits": 2048})
     # This replaces the settings that an earlier check recorded.

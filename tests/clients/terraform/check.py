@@ -59,6 +59,7 @@ NOT_IMPORTED = {
     "vault_kubernetes_auth_backend_config": {"token_reviewer_jwt"},
     "vault_kv_secret_v2": {"data_json", "delete_all_versions", "disable_read"},
     "vault_ldap_auth_backend": {"bindpass", "disable_remount"},
+    "vault_ssh_secret_backend_ca": {"generate_signing_key", "key_type"},
     "vault_token": {"ttl", "explicit_max_ttl"},
 }
 # The resource types that the provider replaces on any change, which the update leaves alone.
@@ -67,6 +68,7 @@ NOT_UPDATABLE = PKI_ACTIONS | {
     "vault_approle_auth_backend_role_secret_id",
     "vault_audit",
     "vault_aws_auth_backend_login",
+    "vault_ssh_secret_backend_ca",
     "vault_token",
 }
 # The lists that destroying must return to their initial content.

@@ -29,6 +29,7 @@ MOUNTED = {
     "ldap": ["config", "groups/", "users/"],
     "oidc": ["config", "role/"],
     "pki": ["roles/", "issuer/default", *(f"config/{name}" for name in "issuers urls cluster crl auto-tidy".split())],
+    "ssh": ["roles/"],
     "token": ["roles/"],
     "transit": ["keys/", "config/keys", "cache-config"],
     "userpass": ["users/"],
@@ -104,6 +105,8 @@ def secret_for(reference: str) -> str:
         key = "ec -pkeyopt ec_paramgen_curve:P-384" if reference.startswith("pki-root/") else "rsa:2048"
         command = f"openssl req -x509 -newkey {key} -nodes -keyout - -subj /CN=CA".split()
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout
+    if reference.endswith("config/ca/private_key"):
+        return subprocess.check_output(["openssl", "genpkey", "-algorithm", "ed25519"], text=True)
     return "root" if reference.endswith("secret_key") else str(others.PASSWORD)
 
 
@@ -126,6 +129,8 @@ def reproduce(binary: str, source: DevServer, directory: Path, variables: dict[s
         for file in files.iterdir():
             text = file.read_text()
             problems += [f"{file.name} has {word}" for word in (others.PASSWORD, "app-role-id") if word in text]
+            # The copy gets another SSH CA, because the private key cannot be read.
+            text = re.sub(r"  public_key += <<EOT\nssh-.*\nEOT\n", "", text)
             file.write_text(replace(text, moved))
             for reference in re.findall(r'\{ file = "(.*)" \}', text):
                 (secrets / reference).parent.mkdir(parents=True, exist_ok=True)

@@ -249,8 +249,8 @@ fn hash(role: &Role, ca: KeyKind) -> Result<Hash, RequestError> {
 }
 
 /// Signs for [`Builder`] with aws-lc-rs.
-struct CaSigner<'a> {
-    request: &'a Request<'a>,
+struct CaSigner<'a, 'r> {
+    request: &'a Request<'r>,
     key: &'a KeyPair,
     public: KeyData,
     hash: Hash,
@@ -258,7 +258,7 @@ struct CaSigner<'a> {
     error: Cell<Option<RequestError>>,
 }
 
-impl CaSigner<'_> {
+impl CaSigner<'_, '_> {
     fn signature(&self, message: &[u8]) -> Result<Signature, RequestError> {
         let kind = self.key.public_key()?.kind;
         let algorithm = Algorithm::for_key(kind, self.hash, false);
@@ -290,7 +290,7 @@ fn to_mpints(der: &[u8]) -> Option<Vec<u8>> {
     Some(encoded)
 }
 
-impl signature::Signer<Signature> for CaSigner<'_> {
+impl signature::Signer<Signature> for CaSigner<'_, '_> {
     fn try_sign(&self, message: &[u8]) -> signature::Result<Signature> {
         self.signature(message).map_err(|error| {
             self.error.set(Some(error));
@@ -299,8 +299,8 @@ impl signature::Signer<Signature> for CaSigner<'_> {
     }
 }
 
-impl From<&CaSigner<'_>> for KeyData {
-    fn from(signer: &CaSigner<'_>) -> Self {
+impl From<&CaSigner<'_, '_>> for KeyData {
+    fn from(signer: &CaSigner<'_, '_>) -> Self {
         signer.public.clone()
     }
 }
