@@ -135,11 +135,15 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         Some(text) if text.trim().contains(['\r', '\n']) => {
             return Err(RequestError::argument(PUBLIC_KEY.name, "must be one line"));
         }
-        Some(text) if keys::parse_public(&PUBLIC_KEY, &text)? == derived => text,
-        Some(_) => {
+        Some(text) if keys::parse_public(&PUBLIC_KEY, &text)? != derived => {
             let problem = "does not belong to private_key";
             return Err(RequestError::argument(PUBLIC_KEY.name, problem));
         }
+        Some(text) if text.split_whitespace().next() != Some(derived.algorithm().as_str()) => {
+            let problem = "must start with the key's type, as in a .pub file";
+            return Err(RequestError::argument(PUBLIC_KEY.name, problem));
+        }
+        Some(text) => text,
     };
     let ca = Ca { key, public_key };
     request.put(NAME, &ca)?;

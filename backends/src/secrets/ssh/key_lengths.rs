@@ -19,7 +19,8 @@ pub(super) fn parse(request: &Request<'_>, field: &Field) -> Parsed<String> {
     let mut lengths = Lengths::new();
     for (name, value) in object {
         let sizes = match value {
-            "null" | "\"\"" => Vec::new(),
+            "null" => Vec::new(),
+            "\"\"" => vec![0],
             value => field.numbers(value)?,
         };
         lengths.insert(name, Some(sizes).filter(|sizes| !sizes.is_empty()));

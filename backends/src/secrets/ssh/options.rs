@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tenure_core::{policy::Identity, request_error::RequestError};
 
-use super::{entries, principals::unfilled, role::Role};
+use super::{entries, role::Role};
 use crate::{
     fields::{Field, FieldKind},
     request::Request,
@@ -93,7 +93,13 @@ pub(super) fn extensions(
         let value = match identity {
             _ if !role.default_extensions_template || !value.contains("{{") => value.clone(),
             Some(identity) => {
-                (identity.fill(value, |_| true)).ok_or_else(|| unfilled("default_extensions"))?
+                let filled = identity.fill(value, |value| !value.contains('*'));
+                filled.ok_or_else(|| {
+                    RequestError::invalid(
+                        "a template value in the role's default_extensions is missing, empty or \
+                         contains *",
+                    )
+                })?
             }
             None => continue,
         };

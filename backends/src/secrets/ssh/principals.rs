@@ -22,7 +22,7 @@ fn invalid(problem: impl std::fmt::Display) -> RequestError {
 }
 
 /// Returns the error for a template that the caller's identity cannot fill.
-pub(super) fn unfilled(setting: &str) -> RequestError {
+fn unfilled(setting: &str) -> RequestError {
     RequestError::invalid(format!(
         "failed to fill in the template in the role's {setting}: the caller has no entity, or a \
          value is missing or empty"
@@ -38,9 +38,10 @@ pub(super) fn choose(
     identity: Option<&Identity>,
 ) -> Result<BTreeSet<String>, RequestError> {
     let list = match requested.is_empty() && cert_type == CertType::User {
-        true if role.default_user_template && role.default_user.contains("{{") => identity
-            .and_then(|identity| identity.fill(&role.default_user, |_| true))
-            .ok_or_else(|| unfilled("default_user"))?,
+        true if role.default_user_template && role.default_user.contains("{{") => {
+            let identity = identity.ok_or_else(|| unfilled("default_user"))?;
+            fill(role, "default_user", &role.default_user, identity)?
+        }
         true => role.default_user.clone(),
         false => requested,
     };
@@ -85,9 +86,10 @@ fn check(
     if list == "*" {
         return Ok(());
     }
-    let list = match is_template {
-        true => fill(role, setting, list, identity)?,
-        false => list.clone(),
+    let list = match identity {
+        _ if !is_template => list.clone(),
+        Some(identity) => fill(role, setting, list, identity)?,
+        None => fixed_entries(list),
     };
     let allowed: BTreeSet<_> = entries(&list).collect();
     let is_allowed = |name: &str| match cert_type {
@@ -107,22 +109,24 @@ fn check(
     }
 }
 
-/// Fills in the templates of a list of allowed names. As in Vault, a caller without an entity keeps
-/// the fixed entries, and one whose entity lacks a value is denied.
+/// Returns the entries that have no template. As in Vault, a caller without an entity keeps these.
+fn fixed_entries(list: &str) -> String {
+    let mut parts = list.split("{{");
+    let start = parts.next().unwrap_or_default();
+    let rest = parts.map(|part| part.split_once("}}").map_or("", |(_, literal)| literal));
+    // Each directive becomes `{{`, so that a comma inside one does not start an entry.
+    let marked = Vec::from_iter([start].into_iter().chain(rest)).join("{{");
+    Vec::from_iter(entries(&marked).filter(|name| !name.contains("{{"))).join(",")
+}
+
+/// Fills in the templates of a list of names. Fails if a value is missing, or could stand for
+/// another name.
 fn fill(
     role: &Role,
     setting: &str,
     list: &str,
-    identity: Option<&Identity>,
+    identity: &Identity,
 ) -> Result<String, RequestError> {
-    let Some(identity) = identity else {
-        let mut fixed = list.split("{{");
-        let start = fixed.next().unwrap_or_default();
-        let rest = fixed.map(|part| part.split_once("}}").map_or("", |(_, literal)| literal));
-        // Each directive becomes `{{`, so that a comma inside one does not start an entry.
-        let marked = Vec::from_iter([start].into_iter().chain(rest)).join("{{");
-        return Ok(Vec::from_iter(entries(&marked).filter(|name| !name.contains("{{"))).join(","));
-    };
     let fill = |accept: &dyn Fn(&str) -> bool| identity.fill(list, accept);
     let rejected = |problem| {
         RequestError::invalid(format!(
@@ -132,6 +136,8 @@ fn fill(
     fill(&|_| true).ok_or_else(|| unfilled(setting))?;
     // OpenSSH treats these as wildcards in a host certificate.
     fill(&|value| !value.contains(['*', '?'])).ok_or_else(|| rejected("contains * or ?"))?;
+    // Entries are trimmed, so the name "root " would otherwise allow root.
+    fill(&|value| value == value.trim()).ok_or_else(|| rejected("starts or ends with a space"))?;
     fill(&|value| role.allow_commas_in_identity_templates || !value.contains(','))
         .ok_or_else(|| rejected("contains a comma, which needs allow_commas_in_identity_templates"))
 }

@@ -28,6 +28,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
             ),
             Unsupported::rejected(&["issuer_ref"], "a mount has one CA key")
                 .with_default("default"),
+            Unsupported::ignored(&["allow_wildcards_in_identity_templates"]).with_default("false"),
             Unsupported::ignored(&["port"]).with_default("22"),
         ],
         ..Endpoint::new(

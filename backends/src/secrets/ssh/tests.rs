@@ -159,7 +159,7 @@ fn template_values_cannot_widen_a_role() {
     }
     engine.log_in("ann");
     assert_eq!(engine.principals("user", json!(null)).unwrap(), "ann");
-    for value in ["*", "ann,root", ""] {
+    for value in ["*", "ann,root", "", "root ", "\u{a0}root"] {
         engine.log_in(value);
         for name in ["root", "*", "guest", ""] {
             assert_eq!(
@@ -179,6 +179,23 @@ fn template_values_cannot_widen_a_role() {
         engine.principals("user", json!(null)).unwrap(),
         "ann,deploy"
     );
+}
+
+#[test]
+fn template_values_cannot_widen_the_default_user() {
+    let mut engine = Engine::new(json!({
+        "allowed_users": "*", "default_user": "{{identity.entity.metadata.names}}",
+        "default_user_template": true,
+    }));
+    for (value, expected) in [
+        ("ann", Some("ann")),
+        ("*", None),
+        ("ann,root", None),
+        ("root ", None),
+    ] {
+        engine.log_in(value);
+        assert_eq!(engine.principals("user", json!(null)).as_deref(), expected);
+    }
 }
 
 #[test]
@@ -224,6 +241,8 @@ fn extensions_are_the_defaults_or_allowed_ones() {
         extensions(&mut engine, json!({})),
         json!({"permit-pty": "", "login@x": "ann"})
     );
+    engine.log_in("*");
+    assert_eq!(extensions(&mut engine, json!({})), Value::Null);
 }
 
 #[test]
@@ -295,6 +314,12 @@ fn a_ca_is_never_replaced_or_imported_with_another_public_key() {
         let result = cluster.write("ssh/config/ca", merged(import.clone(), more));
         assert_eq!(reason(result), "INVALID_ARGUMENT");
     }
+    let ca = cluster.write("ssh/config/ca", import.clone()).unwrap();
+    cluster.delete("ssh/config/ca").unwrap();
+    let (_, without_type) = ca["public_key"].as_str().unwrap().split_once(' ').unwrap();
+    let body = merged(import.clone(), json!({"public_key": without_type}));
+    let error = cluster.write("ssh/config/ca", body).unwrap_err();
+    assert!(error.to_string().contains("must start with the key's type"));
     assert_eq!(engine.sign(json!({})).unwrap_err(), super::NO_CA);
     engine.cluster.write("ssh/config/ca", import).unwrap();
     let issued = Certificate::from_openssh(issued["signed_key"].as_str().unwrap()).unwrap();

@@ -11,7 +11,7 @@ const VALUE: &str = "other";
 const LEASE_ID: &str = "a/2lhnfM1tfFDMEutaKuMBSUBK";
 
 /// The mount path of each backend in the table, with its kind, type and version.
-const MOUNTS: [(&str, MountKind, &str, Option<u32>); 14] = [
+const MOUNTS: [(&str, MountKind, &str, Option<u32>); 15] = [
     ("auth/approle/", MountKind::Auth, "approle", None),
     ("auth/aws/", MountKind::Auth, "aws", None),
     ("auth/github/", MountKind::Auth, "github", None),
@@ -22,6 +22,7 @@ const MOUNTS: [(&str, MountKind, &str, Option<u32>); 14] = [
     ("identity/", MountKind::Secrets, "identity", None),
     ("kv1/", MountKind::Secrets, "kv", Some(1)),
     ("kv2/", MountKind::Secrets, "kv", Some(2)),
+    ("ssh/", MountKind::Secrets, "ssh", None),
     (
         "sys/policies/password/",
         MountKind::Secrets,
