@@ -62,7 +62,7 @@ def certificates(server: DevServer, key: Path) -> list[list[str] | None]:
     found: list[list[str] | None] = []
     for role, fields in REQUESTS:
         try:
-            response = client.secrets.ssh.sign_ssh_key(role, key.with_suffix(".pub").read_text(), **fields)
+            response = client.write_data(f"ssh/sign/{role}", data={"public_key": key.with_suffix(".pub").read_text(), **fields})
         except hvac.exceptions.InvalidRequest:
             found.append(None)
             continue

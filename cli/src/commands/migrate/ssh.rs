@@ -13,6 +13,8 @@ use super::{
 };
 
 const ALLOW_COMMAS: &str = "allow_commas_in_identity_templates";
+/// The errors of Vault and of OpenBao for a mount without a CA key.
+const NO_CA_ERRORS: [&str; 2] = [NO_CA, "no default issuer currently configured"];
 
 pub(super) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
     let (name, fields) = (&record.name, &mut record.fields);
@@ -60,7 +62,7 @@ pub(super) async fn report_ca(migration: &Migration, mount: &Mount) {
     let path = format!("{}config/ca", mount.path);
     let read = async {
         match migration.source.fields(&path).await {
-            Err(error) if error.problem.contains(NO_CA) => Ok(None),
+            Err(error) if NO_CA_ERRORS.iter().any(|text| error.problem.contains(text)) => Ok(None),
             result => result.map(Some),
         }
     };
