@@ -20,7 +20,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from launcher import ROOT_TOKEN, DevServer, dev_server
+from launcher import DevServer, dev_server
 
 Results = Iterator[tuple[str, Any]]
 KEYS = {"ed25519": "ed25519", "p256": "ecdsa", "p521": "ecdsa -b 521", "rsa": "rsa -b 2048", "rsa2047": "rsa -b 2047"}
@@ -36,17 +36,20 @@ class Engine:
     """The ssh engine of one server."""
 
     def __init__(self, server: DevServer, keys: Path) -> None:
-        self.server, self.keys, self.token, self.requests = server, keys, ROOT_TOKEN, 0
+        # Key IDs contain the display name, which differs between the servers' own root tokens.
+        self.root = server.call("POST", "auth/token/create", {"display_name": "ops"})["auth"]["client_token"]
+        self.server, self.keys, self.token, self.requests = server, keys, self.root, 0
         server.call("POST", "sys/mounts/ssh", {"type": "ssh"})
 
     def key(self, name: str) -> str:
         return (self.keys / name).read_text()
 
-    def send(self, method: str, path: str, body: Any = None, token: str = ROOT_TOKEN) -> Any:
+    def send(self, method: str, path: str, body: Any = None) -> Any:
         """Returns "error", the status if there is no data, or the data without its random parts."""
         self.requests += 1
         content = None if body is None else json.dumps(body).encode()
         url = f"{self.server.address}/v1/ssh/{path}"
+        token = self.token if path.startswith("sign/") else self.root
         try:
             with urllib.request.urlopen(urllib.request.Request(url, content, {"X-Vault-Token": token}, method=method)) as reply:
                 text = reply.read().decode()
@@ -67,7 +70,7 @@ class Engine:
         return self.send("POST", "roles/r", ROLE | fields)
 
     def sign(self, **fields: Any) -> Any:
-        return self.send("POST", "sign/r", {"public_key": self.key("ed25519.pub")} | fields, self.token)
+        return self.send("POST", "sign/r", {"public_key": self.key("ed25519.pub")} | fields)
 
     def import_ca(self, name: str) -> Any:
         self.send("DELETE", "config/ca")
@@ -117,7 +120,7 @@ def request_fields(engine: Engine) -> Results:
 
 def principals(engine: Engine) -> Results:
     roles: list[dict[str, Any]] = [{"allowed_users": names} for names in LISTS]
-    roles += [{"allowed_users": "*", "allow_empty_principals": True, "default_user": user} for user in ("", " ", "ann")]
+    roles += [{"allowed_users": "*", "allow_empty_principals": True, "default_user": user} for user in ("", " ", "ann", "ann,bob")]
     for names, flag in itertools.product(LISTS, ("allow_bare_domains", "allow_subdomains")):
         roles.append({"allowed_domains": names, flag: True})
     for role in roles:
@@ -159,8 +162,8 @@ def templates(engine: Engine) -> Results:
         "domains": {"allowed_domains": template, "allowed_domains_template": True, "allow_bare_domains": True},
         "extensions": {**ANN, "default_extensions": {"a": template, "b": ""}, "default_extensions_template": True},
     }
-    for value in ("no entity", "missing", "ann", "Ann", "", " ", "*", "ann,root", template):
-        engine.token = ROOT_TOKEN if value == "no entity" else auth["client_token"]
+    for value in ("no entity", "missing", "ann", "Ann", "", " ", "*", "a?n", "root ", "ann,root", template):
+        engine.token = engine.root if value == "no entity" else auth["client_token"]
         server.call("POST", f"identity/entity/id/{auth['entity_id']}", {"metadata": {"w" if value == "missing" else "v": value}})
         for label, role in roles.items():
             engine.role(**role, key_id_format="{{role_name}} {{token_display_name}} {{x}}")
