@@ -104,6 +104,19 @@ func Userpass(username, password string) MountedAuth {
 	}}
 }
 
+// LDAP logs in with a username and password in an LDAP directory. A session never resends a rejected
+// password, because that would lock the directory account.
+func LDAP(username, password string) MountedAuth {
+	// Both auth methods have the same login endpoint.
+	userpass := Userpass(username, password)
+	return MountedAuth{login: func(ctx context.Context, c *Client, mount string) (loginResponse, error) {
+		if mount == "" {
+			mount = "ldap"
+		}
+		return userpass.login(ctx, c, mount)
+	}}
+}
+
 // Kubernetes logs in with the pod's service account token, which is read at each login.
 func Kubernetes(role string) MountedAuth { return KubernetesFile(role, serviceAccountToken) }
 

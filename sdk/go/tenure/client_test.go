@@ -224,6 +224,17 @@ func TestLoginsSendTheirCredentials(t *testing.T) {
 	expectMessage(t, errorOf(client.Login(ctx, AWS(AWSLogin{Region: "x.test/"}))), "not a valid AWS region")
 }
 
+func TestAnLDAPLoginHasItsOwnDefaultMount(t *testing.T) {
+	f := newFake(t)
+	client := newClient(t, f.address, WithToken("unused"))
+	f.on("AuthService/LoginUserpass", loginAs("token", time.Hour))
+	for i, c := range []struct{ mount, want string }{{"", "ldap"}, {"staff", "staff"}} {
+		must(client.Login(ctx, LDAP("ann", "pw").WithMount(c.mount)))
+		want := &tenurev1.LoginUserpassRequest{Mount: c.want, Username: "ann", Password: "pw"}
+		expect(t, proto.Equal(f.received("AuthService/LoginUserpass")[i].request, want), true)
+	}
+}
+
 // The signatures are botocore's.
 func TestTheAWSSignature(t *testing.T) {
 	keys, now := AWSCredential{AccessKey: "AKIDEXAMPLE", SecretKey: NewSecret("secret")}, time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)

@@ -39,7 +39,7 @@ func (g *lockoutGuard) check(request proto.Message, send func() error) error {
 	return err
 }
 
-// canLockOut reports whether a request is an AppRole or userpass login.
+// canLockOut reports whether a request is an AppRole, userpass or LDAP login.
 func canLockOut(request proto.Message) bool {
 	var data []byte
 	switch request := request.(type) {

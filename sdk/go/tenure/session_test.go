@@ -91,6 +91,20 @@ func TestACustomMethodDoesNotResendARejectedPassword(t *testing.T) {
 	expect(t, len(f.received("SecretsService/Write")), 3)
 }
 
+func TestARejectedLDAPPasswordIsSentOnce(t *testing.T) {
+	t.Parallel()
+	f := newFake(t).on("AuthService/LoginUserpass", loginAs("token", time.Hour), script{wrongLogin})
+	f.on("KvService/GetSecret", script{invalidToken})
+	var attempts atomic.Int32
+	session := must(newClient(t, f.address).NewSession(ctx, AuthFunc(func(ctx context.Context, c *Client) (*TokenInfo, error) {
+		attempts.Add(1)
+		return c.Login(ctx, LDAP("ann", "old"))
+	})))
+	_, _ = session.Client().KV("").Get(ctx, "a")
+	eventually(t, "the login is repeated", func() bool { return attempts.Load() > 4 })
+	expect(t, len(f.received("AuthService/LoginUserpass")), 2)
+}
+
 func TestUnusableTokensAreRejected(t *testing.T) {
 	limited := &tenurev1.Auth{ClientToken: "canary", NumUses: proto.Uint32(3)}
 	f := newFake(t).on("AuthService/LoginAppRole",

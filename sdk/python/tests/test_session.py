@@ -131,6 +131,16 @@ class SessionTest(ScriptedTest):
         sent = map(auth_pb2.LoginAppRoleRequest.FromString, server.requests["LoginAppRole"])
         self.assertEqual([request.secret_id for request in sent], ["spent", "spent", "fresh"])
 
+    def test_a_rejected_ldap_password_is_sent_once(self) -> None:
+        server = ScriptedServer(self, LoginUserpass=[[login("a")], [WRONG]], GetSecret=[[INVALID]])
+        method = mock.Mock(wraps=tenure.Ldap("ann", "old"))
+        with self.client(server.address).session(method) as session:
+            self.assertRaises(tenure.InvalidArgumentError, session.client.kv.get, "x")
+            eventually(lambda: method.login.call_count > 6)
+        sent = map(auth_pb2.LoginUserpassRequest.FromString, server.requests["LoginUserpass"])
+        expected = auth_pb2.LoginUserpassRequest(mount="ldap", username="ann", password="old")
+        self.assertEqual(list(sent), [expected, expected])
+
     def test_a_rejected_login_is_also_an_invalid_token(self) -> None:
         causes: dict[type[tenure.TenureError], Failure] = {
             tenure.InvalidArgumentError: WRONG,

@@ -116,6 +116,22 @@ class Userpass:
 
 
 @dataclass(frozen=True)
+class Ldap:
+    """Logs in with a username and password in an LDAP directory.
+
+    A session never resends a rejected password, because that would lock the directory account.
+    """
+
+    username: str
+    password: str | Secret = field(repr=False)
+    mount: str = "ldap"
+
+    def login(self, client: Client) -> TokenInfo:
+        # Both auth methods have the same login endpoint.
+        return Userpass(self.username, self.password, self.mount or "ldap").login(client)
+
+
+@dataclass(frozen=True)
 class Kubernetes:
     """Logs in with a service account token, whose file is read at every login."""
 

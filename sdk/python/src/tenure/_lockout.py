@@ -34,7 +34,7 @@ class LockoutGuard:
 
 
 def _can_lock_out(request: Message) -> bool:
-    """Returns whether a login uses AppRole or userpass."""
+    """Returns whether a login uses AppRole, userpass or LDAP."""
     if isinstance(request, auth_pb2.LoginRequest | secrets_pb2.WriteRequest):
         return b'"role_id"' in request.data or b'"password"' in request.data
     return isinstance(request, auth_pb2.LoginAppRoleRequest | auth_pb2.LoginUserpassRequest)
