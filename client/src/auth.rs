@@ -58,6 +58,22 @@ impl Client {
             .await
     }
 
+    /// Logs in with a username and password in an LDAP directory. An empty `mount` selects `ldap`.
+    pub async fn login_ldap(
+        &self,
+        mount: &str,
+        username: &str,
+        password: &Secret,
+    ) -> Result<Login, Error> {
+        // Both auth methods have the same login endpoint.
+        let request = v1::LoginUserpassRequest {
+            mount: if mount.is_empty() { "ldap" } else { mount }.to_owned(),
+            username: username.to_owned(),
+            password: password.expose().to_owned(),
+        };
+        self.login_userpass(request).await
+    }
+
     /// Logs in with a GitHub personal access token.
     pub async fn login_github(&self, request: v1::LoginGithubRequest) -> Result<Login, Error> {
         self.log_in(request, |response| (response.auth, response.warnings))

@@ -12,7 +12,7 @@ use crate::error::Error;
 /// The fields of the logins that have a lockout, as they appear in JSON.
 const LOCKOUT_FIELDS: [&str; 2] = ["\"role_id\"", "\"password\""];
 
-/// Returns whether the JSON body of a generic login is for AppRole or userpass.
+/// Returns whether the JSON body of a generic login is for AppRole, userpass or LDAP.
 pub(crate) fn has_lockout(data: &[u8]) -> bool {
     let data = str::from_utf8(data).unwrap_or_default();
     LOCKOUT_FIELDS.iter().any(|field| data.contains(field))

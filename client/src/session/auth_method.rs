@@ -40,6 +40,10 @@ enum Credentials {
         username: String,
         password: Secret,
     },
+    Ldap {
+        username: String,
+        password: Secret,
+    },
     Kubernetes {
         role: String,
         token_file: PathBuf,
@@ -84,6 +88,13 @@ impl AuthMethod {
     pub fn userpass(username: impl Into<String>, password: Secret) -> Self {
         let username = username.into();
         Self::new(Credentials::Userpass { username, password })
+    }
+
+    /// Logs in with a username and password in an LDAP directory. A rejected password is never sent
+    /// again, because that would lock the directory account.
+    pub fn ldap(username: impl Into<String>, password: Secret) -> Self {
+        let username = username.into();
+        Self::new(Credentials::Ldap { username, password })
     }
 
     /// Logs in with the pod's Kubernetes service account token.
@@ -199,6 +210,9 @@ impl AuthMethod {
                     password: password.expose().to_owned(),
                 };
                 client.login_userpass(request).await
+            }
+            Credentials::Ldap { username, password } => {
+                client.login_ldap(&mount, username, password).await
             }
             Credentials::Kubernetes { role, token_file } => {
                 let jwt = read_file("the service account token", token_file).await?;

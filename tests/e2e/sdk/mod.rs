@@ -1,5 +1,6 @@
 //! The Rust and Python SDKs against real servers: typed calls, sessions and handles.
 
+mod ldap;
 mod python;
 mod run;
 mod rust;
