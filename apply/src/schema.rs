@@ -117,7 +117,8 @@ impl Type {
             Some("") => path,
             Some(parent) => path.strip_prefix(parent)?.strip_prefix('/')?,
         };
-        (!name.contains('/')).then(|| Address::new(self, mount, name))
+        let allows_slashes = self.resource.path.ends_with("...}");
+        (allows_slashes || !name.contains('/')).then(|| Address::new(self, mount, name))
     }
 }
 
