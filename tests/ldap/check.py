@@ -2,9 +2,11 @@
 
 import os
 import re
+import socketserver
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -76,6 +78,23 @@ def failover_never_repeats_a_bind(server: DevServer, ldap: Directory) -> None:
             check(time.monotonic() - started < 25, "the hung server was tried first again")
             mount.write("config", {"url": closed})
             expect(mount.status("ann"), 503)
+
+
+def the_cli_does_not_repeat_an_interrupted_bind(server: DevServer, ldap: Directory) -> None:
+    requests: list[bytes] = []
+
+    class Disconnect(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            requests.append(self.request.recv(4096))
+
+    with socketserver.TCPServer(("127.0.0.1", 0), Disconnect) as broken:
+        threading.Thread(target=broken.serve_forever, daemon=True).start()
+        Mount(server, ldap.config(**DIRECT, url=f"ldap://127.0.0.1:{broken.server_address[1]}"), path="broken")
+        login = [BINARY, "login", "-method=ldap", "-path=broken", "username=ann", "password=mistyped"]
+        done = subprocess.run(login, env=environment(server, ldap.home), capture_output=True, text=True)
+        broken.shutdown()
+    expect([b"mistyped" in request for request in requests], [True])
+    check("did not respond to the password check" in done.stderr, done.stderr)
 
 
 def lockout_protects_the_directory_account(server: DevServer, ldap: Directory) -> None:
@@ -184,6 +203,7 @@ def main() -> None:
         groups_are_complete_or_the_login_fails,
         servers_are_verified,
         failover_never_repeats_a_bind,
+        the_cli_does_not_repeat_an_interrupted_bind,
         lockout_protects_the_directory_account,
         renewal_follows_the_directory,
         the_guide_works,
@@ -191,7 +211,7 @@ def main() -> None:
     ]
     with tempfile.TemporaryDirectory() as temporary:
         home = Path(temporary)
-        with directory(home / "ldap") as ldap, dev_server(BINARY, home, "-log-level=debug") as server:
+        with directory(home / "ldap") as ldap, dev_server(BINARY, home, TENURE_LOG_LEVEL="debug") as server:
             for test in tests:
                 test(server, ldap)
         log = (home / "server.log").read_text()

@@ -126,6 +126,9 @@ fn call_directory<'a>(
     match request.call_external(ExternalCall::Ldap(Box::new(call)))? {
         ExternalResult::Ldap(LdapOutcome::Failed) => Err(external_rejection(SEE_LOG)),
         ExternalResult::Ldap(LdapOutcome::Unreachable) => Err(external_unreachable(SEE_LOG)),
+        // Clients retry an outage at once, which would repeat the bind.
+        ExternalResult::Ldap(LdapOutcome::BindInterrupted) => Err(external_rejection("")
+            .with_message("the directory did not respond to the password check; log in again")),
         ExternalResult::Ldap(outcome) => Ok(outcome),
         _ => Err(UNREACHABLE),
     }

@@ -139,6 +139,13 @@ fn an_outage_is_not_a_failed_login() {
 }
 
 #[test]
+fn an_interrupted_bind_is_not_an_error_that_clients_retry() {
+    let (mut cluster, _) = setup(json!({}));
+    cluster.ldap = Box::new(|_| LdapOutcome::BindInterrupted);
+    assert_eq!(reason(log_in(&mut cluster, "ann", "pw")), "SYSTEM_REFUSED");
+}
+
+#[test]
 fn renewal_notices_account_changes_without_the_password() {
     let (mut cluster, directory) = setup(service_account());
     let token = log_in(&mut cluster, "ann", "pw").unwrap().id;
@@ -227,9 +234,9 @@ fn mounting_needs_cluster_version_5() {
     let mut cluster = TestCluster::new(1);
     cluster.store.set_cluster_version(ClusterVersion::V4);
     let checked = cluster.commit(|context, _| {
-        let response = check_cluster_version(context.view, MountKind::Auth, "ldap")?;
+        check_cluster_version(context.view, MountKind::Auth, "ldap")?;
         let txn = Default::default();
-        Ok::<_, RequestError>(Plan { txn, response })
+        Ok::<_, RequestError>(Plan { txn, response: () })
     });
     assert!(checked.unwrap_err().message.contains("cluster version 5"));
 }

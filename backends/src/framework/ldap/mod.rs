@@ -117,6 +117,8 @@ pub enum LdapOutcome {
     },
     /// The configuration does not fit the directory. The server log has the cause.
     Failed,
+    /// The user's bind got no response. The directory may have counted it as a failed login.
+    BindInterrupted,
     /// No replica responded. The server log has the cause.
     Unreachable,
 }

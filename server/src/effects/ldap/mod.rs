@@ -46,6 +46,7 @@ impl LdapDriver {
             let mut attempt = Attempt {
                 call,
                 has_sent_password: false,
+                is_bind_pending: false,
             };
             // `ldap3` panics on some malformed responses.
             let run = AssertUnwindSafe(attempt.run(url, urls.len() - index, deadline));
@@ -60,7 +61,9 @@ impl LdapDriver {
             }
             let mut outages = self.recent_outages();
             outages.insert(url.to_string(), Instant::now());
-            if attempt.has_sent_password {
+            if attempt.is_bind_pending {
+                return LdapOutcome::BindInterrupted;
+            } else if attempt.has_sent_password {
                 break;
             }
         }
@@ -78,6 +81,8 @@ impl LdapDriver {
 struct Attempt<'a> {
     call: &'a LdapCall,
     has_sent_password: bool,
+    /// Whether the user's bind has been sent, and has no response yet.
+    is_bind_pending: bool,
 }
 
 impl Attempt<'_> {
@@ -148,8 +153,9 @@ impl Attempt<'_> {
         if name.is_empty() || password.is_empty() {
             return Ok(false);
         }
-        self.has_sent_password = true;
+        (self.has_sent_password, self.is_bind_pending) = (true, true);
         let result = connection.bind(name, password).await?;
+        self.is_bind_pending = false;
         if USER_REJECTED.contains(&result.rc) {
             let (code, message) = (result.rc, result.text);
             tracing::debug!(
