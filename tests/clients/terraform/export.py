@@ -8,6 +8,7 @@ import json
 import os
 import re
 import subprocess
+import urllib.parse
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -60,7 +61,7 @@ def read_all(server: DevServer) -> Iterator[tuple[str, Any]]:
         for path, mount in server.call("GET", table)["data"].items():
             paths += [prefix + path + name for name in MOUNTED.get(mount["type"], [])]
     for path in paths:
-        status, body = server.request("GET", path + "?list=true" * path.endswith("/"))
+        status, body = server.request("GET", urllib.parse.quote(path) + "?list=true" * path.endswith("/"))
         if status == 200 and path.endswith("/"):
             # Logins created the entities with generated names.
             paths += [path + quote(name) for name in body["data"]["keys"] if not name.startswith("entity_")]
