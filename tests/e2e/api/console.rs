@@ -9,7 +9,6 @@ use tenure_client::proto;
 use tenure_proto::Rpc;
 use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 
-use crate::support::http_client::Http;
 use crate::{TestResult, run, start};
 
 const GRPC_WEB: &str = "content-type: application/grpc-web+proto";
@@ -221,9 +220,10 @@ fn grpc_web_calls_are_audited_and_rate_limited() {
         let device = r#"audit "file" "file" { options { file_path = "{dir}/audit.log" } }"#;
         let cluster = start(scenario, options(&format!("ui = true\n{device}\n"))?).await?;
         let log = cluster.node(0)?.dir.join("audit.log");
-        let mut api = Http::connect(&cluster, 0, cluster.root().expose()).await?;
-        let quota = json!({ "path": "auth/token/", "rate": 1, "interval": "1h" });
-        api.request("PUT", "sys/quotas/rate-limit/q", &quota.to_string()).await?.must_be(204)?;
+        let token = format!("x-vault-token: {}", cluster.root().expose());
+        let quota = json!({ "path": "auth/token/", "rate": 1, "interval": "1h" }).to_string();
+        let write = curl(&cluster, "/v1/sys/quotas/rate-limit/q", &["-H", &token, "-d", &quota])?;
+        assert_eq!(write.status(), "204", "{write:?}");
 
         call(&cluster, &write_policy("audited"), &["-H", GRPC_WEB])?;
         let records = std::fs::read_to_string(&log)?;
