@@ -22,8 +22,25 @@ from launcher import DevServer
 from main import data, same, stage
 from mock import ACCOUNT, ADMIN, CLIENT, Fields, Mock, add_group, browser_login, client_config, object_id, outcome
 
-# Patterns of the cases that differ. docs/reference/compatibility.md gives the reasons.
-DIFFERENCES: list[str] = []
+# Patterns of the cases that differ, each followed by Tenure's result. docs/reference/compatibility.md gives the reasons.
+DIFFERENCES = [
+    # From Vault.
+    r'gsuite (gsuite_admin_impersonate|impersonate_principal|user_custom_schemas|domain)=(" "|[-.\d]+): rejected',
+    r"(provider secureauth|unknown \w+|key with (private_key=a|client_email=)): rejected",
+    r"""\w+: (ann with \{"groups_claim": "/groups"\}|19,000 groups|Graph responds \[(429|503), .*): \['p1', 'p249'\]""",
+    r"""\w+: claims \{("_claim_sources": null|.*"hasgroups": true)\}: \['p1', 'p249'\]""",
+    r'\w+: Graph responds \[200, \{("value": \[""\])?\}\]: denied',
+    r'jwt: (claims \{"oid": null\}|bob with the access token "a\\nb"): denied',
+    # From OpenBao.
+    r'(callback_mode="direct"|poll_interval=(true|false|-1|301)): rejected',
+    r"""callback_mode=(null|""): \['client', None\]""",
+    r"(update without callback_mode|no redirect URIs): \['device'\]",
+    r"""start with \{"verification_uri_complete".*'WDJB-MJHT', '\d'\]""",
+    r'start with \{"device_code": ""\}.*: \[None, None, None\]',
+    r"login with .*(aud|iss|exp|max_age|token_bound_cidrs).*: \['denied', 'authorization failed: invalid_grant'\]",
+    # Both deny these logins. Tenure stores nothing about that, so the provider rejects the second poll.
+    r"""login with .*"(Bob|ann|BOB@acme.test|)".*: \['denied', 'authorization failed: invalid_grant'\]""",
+]
 VALUES: list[Any] = [None, "", " ", "true", True, False, 0, 3, -1, 1.5, "3", "Acme.Test", ["a"], {}]
 GSUITE_SETTINGS = (
     "provider gsuite_service_account gsuite_admin_impersonate impersonate_principal fetch_groups fetch_user_info "
@@ -200,7 +217,7 @@ def compare(
     cases: Callable[[DevServer, Mock, bool], Results],
     check_migration: Callable[[Migrate, DevServer, DevServer, Mock], None],
 ) -> list[str]:
-    """Returns the cases that differ."""
+    """Returns the cases that differ, each with Tenure's result."""
     with tempfile.TemporaryDirectory() as directory, mocks.running() as mock:
         home, name = Path(directory), Path(other).name
         with mocks.server(other, home / "source", mock) as source:
@@ -213,13 +230,13 @@ def compare(
             with mocks.server(tenure, home / "target", mock) as target, stage(f"migration from {name}"):
                 token = source.call("POST", "auth/token/create", {})["auth"]["client_token"]
                 check_migration(Migrate(tenure, home, source, token, target), source, target, mock)
-    return different
+    return [f"{case}: {ours[case]}" for case in different]
 
 
 def main(tenure: str, vault: str, bao: str) -> None:
     different = compare(tenure, vault, provider_cases, migrate_vault) + compare(tenure, bao, device_cases, migrate_openbao)
-    same([case for case in different if not any(re.search(known, case) for known in DIFFERENCES)], [], "unexplained")
-    same([known for known in DIFFERENCES if not any(re.search(known, case) for case in different)], [], "outdated")
+    same([case for case in different if not any(re.fullmatch(known, case) for known in DIFFERENCES)], [], "unexplained")
+    same([known for known in DIFFERENCES if not any(re.fullmatch(known, case) for case in different)], [], "outdated")
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import others
 import services
@@ -65,7 +66,7 @@ def read_all(server: DevServer) -> Iterator[tuple[str, Any]]:
         status, body = server.request("GET", path + "?list=true" * path.endswith("/"))
         if status == 200 and path.endswith("/"):
             # Logins created the entities with generated names.
-            paths += [path + name for name in body["data"]["keys"] if not name.startswith("entity_")]
+            paths += [path + quote(name) for name in body["data"]["keys"] if not name.startswith("entity_")]
         elif status == 200:
             yield path, body["data"]
 
