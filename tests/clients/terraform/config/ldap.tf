@@ -1,7 +1,7 @@
 # Writing these settings does not contact the directory.
 resource "vault_ldap_auth_backend" "staff" {
   path        = "ldap"
-  description = local.text
+  description = "Staff" # The provider cannot update it, in Vault either.
   url         = "ldaps://one.invalid,ldap://two.invalid"
   starttls    = true
   certificate = var.ca_certificate
