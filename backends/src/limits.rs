@@ -183,6 +183,8 @@ pub const JWT_FETCHED_GROUPS_MAX: usize = 20_000;
 pub const JWT_DIRECTORY_QUERIES_MAX: usize = 2_000;
 /// Maximum number of those queries that must wait for each other: pages and levels of nesting.
 pub const JWT_DIRECTORY_ROUNDS_MAX: usize = 128;
+/// Maximum total size of the responses to those queries, which stay in memory during the login.
+pub const JWT_DIRECTORY_BYTES_MAX: usize = 8 << 20;
 /// Number of reported groups from which resolving their aliases counts as a slow plan.
 pub const JWT_SLOW_GROUPS_MIN: usize = 1_000;
 /// Maximum number of named keys that sign identity tokens. One unauthenticated request reads all.

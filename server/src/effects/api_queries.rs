@@ -14,7 +14,7 @@ use tenure_outbound::{
 use tokio::time::{Instant, sleep_until};
 
 use super::https::request_timeout;
-use crate::limits::{API_QUERIES_CONCURRENT_MAX, API_QUERY_RETRIES};
+use crate::limits::{API_QUERIES_BYTES_MAX, API_QUERIES_CONCURRENT_MAX, API_QUERY_RETRIES};
 
 /// The reasons with which Google's APIs throttle a request under the status 403.
 const RATE_LIMIT_REASONS: [&str; 3] = [
@@ -31,6 +31,16 @@ pub async fn send(
 ) -> Result<Vec<HttpResponse>, HttpError> {
     let sends = Vec::from_iter(queries.iter().map(|query| send_one(query, deadline)));
     let responses = stream::iter(sends).buffered(API_QUERIES_CONCURRENT_MAX);
+    let mut bytes = 0;
+    let responses = responses.map(move |result: HttpResult| {
+        bytes += result.as_ref().map_or(0, |response| response.body.len());
+        match bytes > API_QUERIES_BYTES_MAX {
+            true => Err(HttpError::unusable(format!(
+                "the responses exceed {API_QUERIES_BYTES_MAX} bytes in total"
+            ))),
+            false => result,
+        }
+    });
     let result: Result<Vec<_>, _> = responses.try_collect().await;
     if let Err(HttpError { problem, .. }) = &result {
         tracing::warn!(problem, "query to an identity provider's API failed");
@@ -92,17 +102,24 @@ mod tests {
     const RATE_LIMITED: &str = r#"{"error":{"errors":[{"reason":"userRateLimitExceeded"}]}}"#;
     const FORBIDDEN: &str = r#"{"error":{"errors":[{"reason":"forbidden"}]}}"#;
 
-    /// Sends one query to a server that has these responses, each a status line with headers and a
-    /// body. Returns the final status, and the time of each request.
     async fn query(responses: &'static [(&str, &str)]) -> (Result<u16, HttpError>, Vec<Instant>) {
+        query_many(1, responses).await
+    }
+
+    /// Sends `count` queries to a server that has these responses, each a status line with headers
+    /// and a body. Returns the first query's final status, and the time of each request.
+    async fn query_many(
+        count: usize,
+        responses: &'static [(&str, &str)],
+    ) -> (Result<u16, HttpError>, Vec<Instant>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let query = HttpsRequest {
+        let queries = Vec::from_iter((0..count).map(|_| HttpsRequest {
             method: "GET",
             url: format!("http://{}", listener.local_addr().unwrap()),
             headers: Vec::new(),
             body: Vec::new().into(),
             ca_certs: String::new(),
-        };
+        }));
         let times: Arc<Mutex<Vec<Instant>>> = Arc::default();
         let recorded = Arc::clone(&times);
         tokio::spawn(async move {
@@ -114,7 +131,7 @@ mod tests {
                 stream.write_all(response.as_bytes()).await.unwrap();
             }
         });
-        let result = send(&[query], Instant::now() + Duration::from_secs(60)).await;
+        let result = send(&queries, Instant::now() + Duration::from_secs(60)).await;
         let times = times.lock().unwrap().clone();
         (result.map(|responses| responses[0].status), times)
     }
@@ -126,6 +143,15 @@ mod tests {
         assert!(times[1] - times[0] >= Duration::from_secs(1));
         let (status, times) = query(&[("403 No", RATE_LIMITED), ("503 Down", ""), OK]).await;
         assert_eq!((status, times.len()), (Ok(200), 3));
+    }
+
+    #[tokio::test]
+    async fn responses_are_limited_in_total() {
+        let body: &str = " ".repeat(API_QUERIES_BYTES_MAX / 16).leak();
+        let responses: &[_] = vec![("200 OK", body); 17].leak();
+        assert_eq!(query_many(16, responses).await.0, Ok(200));
+        let error = query_many(17, responses).await.0.unwrap_err();
+        assert!(error.problem.contains("in total"), "{}", error.problem);
     }
 
     #[tokio::test]

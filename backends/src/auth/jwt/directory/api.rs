@@ -8,12 +8,12 @@ use super::super::form::header;
 use crate::{
     errors::{external_rejection, external_unreachable},
     external_call::{ExternalCall, ExternalResult, HttpsRequest},
-    limits::{JWT_DIRECTORY_QUERIES_MAX, JWT_DIRECTORY_ROUNDS_MAX},
+    limits::{JWT_DIRECTORY_BYTES_MAX, JWT_DIRECTORY_QUERIES_MAX, JWT_DIRECTORY_ROUNDS_MAX},
     request::Request,
 };
 
-/// The number of queries from which parsing their responses again counts as a slow plan.
-const SLOW_QUERIES_MIN: usize = 8;
+/// The total size from which parsing the responses counts as a slow plan.
+const SLOW_BYTES_MIN: usize = 64 << 10;
 
 /// Creates a query with a bearer token. With a body, it is a POST request.
 pub(super) fn query(url: String, token: &str, body: Option<&Value>) -> HttpsRequest {
@@ -59,6 +59,7 @@ pub(super) struct Api<'r, 'a> {
     advice: &'static str,
     queries: usize,
     rounds: usize,
+    bytes: usize,
 }
 
 impl<'r, 'a> Api<'r, 'a> {
@@ -69,6 +70,7 @@ impl<'r, 'a> Api<'r, 'a> {
             advice,
             queries: 0,
             rounds: 0,
+            bytes: 0,
         }
     }
 
@@ -95,9 +97,6 @@ impl<'r, 'a> Api<'r, 'a> {
                  {JWT_DIRECTORY_ROUNDS_MAX} pages and levels, to list the user's groups"
             )));
         }
-        if self.queries >= SLOW_QUERIES_MIN {
-            self.request.begin_slow_plan()?;
-        }
         for query in &mut queries {
             query.headers.push(header("user-agent", "tenure"));
         }
@@ -105,10 +104,19 @@ impl<'r, 'a> Api<'r, 'a> {
         let ExternalResult::ApiQueries(Ok(responses)) = self.request.call_external(call)? else {
             // The cause can name internal hosts, and a login has no authorized caller.
             return Err(external_unreachable(&format!(
-                "{} is throttling requests, failed or did not respond; see the server log",
+                "{} is throttling requests, failed or sent no usable response; see the server log",
                 self.name
             )));
         };
+        self.bytes += responses.iter().map(|one| one.body.len()).sum::<usize>();
+        if self.bytes > JWT_DIRECTORY_BYTES_MAX {
+            return Err(self.error(&format!(
+                "sent more than {JWT_DIRECTORY_BYTES_MAX} bytes for one login"
+            )));
+        }
+        if self.bytes >= SLOW_BYTES_MIN {
+            self.request.begin_slow_plan()?;
+        }
         let responses = responses.iter().map(|response| Response {
             status: response.status,
             body: serde_json::from_slice(&response.body).unwrap_or_default(),

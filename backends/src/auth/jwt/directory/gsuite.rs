@@ -17,7 +17,8 @@ use super::{
 use crate::{external_call::HttpsRequest, request::Request};
 
 const ADVICE: &str = "check that user_claim is the user's sub or email, that the Admin SDK API is \
-                      enabled, and that gsuite_admin_impersonate can read users and groups";
+                      enabled, that gsuite_admin_impersonate can read users and groups, and that \
+                      domain is set if the Workspace has several";
 
 impl Gsuite {
     /// Adds the user's custom schemas to the claims, and returns the groups if they are fetched.

@@ -109,7 +109,9 @@ fn failed_or_incomplete_lookup_denies_the_login_for_good() {
     let page = |link: &str| (200, json!({"value": ["a"], "@odata.nextLink": link}));
     let denied = json!({"error": {"code": "Authorization_RequestDenied", "message": "access"}});
     let rounds = JWT_DIRECTORY_ROUNDS_MAX.to_string();
+    let padded = json!({"value": [], "@odata.nextLink": GRAPH, "padding": " ".repeat(1_000_000)});
     for (response, expected) in [
+        ((200, padded), "bytes for one login"),
         ((403, denied), "403 Authorization_RequestDenied; check"),
         ((401, json!({"error": "a\nb"})), "401 without an error code"),
         ((302, json!({"value": []})), "responded 302"),
