@@ -85,12 +85,10 @@ async fn a_cluster_replicates_sends_a_snapshot_and_transfers_leadership() {
 
     // A new member receives the purged entries as a snapshot.
     raft.trigger().snapshot().await.unwrap();
-    wait_until("the snapshot is built", || async {
-        raft.get_snapshot().await.unwrap().is_some()
-    })
-    .await;
-    let covered = raft.get_snapshot().await.unwrap().unwrap();
-    let covered = covered.meta.last_log_id.unwrap().index();
+    // Raft ignores a purge until its metrics report the snapshot, which is after the store has it.
+    let snapshot = || raft.data_metrics().borrow_watched().snapshot;
+    wait_until("the snapshot is built", || async { snapshot().is_some() }).await;
+    let covered = snapshot().unwrap().index();
     raft.trigger().purge_log(covered).await.unwrap();
     wait_until("the log is purged", || async {
         raft.data_metrics()
