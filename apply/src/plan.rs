@@ -22,6 +22,7 @@ use crate::{
     schema::{self, Kind, Mounts},
     secrets::{self, SecretSources},
     snapshot::{Snapshot, Stored},
+    system,
     value::text,
     warnings,
 };
@@ -243,7 +244,11 @@ impl Plan {
             let fields = object.address.r#type.fields.iter();
             let fields = fields.filter(|field| object.values.contains_key(field.name));
             let mut required = (fields.map(|field| (field.name, field.min_cluster_version)))
-                .chain(backend.map(|backend| ("type", backend.min_cluster_version)));
+                .chain(backend.map(|backend| ("type", backend.min_cluster_version)))
+                .chain(system::gated_policy_feature(
+                    &object.address,
+                    &object.values,
+                ));
             if let Some((field, needed)) =
                 required.find(|(_, needed)| u64::from(needed.get()) > version)
             {

@@ -15,7 +15,7 @@ use tenure_backends::{
 use tenure_core::{
     policy::{self, Normalization},
     types::{
-        Meta, PolicySet,
+        ClusterVersion, Meta, PolicySet,
         limits::{MOUNT_DESCRIPTION_BYTES_MAX, RATE_INTERVAL_SECONDS_MAX},
     },
 };
@@ -220,6 +220,18 @@ pub(crate) static RESOURCES: LazyLock<Vec<Type>> = LazyLock::new(|| {
         plain("sys/rotate/config", &rotation),
     ]
 });
+
+/// Returns the feature of a policy's text that needs a raised cluster version, and that version.
+pub(crate) fn gated_policy_feature(
+    address: &Address,
+    values: &Values,
+) -> Option<(&'static str, ClusterVersion)> {
+    if !matches!(address.r#type.kind, Kind::Policy) {
+        return None;
+    }
+    let policy = policy::parse(&with_sample_ids(text(values.get("policy")?))).ok()?;
+    Some((policy.v5_feature()?, ClusterVersion::V5))
+}
 
 /// Returns why the server would reject an object of these types, as `field: problem`.
 pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {

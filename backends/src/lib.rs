@@ -35,6 +35,7 @@ pub use dispatch::{
         begin_rotation, connections, due_passwords, finish_rotation, mounts_with_passwords,
     },
     route::{Planned, Target, renew_login},
+    subscription::{Notification, SubscribeToEvents, Subscriber, matches_any_event_type},
     watch::{WatchEvent, WatchRequest, WatchTarget, WatchedValue},
 };
 pub use framework::{

@@ -109,6 +109,13 @@ pub const WATCH_MESSAGE_BYTES: usize = 64 << 10;
 pub const KV_WATCH_CONFIRM_MS_MAX: u64 = 5_000;
 /// Time in which a client must read a watch's initial state, which pins old versions of the state.
 pub const KV_WATCH_STATE_MS_MAX: u64 = 600_000;
+/// Pause after an event subscription has read changes. Every change of a secret wakes every
+/// subscription, so this bounds their cost under constant writes.
+pub const EVENTS_PACE_MS: u64 = 100;
+/// Interval of pings on a WebSocket. A client that has not replied by the next one is disconnected.
+pub const WEBSOCKET_PING_MS: u64 = 30_000;
+/// Time that a WebSocket client has to complete the closing handshake.
+pub const WEBSOCKET_CLOSE_MS_MAX: u64 = 2_000;
 /// Interval at which the whole index of kv deletion times is searched for due rows.
 pub const KV_DELETIONS_RESCAN_MS: u64 = 10_000;
 /// Maximum number of events cached for all watches on a node, so that each is decrypted once.

@@ -80,6 +80,7 @@ pub fn http_status(status: &Status) -> StatusCode {
         (_, "MISSING_REQUEST_HEADER") => StatusCode::PRECONDITION_FAILED,
         (_, "MESSAGE_TOO_LARGE") => StatusCode::PAYLOAD_TOO_LARGE,
         (Code::InvalidArgument, _) => StatusCode::BAD_REQUEST,
+        (Code::PermissionDenied, _) => StatusCode::FORBIDDEN,
         (Code::NotFound | Code::Unimplemented, _) => StatusCode::NOT_FOUND,
         (Code::DeadlineExceeded, _) => StatusCode::GATEWAY_TIMEOUT,
         (Code::Unavailable | Code::ResourceExhausted, _) => StatusCode::SERVICE_UNAVAILABLE,

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, Response};
+use http::{HeaderMap, Method, Request, Response, header};
 use http_body_util::BodyExt;
 use tenure_client::{proto, remove_connection_headers};
 use tenure_edge::listen::{
@@ -188,6 +188,18 @@ impl Gate {
     }
 
     async fn handle(&self, mut request: Request<Body>) -> Response<Body> {
+        // CORS does not apply to WebSockets, so a web page could otherwise use the agent's token.
+        let headers = request.headers();
+        if headers.contains_key(header::UPGRADE) && headers.contains_key(header::ORIGIN) {
+            let message = "the agent does not accept connection upgrades from web pages";
+            let status = error_status(
+                Code::PermissionDenied,
+                "PERMISSION_DENIED",
+                message,
+                Applied::No,
+            );
+            return reply::http_error(&status);
+        }
         // Hop-by-hop headers do not reach the cluster, so they must not affect decisions here
         // either.
         remove_connection_headers(request.headers_mut());

@@ -51,15 +51,10 @@ fn patterns(acls: &[Acl; 2]) -> BTreeSet<String> {
 }
 
 fn describe([before, after]: &[Acl; 2], path: &str) -> Vec<String> {
-    let [old, new] = [before, after].map(|acl| {
-        let capabilities = acl.capabilities(path).into_iter();
-        capabilities
-            .filter(|name| *name != "deny")
-            .collect::<BTreeSet<_>>()
-    });
+    let [old, new] = [before, after].map(|acl| acl.privileges(path));
     let mut lines = Vec::new();
     for (verb, one, other) in [("gains", &new, &old), ("loses", &old, &new)] {
-        let names: Vec<_> = one.difference(other).copied().collect();
+        let names: Vec<_> = one.difference(other).map(String::as_str).collect();
         if !names.is_empty() && !other.contains("root") {
             lines.push(format!("{verb} {}", names.join(", ")));
         }
@@ -121,6 +116,22 @@ fn intersect(one: &str, other: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_of_event_types_is_reported() {
+        let acls = ["kv-v1/*", "kv*"].map(|pattern| {
+            let rule =
+                format!(r#"capabilities = ["subscribe"] subscribe_event_types = ["{pattern}"]"#);
+            let policy =
+                tenure_core::policy::parse(&format!(r#"path "a/*" {{ {rule} }}"#)).unwrap();
+            Acl::compile(&[&policy], None, Default::default())
+        });
+        let expected = [
+            "gains subscribe(kv*) on a/*",
+            "loses subscribe(kv-v1/*) on a/*",
+        ];
+        assert_eq!(differences(&acls, &acls), expected);
+    }
 
     #[test]
     fn patterns_intersect() {

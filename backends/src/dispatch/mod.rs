@@ -9,4 +9,5 @@ pub(crate) mod periodic;
 pub(crate) mod rehearsal;
 pub(crate) mod rotation;
 pub(crate) mod route;
+pub(crate) mod subscription;
 pub(crate) mod watch;

@@ -25,7 +25,7 @@ pub use change::{
 pub use error::{MountError, MountPrecondition};
 pub use info::{MountInfo, list, list_public, lookup_action, read};
 pub use kind::MountKind;
-pub use route::{Route, SharedMount, mount_for_path, route};
+pub use route::{Route, SharedMount, mount_for_id, mount_for_path, route};
 
 #[cfg(test)]
 mod tests;

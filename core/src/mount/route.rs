@@ -10,7 +10,7 @@ use super::{
 use crate::{
     state::{MountRecord, ReadError},
     token::Context,
-    types::Path,
+    types::{MountId, Path},
 };
 
 /// A mount's record, shared with the cached mount table so that routing copies nothing. It retains
@@ -71,6 +71,18 @@ pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, Moun
 /// Fails if storage cannot be read.
 pub fn mount_for_path(context: Context<'_>, path: &Path) -> Result<Option<SharedMount>, ReadError> {
     Ok(resolve_mount(context, path)?.map(|(mount, _)| mount))
+}
+
+/// Returns the mount with this ID, unless it is built in or has been removed.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn mount_for_id(context: Context<'_>, id: MountId) -> Result<Option<SharedMount>, ReadError> {
+    let Some(table) = context.cache.mounts.singleton(context.view)? else {
+        return Ok(None);
+    };
+    let index = table.iter().position(|mount| mount.id == id);
+    Ok(index.map(|index| SharedMount { table, index }))
 }
 
 /// Returns the mount that serves `path`, and the path relative to that mount.

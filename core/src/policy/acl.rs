@@ -37,6 +37,8 @@ pub struct EffectiveRule {
     pub is_wildcard: bool,
     /// The sorted capabilities, or `["deny"]` if nothing is granted.
     pub capabilities: Vec<&'static str>,
+    /// The sorted patterns of the event types that may be received.
+    pub event_types: Vec<String>,
 }
 
 impl Acl {
@@ -103,6 +105,7 @@ impl Acl {
             path: rule.pattern.to_string(),
             is_wildcard: !rule.pattern.is_exact(),
             capabilities: capability_names(Some(&rule.grant)),
+            event_types: rule.grant.subscribed_types().cloned().collect(),
         });
         (!self.root).then(|| rules.collect())
     }

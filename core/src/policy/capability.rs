@@ -18,6 +18,8 @@ pub enum Capability {
     Read,
     /// List recursively.
     Scan,
+    /// Receive the change events of the types in `subscribe_event_types`.
+    Subscribe,
     /// Access root-protected paths. The operation's own capability is also required.
     Sudo,
     /// Write existing data.
@@ -26,7 +28,7 @@ pub enum Capability {
 
 impl Capability {
     /// All capabilities, sorted by name.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Create,
         Self::Delete,
         Self::Deny,
@@ -34,6 +36,7 @@ impl Capability {
         Self::Patch,
         Self::Read,
         Self::Scan,
+        Self::Subscribe,
         Self::Sudo,
         Self::Update,
     ];
@@ -55,6 +58,7 @@ impl Capability {
             Self::Patch => "patch",
             Self::Read => "read",
             Self::Scan => "scan",
+            Self::Subscribe => "subscribe",
             Self::Sudo => "sudo",
             Self::Update => "update",
         }

@@ -155,7 +155,7 @@ impl fmt::Display for PolicyError {
         }
         let choices = match self.kind {
             PolicyErrorKind::UnknownCapability => {
-                "create, read, update, patch, delete, list, scan, sudo, deny"
+                "create, read, update, patch, delete, list, scan, subscribe, sudo, deny"
             }
             PolicyErrorKind::UnknownLegacy => "read, write, sudo, deny",
             _ => return Ok(()),

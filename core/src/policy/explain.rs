@@ -36,12 +36,13 @@ impl Acl {
     }
 
     /// Returns whether the deciding rules of both ACLs restrict requests to `path` in the same way,
-    /// apart from their capabilities.
+    /// apart from their capabilities and event types.
     pub fn has_same_constraints(&self, other: &Self, path: &str) -> bool {
         let constraints = |acl: &Self| {
             let grant = acl.grant(path, path.ends_with('/')).cloned();
             Grant {
                 capabilities: CapabilitySet::default(),
+                event_types: Default::default(),
                 ..grant.unwrap_or_default()
             }
         };

@@ -214,6 +214,7 @@ pub(super) fn validate(
     for (version, feature) in [
         (ClusterVersion::V3, policy.v3_feature),
         (ClusterVersion::V5, slashes.or(wildcards)),
+        (ClusterVersion::V5, policy.v5_feature()),
     ] {
         if let Some(feature) = feature {
             cluster_version::require(view, version, feature).map_err(TokenError::from)?;

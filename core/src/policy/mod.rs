@@ -41,6 +41,7 @@ mod pattern;
 mod requirements;
 mod rule;
 mod rule_set;
+mod subscriptions;
 mod template;
 mod wrapping;
 

@@ -38,6 +38,7 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
         ignored: Vec::new(),
         v3_feature: (text.len() > POLICY_TEXT_BYTES_V2_MAX)
             .then_some("a policy larger than 256 KiB"),
+        names_subscriptions: false,
     };
     let json = hcl::is_json(text);
     for item in hcl::read(text)?.items {
@@ -177,6 +178,8 @@ fn add_rule(
                 .to_owned(),
         );
     }
+    warnings.extend(rule.grant.subscription_warning().map(str::to_owned));
+    policy.names_subscriptions |= items.iter().any(names_subscriptions);
     let location = format!("{}: path {:?}", path.at, path.text);
     policy.warnings.extend(
         warnings
@@ -222,6 +225,10 @@ fn parse_rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, 
             "pagination_limit" => grant.requirements.page_rows = page_rows(&item.node)?,
             "list_scan_response_keys_filter_path" => {
                 grant.requirements.list_filter = list_filter(&item.node)?
+            }
+            "subscribe_event_types" => {
+                let patterns = list(&item.node)?.map(|element| text(element).map(str::to_owned));
+                grant.event_types = patterns.collect::<Result<_, _>>()?;
             }
             "mfa_methods" | "control_group" => {
                 grant.requirements.needs_approval |= !is_empty(&item.node)
@@ -398,6 +405,17 @@ fn has_v3_duration(item: &Item) -> bool {
     let is_v2_syntax = |byte: u8| byte.is_ascii_digit() || b"dhms".contains(&byte);
     item.key.text.ends_with("_wrapping_ttl")
         && (!word.text.bytes().all(is_v2_syntax) || word.text.contains("ms"))
+}
+
+/// Returns whether an item has a word that a node of cluster version 4 cannot parse. The rule's
+/// grant does not show that, because `deny` replaces the other capabilities.
+fn names_subscriptions(item: &Item) -> bool {
+    let is_subscribe =
+        |node: &Node| text(node).is_ok_and(|name| name == Capability::Subscribe.as_str());
+    match item.key.text.as_str() {
+        "capabilities" => list(&item.node).is_ok_and(|mut names| names.any(is_subscribe)),
+        key => key == "subscribe_event_types",
+    }
 }
 
 fn text(node: &Node) -> Result<&str, PolicyError> {

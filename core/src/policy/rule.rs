@@ -1,5 +1,6 @@
 //! The policy data model, and how rules on the same path are merged.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::capability::{Capability, CapabilitySet};
@@ -18,6 +19,7 @@ use crate::types::{PolicyName, UnixMillis};
 /// - Capabilities are combined, and `deny` overrides all others.
 /// - A parameter's values are combined, and "any value" wins. An unconstrained rule does not lift
 ///   another rule's constraints.
+/// - Event types are combined.
 /// - Of two wrapping TTL bounds, the shorter applies.
 ///
 /// `Debug` prints only counts. Equality ignores warnings.
@@ -34,6 +36,8 @@ pub struct Policy {
     pub(super) ignored: Vec<IgnoredPath>,
     /// A feature of the text that a node of cluster version 2 cannot parse, if there is one.
     pub(super) v3_feature: Option<&'static str>,
+    /// Whether the text has `subscribe` or `subscribe_event_types`, even where they have no effect.
+    pub(super) names_subscriptions: bool,
 }
 
 impl Policy {
@@ -47,6 +51,7 @@ impl Policy {
             warnings: Vec::new(),
             ignored: Vec::new(),
             v3_feature: None,
+            names_subscriptions: false,
         }
     }
 
@@ -132,6 +137,8 @@ pub(super) struct Grant {
     pub constraints: Constraints,
     pub wrapping: WrappingBounds,
     pub requirements: Requirements,
+    /// The glob patterns of the event types that the `subscribe` capability covers.
+    pub event_types: BTreeSet<String>,
 }
 
 impl Grant {
@@ -145,7 +152,11 @@ impl Grant {
 
     /// Returns whether this grant may deny a request that `other` allows.
     pub fn is_narrower_than(&self, other: &Self) -> bool {
-        self.has_restrictions() || self.capabilities.union(other.capabilities) != self.capabilities
+        self.has_restrictions()
+            || self.capabilities.union(other.capabilities) != self.capabilities
+            || !other
+                .subscribed_types()
+                .all(|pattern| self.event_types.contains(pattern))
     }
 
     /// Merges the grant of another rule on the same path.
@@ -155,10 +166,12 @@ impl Grant {
             self.constraints = Constraints::default();
             self.wrapping = WrappingBounds::default();
             self.requirements = Requirements::default();
+            self.event_types.clear();
             return;
         }
         self.constraints.merge(&other.constraints);
         self.wrapping = self.wrapping.merge(other.wrapping);
         self.requirements.merge(&other.requirements);
+        self.event_types.extend(other.event_types.iter().cloned());
     }
 }

@@ -7,6 +7,7 @@ mod parameters;
 mod parse;
 mod properties;
 mod reference;
+mod subscriptions;
 mod templates;
 
 use super::*;

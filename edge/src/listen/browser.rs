@@ -1,4 +1,4 @@
-//! Rules for requests from web browsers: the same-origin check and gRPC-Web.
+//! Rules for requests from web browsers: the same-origin check, gRPC-Web and WebSockets.
 //!
 //! A browser presents its TLS client certificate whichever page makes the request. The certificate
 //! is therefore hidden from cross-origin requests, and from all gRPC-Web requests.
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::future::Either;
-use http::header::{ACCEPT, CONTENT_TYPE, HOST, ORIGIN};
+use http::header::{ACCEPT, CONTENT_TYPE, HOST, ORIGIN, UPGRADE};
 use http::{Request, Response, StatusCode};
 use tonic::Code;
 use tonic::body::Body;
@@ -69,7 +69,8 @@ where
     }
 }
 
-/// Rejects gRPC-Web that was not translated, and hides certificates from cross-origin requests.
+/// Rejects gRPC-Web that was not translated and cross-origin upgrades, and hides certificates from
+/// other cross-origin requests.
 #[derive(Clone, Debug)]
 pub(super) struct GuardBrowsers;
 
@@ -78,6 +79,12 @@ impl Middleware for GuardBrowsers {
         let is_cross_origin = is_cross_origin(&request);
         if grpc_web_format(&request).is_some() {
             return grpc_web_rejection(is_cross_origin);
+        }
+        // CORS does not apply to WebSockets: a page could read the responses.
+        if is_cross_origin && request.headers().contains_key(UPGRADE) {
+            let message = "connection upgrades from pages of another origin are not allowed";
+            let code = Code::PermissionDenied;
+            return error_status(code, "PERMISSION_DENIED", message, Applied::No).into_http();
         }
         if is_cross_origin {
             hide_client_certificates(&mut request);

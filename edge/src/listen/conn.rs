@@ -28,12 +28,13 @@ use tonic::transport::server::TcpConnectInfo;
 use tower::{Service, ServiceExt};
 
 use super::shedding::{ConnectionShedder, Shedding};
+use super::upgrade::Upgrade;
 use crate::limits::{self, EdgeLimits};
 
 /// The length of the HTTP/2 connection preface.
 const PREFACE_BYTES: u64 = 24;
 /// How long the client has to disconnect after an idle connection is shut down gracefully.
-const IDLE_GRACE: Duration = Duration::from_secs(5);
+pub(super) const IDLE_GRACE: Duration = Duration::from_secs(5);
 
 /// Information about a connection, available in the extensions of each of its requests.
 #[derive(Clone, Debug)]
@@ -312,10 +313,12 @@ where
             .then(|()| activity.wait_for_first_request(opened))
             .fuse()
     );
-    let service = for_connection(service, info, Arc::clone(&shedder));
+    let upgrade = Upgrade::default();
+    let service = for_connection(service, info, Arc::clone(&shedder), upgrade.clone());
     let builder = http_builder(limits);
     let io = TokioIo::new(CountingIo::new(io, activity.clone()));
-    let mut connection = pin!(builder.serve_connection(io, TowerToHyperService::new(service)));
+    let service = TowerToHyperService::new(service);
+    let mut connection = Box::pin(builder.serve_connection_with_upgrades(io, service));
     // Set when a graceful shutdown starts: the time at which to close forcibly.
     let mut force_close_at: Option<Instant> = None;
     loop {
@@ -327,7 +330,7 @@ where
                 if let Err(error) = ended {
                     tracing::debug!(error = %error, "connection ended with an error");
                 }
-                return CloseReason::Closed;
+                break;
             }
             () = force_close.cancelled() => return CloseReason::Forced,
             () = activity.preempted(), if force_close_at.is_none() => {
@@ -365,13 +368,30 @@ where
             }
         }
     }
+    // Dropping the connection fails an upgrade that did not complete.
+    drop(connection);
+    let Some(session) = upgrade.take() else {
+        return CloseReason::Closed;
+    };
+    let _open = activity.begin_call();
+    let must_close = async {
+        tokio::select! {
+            () = stop.cancelled() => {}
+            () = activity.preempted() => {}
+            () = shedder.due(shed_delay) => {}
+            () = tokio::time::sleep_until(max_age_at) => {}
+        }
+    };
+    Box::pin(session.run(must_close, force_close)).await
 }
 
-/// Wraps `service` for one connection, whose information is added to each request.
+/// Wraps `service` for one connection, whose information is added to each request. A response's
+/// [`Upgrade`] is moved to `upgrade`.
 fn for_connection<S>(
     service: S,
     info: ConnInfo,
     shedder: Arc<ConnectionShedder>,
+    upgrade: Upgrade,
 ) -> impl Service<Request<Incoming>, Response = Response<Body>, Error = Infallible, Future: Send>
 + Clone
 + Send
@@ -389,9 +409,10 @@ where
         request.extensions_mut().insert(info.clone());
         shedder.on_request(&request);
         let (shedder, version) = (Arc::clone(&shedder), request.version());
-        let response = service.clone().oneshot(request);
+        let (upgrade, response) = (upgrade.clone(), service.clone().oneshot(request));
         response.map_ok(move |mut response| {
             shedder.on_response(version, &mut response);
+            upgrade.adopt(&mut response);
             response
         })
     })

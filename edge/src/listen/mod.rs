@@ -14,6 +14,7 @@ mod socket;
 mod stack;
 mod status;
 mod tls;
+mod upgrade;
 
 use std::net::SocketAddr;
 
@@ -33,6 +34,7 @@ pub use shedding::Shedding;
 pub use socket::bindable_address;
 pub use status::{APPLIED_KEY, Applied, ERROR_DOMAIN, error_status, error_status_with_details};
 pub use tls::{CertificateValidity, TlsError, TlsReload};
+pub use upgrade::{Upgrade, UpgradedIo};
 
 use crate::config::{ListenAddress, ListenerConfig, ListenerTls, ProxyTrust};
 use crate::limits::EdgeLimits;

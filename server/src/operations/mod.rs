@@ -60,6 +60,7 @@ mod cluster;
 mod cluster_version;
 pub(crate) mod convert;
 mod description;
+mod events;
 mod key;
 mod kv_watch;
 mod lease;
@@ -88,6 +89,7 @@ use tenure_proto::{Rpc, v1};
 
 pub use self::{
     convert::timestamp,
+    events::SubscribeRequest,
     kv_watch::kv_watch_request,
     lease_list::direct_child,
     refused::Refused,

@@ -37,6 +37,8 @@ pub enum Topic<'a> {
         /// Whether `name` is a directory.
         is_prefix: bool,
     },
+    /// Changes to any secret in any mount.
+    AnySecret,
     /// Lease or token events.
     Leases(EventTopic<'a>),
 }
@@ -106,7 +108,7 @@ impl WatchIndex {
         let id = index.last_id;
         let triggers = topics.into_iter().flat_map(|topic| {
             let table = match topic {
-                Topic::Secrets { .. } => SecretEvents::ID,
+                Topic::Secrets { .. } | Topic::AnySecret => SecretEvents::ID,
                 Topic::Leases(_) => Events::ID,
             };
             [Trigger::Topic(topic), Trigger::EventTable(table)]
@@ -273,6 +275,7 @@ impl Index {
         let SecretEvent::Changed(change) = event else {
             return self.emitted(Trigger::EventTable(SecretEvents::ID), revision);
         };
+        self.emitted(Trigger::Topic(Topic::AnySecret), revision);
         let name = change.name.as_str();
         let directories = name.match_indices('/').map(|(end, _)| (&name[..end], true));
         for (name, is_prefix) in directories.chain([("", true), (name, false)]) {

@@ -1,10 +1,11 @@
-//! The Watch and KeepAlive streams. A stream is opened like any other call. After that, it
-//! continues only while this node's state shows that its token is still valid and authorized, which
-//! the pipeline checks. An idle stream does not poll: the [`WatchIndex`] wakes it when the result of
-//! that check may have changed. The streams' memory is bounded, and is released when the last one
-//! closes.
+//! The Watch and KeepAlive streams, and event subscriptions. A stream is opened like any other
+//! call. After that, it continues only while this node's state shows that its token is still valid
+//! and authorized, which the pipeline checks. An idle stream does not poll: the [`WatchIndex`] wakes
+//! it when the result of that check may have changed. The streams' memory is bounded, and is
+//! released when the last one closes.
 
 mod cursor;
+mod events;
 mod keep_alive;
 mod kv_watch;
 mod slots;
@@ -22,26 +23,31 @@ use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
 use tenure_edge::{
     limits::streams_max,
     listen::{Applied, Reservation, ResponseBudget},
+    telemetry::ShedReason,
 };
 use tenure_platform::pause_point;
 use tokio::{
     sync::mpsc::{OwnedPermit, Receiver, Sender, channel},
-    time::timeout,
+    time::{Instant, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use self::slots::StreamLimiter;
+use self::slots::{StreamLimiter, StreamSlot};
 pub use self::{
-    keep_alive::KeepAliveStream, kv_watch::KvWatchStream, slots::StreamOwner, watch::WatchStream,
+    events::{EventBatch, EventStream},
+    keep_alive::KeepAliveStream,
+    kv_watch::KvWatchStream,
+    slots::StreamOwner,
+    watch::WatchStream,
 };
 use crate::{
     error::Error,
-    limits::{STREAM_QUEUE_MESSAGES, STREAM_SEND_MS_MAX},
-    pipeline::Pipeline,
+    limits::{KV_WATCH_CONFIRM_MS_MAX, STREAM_QUEUE_MESSAGES, STREAM_SEND_MS_MAX},
+    pipeline::{AnyCall, CallResponse, Context, Pipeline, Scope},
     reason,
-    state::WatchIndex,
+    state::{Pinned, WatchIndex},
 };
 
 /// The state shared by all of a node's streams. Clones share it.
@@ -49,8 +55,8 @@ use crate::{
 pub struct Streams {
     /// Limits the Watch and KeepAlive streams of leases.
     slots: StreamLimiter,
-    /// Limits the watches of secrets separately. Agents open many by default, and must not use up
-    /// the capacity for the streams that renew leases and report revocations.
+    /// Limits the watches of secrets and event subscriptions separately. Agents open many by default,
+    /// and must not use up the capacity for the streams that renew leases and report revocations.
     kv_slots: StreamLimiter,
     watch_index: Arc<WatchIndex>,
     stop: CancellationToken,
@@ -97,6 +103,16 @@ impl Streams {
         self.shedding.load(Ordering::Relaxed)
     }
 
+    /// Counts a watch of secrets or an event subscription against their shared limits.
+    fn admit_secret_stream(
+        &self,
+        pipeline: &Pipeline,
+        scope: &Scope<'_>,
+    ) -> Result<StreamSlot, Error> {
+        let slot = self.kv_slots.watch(&StreamOwner::new(scope)?, 0);
+        slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))
+    }
+
     /// Fails if this node is sealed or is shedding load.
     fn check_serving(&self, pipeline: &Pipeline) -> Result<(), Error> {
         pipeline.state.check_unsealed()?;
@@ -112,6 +128,21 @@ impl Streams {
     }
 }
 
+/// Runs `open` for the caller of a new stream, on a state that has every acknowledged write, and
+/// audits the result.
+async fn open_audited<T>(
+    pipeline: &Pipeline,
+    context: &Context,
+    call: &dyn AnyCall,
+    open: impl FnMut(&Scope<'_>) -> Result<T, Error>,
+) -> Result<T, Status> {
+    let opened = pipeline.recheck(context, &(), open).await;
+    let opened = opened.inspect_err(Error::log_denial).map_err(Status::from);
+    let outcome = opened.as_ref().map(|_| CallResponse::new(()));
+    let audited = pipeline.audit_response(call, context, outcome.map_err(Status::clone));
+    audited.await.and(opened)
+}
+
 /// Waits until a revision is readable on this node. The watch index reports each revision slightly
 /// before that.
 async fn wait_until_readable(pipeline: &Pipeline, revision: u64) -> Result<(), Error> {
@@ -119,6 +150,13 @@ async fn wait_until_readable(pipeline: &Pipeline, revision: u64) -> Result<(), E
     let mut applied = pipeline.state.node.watch_applied()?;
     let reached = applied.wait_for(|applied| applied.revision >= revision);
     reached.await.map(drop).map_err(|_| Error::stopping())
+}
+
+/// Takes a snapshot of the state that has every acknowledged write. It waits through an election.
+async fn pin_confirmed(pipeline: &Pipeline) -> Result<Pinned, Error> {
+    let deadline = Instant::now() + Duration::from_millis(KV_WATCH_CONFIRM_MS_MAX);
+    let pinned = pipeline.state.pin_confirmed(deadline).await;
+    pinned.map_err(|_| Error::no_active_node())
 }
 
 /// An entry of a stream's queue. The message is boxed, because the channel allocates room for 32

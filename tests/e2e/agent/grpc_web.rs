@@ -6,11 +6,12 @@ use tenure_tests::server_cluster::{ServerOptions, WAIT_TIMEOUT, wait_until};
 
 use super::auth::{APPROLE, setup_approle};
 use super::{Agent, wait_for_new_content};
+use crate::engines::events::{HANDSHAKE, TARGET};
 use crate::http_client::Http;
 use crate::{run, start};
 
 #[test]
-fn grpc_web_is_neither_translated_nor_forwarded() {
+fn grpc_web_and_websockets_are_not_forwarded() {
     run(async |scenario| {
         let mut options = ServerOptions::new(1)?;
         options.extra_config.push_str("ui = true\n");
@@ -31,6 +32,13 @@ fn grpc_web_is_neither_translated_nor_forwarded() {
             revoke.await?.must_be(415)?;
         }
         let mut http = Http::plain(address, "").await?;
+        // The first origin is the agent's own, as it is after DNS rebinding.
+        for origin in ["http://a", "https://other.test", "null"] {
+            let headers = format!("{HANDSHAKE}origin: {origin}\r\n");
+            http.send("GET", "/v1/auth/token/lookup-self", &headers, "").await?.must_be(403)?;
+        }
+        let response = http.send("GET", TARGET, HANDSHAKE, "").await?.must_be(400)?;
+        ensure!(response.body.contains("does not relay WebSockets"), "{response:?}");
         http.request("GET", "auth/token/lookup-self", "").await?.must_be(200)?;
         agent.stop()
     });

@@ -2,6 +2,7 @@
 
 pub mod aws;
 pub mod database;
+pub mod events;
 pub mod kv_watch;
 mod mounts;
 mod pki;

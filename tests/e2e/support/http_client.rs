@@ -21,7 +21,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest response that the tests expect.
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+/// A connection with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// A connection, and the token to send with its requests.
@@ -137,6 +138,11 @@ impl Http {
             server: None,
             is_closing: false,
         }
+    }
+
+    /// Returns the connection, for another protocol to use.
+    pub fn into_stream(self) -> Box<dyn Stream> {
+        self.stream
     }
 
     /// Opens a new connection. A node closes its client connections one second after it is sealed

@@ -2,6 +2,7 @@
 //! version. `tests/upgrade/run` covers clusters in which old and new binaries run together.
 
 mod cluster_version;
+mod events;
 mod fixture;
 mod interfaces;
 mod newer_snapshot;

@@ -229,7 +229,7 @@ fn unless_denied<T>(result: Result<T, RequestError>) -> Result<Option<T>, Reques
 }
 
 /// Joins the parts that are not empty with slashes.
-fn join(parts: &[&str]) -> String {
+pub(super) fn join(parts: &[&str]) -> String {
     let parts = parts.iter().copied().filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join("/")
 }

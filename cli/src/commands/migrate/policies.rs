@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use tenure_backends::matches_any_event_type;
 use tenure_core::{
     policy::{self, Acl, DEFAULT_POLICY_TEXT, Policy},
     state::TemplateOptions,
@@ -160,6 +161,17 @@ fn report_rules(migration: &Migration, path: &str, policy: &Policy) {
     for rule in acl.effective_rules().unwrap_or_default() {
         if let Some((problem, remedy)) = rule_difference(&rule.path, &rule.capabilities) {
             migration.differs(path, problem, remedy);
+        }
+        for pattern in rule
+            .event_types
+            .iter()
+            .filter(|one| !matches_any_event_type(one))
+        {
+            migration.differs(
+                path,
+                &format!("Tenure sends no events of the type {pattern:?}."),
+                "Make the subscribers of these events poll instead.",
+            );
         }
     }
 }

@@ -406,6 +406,29 @@ fn template_options_are_stored_and_require_cluster_version_5() {
     }
 }
 
+/// An older node cannot parse such a policy, and would fail every token that has it.
+#[test]
+fn subscriptions_need_cluster_version_5() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    for (version, expected) in [
+        (ClusterVersion::V4, "CLUSTER_VERSION_TOO_LOW"),
+        (ClusterVersion::V5, "OK"),
+    ] {
+        cluster.store.set_cluster_version(version);
+        for text in [
+            r#"path "a" { capabilities = ["subscribe"] }"#,
+            r#"path "a" { capabilities = ["deny", "subscribe"] }"#,
+            r#"path "a" { subscribe_event_types = [] } path "b" { policy = "read" }"#,
+            r#"{"path": {"a": {"capabilities": ["read", "subscribe"]}}}"#,
+        ] {
+            let written = put_policy(&mut cluster, &root, "p", text);
+            assert_eq!(reason(written), expected, "{text}");
+        }
+        let text = r#"path "sys/events/subscribe/*" { capabilities = ["read"] }"#;
+        put_policy(&mut cluster, &root, "p", text).unwrap();
+    }
+}
+
 #[test]
 fn a_restriction_on_a_path_that_never_matches_is_rejected() {
     let (mut cluster, root) = TestCluster::with_root(1);

@@ -49,7 +49,8 @@ pub fn serves(operation: Operation, path: &str) -> bool {
     }
     match route_table::find(operation, &format!("/v1/{path}")) {
         RouteMatch::Route(entry, _) => {
-            entry.route.pattern != LOGICAL && !matches!(entry.handler, Handler::Streamed(_))
+            entry.route.pattern != LOGICAL
+                && !matches!(entry.handler, Handler::Streamed(_) | Handler::WebSocket(_))
         }
         RouteMatch::UnsupportedOperation | RouteMatch::NoRoute => false,
     }
@@ -174,7 +175,11 @@ fn response_from_reply(reply: Reply, path: &str) -> Result<GenericResponse, Erro
             data: serde_json::json!({ "text": text }).to_string().into_bytes(),
             ..GenericResponse::default()
         },
-        Content::Enveloped(_) | Content::Bare(_) | Content::File(_) | Content::Raw(_) => {
+        Content::Enveloped(_)
+        | Content::Bare(_)
+        | Content::File(_)
+        | Content::Raw(_)
+        | Content::Upgrade(_) => {
             return Err(not_found());
         }
     };

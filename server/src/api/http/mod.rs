@@ -13,6 +13,7 @@ pub mod description;
 mod envelope;
 mod error;
 mod error_messages;
+mod events;
 mod fields;
 mod generate_root;
 pub mod generic;
@@ -41,6 +42,7 @@ mod token_fields;
 mod token_roles;
 mod unsupported;
 mod values;
+mod websocket;
 mod wrapping;
 
 use std::sync::Arc;
@@ -280,6 +282,9 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         (Handler::Call(binding), Ok(fields)) => {
             let input = input(fields);
             serve(&services, caller, input, binding).await
+        }
+        (Handler::WebSocket(handler), Ok(fields)) => {
+            handler(services, caller.clone(), input(fields)).await
         }
         // Unreachable in practice: streamed routes were served above.
         (Handler::Streamed(_), Ok(_)) => {

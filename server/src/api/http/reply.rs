@@ -7,7 +7,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use serde_json::{Map, Value, json};
-use tenure_edge::listen::RequestId;
+use tenure_edge::listen::{RequestId, Upgrade};
 use tenure_proto::v1;
 use tonic::{Code, body::Body, metadata::MetadataMap};
 use zeroize::Zeroizing;
@@ -48,6 +48,8 @@ pub(super) enum Content {
     Plain(String, &'static str),
     /// A backend's response that is not JSON. It is sent byte for byte.
     Raw(v1::RawBody),
+    /// The WebSocket session that follows the response.
+    Upgrade(Upgrade),
 }
 
 impl Reply {
@@ -186,7 +188,11 @@ impl Reply {
                 });
                 return Self::data(data).into_rendered();
             }
-            Content::Empty | Content::Enveloped(_) | Content::Bare(_) | Content::File(_) => {
+            Content::Empty
+            | Content::Enveloped(_)
+            | Content::Bare(_)
+            | Content::File(_)
+            | Content::Upgrade(_) => {
                 return None;
             }
         };
@@ -296,6 +302,20 @@ impl Reply {
         }
     }
 
+    /// Creates the 101 response that completes a WebSocket handshake.
+    pub fn websocket(accept_key: HeaderValue, upgrade: Upgrade) -> Self {
+        Self {
+            status: StatusCode::SWITCHING_PROTOCOLS,
+            content: Content::Upgrade(upgrade),
+            headers: vec![
+                ("connection", HeaderValue::from_static("Upgrade")),
+                ("upgrade", HeaderValue::from_static("websocket")),
+                ("sec-websocket-accept", accept_key),
+            ],
+            ..Self::no_content()
+        }
+    }
+
     /// Creates a 200 response with text of the given media type.
     pub fn plain(text: String, content_type: &'static str) -> Self {
         Self {
@@ -347,7 +367,11 @@ impl Reply {
                     warnings.push(warning.into());
                 }
             }
-            Content::Bare(_) | Content::Plain(..) | Content::File(_) | Content::Raw(_) => {}
+            Content::Bare(_)
+            | Content::Plain(..)
+            | Content::File(_)
+            | Content::Raw(_)
+            | Content::Upgrade(_) => {}
         }
     }
 
@@ -420,7 +444,12 @@ impl Reply {
             }
             _ => None,
         };
+        let mut extensions = http::Extensions::new();
         let (body, content_type) = match self.content {
+            Content::Upgrade(upgrade) => {
+                extensions.insert(upgrade);
+                (Body::empty(), None)
+            }
             Content::Empty => (Body::empty(), None),
             Content::Plain(plain, content_type) => text(plain.into_bytes(), content_type),
             Content::Bare(value) => text(value.to_string().into_bytes(), JSON),
@@ -437,6 +466,7 @@ impl Reply {
         };
         let mut response = Response::new(body);
         *response.status_mut() = self.status;
+        *response.extensions_mut() = extensions;
         let headers = response.headers_mut();
         let cache_control = max_age.unwrap_or(HeaderValue::from_static("no-store"));
         headers.insert(header::CACHE_CONTROL, cache_control);

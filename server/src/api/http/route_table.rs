@@ -13,6 +13,7 @@ use super::{
     binding::{HttpBinding, HttpCall, ReplyFuture},
     body::Input,
     caller::HttpCaller,
+    events,
     route::{LOGICAL, Operation, Route, canonical, captures, is_api_path},
     route_tree::RouteTree,
     sys,
@@ -28,6 +29,8 @@ pub enum Handler {
     Unauthenticated(fn(Arc<Services>, HttpCaller, Input) -> ReplyFuture),
     /// An endpoint that streams a file.
     Streamed(backup::StreamedHandler),
+    /// An endpoint that upgrades the connection to a WebSocket.
+    WebSocket(fn(Arc<Services>, HttpCaller, Input) -> ReplyFuture),
 }
 
 /// The result of a route lookup.
@@ -201,7 +204,8 @@ fn routes() -> Vec<RouteEntry> {
     let unauthenticated = sys::UNAUTHENTICATED_ROUTES
         .map(|(route, handler)| (route, Handler::Unauthenticated(handler)));
     let streamed = backup::STREAMED.map(|(route, handler)| (route, Handler::Streamed(handler)));
-    let others = unauthenticated.into_iter().chain(streamed);
+    let events = (events::ROUTE, Handler::WebSocket(events::subscribe));
+    let others = unauthenticated.into_iter().chain(streamed).chain([events]);
     let others = others.map(|(route, handler)| RouteEntry {
         route,
         handler,

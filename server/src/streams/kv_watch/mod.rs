@@ -18,19 +18,15 @@ use tenure_core::{
     request_error::RequestError,
     token::Action,
 };
-use tenure_edge::telemetry::ShedReason;
 use tenure_proto::v1;
 use tonic::{Request, Status};
 
 use self::task::WatchTask;
-use super::{
-    StreamSender, Streams,
-    slots::{StreamOwner, StreamSlot},
-};
+use super::{StreamSender, Streams, open_audited, slots::StreamSlot};
 use crate::{
     error::Error,
     operations::kv_watch_request,
-    pipeline::{AnyCall, CallOptions, CallResponse, Context, Pipeline, Scope, wrap},
+    pipeline::{AnyCall, CallOptions, Context, Pipeline, Scope, wrap},
     state::Topic,
 };
 
@@ -53,12 +49,7 @@ impl Streams {
         let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
         let request = request.into_inner();
         let open = |scope: &Scope<'_>| self.open_kv_watch(pipeline, &context, &request, scope);
-        let opened = pipeline.recheck(&context, &(), open).await;
-        let opened = opened.inspect_err(Error::log_denial).map_err(Status::from);
-        let outcome = opened.as_ref().map(|_| CallResponse::new(()));
-        let audited = pipeline.audit_response(&request, &context, outcome.map_err(Status::clone));
-        let audited = audited.await;
-        let (target, slot) = audited.and(opened)?;
+        let (target, slot) = open_audited(pipeline, &context, &request, open).await?;
 
         let mount = target.mount_id();
         let subscription = self.watch_index.subscribe([Topic::Secrets {
@@ -119,10 +110,7 @@ impl Streams {
                 return Err(compacted(floor + 1));
             }
         }
-        let slot = self.kv_slots.watch(&StreamOwner::new(scope)?, 0);
-        let slot =
-            slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
-        Ok((target, slot))
+        Ok((target, self.admit_secret_stream(pipeline, scope)?))
     }
 }
 

@@ -16,12 +16,12 @@ use tonic::Status;
 use super::{batch::Batch, compacted};
 use crate::{
     error::Error,
-    limits::{KV_WATCH_CONFIRM_MS_MAX, KV_WATCH_STATE_MS_MAX, WATCH_PACE_MS, WATCH_PROGRESS_MS},
+    limits::{KV_WATCH_STATE_MS_MAX, WATCH_PACE_MS, WATCH_PROGRESS_MS},
     operations::kv_watch_request,
     pipeline::{Context, Pipeline, Scope},
     random::SystemRandom,
     state::{Pinned, Subscription},
-    streams::{StreamSender, Streams, cursor::Cursor, wait_until_readable},
+    streams::{StreamSender, Streams, cursor::Cursor, pin_confirmed, wait_until_readable},
 };
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(WATCH_PROGRESS_MS);
@@ -98,7 +98,7 @@ impl WatchTask<'_> {
 
     /// Sends the state at one revision, in as many messages as it takes, and returns that revision.
     async fn send_state(&self, subscription: &mut Subscription) -> Result<u64, Status> {
-        let snapshot = self.pin_confirmed().await?;
+        let snapshot = pin_confirmed(self.pipeline).await?;
         let (started, mut sent_at) = (Instant::now(), Instant::now());
         // All names and versions come from the snapshot. Each message after the first is
         // authorized, and its values are read, on the state that is current when the message is
@@ -134,7 +134,7 @@ impl WatchTask<'_> {
             }
             self.sender.wait_for_capacity().await?;
             self.streams.check_serving(self.pipeline)?;
-            newer = Some(self.pin_confirmed().await?);
+            newer = Some(pin_confirmed(self.pipeline).await?);
         }
     }
 
@@ -172,7 +172,7 @@ impl WatchTask<'_> {
         cursor: &mut Cursor,
     ) -> Result<bool, Status> {
         self.sender.wait_for_capacity().await?;
-        let state = self.pin_confirmed().await?;
+        let state = pin_confirmed(self.pipeline).await?;
         let range = (cursor.delivered_to, cursor.read_to);
         let (batch, revision) = self.with_target(&state, subscription, |scope, target| {
             self.read_changes(scope, target, range)
@@ -254,14 +254,6 @@ impl WatchTask<'_> {
         let expires = scope.caller.entry().authorized_until(scope.context)?;
         subscription.authorized(&view.reads(), scope.context.now, expires);
         Ok(target)
-    }
-
-    /// Takes a snapshot of the state that has every acknowledged write. It waits through an
-    /// election.
-    async fn pin_confirmed(&self) -> Result<Pinned, Error> {
-        let deadline = Instant::now() + Duration::from_millis(KV_WATCH_CONFIRM_MS_MAX);
-        let pinned = self.pipeline.state.pin_confirmed(deadline).await;
-        pinned.map_err(|_| Error::no_active_node())
     }
 
     /// Queues a message. If the client has disconnected, [`Self::run`] ends the watch.

@@ -124,11 +124,13 @@ fn now() -> UnixMillis {
     UnixMillis::new(elapsed.as_millis().try_into().unwrap_or_default())
 }
 
-/// Returns the capabilities of each rule, by its pattern.
-fn rules(acl: &Acl) -> BTreeMap<String, Vec<&'static str>> {
+/// Returns the capabilities and event types of each rule, by its pattern.
+fn rules(acl: &Acl) -> BTreeMap<String, (Vec<&'static str>, Vec<String>)> {
     let rules = acl.effective_rules().unwrap_or_default().into_iter();
     let rules = rules.filter(|rule| !SERVER_SPECIFIC_PATHS.contains(&rule.path.as_str()));
-    rules.map(|rule| (rule.path, rule.capabilities)).collect()
+    rules
+        .map(|rule| (rule.path, (rule.capabilities, rule.event_types)))
+        .collect()
 }
 
 /// Evaluates both ACLs on the paths of each rule that differs, and where it overlaps another rule.
@@ -170,23 +172,17 @@ fn has_other_deciding_rules(path: &str, pattern: &str, source: &Acl, target: &Ac
 }
 
 fn compare_path(source: &Acl, target: &Acl, ids: &IdPairs, path: String) -> Vec<Difference> {
-    let granted = |acl: &Acl, path: &str| -> BTreeSet<_> {
-        acl.capabilities(path)
-            .into_iter()
-            .filter(|name| *name != "deny")
-            .collect()
-    };
     let (old, new) = (
-        granted(source, &path),
-        granted(target, &ids.target_path(&path)),
+        source.privileges(&path),
+        target.privileges(&ids.target_path(&path)),
     );
     // A policy can name an ID in the path of a secret, and then keeps it.
-    let is_kept = !names_identity(&path) && granted(target, &path) == old;
+    let is_kept = !names_identity(&path) && target.privileges(&path) == old;
     if is_kept || SERVER_SPECIFIC_PATHS.contains(&path.as_str()) {
         return Vec::new();
     }
     let list =
-        |names: BTreeSet<&str>| (!names.is_empty()).then(|| Vec::from_iter(names).join(", "));
+        |names: BTreeSet<String>| (!names.is_empty()).then(|| Vec::from_iter(names).join(", "));
     let gains = list(&new - &old).map(|names| Difference::Gains(names, path.clone()));
     let loses = list(&old - &new).map(|names| Difference::Loses(names, path.clone()));
     gains.into_iter().chain(loses).collect()
@@ -204,6 +200,18 @@ mod tests {
         let rules = rules
             .map(|(path, name)| format!("path \"{path}\" {{ capabilities = [\"{name}\"] }}\n"));
         Acl::compile(&[&parse(&rules.collect::<String>()).unwrap()], None, now())
+    }
+
+    #[test]
+    fn other_event_types_are_a_difference() {
+        let acls = [r#""kv-v1/*""#, r#""kv-v1/*", "kv-v2/*""#].map(|types| {
+            let text = format!(
+                r#"path "a" {{ capabilities = ["subscribe"] subscribe_event_types = [{types}] }}"#
+            );
+            Acl::compile(&[&parse(&text).unwrap()], None, now())
+        });
+        let expected = Difference::Gains("subscribe(kv-v2/*)".into(), "a".into());
+        assert_eq!(differences(&acls, &IdPairs::default()), [expected]);
     }
 
     #[test]

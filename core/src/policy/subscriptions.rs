@@ -1,0 +1,62 @@
+//! The `subscribe` capability and `subscribe_event_types`. An event is allowed only if the deciding
+//! rule of its path has both the capability and a pattern that matches the event's type.
+
+use std::collections::BTreeSet;
+
+use super::{Acl, Capability, Policy, pattern::is_canonical, rule::Grant};
+use crate::token::matches_glob;
+
+impl Policy {
+    /// Returns the feature of the text that a node of cluster version 4 cannot parse, if any.
+    pub fn v5_feature(&self) -> Option<&'static str> {
+        (self.names_subscriptions).then_some("a policy with subscribe or subscribe_event_types")
+    }
+}
+
+impl Grant {
+    /// Returns the patterns of the event types that the grant allows.
+    pub(super) fn subscribed_types(&self) -> impl Iterator<Item = &String> {
+        let is_granted =
+            self.capabilities.contains(Capability::Subscribe) && !self.requirements.needs_approval;
+        self.event_types.iter().filter(move |_| is_granted)
+    }
+
+    /// Returns a warning if a rule has only one of the two settings that allow events.
+    pub(super) fn subscription_warning(&self) -> Option<&'static str> {
+        let has = |capability| self.capabilities.contains(capability);
+        match (has(Capability::Subscribe), self.event_types.is_empty()) {
+            (true, true) => Some("subscribe allows no events without subscribe_event_types"),
+            (false, false) if !has(Capability::Deny) => {
+                Some("subscribe_event_types allows no events without the subscribe capability")
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Acl {
+    /// Returns whether an event of this type about `path` may be received.
+    pub fn allows_event(&self, path: &str, event_type: &str) -> bool {
+        let matches = |pattern: &String| matches_glob(pattern, event_type);
+        is_canonical(path) && (self.root || self.event_types(path).any(matches))
+    }
+
+    /// Returns everything that is granted on `path`, for comparing two ACLs: the
+    /// [capabilities](Self::capabilities) except `deny`, and `subscribe(<pattern>)` for each
+    /// pattern of event types.
+    pub fn privileges(&self, path: &str) -> BTreeSet<String> {
+        let capabilities = self.capabilities(path).into_iter();
+        let granted = capabilities.filter(|name| *name != Capability::Deny.as_str());
+        let mut privileges: BTreeSet<_> = granted.map(str::to_owned).collect();
+        if privileges.contains(Capability::Subscribe.as_str()) {
+            let patterns = self.event_types(path);
+            privileges.extend(patterns.map(|pattern| format!("subscribe({pattern})")));
+        }
+        privileges
+    }
+
+    fn event_types(&self, path: &str) -> impl Iterator<Item = &String> {
+        let grant = self.grant(path, false);
+        grant.into_iter().flat_map(Grant::subscribed_types)
+    }
+}

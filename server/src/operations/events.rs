@@ -1,0 +1,33 @@
+//! The request of `sys/events/subscribe`, as rate limits and audit records see it. `streams::events`
+//! authorizes and serves it. It has no gRPC method, and is never forwarded.
+
+use tenure_backends::SubscribeToEvents;
+use tenure_proto::Rpc;
+
+use crate::{
+    error::Error,
+    pipeline::{Access, Call},
+};
+
+/// A request to subscribe to events.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SubscribeRequest {
+    /// The glob pattern of the event types.
+    #[prost(string, tag = "1")]
+    pub pattern: String,
+}
+
+impl Rpc for SubscribeRequest {
+    const METHOD: &'static str = "/tenure.internal.v1.Http/SubscribeToEvents";
+    const MESSAGE: &'static str = "";
+    type Answer = ();
+}
+
+impl Call for SubscribeRequest {
+    const ACCESS: Access = Access::Local;
+    type Action = SubscribeToEvents;
+
+    fn action(&self) -> Result<SubscribeToEvents, Error> {
+        Ok(SubscribeToEvents(self.pattern.clone()))
+    }
+}
