@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use http::{HeaderValue, Request, Response, Version, header::CONNECTION};
+use http::{HeaderValue, Request, Response, StatusCode, Version, header::CONNECTION};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -93,7 +93,8 @@ impl ConnectionShedder {
 
     /// Makes this the connection's last response, if the connection must be shed.
     pub(super) fn on_response<B>(&self, version: Version, response: &mut Response<B>) {
-        if !self.applies() {
+        // An upgrade needs its own `Connection` header. Its session is shed afterwards.
+        if !self.applies() || response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return;
         }
         if version == Version::HTTP_2 {

@@ -8,7 +8,7 @@ use tenure_core::{
     mount::{SharedMount, mount_for_id},
     policy::{Acl, Operation},
     request_error::RequestError,
-    state::{SecretChange, SecretOperation},
+    state::{SecretChange, SecretEvent, SecretOperation},
     token::{Action, CallerToken, Context, ErrorKind, RequiredAccess, authorize, matches_glob},
 };
 
@@ -147,6 +147,12 @@ impl<'a> Subscriber<'a> {
             acl,
             pattern: pattern.to_owned(),
         })
+    }
+
+    /// Returns whether the event replaced secrets without an event for each, in a mount that the
+    /// subscriber has access to. The subscription must then close.
+    pub fn is_interrupted_by(&self, event: &SecretEvent) -> bool {
+        matches!(event, SecretEvent::MountChanged(path) if self.acl.allows_any_under(path.as_str()))
     }
 
     /// Returns the event for a change, if the subscriber requested it and may receive it. The event

@@ -102,15 +102,14 @@ fn read_events(
     let view = scope.context.view;
     let floor = event::floor(view)?;
     if after < floor {
-        let message = "some events are no longer available; read the secrets and subscribe again";
-        return Err(Error {
-            message: message.to_owned(),
-            ..Error::compacted(floor + 1)
-        });
+        return Err(missed_changes(floor + 1));
     }
     let (mut batch, mut bytes, mut complete_to) = (EventBatch::default(), 0, last);
     for (revision, events) in event::secret_page(view, (after, last), EVENT_ROWS_READ_MAX)? {
         for (index, event) in events.iter().enumerate() {
+            if subscriber.is_interrupted_by(event) {
+                return Err(missed_changes(revision + 1));
+            }
             if let SecretEvent::Changed(change) = event
                 && let Some(notification) = subscriber.notification(change)?
             {
@@ -126,4 +125,12 @@ fn read_events(
         }
     }
     Ok((batch, complete_to))
+}
+
+/// Returns the error for a subscription that cannot report all changes before the revision `oldest`.
+fn missed_changes(oldest: u64) -> Error {
+    Error {
+        message: "some changes have no events; read the secrets and subscribe again".to_owned(),
+        ..Error::compacted(oldest)
+    }
 }

@@ -3,7 +3,7 @@
 
 use tenure_tests::server_cluster::{ServerOptions, WAIT_TIMEOUT, wait_until};
 
-use super::{Socket, put, set_up};
+use super::{Socket, mount_kv, put, set_up};
 use crate::operations::backup::{restore, save};
 use crate::{other_nodes_of, run, single_node, start, three_nodes};
 
@@ -46,10 +46,19 @@ fn a_failover_skips_no_event() {
 }
 
 #[test]
-fn a_restore_a_seal_and_a_shutdown_close_subscriptions() {
+fn a_remount_a_restore_a_seal_and_a_shutdown_close_subscriptions() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
         let (root, token) = (cluster.client()?, set_up(&cluster).await?);
+        // Only a mount that the token has access to interrupts its subscription.
+        let mut socket = Socket::open(&cluster, 0, &token).await?;
+        mount_kv(&root, "other", 1).await?;
+        root.unmount("other").await?;
+        put(&cluster, "app/a").await?;
+        socket.expect_event("app/a").await?;
+        root.remount("kv", "moved").await?;
+        socket.expect_close(1013, "COMPACTED").await?;
+
         let snapshot = save(&root).await?;
         let socket = Socket::open(&cluster, 0, &token).await?;
         restore(&root, &snapshot, false).await?;
