@@ -57,7 +57,7 @@ CHANGES: list[tuple[str, str, Any, str, dict[str, str]]] = [
 CAPABILITIES = [["subscribe"], ["read", "subscribe", "sudo"], ["subscribe", "deny"], ["Subscribe"], [" subscribe"], []]
 EVENT_TYPES: list[Any] = [["*"], ["kv*", "KV-V2/*"], [], [""], [" "], ["a,b"], "*", "", [["*"]], [1], {}, True]
 # Vault's HCL decoder converts these values. Tenure requires a list of strings.
-ONLY_VAULT_ACCEPTS: list[Any] = [[1]]
+ONLY_VAULT_ACCEPTS: list[Any] = [[1], {}]
 
 
 class Cli:
