@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use tenure_backends::MountKind;
+use tenure_backends::{MountKind, identity::DEFAULT_KEY};
 
 use crate::{
-    schema::{Kind, Type},
+    schema::{IDENTITY, Kind, Type},
     system,
     value::quote,
 };
@@ -52,6 +52,13 @@ impl Address {
 
     pub fn kind(&self) -> Kind {
         self.r#type.kind
+    }
+
+    /// Returns whether this is the key for identity tokens that every cluster has.
+    pub fn is_default_identity_key(&self) -> bool {
+        self.mount == IDENTITY
+            && self.r#type.resource.parent() == Some("oidc/key")
+            && self.name == DEFAULT_KEY
     }
 
     /// Returns the entity or group of an alias.

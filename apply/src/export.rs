@@ -88,7 +88,10 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
             _ if address.r#type.backend.is_none() => {
                 !address.r#type.can_delete && values.is_empty()
             }
-            _ => address.name.is_empty() && rehearser.initial(address).as_ref() == Some(values),
+            _ => {
+                (address.name.is_empty() || address.is_default_identity_key())
+                    && rehearser.initial(address).as_ref() == Some(values)
+            }
         };
         if !is_implicit {
             let mut block = format!("{address} {{\n");
@@ -115,6 +118,7 @@ fn file_name(address: &Address) -> String {
     let name = match address.kind() {
         Kind::Policy => "policies".to_owned(),
         Kind::Entity | Kind::Group => "identity".to_owned(),
+        _ if address.mount == schema::IDENTITY => "identity".to_owned(),
         _ if address.path().starts_with("auth/token/") => "auth-token".to_owned(),
         _ if address.mount.is_empty() || address.mount.starts_with("sys/") => "system".to_owned(),
         _ if address.mount.starts_with("auth/") => address.mount.clone(),

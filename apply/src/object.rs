@@ -207,7 +207,9 @@ impl Object {
         let (address, values) = (&self.address, &self.values);
         let mut all = Vec::from_iter(address.owner().map(|owner| ("alias", owner)));
         let is_mount = matches!(address.kind(), Kind::Mount(_));
-        if !is_mount && !address.mount.is_empty() && !address.mount.starts_with("sys/") {
+        let is_built_in =
+            address.mount.starts_with("sys/") || address.mount == crate::schema::IDENTITY;
+        if !is_mount && !address.mount.is_empty() && !is_built_in {
             all.push(("mount", Address::for_mount(&address.mount)));
         }
         type ToAddress = fn(&str) -> Address;

@@ -16,7 +16,6 @@ use crate::{
     error::{Error, Result},
     issuer,
     names::{Names, for_each_string},
-    object::Object,
     order, prune,
     rehearse::Rehearser,
     schema::{self, Kind, Mounts},
@@ -300,9 +299,16 @@ fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
 
 /// Adds the declared settings that a new mount has from the start.
 fn add_initial_objects(objects: &Objects, snapshot: &mut Snapshot, rehearser: &Rehearser) {
-    for (key, Object { address, .. }) in objects {
-        if address.name.is_empty()
-            && !snapshot.objects.contains_key(key)
+    // A cluster that is not initialized yet cannot be asked for its default key.
+    let default_key = Mounts::default().resource("identity/oidc/key/default");
+    let default_key = default_key.ok().flatten();
+    let declared = objects.values().map(|object| &object.address);
+    for address in declared
+        .filter(|address| address.name.is_empty())
+        .chain(&default_key)
+    {
+        let key = address.key();
+        if !snapshot.objects.contains_key(&key)
             && let Some(values) = rehearser.initial(address)
         {
             let stored = Stored {
@@ -311,7 +317,7 @@ fn add_initial_objects(objects: &Objects, snapshot: &mut Snapshot, rehearser: &R
                 id: String::new(),
                 data: Value::Null,
             };
-            snapshot.objects.insert(key.clone(), stored);
+            snapshot.objects.insert(key, stored);
         }
     }
 }

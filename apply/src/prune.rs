@@ -120,6 +120,7 @@ pub(crate) fn undeclared(
         if declared.contains_key(key)
             || !address.r#type.can_delete
             || is_default
+            || address.is_default_identity_key()
             || has_undeclared_owner
             || stored.is_login_entity()
         {
@@ -144,7 +145,11 @@ pub(crate) fn undeclared(
     // A mount takes its contents with it.
     candidates
         .retain(|one| one.address.r#type.backend.is_none() || !mounts.contains(&one.address.mount));
-    candidates.sort_by_key(|one| std::cmp::Reverse(order::stage(&one.address)));
+    // Within a stage, an object is deleted before those that it can refer to.
+    candidates.sort_by_key(|one| {
+        let refers = !one.address.r#type.resource.references.is_empty();
+        std::cmp::Reverse((order::stage(&one.address), refers))
+    });
     found.deletions = candidates.into_iter().map(Change::deletion).collect();
     for deletion in &mut found.deletions {
         deletion.volatile.push(crate::system::MEMBER_GROUPS);

@@ -13,6 +13,9 @@ use crate::{
     value::{Values, text},
 };
 
+/// The name and mount path of the identity backend.
+pub(crate) const IDENTITY: &str = "identity";
+
 /// How objects of a type are declared, read and written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -128,9 +131,12 @@ pub(crate) struct Mounts(pub BTreeMap<String, &'static Backend>);
 
 impl Default for Mounts {
     fn default() -> Self {
-        let backend = ALL.iter().find(|backend| backend.name == "password-policy");
-        let mount = backend.map(|backend| (PASSWORD_POLICIES.to_owned(), *backend));
-        Self(BTreeMap::from_iter(mount))
+        let built_in = ALL.iter().filter_map(|backend| match backend.name {
+            "password-policy" => Some((PASSWORD_POLICIES.to_owned(), *backend)),
+            IDENTITY => Some((IDENTITY.to_owned(), *backend)),
+            _ => None,
+        });
+        Self(built_in.collect())
     }
 }
 
@@ -165,8 +171,8 @@ impl Mounts {
         };
         let Some((mount, backend, rest)) = self.route(path) else {
             let is_under = |prefix| path.starts_with(prefix);
-            return match ["sys/", "identity/", "auth/token/", "cubbyhole/"].map(is_under) {
-                [false, false, false, false] => Ok(None),
+            return match ["sys/", "auth/token/", "cubbyhole/"].map(is_under) {
+                [false, false, false] => Ok(None),
                 _ => Err(not_one_of(system().collect())
                     + "; mounts, policies, entities and groups have their own block types"),
             };
@@ -176,6 +182,8 @@ impl Mounts {
             None if backend.name == "kv" => {
                 Err("is not configuration; use a secret block for a kv secret".to_owned())
             }
+            None if mount == IDENTITY => Err(not_one_of(Type::all_for(backend).collect())
+                + "; entities and groups have their own block types"),
             None => Err(not_one_of(Type::all_for(backend).collect())),
             address => Ok(address),
         }

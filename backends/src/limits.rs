@@ -187,6 +187,18 @@ pub const JWT_DIRECTORY_ROUNDS_MAX: usize = 128;
 pub const JWT_DIRECTORY_BYTES_MAX: usize = 8 << 20;
 /// Number of reported groups from which resolving their aliases counts as a slow plan.
 pub const JWT_SLOW_GROUPS_MIN: usize = 1_000;
+/// Maximum number of named keys that sign identity tokens. One unauthenticated request reads all.
+pub const IDENTITY_KEYS_MAX: usize = 256;
+/// Maximum number of published earlier versions of such a key that manual rotations can leave.
+pub const IDENTITY_RETIRED_KEYS_MAX: usize = 100;
+/// Minimum rotation period of such a key.
+pub const IDENTITY_ROTATION_SECONDS_MIN: u64 = 60;
+/// Maximum `verification_ttl` of such a key, in rotation periods.
+pub const IDENTITY_VERIFICATION_PERIODS_MAX: u64 = 10;
+/// Maximum time for which verifiers may cache the key set and the discovery document.
+pub const IDENTITY_KEYS_CACHE_SECONDS_MAX: u32 = 300;
+/// Maximum size of the claims that a template adds to an identity token.
+pub const IDENTITY_CLAIMS_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of servers of an ldap mount.
 pub const LDAP_URLS_MAX: usize = 32;
 /// Maximum size of an LDAP filter template.

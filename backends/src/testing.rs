@@ -11,7 +11,7 @@ use tenure_core::{
     policy::{Operation, policy_key},
     random::Random,
     request_error::RequestError,
-    state::{Mounts, Policies, PolicyRecord, RoleTokenType, Row, Table, Txn, View, range_of},
+    state::{Policies, PolicyRecord, RoleTokenType, Row, Table, Txn, View, range_of},
     testing::{MemoryStore, TestRandom},
     token::{
         self, CallerToken, Context, CreatedToken, Plan, Renew, RenewedToken, Revocations,
@@ -346,6 +346,9 @@ impl TestCluster {
             ExternalCall::GoogleIdentity(_) => {
                 ExternalResult::GoogleIdentity(self.google_identity.clone())
             }
+            ExternalCall::ActiveApiAddress => {
+                ExternalResult::ActiveApiAddress(Some("https://tenure.test".to_owned()))
+            }
             ExternalCall::ServiceAccount => {
                 ExternalResult::ServiceAccount(self.service_account.clone())
             }
@@ -381,12 +384,13 @@ impl TestCluster {
 
     /// Runs the mount's periodic task to completion.
     pub fn run_periodic(&mut self, mount_path: &str) {
-        let mounts = self.rows::<Mounts>();
-        let mut mounts = mounts.iter().flat_map(|row| row.value.iter());
-        let mount = mounts
-            .find(|mount| mount.path.as_str() == mount_path)
-            .unwrap()
-            .id;
+        let path = Path::parse(mount_path).unwrap();
+        let mount = self.commit(|context, _| {
+            let response = mount::mount_for_path(context, &path)?.unwrap().id;
+            let txn = Txn::default();
+            Ok::<_, RequestError>(Plan { txn, response })
+        });
+        let mount = mount.unwrap();
         let mut after = String::new();
         loop {
             let page = Page {

@@ -188,8 +188,8 @@ fn tables_are_well_formed() {
                     "{name} {path}: this verb always needs a token"
                 );
                 assert!(
-                    backend.kind == MountKind::Auth || ["pki", "ssh"].contains(&name),
-                    "{name} {path}: only logins and public certificate data need no token"
+                    backend.kind == MountKind::Auth || ["identity", "pki", "ssh"].contains(&name),
+                    "{name} {path}: only logins and public keys need no token"
                 );
             }
             assert!(endpoint.exists.is_none() || endpoint.verb == Verb::Write);

@@ -149,7 +149,7 @@ pub use relay::{APPLIED_HEADER, REQUEST_ID_HEADER, Relayed, remove_connection_he
 pub use renewer::{LeaseTerms, Renewable, RenewableKey, RenewalEvent, Renewer};
 pub use seal::InitKeys;
 pub use secret::Secret;
-pub use session::{AuthMethod, AwsCredential, DatabaseCredential, Handle, Session};
+pub use session::{AuthMethod, AwsCredential, DatabaseCredential, Handle, IdentityToken, Session};
 /// gRPC status codes.
 pub use tonic::Code;
 pub use watch::Watch;

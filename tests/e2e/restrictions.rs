@@ -45,6 +45,7 @@ const WRITES: &[(&str, &str)] = &[
     ),
     ("database/roles/NAME", r#"{"db_name":"d","creation_statements":"CREATE ROLE \"{{name}}\""}"#),
     ("identity/entity/name/NAME", "{}"),
+    ("identity/oidc/key/NAME", r#"{"algorithm":"ES256"}"#),
     ("pki/issuer/default", "{}"),
     ("pki/roles/NAME", "{}"),
     ("!pki/root/generate/internal", r#"{"common_name":"CA","key_type":"ec"}"#),

@@ -1,11 +1,12 @@
 //! Periodic backend tasks, which the active node runs on each mount without a caller.
 
 use tenure_core::{
+    mount::{SharedMount, mount_for_path},
     random::Random,
     request_error::RequestError,
     state::{MountRecord, Txn},
     token::Context,
-    types::MountId,
+    types::{MountId, Path},
 };
 
 use super::route::Planned;
@@ -22,9 +23,17 @@ use crate::framework::{
 /// Fails if the state cannot be read.
 pub fn periodic_mounts(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
     let mounts = context.cache.mounts.singleton(context.view)?;
+    let identity = identity_mount(context)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let mounts = mounts.chain(identity.as_deref());
     let mounts = mounts.filter(|mount| periodic_handler(mount).is_some());
     Ok(mounts.map(|mount| mount.id).collect())
+}
+
+/// Returns the only built-in mount with a periodic task. The mount table does not list it.
+fn identity_mount(context: Context<'_>) -> Result<Option<SharedMount>, RequestError> {
+    let path = Path::parse("identity").map_err(|error| RequestError::argument("path", error))?;
+    Ok(mount_for_path(context, &path)?)
 }
 
 fn periodic_handler(mount: &MountRecord) -> Option<EndpointHandler> {
@@ -45,7 +54,9 @@ pub fn run_periodic(
     calls: &ExternalCalls,
 ) -> Result<Planned, RequestError> {
     let mounts = context.cache.mounts.singleton(context.view)?;
-    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let identity = identity_mount(context)?;
+    let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    let mut mounts = mounts.chain(identity.as_deref());
     let mount = mounts.find(|found| found.id == mount);
     let (Some(mount), Some(run)) = (mount, mount.and_then(periodic_handler)) else {
         return Ok(Planned {

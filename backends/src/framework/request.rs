@@ -250,6 +250,17 @@ impl<'a> Request<'a> {
         })
     }
 
+    /// Returns the API address of the active node.
+    ///
+    /// # Errors
+    /// Fails while the result is pending (see [`Self::call_external`]), or if no node is active.
+    pub fn active_api_address(&self) -> Result<&'a str, RequestError> {
+        match self.call_external(ExternalCall::ActiveApiAddress)? {
+            ExternalResult::ActiveApiAddress(Some(address)) => Ok(address),
+            _ => Err(UNREACHABLE.with_message("the active node's address is not known; retry")),
+        }
+    }
+
     /// Returns the result of a database call.
     ///
     /// # Errors

@@ -1,11 +1,13 @@
 //! The identity backend: endpoints for entities, which own tokens, for groups of entities, and for
-//! aliases, which are their names in auth methods. The logic is in `core`.
+//! aliases, which are their names in auth methods. Their logic is in `core`. `oidc` issues identity
+//! tokens.
 
 mod alias;
 mod entity;
 mod fields;
 mod group;
 mod group_alias;
+mod oidc;
 
 #[cfg(test)]
 mod tests;
@@ -14,9 +16,11 @@ use serde_json::Value;
 use tenure_core::{identity, request_error::RequestError, state::Table, types::Meta};
 
 use self::fields::{ALIAS, ENTITY, GROUP, GROUP_ALIAS, LOOKUP, MERGE};
+pub use self::oidc::DEFAULT_KEY;
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     errors::NOT_FOUND,
+    join::joined,
     request::Request,
     resource::Configuration,
 };
@@ -26,9 +30,16 @@ pub static BACKEND: Backend = Backend::new(
     "identity",
     MountKind::Secrets,
     "Manages entities, the identities that own tokens, and groups of entities. A login \
-     creates an entity unless an alias already maps the user to one. This backend is always mounted.",
-    ENDPOINTS,
-).with_configuration(Configuration::excluding(&["*"])).built_in();
+     creates an entity unless an alias already maps the user to one. It also issues \
+     identity tokens. This backend is always mounted.",
+    joined!(Endpoint, &[ENDPOINTS, oidc::ENDPOINTS]),
+)
+.with_configuration(Configuration {
+    resources: oidc::RESOURCES,
+    excluded: &["*"],
+})
+.with_periodic(oidc::rotate_due)
+.built_in();
 
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint {

@@ -61,6 +61,8 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
         "roles/a",
         r#"{"db_name":"a","creation_statements":"CREATE ROLE \"{{name}}\""}"#,
     ),
+    ("identity", "oidc/key/a", r#"{"algorithm":"ES256"}"#),
+    ("identity", "oidc/role/a", r#"{"key":"a"}"#),
     ("pki", "root/generate/internal", PKI_ROOT),
     ("pki", "issuer/default", r#"{"issuer_name":"a"}"#),
     ("ssh", "config/ca", r#"{"key_type":"ed25519"}"#),

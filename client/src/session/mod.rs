@@ -8,6 +8,7 @@
 mod auth_method;
 mod credential;
 mod handle;
+mod identity_token;
 mod lifetime;
 mod secret;
 mod task;
@@ -24,6 +25,7 @@ pub use self::{
     auth_method::AuthMethod,
     credential::{AwsCredential, DatabaseCredential},
     handle::Handle,
+    identity_token::IdentityToken,
 };
 use self::{
     task::Task,

@@ -47,6 +47,15 @@ pub async fn execute(
         ExternalCall::GoogleIdentity(scopes) => {
             ExternalResult::GoogleIdentity(google_identity::fetch(scopes, deadline).await)
         }
+        ExternalCall::ActiveApiAddress => {
+            let mut members = state
+                .node
+                .status()
+                .into_iter()
+                .flat_map(|status| status.members);
+            let active = members.find(|member| member.leader);
+            ExternalResult::ActiveApiAddress(active.map(|active| active.member.api_address))
+        }
         ExternalCall::ServiceAccount => {
             ExternalResult::ServiceAccount(service_account::read().await)
         }

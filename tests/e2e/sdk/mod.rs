@@ -32,6 +32,7 @@ path "database/creds/*" { capabilities = ["read"] }
 path "database/static-creds/*" { capabilities = ["read"] }
 path "aws/creds/*" { capabilities = ["read"] }
 path "secret/data/*" { capabilities = ["read"] }
+path "identity/oidc/token/*" { capabilities = ["read"] }
 "#;
 /// The secret ID of every AppRole. A role's ID is its name.
 const SECRET_ID: &str = "sdk-secret-id";

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tenure_client::{Code, DatabaseCredential, Error, ErrorKind, Handle, KvWatch, Session};
 use tenure_tests::server_cluster::wait_until;
+use tonic::service::Interceptor;
 
 use super::*;
 use crate::{TestResult, run};
@@ -24,6 +25,37 @@ fn calls_sessions_and_handles_work() {
             secret_is_polled_when_no_stream_is_available(&fixture),
         )?;
         withdrawn_access_is_reported(&fixture).await
+    });
+}
+
+#[test]
+fn identity_tokens_are_attached_and_replaced() {
+    run(async |scenario| {
+        let fixture = Fixture::start(scenario, 1).await?;
+        let role = json!({"key": "default", "ttl": 4, "client_id": "billing"});
+        fixture.write("identity/oidc/role/billing", role).await?;
+        let session = log_in(&fixture, "app").await?;
+        ensure!(session.maintain_identity_token("missing").await.is_err(), "no such role");
+        let handle = session.maintain_identity_token("billing").await?;
+        let header = || -> TestResult<String> {
+            let request = handle.clone().call(tonic::Request::new(()))?;
+            let value = request.metadata().get("authorization").ok_or("no header")?;
+            Ok(value.to_str()?.to_owned())
+        };
+        let first = header()?;
+        ensure!(first.starts_with("Bearer ey"), "the header is not a bearer JWT");
+        wait_until("the token is replaced", CALL_TIMEOUT, async || {
+            ensure!(header().is_ok_and(|header| header != first), "it is the same");
+            Ok(())
+        })
+        .await?;
+        fixture.root.delete("identity/oidc/role/billing").await?;
+        wait_until("calls fail once the token has expired", CALL_TIMEOUT, async || {
+            ensure!(header().is_err(), "a token is still sent");
+            Ok(())
+        })
+        .await?;
+        Ok(())
     });
 }
 

@@ -65,6 +65,8 @@ pub enum ExternalCall {
     Database(Box<DatabaseCall>),
     /// Reads the Kubernetes service account of the node's pod.
     ServiceAccount,
+    /// Looks up the API address of the active node.
+    ActiveApiAddress,
     /// An AWS call. Runs only on the active node.
     Aws(Box<AwsCall>),
     /// An LDAP login or renewal. Runs only on the active node.
@@ -85,6 +87,7 @@ impl ExternalCall {
             Self::Compute { .. }
             | Self::ComputeParts { .. }
             | Self::SlowPlan
+            | Self::ActiveApiAddress
             | Self::ServiceAccount => false,
         }
     }
@@ -148,6 +151,8 @@ pub enum ExternalResult {
     Database(DatabaseOutcome),
     /// The service account, if the node runs in a pod that has one.
     ServiceAccount(Option<ServiceAccount>),
+    /// The active node's API address, if an active node is known.
+    ActiveApiAddress(Option<String>),
     /// The result of an AWS call.
     Aws(AwsOutcome),
     /// The result of an LDAP call.

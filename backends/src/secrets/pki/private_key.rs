@@ -85,6 +85,11 @@ impl KeyPair {
         Self::decode(request.compute(GENERATE, generation_input(kind))?).map_err(|_| MALFORMED)
     }
 
+    /// Generates a key on the calling thread, for use inside a computation.
+    pub fn generate_now(kind: KeyKind) -> Option<Self> {
+        Self::decode(generate(&generation_input(kind))?.as_slice()).ok()
+    }
+
     /// Parses and validates a key in PKCS #1, SEC 1 or PKCS #8. This is slow for RSA.
     pub fn parse(der: &[u8]) -> Option<Self> {
         if let Ok(pair) = rsa::KeyPair::from_pkcs8(der).or_else(|_| rsa::KeyPair::from_der(der)) {

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The directories outside mounts whose objects are not copied, with the problem and the remedy.
-const UNSUPPORTED: [(&str, &str, &str); 9] = [
+const UNSUPPORTED: [(&str, &str, &str); 8] = [
     (
         "sys/namespaces/",
         "Tenure has no namespaces.",
@@ -34,11 +34,10 @@ const UNSUPPORTED: [(&str, &str, &str); 9] = [
         "Snapshot schedules are part of each Tenure node's configuration.",
         "Add a schedule to the configuration file.",
     ),
-    ("identity/oidc/role/", IDENTITY_TOKENS.0, IDENTITY_TOKENS.1),
     (
         "identity/oidc/client/",
-        IDENTITY_TOKENS.0,
-        IDENTITY_TOKENS.1,
+        "Tenure is not an OIDC provider.",
+        "Keep its clients on the source.",
     ),
 ];
 const HEADERS: &str = "sys/config/auditing/request-headers";
@@ -53,10 +52,6 @@ const SENTINEL: (&str, &str) = (
 const QUOTAS: (&str, &str) = (
     "Quotas are not copied, because they could throttle the migration.",
     "Create them afterwards with `tenure quota`.",
-);
-const IDENTITY_TOKENS: (&str, &str) = (
-    "Tenure issues no identity tokens and is not an OIDC provider.",
-    "Keep their clients on the source.",
 );
 
 pub(super) async fn report_unsupported(migration: &Migration) {

@@ -19,6 +19,7 @@ mod fields;
 mod http;
 mod id_map;
 mod identity;
+mod identity_tokens;
 mod kv;
 mod kv_plan;
 mod ldap;
@@ -135,6 +136,7 @@ async fn copy_all(migration: &Migration) -> Option<Vec<Mount>> {
     let identities = identity::copy(migration, &mounts).await;
     policies::copy(migration, &mounts).await;
     identities.enforce_dependencies(migration, &mounts).await;
+    identity_tokens::copy(migration).await;
     for mount in mounts.iter().filter(|mount| mount.is_ready) {
         backends::copy(migration, mount).await;
     }

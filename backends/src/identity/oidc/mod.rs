@@ -1,0 +1,49 @@
+//! Identity tokens: signed JWTs with which an entity proves its identity to another service.
+
+mod config;
+mod key;
+mod role;
+mod signing_key;
+mod template;
+mod token;
+
+#[cfg(test)]
+mod tests;
+
+use tenure_core::{cluster_version, request_error::RequestError, types::ClusterVersion};
+
+pub use self::key::DEFAULT_KEY;
+pub(super) use self::key::rotate_due;
+use crate::{backend::Endpoint, join::joined, request::Request, resource::Resource};
+
+pub(super) const ENDPOINTS: &[Endpoint] = joined!(
+    Endpoint,
+    &[
+        config::ENDPOINTS,
+        key::ENDPOINTS,
+        role::ENDPOINTS,
+        token::ENDPOINTS
+    ]
+);
+
+pub(super) const RESOURCES: &[Resource] = &[
+    Resource::new("oidc/config"),
+    Resource {
+        holds_key: true,
+        ..Resource::new("oidc/key/{name}")
+    },
+    Resource {
+        computed: &["client_id"],
+        references: &[("key", "oidc/key")],
+        // The only key that exists in a rehearsal.
+        offline: r#"{"key":"default"}"#,
+        ..Resource::new("oidc/role/{name}")
+    },
+];
+
+/// Checks that every node knows these records. The backend is always mounted, so each write must.
+fn require_version(request: &Request<'_>) -> Result<(), RequestError> {
+    let feature = "configuring identity tokens";
+    cluster_version::require(request.context.view, ClusterVersion::V5, feature)?;
+    Ok(())
+}
