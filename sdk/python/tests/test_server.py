@@ -10,8 +10,10 @@ import re
 import subprocess
 import sys
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import grpc
 from pg8000.native import Connection, DatabaseError
 from support import TIMEOUT_S, create_pki, error_of, eventually
 
@@ -237,6 +239,42 @@ class ServerTest(unittest.TestCase):
         eventually(
             lambda: "WRONG_CREDENTIALS" in str(error_of(database.current, tenure.ExpiredError))
         )
+
+    def test_identity_tokens_are_attached_and_replaced(self) -> None:
+        role = {"key": "default", "ttl": 5, "client_id": "billing"}
+        self.root.write("identity/oidc/role/python", role)
+        tokens = self.session().maintain_identity_token("python")
+
+        def echo(_: bytes, context: grpc.ServicerContext) -> bytes:
+            return str(dict(context.invocation_metadata())["authorization"]).encode()
+
+        methods = {"Echo": grpc.unary_unary_rpc_method_handler(echo)}
+        handler = grpc.method_handlers_generic_handler("Peer", methods)
+        server = grpc.server(ThreadPoolExecutor(1), [handler])
+        port = server.add_secure_port("127.0.0.1:0", grpc.local_server_credentials())
+        server.start()
+        self.addCleanup(server.stop, None)
+        bearer = tenure.identity_token_credentials(tokens)
+        security = grpc.composite_channel_credentials(grpc.local_channel_credentials(), bearer)
+        channel = grpc.secure_channel(f"127.0.0.1:{port}", security)
+        self.addCleanup(channel.close)
+
+        def send() -> str:
+            try:
+                header: bytes = channel.unary_unary("/Peer/Echo")(b"", timeout=TIMEOUT_S)
+            except grpc.RpcError as error:
+                self.assertEqual(error.code(), grpc.StatusCode.UNAVAILABLE)
+                return ""
+            return header.decode().removeprefix("Bearer ")
+
+        def is_active(token: str) -> bool:
+            raw = self.root.write("identity/oidc/introspect", {"token": token}).raw
+            return raw is not None and raw.body == b'{"active":true}'
+
+        first = eventually(send)
+        eventually(lambda: (token := send()) != first and is_active(token))
+        self.root.delete("identity/oidc/role/python")
+        eventually(lambda: not send())
 
     def test_aws(self) -> None:
         handle = self.session().maintain_aws_credential("web", ttl=900)

@@ -19,7 +19,7 @@ from ._auth import (
     Userpass,
 )
 from ._client import Client
-from ._credentials import AwsCredential, DatabaseCredential, Lease
+from ._credentials import AwsCredential, DatabaseCredential, IdentityToken, Lease
 from ._errors import (
     CasMismatchError,
     ClosedError,
@@ -38,6 +38,7 @@ from ._errors import (
     UntrustedServerError,
 )
 from ._handle import Handle
+from ._identity_token import identity_token_credentials
 from ._kv import Kv, KvMetadata, KvSecret, KvVersion
 from ._pki import Certificate, Pki, SignedCertificate
 from ._responses import ListResponse, RawBody, Response, WrapInfo
@@ -66,6 +67,7 @@ __all__ = [
     "FailedPreconditionError",
     "GitHub",
     "Handle",
+    "IdentityToken",
     "InvalidArgumentError",
     "InvalidTokenError",
     "Jwt",
@@ -101,4 +103,5 @@ __all__ = [
     "Userpass",
     "WrapInfo",
     "__version__",
+    "identity_token_credentials",
 ]

@@ -1,4 +1,4 @@
-"""Credentials from the database and AWS engines."""
+"""Credentials from the database and AWS engines, and identity tokens."""
 
 from __future__ import annotations
 
@@ -39,3 +39,12 @@ class AwsCredential:
     secret_key: Secret
     session_token: Secret | None
     lease: Lease
+
+
+@dataclass(frozen=True)
+class IdentityToken:
+    """A signed JWT that proves an entity to the audience `client_id`. `ttl` is in seconds."""
+
+    token: Secret
+    client_id: str
+    ttl: float

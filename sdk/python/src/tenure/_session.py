@@ -12,12 +12,13 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from ._auth import AuthMethod
-from ._credentials import AwsCredential, DatabaseCredential
-from ._errors import TenureError
+from ._credentials import AwsCredential, DatabaseCredential, IdentityToken
+from ._errors import ConfigError, TenureError
 from ._handle import Handle, HandleWorker, T
 from ._kv import KvSecret
 from ._login import LoginWorker
 from ._pki import Certificate, to_names
+from ._secret import Secret
 from ._tls import TlsSource, TrustUpdater
 from ._updaters import CredentialUpdater, SecretUpdater
 from ._worker import WATCH_RETRY_S
@@ -97,6 +98,20 @@ class Session:
         is also replaced after a new login or the revocation of its lease.
         """
         issue = _certificate_issuer(mount, role, common_name, alt_names, ip_sans, uri_sans, ttl)
+        return _start(CredentialUpdater(self._open_worker(), issue))
+
+    def maintain_identity_token(self, role: str) -> Handle[IdentityToken]:
+        """Issues an identity token, and returns a handle that always holds a valid one.
+
+        Pass the handle to `identity_token_credentials` to send the token with gRPC calls.
+        """
+
+        def issue(client: Client) -> IdentityToken:
+            data = client.read(f"identity/oidc/token/{role}").data
+            if data["ttl"] < 2:
+                raise ConfigError("the role's ttl must be at least 2 seconds")
+            return IdentityToken(Secret(data["token"]), data["client_id"], data["ttl"])
+
         return _start(CredentialUpdater(self._open_worker(), issue))
 
     def tls_source(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 
 from grpc import StatusCode
 
-from ._credentials import AwsCredential, DatabaseCredential
+from ._credentials import AwsCredential, DatabaseCredential, IdentityToken
 from ._errors import ConfigError, InvalidTokenError, TenureError
 from ._handle import HandleWorker, T
 from ._lifetime import Lifetime
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("tenure")
 
-Credential = DatabaseCredential | AwsCredential | Certificate
+Credential = DatabaseCredential | AwsCredential | Certificate | IdentityToken
 C = TypeVar("C", bound=Credential)
 
 # The maximum time between two reads of a secret that cannot be watched.
@@ -44,16 +44,21 @@ class _Issued(Generic[C]):
         requested_at = time.monotonic()
         self.credential: C = issue(owner.client)
         credential: Credential = self.credential
-        lease, self.owner = credential.lease, owner
+        lease = None if isinstance(credential, IdentityToken) else credential.lease
+        self.owner = owner
         self.lease_id = lease.id if lease else ""
         if isinstance(credential, Certificate):
             self.name = f"the certificate {credential.serial_number}"
             self.lifetime = Lifetime(time.monotonic(), _time_left(credential), renewable=False)
+        elif isinstance(credential, IdentityToken):
+            self.name = f"an identity token for {credential.client_id}"
+            # The expiry time is rounded down to a whole second.
+            self.lifetime = Lifetime(requested_at, credential.ttl - 1, renewable=False)
         else:
             assert lease is not None
             self.name = f"the lease {lease.id}"
             self.lifetime = Lifetime(requested_at, lease.ttl, lease.renewable)
-        # A certificate without a lease outlives its token.
+        # A credential without a lease outlives its token.
         self.lifetimes = (self.lifetime, owner.lifetime) if lease else (self.lifetime,)
         if lease:
             with owner.leases_lock:

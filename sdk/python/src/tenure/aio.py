@@ -178,6 +178,7 @@ class Session:
     maintain_database_credential = _handle_method(_session.Session.maintain_database_credential)
     maintain_aws_credential = _handle_method(_session.Session.maintain_aws_credential)
     maintain_certificate = _handle_method(_session.Session.maintain_certificate)
+    maintain_identity_token = _handle_method(_session.Session.maintain_identity_token)
     track_secret = _handle_method(_session.Session.track_secret)
     track_static_credential = _handle_method(_session.Session.track_static_credential)
     tls_source = _tls_method(_session.Session.tls_source)
