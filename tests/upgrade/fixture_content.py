@@ -487,6 +487,15 @@ def write_version_5(r: Recorder) -> None:
     r.store("ssh/roles/ops", ssh_role | {"default_extensions": {"permit-pty": ""}, "allowed_user_key_lengths": {"ec": 256}})
     r.expect("POST", "ssh/issue/ops", {"key_type": "ec"}, response={"data": {"private_key_type": "ec"}})
 
+    r.store("identity/oidc/config", {"issuer": "https://tenure.test"})
+    # The key must not be rotated or expire while the fixture is in use.
+    signing_key = {"algorithm": "ES256", "allowed_client_ids": "api", "rotation_period": "87600h"}
+    r.store("identity/oidc/key/services", signing_key | {"verification_ttl": "87600h"})
+    r.store("identity/oidc/role/api", {"key": "services", "client_id": "api", "template": '{"n": {{identity.entity.name}}}'})
+    r.write("identity/oidc/key/services/rotate")
+    key_set = "identity/oidc/.well-known/keys"
+    r.expect("GET", key_set, response=r.node.call("GET", key_set, None, None))
+
     r.store("transit/cache-config", {"size": 500})
     r.store("pki/roles/ed25519", {"key_type": "ed25519", "key_bits": 2048})
     # This replaces the settings that an earlier check recorded.

@@ -40,6 +40,7 @@ NOT_IMPORTABLE = PKI_ACTIONS | {
     "vault_identity_group_member_entity_ids",
     "vault_identity_group_member_group_ids",
     "vault_identity_group_policies",
+    "vault_identity_oidc",
     "vault_mount.kv_v2_alias",
     "vault_pki_secret_backend_key",
     "vault_transit_secret_cache_config",
@@ -83,6 +84,8 @@ LISTS = [
     "auth/token/roles?list=true",
     "identity/entity/name/team/app",
     "identity/group/name?list=true",
+    "identity/oidc/key?list=true",
+    "identity/oidc/role?list=true",
 ]
 
 

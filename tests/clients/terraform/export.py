@@ -47,6 +47,9 @@ GLOBAL = [
     "sys/config/auditing/request-headers",
     "identity/entity/name/",
     "identity/group/name/",
+    "identity/oidc/config",
+    "identity/oidc/key/",
+    "identity/oidc/role/",
 ]
 # Key material, generated IDs, times and counters.
 GENERATED = {"accessor", "uuid", "id", "issuer_id", "key_id", "keys", "ca_chain", "modify_index", "counter", "counting"}
