@@ -61,8 +61,10 @@ def is_active(issuer: Issuer, token: Any, **fields: Any) -> Any:
 
 def paths(issuer: Issuer) -> Results:
     reads = ["config", "key?list=true", "role?list=true", "key/default", "key/x", "role/x", "token/x"]
-    for path, token in itertools.product([*reads, ".well-known/keys", ".well-known/openid-configuration"], ("root", "")):
+    for path, token in itertools.product([*reads, ".well-known/openid-configuration"], ("root", "")):
         yield f"GET {path} {token}", issuer.send("GET", path, token=token)
+    # Vault generates its default key shortly after it starts, and Tenure on first use.
+    yield "key set", list(issuer.send("GET", ".well-known/keys", token=""))
     for method, path in itertools.product(("POST", "DELETE"), ("config", "key/default", "key/x/rotate", "role/x", "token/x")):
         yield f"{method} {path}", issuer.send(method, path, {} if method == "POST" else None)
     for path in ("introspect", "config", "key/x", "role/x", "key/default/rotate"):

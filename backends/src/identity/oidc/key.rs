@@ -30,8 +30,7 @@ const RETENTION: Field = Field::new(
     FieldKind::Duration,
     "How long the replaced version stays published, instead of the key's `verification_ttl`. 0 \
      invalidates its tokens.",
-)
-.ignored_if_empty();
+);
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
