@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use tenure_core::cluster_version::RAISE_COMMAND;
+use tenure_core::{cluster_version::RAISE_COMMAND, types::ClusterVersion};
 
 use crate::{
     access::{self, AccessChange},
@@ -240,10 +240,12 @@ impl Plan {
             .filter_map(|change| change.object.as_ref())
         {
             let backend = schema::backend(&object.address, &object.values);
+            let is_identity = object.address.mount == schema::IDENTITY;
             let fields = object.address.r#type.fields.iter();
             let fields = fields.filter(|field| object.values.contains_key(field.name));
             let mut required = (fields.map(|field| (field.name, field.min_cluster_version)))
                 .chain(backend.map(|backend| ("type", backend.min_cluster_version)))
+                .chain(is_identity.then_some(("resource", ClusterVersion::V5)))
                 .chain(system::gated_policy_feature(
                     &object.address,
                     &object.values,

@@ -141,6 +141,16 @@ pub fn verify_jwt(token: &str, jwks: &[serde_json::Value]) -> Option<serde_json:
     token.verify_with_jwks(jwks)
 }
 
+/// Returns the names of the claims that an identity token's template yields for an entity's name.
+pub fn template_claims(template: &str, entity_name: &str) -> Option<Vec<String>> {
+    let identity = tenure_core::policy::Identity {
+        name: entity_name.to_owned(),
+        ..Default::default()
+    };
+    let claims = crate::identity::oidc::template::render(template, &identity, NOW.as_seconds());
+    Some(claims.ok()?.into_iter().map(|(name, _)| name).collect())
+}
+
 /// Returns a database plugin's `connection_url` as a read returns it.
 pub fn redact_url(plugin: &str, url: &str) -> String {
     let plugin = Plugin::named(plugin);

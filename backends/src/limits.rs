@@ -188,9 +188,13 @@ pub const JWT_DIRECTORY_BYTES_MAX: usize = 8 << 20;
 /// Number of reported groups from which resolving their aliases counts as a slow plan.
 pub const JWT_SLOW_GROUPS_MIN: usize = 1_000;
 /// Maximum number of named keys that sign identity tokens. One unauthenticated request reads all.
-pub const IDENTITY_KEYS_MAX: usize = 256;
+pub const IDENTITY_KEYS_MAX: usize = 64;
 /// Maximum number of published earlier versions of such a key that manual rotations can leave.
-pub const IDENTITY_RETIRED_KEYS_MAX: usize = 100;
+pub const IDENTITY_RETIRED_KEYS_MAX: usize = 32;
+/// A key set with more versions than this is built on a worker.
+pub const IDENTITY_VERSIONS_QUICK_MAX: usize = 64;
+/// Extra time for which a retired version is published. It signs until its rotation is committed.
+pub const IDENTITY_RETENTION_MARGIN_SECONDS: u64 = 60;
 /// Minimum rotation period of such a key.
 pub const IDENTITY_ROTATION_SECONDS_MIN: u64 = 60;
 /// Maximum `verification_ttl` of such a key, in rotation periods.

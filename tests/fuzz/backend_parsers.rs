@@ -17,6 +17,7 @@ pub const TARGETS: &[super::Target] = &[
     ("ocsp_request", ocsp_request),
     ("ocsp_response", ocsp_response),
     ("jwt", jwt),
+    ("claim_template", claim_template),
 ];
 
 const ROOT: &[u8] = include_bytes!("corpus/der/root");
@@ -134,6 +135,14 @@ fn ocsp_response(bytes: &[u8]) {
     match fuzz::verify_ocsp_response(bytes, LEAF, ROOT) {
         Some(data) => assert!(contains(GOOD_RESPONSE, data)),
         None => assert!(bytes != GOOD_RESPONSE),
+    }
+}
+
+/// An entity's data never changes which claims a token has.
+fn claim_template(bytes: &[u8]) {
+    let template = String::from_utf8_lossy(bytes);
+    if let Some(claims) = fuzz::template_claims(&template, r#"\", "added": "{{time.now}}"#) {
+        assert_eq!(fuzz::template_claims(&template, ""), Some(claims));
     }
 }
 

@@ -5,7 +5,7 @@ use super::unsupported::Unsupported;
 /// Vault's workload identity federation.
 pub(crate) const WORKLOAD_IDENTITY: Unsupported = Unsupported::rejected(
     &["role_arn", "identity_token_audience"],
-    "Tenure issues no identity tokens; set access_key and secret_key, or use the node's own AWS credentials",
+    "Tenure does not log in to AWS with identity tokens; set access_key and secret_key, or use the node's own AWS credentials",
 );
 /// Applies only together with [`WORKLOAD_IDENTITY`].
 pub(crate) const IDENTITY_TOKEN_TTL: Unsupported =

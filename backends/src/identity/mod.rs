@@ -7,7 +7,7 @@ mod entity;
 mod fields;
 mod group;
 mod group_alias;
-mod oidc;
+pub(crate) mod oidc;
 
 #[cfg(test)]
 mod tests;

@@ -11,6 +11,7 @@ import itertools
 import json
 import re
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -135,8 +136,10 @@ def introspection(issuer: Issuer) -> Results:
         yield f"issuer={name}", is_active(issuer, token)
     role(issuer, template='{"nbf": {{time.now.plus.1h}} }')
     yield "not yet valid", is_active(issuer, issuer.token("r"))
-    role(issuer, ttl=0)
-    yield "just expired", is_active(issuer, issuer.token("r"))
+    role(issuer, ttl=1)
+    short = issuer.token("r")
+    time.sleep(max(jwt.decode(short, options={"verify_signature": False})["exp"] + 1 - time.time(), 0))
+    yield "just expired", is_active(issuer, short)
     issuer.send("DELETE", "role/r")
     yield "deleted role", is_active(issuer, token)
     issuer.send("DELETE", "key/k")

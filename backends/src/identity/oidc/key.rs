@@ -1,5 +1,5 @@
-//! Named keys and their rotation. Each version is published one rotation before it signs, and
-//! stays published until its tokens have expired.
+//! Named keys and their rotation. Each version but a key's first is published one rotation before
+//! it signs, and stays published until its tokens have expired.
 
 use serde_json::{Value, json};
 use tenure_core::request_error::RequestError;
@@ -15,8 +15,9 @@ use crate::{
     errors::NOT_FOUND,
     fields::{Field, FieldKind},
     limits::{
-        IDENTITY_KEYS_CACHE_SECONDS_MAX, IDENTITY_KEYS_MAX, IDENTITY_RETIRED_KEYS_MAX,
-        IDENTITY_ROTATION_SECONDS_MIN, IDENTITY_VERIFICATION_PERIODS_MAX,
+        IDENTITY_KEYS_CACHE_SECONDS_MAX, IDENTITY_KEYS_MAX, IDENTITY_RETENTION_MARGIN_SECONDS,
+        IDENTITY_RETIRED_KEYS_MAX, IDENTITY_ROTATION_SECONDS_MIN,
+        IDENTITY_VERIFICATION_PERIODS_MAX, IDENTITY_VERSIONS_QUICK_MAX,
     },
     records::Record,
     request::{Request, Scope},
@@ -183,7 +184,9 @@ impl Key {
         let now = now(request);
         let expires_at = match retention {
             Some(seconds) => now.saturating_add(seconds),
-            None => (now.saturating_add(self.verification_ttl)).max(self.tokens_expire_at),
+            None => (now.saturating_add(self.verification_ttl))
+                .max(self.tokens_expire_at)
+                .saturating_add(IDENTITY_RETENTION_MARGIN_SECONDS),
         };
         let jwk = self.current()?.jwk()?.to_string();
         self.retired.push(RetiredKey { jwk, expires_at });
@@ -209,7 +212,9 @@ fn names(request: &Request<'_>) -> Result<Vec<String>, RequestError> {
     let others = stored
         .map(|(name, _)| name)
         .filter(|name| name != DEFAULT_KEY);
-    Ok(others.chain([DEFAULT_KEY.to_owned()]).collect())
+    let mut names: Vec<_> = others.chain([DEFAULT_KEY.to_owned()]).collect();
+    names.sort_unstable();
+    Ok(names)
 }
 
 fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -237,6 +242,8 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     let mut key = stored.unwrap_or_else(Key::with_defaults);
     let (old_algorithm, old_ttl) = (key.algorithm.clone(), key.verification_ttl);
+    // Verifiers can have the current key set for this long.
+    let cached_until = now.saturating_add(key.cache_seconds().into());
     key.update(request)?;
     if key.verification_ttl < old_ttl && !key.versions.is_empty() {
         let roles = roles_using(request, name)?;
@@ -244,7 +251,9 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             .iter()
             .find(|(_, role)| role.ttl > key.verification_ttl)
         {
-            let problem = format!("cannot be shorter than the ttl of the role {role:?}");
+            let problem = format!(
+                "cannot be shorter than the ttl of the role {role:?}; lower that ttl first"
+            );
             return Err(RequestError::argument(
                 Key::FIELD.verification_ttl.name,
                 problem,
@@ -256,12 +265,13 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if !key.initialize(request)? && key.algorithm != old_algorithm {
         key.versions.truncate(1);
         (key.versions).extend(SigningKey::generate(request, &key.algorithm, 1)?);
-        key.rotates_at = key.rotates_at.max(now + u64::from(key.cache_seconds()));
+        key.rotates_at = key.rotates_at.max(cached_until);
         let warning = "the new algorithm is used from the next rotation, so that verifiers can \
                        fetch its key first; rotate the key to use it now";
         reply.warnings.push(warning.to_owned());
     }
-    key.rotates_at = key.rotates_at.min(now.saturating_add(key.rotation_period));
+    let latest = now.saturating_add(key.rotation_period).max(cached_until);
+    key.rotates_at = key.rotates_at.min(latest);
     request.put(name, &key)?;
     Ok(reply)
 }
@@ -323,6 +333,12 @@ pub(in crate::identity) fn rotate_due(request: &mut Request<'_>) -> Result<Reply
 /// Returns the published JSON Web Keys, and how many seconds they may be cached.
 pub(super) fn published(request: &Request<'_>) -> Result<(Vec<Value>, u32), RequestError> {
     let keys = request.all_records::<Key>()?;
+    let counts = keys
+        .iter()
+        .map(|(_, key)| key.versions.len() + key.retired.len());
+    if counts.sum::<usize>() > IDENTITY_VERSIONS_QUICK_MAX {
+        request.begin_slow_plan()?;
+    }
     let mut jwks = Vec::new();
     for (_, key) in &keys {
         for version in &key.versions {

@@ -4,7 +4,7 @@ mod config;
 mod key;
 mod role;
 mod signing_key;
-mod template;
+pub(crate) mod template;
 mod token;
 
 #[cfg(test)]

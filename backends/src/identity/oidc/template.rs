@@ -39,7 +39,7 @@ pub(super) fn check(field: &Field, text: String) -> Result<String, RequestError>
 }
 
 /// Returns a template's claims for an entity, at the Unix time `now`.
-pub(super) fn render(
+pub(crate) fn render(
     template: &str,
     identity: &Identity,
     now: u64,

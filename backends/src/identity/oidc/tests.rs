@@ -1,4 +1,7 @@
-use tenure_core::{policy::Identity, types::TokenId};
+use tenure_core::{
+    policy::Identity,
+    types::{ClusterVersion, TokenId},
+};
 
 use super::{signing_key::ALGORITHMS, template::render};
 use crate::{auth::userpass, testing::*};
@@ -77,7 +80,7 @@ fn a_version_is_published_before_it_signs_and_until_its_tokens_expire() {
     assert!(verifies(&issue(&mut cluster, &ann).unwrap(), &cached[1..]));
     cluster.advance_seconds(2999);
     assert!(is_active(&mut cluster, &old, ""));
-    cluster.advance_seconds(1);
+    cluster.advance_seconds(1 + crate::limits::IDENTITY_RETENTION_MARGIN_SECONDS);
     assert!(!verifies(&old, &published(&mut cluster)));
 }
 
@@ -91,6 +94,21 @@ fn a_new_algorithm_is_published_before_it_signs() {
     cluster.write(ROTATE, json!({})).unwrap();
     assert_eq!(after[1]["alg"], "EdDSA");
     assert!(verifies(&issue(&mut cluster, &ann).unwrap(), &after[1..]));
+}
+
+#[test]
+fn a_shorter_period_does_not_outrun_cached_key_sets() {
+    let (mut cluster, ann) = setup("ES256");
+    let cached = published(&mut cluster);
+    cluster.write(ROLE, json!({"ttl": 60})).unwrap();
+    let key = json!({"algorithm": "EdDSA", "rotation_period": 60, "verification_ttl": 60});
+    cluster.write(KEY, key).unwrap();
+    cluster.advance_seconds(299);
+    cluster.run_periodic("identity");
+    assert!(verifies(&issue(&mut cluster, &ann).unwrap(), &cached));
+    cluster.advance_seconds(1);
+    cluster.run_periodic("identity");
+    assert!(!verifies(&issue(&mut cluster, &ann).unwrap(), &cached));
 }
 
 #[test]
@@ -114,6 +132,19 @@ fn a_token_needs_an_entity_and_an_allowed_client_id() {
             .unwrap();
         assert_eq!(issue(&mut cluster, &ann), None, "{allowed}");
     }
+}
+
+#[test]
+fn nothing_is_stored_below_cluster_version_5() {
+    let mut cluster = TestCluster::new(1);
+    cluster.store.set_cluster_version(ClusterVersion::V4);
+    let before = cluster.store.records().clone();
+    for path in ["config", "key/k", "key/default/rotate", "role/r"] {
+        let result = cluster.write(&format!("identity/oidc/{path}"), json!({"key": "default"}));
+        assert_eq!(reason(result), "CLUSTER_VERSION_TOO_LOW", "{path}");
+    }
+    cluster.run_periodic("identity");
+    assert!(*cluster.store.records() == before);
 }
 
 #[test]

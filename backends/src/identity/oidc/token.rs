@@ -52,6 +52,11 @@ fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "the role's key does not list the client ID of the role in allowed_client_ids",
         ));
     }
+    if role.ttl == 0 {
+        return Err(RequestError::invalid(
+            "the role's ttl is 0, so its tokens would already be expired",
+        ));
+    }
     let Some(entity) = request.caller.and_then(|caller| caller.entry().identity()) else {
         return Err(RequestError::invalid(
             "no entity associated with the request's token; log in with an auth method",
