@@ -248,8 +248,8 @@ class ServerTest(unittest.TestCase):
         def echo(_: bytes, context: grpc.ServicerContext) -> bytes:
             return str(dict(context.invocation_metadata())["authorization"]).encode()
 
-        methods = {"Echo": grpc.unary_unary_rpc_method_handler(echo)}
-        handler = grpc.method_handlers_generic_handler("Peer", methods)
+        method: grpc.RpcMethodHandler[bytes, bytes] = grpc.unary_unary_rpc_method_handler(echo)
+        handler = grpc.method_handlers_generic_handler("Peer", {"Echo": method})
         server = grpc.server(ThreadPoolExecutor(1), [handler])
         port = server.add_secure_port("127.0.0.1:0", grpc.local_server_credentials())
         server.start()
@@ -258,10 +258,11 @@ class ServerTest(unittest.TestCase):
         security = grpc.composite_channel_credentials(grpc.local_channel_credentials(), bearer)
         channel = grpc.secure_channel(f"127.0.0.1:{port}", security)
         self.addCleanup(channel.close)
+        call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary("/Peer/Echo")
 
         def send() -> str:
             try:
-                header: bytes = channel.unary_unary("/Peer/Echo")(b"", timeout=TIMEOUT_S)
+                header = call(b"", timeout=TIMEOUT_S)
             except grpc.RpcError as error:
                 self.assertEqual(error.code(), grpc.StatusCode.UNAVAILABLE)
                 return ""
