@@ -2,12 +2,13 @@
 CARGO := .ci/cargo
 TENURE := "$${CARGO_TARGET_DIR:-target}/debug/tenure"
 RELEASE := "$${CARGO_TARGET_DIR:-target}/release/tenure"
+# Cargo's directory for the dist profile, which also receives the packages.
 DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 PREFIX ?= /usr/local
-BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
+BENCH := $(CARGO) run --locked --profile=dist -q -p tenure-bench --
 CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -16,15 +17,18 @@ help: ## list the targets
 build: ## the tenure binary, into target/debug/tenure
 	$(CARGO) build --locked -p tenure-cli
 
-release: ## an optimized, stripped binary, into target/release/tenure
+release: ## an optimized binary that is quick to compile, into target/release/tenure
 	$(CARGO) build --locked --release -p tenure-cli
 
 # sudo usually has no Rust toolchain, so under sudo this installs the binary that `make release` built.
 install: $(if $(SUDO_USER),,release) ## the binary, man pages and shell completions, under PREFIX (/usr/local)
 	deploy/package/install $(RELEASE) "$(DESTDIR)$(PREFIX)"
 
-dist: release ## a tarball, a Debian package and their checksums, into target/dist
-	deploy/package/dist $(RELEASE) $(DIST)
+dist-build:
+	$(CARGO) build --locked --profile=dist -p tenure-cli
+
+dist: dist-build ## the fastest binary (slow to compile), its tarball, Debian package and checksums, into target/dist
+	deploy/package/dist $(DIST)/tenure $(DIST)
 
 demo: ## a three-node cluster: unsealing, tokens, revocation, failover
 	$(CARGO) build --locked --workspace --bin tenure --example demo
@@ -91,7 +95,7 @@ simulate: ## the simulator, on new seeds for SECONDS (600), JOBS at a time; SEED
 suite: ## a suite that `make test` leaves out: `make suite S=upgrade`; without S, lists them
 	@target=$$(.ci/find-target suite S '$(S)') && $(MAKE) --no-print-directory "$$target"
 
-benchmark: ## a benchmark, on a release build: `make benchmark B=compare`; without B, lists them
+benchmark: ## a benchmark, on a dist build: `make benchmark B=compare`; without B, lists them
 	@target=$$(.ci/find-target benchmark B '$(B)') && $(MAKE) --no-print-directory "$$target"
 
 test-slow: test-setup #: S=slow the tests that have a time bound, with that bound, and the full input sweeps (about 10 minutes)
@@ -254,12 +258,12 @@ bench-pki: bench-build #: B=pki P-256 certificates issued beside OpenBao, and a 
 bench-steady: bench-build #: B=steady ten minutes of full load: fails on a spurious election
 	$(BENCH) steady
 
-bench-console: release test-setup #: B=console the web console with 10,000 secrets and 10,000 tokens: first rows and scrolling
-	.ci/console test $(RELEASE) --benchmark
+bench-console: dist-build test-setup #: B=console the web console with 10,000 secrets and 10,000 tokens: first rows and scrolling
+	.ci/console test $(DIST)/tenure --benchmark
 
 # Neither has failpoints: the harness, as the bench uses it, is without its default features.
 bench-build:
-	$(CARGO) build --locked --release -p tenure-cli -p tenure-bench
+	$(CARGO) build --locked --profile=dist -p tenure-cli -p tenure-bench
 
 agent-full: build #: S=agent-full an agent renews 10,000 leases and 10,000 tokens across a failover (about 10 minutes)
 	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests --test e2e -- --include-ignored --nocapture \

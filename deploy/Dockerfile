@@ -4,8 +4,8 @@
 #
 #     docker build -f deploy/Dockerfile -t registry.example.com/tenure:0.3.0 .
 #
-# Requires BuildKit (Docker's default). The first build spends several minutes compiling RocksDB;
-# later builds use the builder's cache.
+# Requires BuildKit (Docker's default). This is the slow, fully optimized build of `make dist`;
+# docs/benchmarks.md has its build time. Later builds take RocksDB from the builder's cache.
 
 FROM rust:1.95-trixie AS build
 # Install the packages that .ci/setup needs in a separate layer.
@@ -18,8 +18,8 @@ COPY . .
 # between checkouts. /data becomes the parent of the server's data directory.
 RUN --mount=type=cache,id=tenure-rocksdb,target=/root/.cache/tenure,sharing=locked \
     --mount=type=cache,id=tenure-registry,target=/usr/local/cargo/registry,sharing=locked \
-    .ci/cargo build --locked --release -p tenure-cli \
-    && cp target/release/tenure /tenure \
+    .ci/cargo build --locked --profile=dist -p tenure-cli \
+    && cp target/dist/tenure /tenure \
     && mkdir /data
 
 # Provides only glibc, libgcc and libstdc++, from the same Debian release. It has no shell or
