@@ -3,12 +3,7 @@
 use tenure_proto::{Rpc, v1};
 
 use crate::retry::Idempotency;
-use crate::{
-    call::{Client, encode},
-    error::Error,
-    lockout::has_lockout,
-    secret::Secret,
-};
+use crate::{call::Client, error::Error, lockout::has_lockout, secret::Secret, wire::encode};
 
 /// The result of a successful login.
 #[derive(Clone, Debug)]

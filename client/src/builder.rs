@@ -7,7 +7,7 @@ use tenure_url::HttpUrl;
 use tonic::transport::{ClientTlsConfig, Endpoint, Identity};
 
 use crate::{
-    call::{Client, Settings, authorization},
+    call::{Client, Settings},
     error::Error,
     limits::{
         CONNECT_TIMEOUT_MS, DEADLINE_MS, KEEP_ALIVE_INTERVAL_MS, KEEP_ALIVE_TIMEOUT_MS,
@@ -16,6 +16,7 @@ use crate::{
     node::Node,
     secret::Secret,
     session::TokenSource,
+    wire::authorization,
 };
 
 /// The client's user agent.

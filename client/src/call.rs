@@ -11,27 +11,25 @@ use std::{
     time::Duration,
 };
 
-use http::uri::PathAndQuery;
-use prost::{Message, bytes::Bytes};
-use tenure_proto::{BytesCodec, Rpc};
+use prost::bytes::Bytes;
+use tenure_proto::Rpc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{
     Response, Status,
-    client::Grpc,
-    metadata::{Ascii, MetadataMap, MetadataValue},
+    metadata::{MetadataMap, MetadataValue},
     transport::Channel,
 };
-use zeroize::Zeroizing;
 
 use crate::{
     builder::Builder,
     error::{Applied, Error, ErrorKind, REQUEST_ID, was_never_sent},
-    limits::{DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX, RESPONSE_BYTES_MAX},
+    limits::{DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX},
     lockout::RejectedLogins,
     node::Node,
     retry::{Idempotency, Round, backoff, is_node_unavailable, may_retry},
     secret::Secret,
     session::TokenSource,
+    wire::{authorization, decode, encode, unary},
     wrapping::Wrapping,
 };
 
@@ -420,33 +418,6 @@ impl Client {
 pub(crate) type ResponseFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Bytes, Error>> + Send + 'a>>;
 
-/// Encodes a message into a buffer that is zeroized on drop.
-pub(crate) fn encode(message: &impl Message) -> Bytes {
-    Bytes::from_owner(Zeroizing::new(message.encode_to_vec()))
-}
-
-/// Decodes a response.
-pub(crate) fn decode<A: Message + Default>(response: Bytes) -> Result<A, Error> {
-    A::decode(response).map_err(|_| Error::protocol("failed to decode the server's response"))
-}
-
-pub(crate) async fn unary(
-    channel: Channel,
-    method: &'static str,
-    request: tonic::Request<Bytes>,
-) -> Result<Response<Bytes>, Status> {
-    let path = PathAndQuery::from_static(method);
-    ready(channel).await?.unary(request, path, BytesCodec).await
-}
-
-/// Waits until the channel accepts a call.
-pub(crate) async fn ready(channel: Channel) -> Result<Grpc<Channel>, Status> {
-    let mut grpc = Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-    let ready = grpc.ready().await;
-    ready.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-    Ok(grpc)
-}
-
 /// Adds the token and the common metadata to the request that opens a stream.
 pub(crate) struct StreamMetadata(Option<Arc<Secret>>, MetadataMap);
 
@@ -472,22 +443,6 @@ impl fmt::Debug for Client {
             .field("deadline", &self.settings.deadline)
             .finish_non_exhaustive()
     }
-}
-
-/// Returns the `authorization` value for a token. It is marked sensitive, so that the transport
-/// neither logs it nor stores it in a header compression table.
-pub(crate) fn authorization(token: &Secret) -> Result<MetadataValue<Ascii>, Error> {
-    let printable = token.expose().bytes().all(|byte| byte.is_ascii_graphic());
-    if token.is_empty() || !printable {
-        return Err(Error::config(
-            "the token is empty or contains invalid characters",
-        ));
-    }
-    let text = Zeroizing::new(format!("Bearer {}", token.expose()));
-    let mut value = MetadataValue::try_from(text.as_str())
-        .map_err(|_| Error::config("the token is not a valid header value"))?;
-    value.set_sensitive(true);
-    Ok(value)
 }
 
 #[cfg(test)]

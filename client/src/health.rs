@@ -6,9 +6,10 @@ use tonic_health::pb::{
 };
 
 use crate::{
-    call::{Client, Scope, decode, encode},
+    call::{Client, Scope},
     error::Error,
     retry::Idempotency,
+    wire::{decode, encode},
 };
 
 pub(crate) const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";

@@ -132,6 +132,7 @@ mod token_roles;
 mod tokens;
 mod transit;
 mod watch;
+mod wire;
 mod wrapping;
 
 pub use auth::Login;

@@ -14,10 +14,10 @@ use tonic::{
 };
 
 use crate::{
-    call::unary,
     health::HEALTH_CHECK,
     limits::IDLE_CHECK_AFTER_MS,
     retry::{Idempotency, random_u64},
+    wire::unary,
 };
 
 pub(crate) struct Node {

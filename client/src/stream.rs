@@ -10,11 +10,12 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Code, Status, Streaming};
 
 use crate::{
-    call::{Client, decode, encode, ready},
+    call::Client,
     error::Error,
     limits::WATCH_IDLE_TIMEOUT_MS,
     retry::{Idempotency, Round, backoff, may_retry},
     secret::Secret,
+    wire::{decode, encode, ready},
 };
 
 pub(crate) struct ResumingStream {

@@ -1,23 +1,22 @@
 //! HTTP responses: a status, headers and a body. The body is Vault's response envelope, bare JSON,
 //! plain text, a backend's raw body, a file, or nothing.
 
+mod rendered;
+mod serialize;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{HeaderValue, StatusCode};
 use serde_json::{Map, Value, json};
-use tenure_edge::listen::{RequestId, Upgrade};
+use tenure_edge::listen::Upgrade;
 use tenure_proto::v1;
 use tonic::{Code, body::Body, metadata::MetadataMap};
 use zeroize::Zeroizing;
 
 use super::envelope::{Data, Envelope};
-use crate::pipeline::{ListWindow, wrap::RenderedResponse};
-
-/// Content types.
-const JSON: &str = "application/json";
-const FILE: &str = "application/octet-stream";
+use crate::pipeline::ListWindow;
 
 /// The header that states whether a failed call may have been applied: "no" or "maybe".
 const APPLIED_HEADER: &str = "x-tenure-applied";
@@ -162,55 +161,6 @@ impl Reply {
             wrap_info: Some(info),
             ..Envelope::default()
         })
-    }
-
-    /// Renders the response for wrapping. Returns `None` if it is empty, an error, a file or
-    /// already wrapped.
-    pub fn into_rendered(self) -> Option<RenderedResponse> {
-        let is_error = !self.status.is_success();
-        let (json, accessor) = match self.content {
-            Content::Enveloped(envelope) if envelope.wrap_info.is_none() => {
-                let accessor = envelope.auth["accessor"].as_str();
-                let accessor = accessor.unwrap_or(&envelope.accessor).to_owned();
-                (envelope.into_json(String::new()), accessor)
-            }
-            Content::Bare(value) if !is_error => (value.to_string().into_bytes(), String::new()),
-            Content::Plain(text, _) => {
-                let value = json!({ "text": text });
-                (value.to_string().into_bytes(), String::new())
-            }
-            // Vault's audit records have the same fields.
-            Content::Raw(raw) => {
-                let data = json!({
-                    "http_content_type": raw.content_type,
-                    "http_raw_body": STANDARD.encode(raw.body),
-                    "http_status_code": raw.http_status,
-                });
-                return Self::data(data).into_rendered();
-            }
-            Content::Empty
-            | Content::Enveloped(_)
-            | Content::Bare(_)
-            | Content::File(_)
-            | Content::Upgrade(_) => {
-                return None;
-            }
-        };
-        Some(RenderedResponse {
-            json: Zeroizing::new(json),
-            accessor,
-        })
-    }
-
-    /// Restores a response from the JSON that [`Self::into_rendered`] produced.
-    pub fn from_rendered(json: &[u8]) -> Self {
-        match Envelope::from_json(json) {
-            Some(envelope) => Self::enveloped(envelope),
-            None => {
-                let value = serde_json::from_slice(json).unwrap_or(Value::Null);
-                Self::bare(StatusCode::OK, value)
-            }
-        }
     }
 
     /// Creates a 200 response with a lease's ID, TTL and renewability.
@@ -422,186 +372,5 @@ impl Reply {
     pub fn without_body(mut self) -> Self {
         self.content = Content::Empty;
         self
-    }
-
-    /// Serializes the reply. `id` becomes the envelope's `request_id`.
-    pub fn into_response(self, id: Option<RequestId>) -> Response<Body> {
-        let text = |mut text: Vec<u8>, content_type| {
-            if !text.ends_with(b"\n") {
-                text.push(b'\n');
-            }
-            // The memory limit for unread responses counts the length, not the capacity.
-            text.shrink_to_fit();
-            let full_body = http_body_util::Full::new(Bytes::from(text));
-            (
-                Body::new(full_body),
-                Some(HeaderValue::from_static(content_type)),
-            )
-        };
-        let max_age = match &self.content {
-            Content::Raw(raw) if raw.max_age_seconds > 0 => {
-                HeaderValue::try_from(format!("max-age={}", raw.max_age_seconds)).ok()
-            }
-            _ => None,
-        };
-        let mut extensions = http::Extensions::new();
-        let (body, content_type) = match self.content {
-            Content::Upgrade(upgrade) => {
-                extensions.insert(upgrade);
-                (Body::empty(), None)
-            }
-            Content::Empty => (Body::empty(), None),
-            Content::Plain(plain, content_type) => text(plain.into_bytes(), content_type),
-            Content::Bare(value) => text(value.to_string().into_bytes(), JSON),
-            Content::Enveloped(envelope) => {
-                let id = id.map_or_else(String::new, |id| id.to_string());
-                text(envelope.into_json(id), JSON)
-            }
-            Content::File(body) => (body, Some(HeaderValue::from_static(FILE))),
-            Content::Raw(mut raw) => {
-                raw.body.shrink_to_fit();
-                let body = Body::new(http_body_util::Full::new(Bytes::from(raw.body)));
-                (body, HeaderValue::from_str(&raw.content_type).ok())
-            }
-        };
-        let mut response = Response::new(body);
-        *response.status_mut() = self.status;
-        *response.extensions_mut() = extensions;
-        let headers = response.headers_mut();
-        let cache_control = max_age.unwrap_or(HeaderValue::from_static("no-store"));
-        headers.insert(header::CACHE_CONTROL, cache_control);
-        for (name, value) in self.headers {
-            headers.insert(name, value);
-        }
-        if let Some(content_type) = content_type {
-            headers.insert(header::CONTENT_TYPE, content_type);
-        }
-        if let Some(location) = self.location {
-            headers.insert(header::LOCATION, location);
-        }
-        response.extensions_mut().insert(self.code);
-        response
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use http_body_util::BodyExt;
-
-    use super::*;
-
-    async fn body(reply: Reply) -> (StatusCode, Option<Value>) {
-        let response = reply.into_response(None);
-        assert_eq!(response.headers()[header::CACHE_CONTROL], "no-store");
-        let status = response.status();
-        let bytes = response.into_body().collect().await.unwrap().to_bytes();
-        (status, serde_json::from_slice(&bytes).ok())
-    }
-
-    #[tokio::test]
-    async fn envelope_has_exactly_the_vault_keys() {
-        let (status, value) = body(Reply::data(json!({"a": 1}))).await;
-        assert_eq!(status, StatusCode::OK);
-        let mut keys: Vec<String> = value
-            .unwrap()
-            .as_object()
-            .unwrap()
-            .keys()
-            .cloned()
-            .collect();
-        keys.sort();
-        let expected = [
-            "auth",
-            "data",
-            "lease_duration",
-            "lease_id",
-            "renewable",
-            "request_id",
-            "warnings",
-            "wrap_info",
-        ];
-        assert_eq!(keys, expected);
-    }
-
-    #[tokio::test]
-    async fn json_data_is_returned_unchanged() {
-        let data = br#"{"n":12345678901234567890,"x":1e400,"n":0.10}"#;
-        let response = Reply::json_data(data.to_vec(), 60, Vec::new()).into_response(None);
-        let bytes = response.into_body().collect().await.unwrap().to_bytes();
-        let text = String::from_utf8(bytes.to_vec()).unwrap();
-        assert!(text.contains(std::str::from_utf8(data).unwrap()), "{text}");
-        let (status, missing) = body(Reply::json_data(Vec::new(), 0, Vec::new()).not_found()).await;
-        assert_eq!(
-            (status, missing.unwrap()["data"].clone()),
-            (StatusCode::NOT_FOUND, Value::Null)
-        );
-        let top_level_fields =
-            Map::from_iter([("data".to_owned(), json!(1)), ("a".to_owned(), json!(2))]);
-        let (_, both) = body(Reply::data_and_fields(top_level_fields)).await;
-        let both = both.unwrap();
-        assert_eq!((&both["data"]["data"], &both["a"]), (&json!(1), &json!(2)));
-    }
-
-    #[tokio::test]
-    async fn rendered_response_round_trips() {
-        let data = br#"{"n":12345678901234567890,"x":1.50}"#;
-        let rendered = |value: Reply| value.into_rendered().unwrap().json;
-        let mut secret = Reply::json_data(data.to_vec(), 60, vec!["careful".into()]);
-        secret.set_has_more();
-        for reply in [
-            rendered(secret),
-            rendered(Reply::auth(json!({"accessor": "a"}), Vec::new())),
-            rendered(Reply::lease("id".into(), 5, true, Vec::new())),
-            rendered(Reply::data_and_fields(Map::from_iter([(
-                "a".to_owned(),
-                json!(2),
-            )]))),
-            rendered(Reply::bare(StatusCode::OK, json!({"a": 1}))),
-        ] {
-            assert_eq!(rendered(Reply::from_rendered(&reply)), reply);
-        }
-        let login = Reply::auth(json!({"accessor": "a"}), Vec::new()).into_rendered();
-        assert_eq!(login.unwrap().accessor, "a");
-        let empty = Reply::list([], &ListWindow::default(), Vec::new());
-        for nothing in [
-            Reply::no_content(),
-            empty,
-            Reply::wrapped(v1::WrapInfo::default()),
-        ] {
-            assert!(nothing.into_rendered().is_none());
-        }
-    }
-
-    #[tokio::test]
-    async fn no_content_is_204_and_empty_list_is_404() {
-        assert_eq!(
-            body(Reply::no_content()).await,
-            (StatusCode::NO_CONTENT, None)
-        );
-        let empty = body(Reply::list([], &ListWindow::default(), Vec::new())).await;
-        assert_eq!(
-            empty,
-            (StatusCode::NOT_FOUND, Some(json!({ "errors": [] })))
-        );
-        let (status, full) = body(Reply::list(
-            ["b".into(), "a".into(), "b".into()],
-            &ListWindow::default(),
-            Vec::new(),
-        ))
-        .await;
-        assert_eq!(status, StatusCode::OK);
-        assert_eq!(full.unwrap()["data"], json!({ "keys": ["a", "b"] }));
-        let mut done = Reply::no_content();
-        done.warn("late".into());
-        let (status, warned) = body(done).await;
-        assert_eq!(
-            (status, warned.unwrap()["warnings"].clone()),
-            (StatusCode::OK, json!(["late"]))
-        );
-        let (status, warned) = body(Reply::no_content_or_warnings(vec!["careful".into()])).await;
-        assert_eq!(
-            (status, warned.unwrap()["warnings"].clone()),
-            (StatusCode::OK, json!(["careful"]))
-        );
     }
 }

@@ -1,0 +1,58 @@
+//! Encodes messages and tokens for gRPC, and sends a request on one channel.
+
+use http::uri::PathAndQuery;
+use prost::{Message, bytes::Bytes};
+use tenure_proto::BytesCodec;
+use tonic::{
+    Response, Status,
+    client::Grpc,
+    metadata::{Ascii, MetadataValue},
+    transport::Channel,
+};
+use zeroize::Zeroizing;
+
+use crate::{error::Error, limits::RESPONSE_BYTES_MAX, secret::Secret};
+
+/// Encodes a message into a buffer that is zeroized on drop.
+pub(crate) fn encode(message: &impl Message) -> Bytes {
+    Bytes::from_owner(Zeroizing::new(message.encode_to_vec()))
+}
+
+/// Decodes a response.
+pub(crate) fn decode<A: Message + Default>(response: Bytes) -> Result<A, Error> {
+    A::decode(response).map_err(|_| Error::protocol("failed to decode the server's response"))
+}
+
+/// Sends one encoded request.
+pub(crate) async fn unary(
+    channel: Channel,
+    method: &'static str,
+    request: tonic::Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
+    let path = PathAndQuery::from_static(method);
+    ready(channel).await?.unary(request, path, BytesCodec).await
+}
+
+/// Waits until the channel accepts a call.
+pub(crate) async fn ready(channel: Channel) -> Result<Grpc<Channel>, Status> {
+    let mut grpc = Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+    let ready = grpc.ready().await;
+    ready.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
+    Ok(grpc)
+}
+
+/// Returns the `authorization` value for a token. It is marked sensitive, so that the transport
+/// neither logs it nor stores it in a header compression table.
+pub(crate) fn authorization(token: &Secret) -> Result<MetadataValue<Ascii>, Error> {
+    let printable = token.expose().bytes().all(|byte| byte.is_ascii_graphic());
+    if token.is_empty() || !printable {
+        return Err(Error::config(
+            "the token is empty or contains invalid characters",
+        ));
+    }
+    let text = Zeroizing::new(format!("Bearer {}", token.expose()));
+    let mut value = MetadataValue::try_from(text.as_str())
+        .map_err(|_| Error::config("the token is not a valid header value"))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
