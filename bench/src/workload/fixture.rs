@@ -93,22 +93,16 @@ impl Fixture {
         })
     }
 
-    /// Creates or deletes the quota of [`Workload::LoginUnderQuota`] on Tenure. A new quota first
+    /// Creates the quota of [`Workload::LoginUnderQuota`] on Tenure. A new quota first
     /// counts the existing tokens, and this waits until it has finished.
     ///
     /// # Errors
     /// Fails if a request fails, or the count takes too long.
-    pub async fn set_quota(&self, endpoint: &HttpEndpoint, exists: bool) -> Outcome<()> {
+    pub async fn create_quota(&self, endpoint: &HttpEndpoint) -> Outcome<()> {
         let quota = json!({ "path": "auth/quota/", "max_leases": 10_000_000 });
-        let (method, body) = match exists {
-            true => (Method::POST, quota),
-            false => (Method::DELETE, Value::Null),
-        };
         let mut http = endpoint.connect().await?;
-        http.json(method, QUOTA_PATH, &self.root, &body).await?;
-        if !exists {
-            return Ok(());
-        }
+        http.json(Method::POST, QUOTA_PATH, &self.root, &quota)
+            .await?;
         wait_until("the quota is counted", QUOTA_COUNT_TIMEOUT, async || {
             let quota = http.json(Method::GET, QUOTA_PATH, &self.root, &Value::Null);
             match quota.await?["data"]["counting"].as_bool() {

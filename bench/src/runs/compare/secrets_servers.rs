@@ -32,8 +32,27 @@ struct Servers {
     tenure: Tenure,
     fixture: Fixture,
     others: Vec<(openbao::Cluster, Fixture)>,
-    /// Tenure over HTTP, Tenure over gRPC, then the others.
     names: Vec<&'static str>,
+}
+
+/// Returns the other servers whose executables are given.
+fn other_programs(arguments: &Arguments) -> Vec<(Product, &Path)> {
+    let programs = [
+        (Product::OpenBao, &arguments.openbao),
+        (Product::Vault, &arguments.vault),
+    ];
+    let programs = programs.into_iter();
+    programs
+        .filter_map(|(product, path)| Some((product, path.as_deref()?)))
+        .collect()
+}
+
+/// Returns the names of the measured systems: Tenure over HTTP, Tenure over gRPC, then the others.
+fn system_names(arguments: &Arguments) -> Vec<&'static str> {
+    let mut names = vec!["Tenure, HTTP", "Tenure, gRPC"];
+    let others = other_programs(arguments).into_iter();
+    names.extend(others.map(|(product, _)| product.name()));
+    names
 }
 
 impl Servers {
@@ -49,12 +68,7 @@ impl Servers {
         let mut tenure = Tenure::start_with(&dir.join("tenure"), options).await?;
         let endpoint = tenure.http_endpoint(TargetNode::Active).await?;
         let fixture = Fixture::create(&endpoint, tenure.keys.root.expose()).await?;
-        let programs = [
-            (Product::OpenBao, &arguments.openbao),
-            (Product::Vault, &arguments.vault),
-        ];
-        let programs = programs.into_iter();
-        let programs = programs.filter_map(|(product, path)| Some((product, path.as_deref()?)));
+        let programs = other_programs(arguments).into_iter();
         let ca = is_secure.then_some(&tenure.cluster.ca);
         let start = async |(product, program): (Product, &Path)| -> Outcome<_> {
             let options = openbao::Options { product, ca, audit };
@@ -64,14 +78,12 @@ impl Servers {
             let fixture = Fixture::create(&endpoint, &cluster.root).await?;
             Ok((cluster, fixture))
         };
-        let others = futures_util::future::try_join_all(programs.clone().map(start)).await?;
-        let mut names = vec!["Tenure, HTTP", "Tenure, gRPC"];
-        names.extend(programs.map(|(product, _)| product.name()));
+        let others = futures_util::future::try_join_all(programs.map(start)).await?;
         Ok(Self {
             tenure,
             fixture,
             others,
-            names,
+            names: system_names(arguments),
         })
     }
 
@@ -81,10 +93,9 @@ impl Servers {
         workload: Workload,
     ) -> Outcome<Vec<Option<Sample>>> {
         let (clients, window) = (arguments.clients, arguments.window());
-        let needs_quota = workload == Workload::LoginUnderQuota;
-        if needs_quota {
+        if workload == Workload::LoginUnderQuota {
             let endpoint = self.tenure.http_endpoint(TargetNode::Active).await?;
-            self.fixture.set_quota(&endpoint, true).await?;
+            self.fixture.create_quota(&endpoint).await?;
         }
         let samples = arguments.take_turns(self.names.len(), async |system| {
             // The other servers' load can cause an election, so find the active node every time.
@@ -113,14 +124,9 @@ impl Servers {
             };
             sample.map(Some)
         });
-        let samples = samples
+        samples
             .await
-            .map_err(|error| format!("{workload}: {error}"))?;
-        if needs_quota {
-            let endpoint = self.tenure.http_endpoint(TargetNode::Active).await?;
-            self.fixture.set_quota(&endpoint, false).await?;
-        }
-        Ok(samples)
+            .map_err(|error| format!("{workload}: {error}"))
     }
 }
 
@@ -131,8 +137,8 @@ pub async fn run(
     dir: &Path,
     report: &mut Report,
 ) -> Outcome<()> {
-    let mut servers = Servers::start(arguments, setup, dir).await?;
-    let columns = [&["Workload"], &servers.names[..], &["HTTP ÷ faster other"]].concat();
+    let names = system_names(arguments);
+    let columns = [&["Workload"], &names[..], &["HTTP ÷ faster other"]].concat();
     let table = match setup {
         Setup::Plain => "plain",
         Setup::Secure => "secure",
@@ -140,6 +146,9 @@ pub async fn run(
     report.start_table(table, &columns);
     let mut bars = Vec::new();
     for workload in &arguments.workloads {
+        // New clusters keep a row from running on the data that earlier rows wrote.
+        let temp = crate::runs::temp_dir(dir)?;
+        let mut servers = Servers::start(arguments, setup, temp.path()).await?;
         let samples = servers.measure(arguments, *workload).await?;
         let name = workload.to_string();
         let target = match setup {
@@ -159,7 +168,7 @@ pub async fn run(
             arguments.clients
         );
         let path = page.with_extension("svg");
-        let written = fs::write(&path, chart::draw(&title, &servers.names, &bars));
+        let written = fs::write(&path, chart::draw(&title, &names, &bars));
         written.map_err(|error| format!("{}: {error}", path.display()))?;
     }
     Ok(())
