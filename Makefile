@@ -4,11 +4,12 @@ TENURE := "$${CARGO_TARGET_DIR:-target}/debug/tenure"
 RELEASE := "$${CARGO_TARGET_DIR:-target}/release/tenure"
 # Cargo's directory for the dist profile, which also receives the packages.
 DIST := "$${CARGO_TARGET_DIR:-target}/dist"
+DIST_VERSION = $(shell deploy/package/version)
 PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --profile=dist -q -p tenure-bench --
 CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build dist-image dist-chart dist-sbom test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -29,6 +30,24 @@ dist-build:
 
 dist: dist-build ## the fastest binary (slow to compile), its tarball, Debian package and checksums, into target/dist
 	deploy/package/dist $(DIST)/tenure $(DIST)
+
+# The other release files; see docs/internals/releasing.md.
+dist-image:
+	mkdir -p $(DIST) && rm -f $(DIST)/tenure-*.image.tar
+	docker build -f deploy/Dockerfile -t tenure:$(DIST_VERSION) .
+	docker save -o $(DIST)/tenure-$(DIST_VERSION)-linux-$$(uname -m).image.tar tenure:$(DIST_VERSION)
+	deploy/package/checksums $(DIST)
+
+dist-chart:
+	rm -f $(DIST)/tenure-*.tgz
+	helm=$$(command -v helm || .ci/helm) && "$$helm" package deploy/helm/tenure --destination $(DIST) \
+	  --version $(DIST_VERSION) --app-version $(DIST_VERSION)
+	deploy/package/checksums $(DIST)
+
+dist-sbom:
+	mkdir -p $(DIST) && rm -f $(DIST)/tenure-*.cdx.json
+	deploy/package/sbom $(DIST)/tenure-$(DIST_VERSION).cdx.json
+	deploy/package/checksums $(DIST)
 
 demo: ## a three-node cluster: unsealing, tokens, revocation, failover
 	$(CARGO) build --locked --workspace --bin tenure --example demo
@@ -215,7 +234,7 @@ check: lint ## formatting, lints, licences and advisories
 	cargo fmt --all --check
 	.ci/deny
 
-bench-compare: bench-build #: B=compare common workloads beside OpenBao, and Vault and etcd if installed; rewrites docs/benchmarks.md (about 15 minutes)
+bench-compare: bench-build #: B=compare common workloads beside OpenBao, and Vault and etcd if installed; rewrites docs/benchmarks.md (over 15 minutes)
 	$(BENCH) compare --page docs/benchmarks.md --openbao "$$(.ci/bao)" \
 	  $(addprefix --vault=,$(shell command -v vault)) $(addprefix --etcd=,$(shell command -v etcd))
 
