@@ -99,6 +99,25 @@ connect -no-exec -field=signed_key "$me@target" | cut -d' ' -f1
 }
 
 #[test]
+fn a_signal_stops_ssh_and_deletes_the_certificate() {
+    let output = run_with_sshd(
+        r#"
+mkdir temp; export TMPDIR="$PWD/temp"
+for name in INT TERM HUP; do
+  tenure ssh -role=ops -host-key-mount-point=hosts target -F config -N \
+    -o PermitLocalCommand=yes -o "LocalCommand=echo \$PPID >$name.pid" >/dev/null 2>>errors &
+  wait_for test -s $name.pid
+  kill -$name $!
+  wait $! || true
+  kill "$(cat $name.pid)" 2>/dev/null && echo running || echo stopped
+done
+ls temp
+"#,
+    );
+    assert_eq!(output, "stopped stopped stopped");
+}
+
+#[test]
 fn sshd_accepts_every_type_of_imported_ca_and_issued_key() {
     let output = run_with_sshd(
         r#"

@@ -2,10 +2,10 @@
 
 use std::{ffi::OsString, fs, io, os::unix::process::ExitStatusExt, path::Path, process::Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 use tokio::{
-    process::Command,
+    process::{Child, Command},
     signal::unix::{SignalKind, signal},
 };
 
@@ -82,20 +82,21 @@ impl<'a> Session<'a> {
         self.set_file_option("UserKnownHostsFile", &line)
     }
 
-    /// Runs ssh and returns its exit code. SIGTERM and SIGHUP are forwarded to it.
+    /// Runs ssh and returns its exit code. SIGTERM and SIGHUP are forwarded to it. Dropping the
+    /// future, as SIGINT does, stops it.
     pub async fn run(&self) -> Result<u8, Failure> {
         let status = async {
             let mut terminate = signal(SignalKind::terminate())?;
             let mut hangup = signal(SignalKind::hangup())?;
             let mut command = Command::new(self.program);
-            let mut child = command.args(&self.options).args(self.arguments).spawn()?;
+            let mut ssh = Process(command.args(&self.options).args(self.arguments).spawn()?);
             loop {
                 let received = tokio::select! {
-                    status = child.wait() => return status,
+                    status = ssh.0.wait() => return status,
                     _ = terminate.recv() => Signal::TERM,
                     _ = hangup.recv() => Signal::HUP,
                 };
-                if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+                if let Some(pid) = ssh.pid() {
                     kill_process(pid, received)?;
                 }
             }
@@ -107,6 +108,27 @@ impl<'a> Session<'a> {
 
     fn failure(&self, error: &io::Error) -> Failure {
         Failure::local(format!("Error running {}: {error}", self.program))
+    }
+}
+
+/// The ssh process. Dropping it stops the process, and waits until it has exited.
+struct Process(Child);
+
+impl Process {
+    /// Returns the process ID, unless the exit status has been collected.
+    fn pid(&self) -> Option<Pid> {
+        Pid::from_raw(self.0.id()?.try_into().ok()?)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // After SIGKILL, ssh could not restore the terminal's mode.
+        if let Some(pid) = self.pid()
+            && kill_process(pid, Signal::TERM).is_ok()
+        {
+            let _ = waitpid(Some(pid), WaitOptions::empty());
+        }
     }
 }
 
