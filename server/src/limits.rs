@@ -192,8 +192,9 @@ pub const HTTPS_RETRIES: u32 = 3;
 pub const API_QUERY_RETRIES: u32 = 5;
 /// Maximum number of such queries that one request has in progress.
 pub const API_QUERIES_CONCURRENT_MAX: usize = 8;
-/// Maximum total size of the responses to one batch of such queries.
-pub const API_QUERIES_BYTES_MAX: usize = 8 << 20;
+/// Maximum total size of the responses to one batch of such queries. A batch stops as soon as it
+/// exceeds the limit of a whole login.
+pub const API_QUERIES_BYTES_MAX: usize = tenure_backends::limits::JWT_DIRECTORY_BYTES_MAX;
 /// Maximum number of LDAP connections. Further logins and renewals wait.
 pub const LDAP_CONNECTIONS_MAX: usize = 64;
 /// Maximum number of LDAP logins and renewals that are running or waiting.
