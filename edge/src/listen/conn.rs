@@ -373,7 +373,6 @@ where
     let Some(session) = upgrade.take() else {
         return CloseReason::Closed;
     };
-    let _open = activity.begin_call();
     let must_close = async {
         tokio::select! {
             () = stop.cancelled() => {}

@@ -10,7 +10,7 @@ use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use tokio_util::sync::CancellationToken;
 
-use super::conn::{CloseReason, IDLE_GRACE};
+use super::conn::{CloseReason, IDLE_GRACE, OpenCall};
 
 /// The socket of an upgraded connection.
 pub type UpgradedIo = TokioIo<Upgraded>;
@@ -25,6 +25,8 @@ pub struct Upgrade(Arc<Mutex<Option<Session>>>);
 pub(super) struct Session {
     socket: OnUpgrade,
     handler: Handler,
+    /// The call that requested the upgrade.
+    call: Option<OpenCall>,
 }
 
 impl Upgrade {
@@ -34,8 +36,19 @@ impl Upgrade {
         socket: OnUpgrade,
         handler: impl FnOnce(UpgradedIo, CancellationToken) -> BoxFuture<'static, ()> + Send + 'static,
     ) -> Self {
-        let handler = Box::new(handler);
-        Self(Arc::new(Mutex::new(Some(Session { socket, handler }))))
+        Self(Arc::new(Mutex::new(Some(Session {
+            socket,
+            handler: Box::new(handler),
+            call: None,
+        }))))
+    }
+
+    /// Keeps a call open until the session ends. The connection must not look idle between the
+    /// response and the session, because a full listener would preempt it.
+    pub(super) fn keep_open(&self, call: Option<OpenCall>) {
+        if let Some(session) = self.lock().as_mut() {
+            session.call = call;
+        }
     }
 
     /// Moves a response's session here, if it has one.
@@ -61,6 +74,7 @@ impl Session {
         must_close: impl Future<Output = ()>,
         force_close: &CancellationToken,
     ) -> CloseReason {
+        let _call = self.call;
         let Ok(socket) = self.socket.await else {
             return CloseReason::Closed;
         };

@@ -18,6 +18,7 @@ use tracing::{Instrument, Span};
 
 use super::super::conn::ConnInfo;
 use super::super::methods::Methods;
+use super::super::upgrade::Upgrade;
 use super::dependencies::Edge;
 use super::middleware::{Middleware, Next};
 use crate::telemetry::{InflightGuard, MethodName, Metrics};
@@ -96,7 +97,7 @@ impl Middleware for Observe {
             ),
             None => tracing::info_span!("request", %id, method = method.as_str()),
         };
-        let open = conn.map(|conn| conn.activity.begin_call());
+        let mut open = conn.map(|conn| conn.activity.begin_call());
         request.extensions_mut().insert(id);
         let inflight = self.metrics.inflight();
         let mut recorder = CallRecorder {
@@ -116,6 +117,9 @@ impl Middleware for Observe {
         let head_code = attached_code.or_else(|| grpc_code(response.headers()));
         if http_body::Body::is_end_stream(response.body()) {
             recorder.finish(head_code.unwrap_or(Code::Unknown));
+        }
+        if let Some(upgrade) = response.extensions().get::<Upgrade>() {
+            upgrade.keep_open(open.take());
         }
         response.map(|inner| {
             Body::new(ObservedBody {
