@@ -13,13 +13,13 @@ fn subscriptions_start_with_the_raise() {
         let error = root.write_policy("subscriber", POLICY).await.err().ok_or("accepted")?;
         ensure!(error.reason() == Some("CLUSTER_VERSION_TOO_LOW"), "{error}");
         let headers = format!("{HANDSHAKE}x-vault-token: {}\r\n", cluster.root().expose());
-        let mut http = Http::connect(&cluster, 0, "").await?;
+        let mut http = Http::plain(cluster.node(0)?.api, "").await?;
         let response = http.send("GET", TARGET, &headers, "").await?.must_be(400)?;
         ensure!(response.body.contains("cluster version 5"), "{response:?}");
 
         root.raise_cluster_version().await?;
         let token = set_up(&cluster).await?;
-        let mut socket = Socket::open(&cluster, 0, &token).await?;
+        let mut socket = Socket::upgrade(http, &token).await?;
         put(&cluster, "app/a").await?;
         socket.expect_event("app/a").await.map(drop)
     });

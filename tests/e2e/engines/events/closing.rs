@@ -29,7 +29,9 @@ fn a_failover_skips_no_event() {
         for name in &names {
             let message = on_standby.next().await?;
             let text = message.to_text()?;
-            if message.is_close() && text.starts_with("NO_ACTIVE_NODE") {
+            // The listener closes a subscription that is waiting for the election.
+            let reasons = ["NO_ACTIVE_NODE", "the node is closing this connection"];
+            if message.is_close() && reasons.iter().any(|reason| text.starts_with(reason)) {
                 scenario.log(format!("the standby closed the subscription before {name}"));
                 break;
             }

@@ -54,10 +54,14 @@ pub struct Socket(WebSocketStream<Box<dyn Stream>>);
 
 impl Socket {
     pub async fn open(cluster: &ServerCluster, node: usize, token: &Secret) -> TestResult<Self> {
-        let stream = Http::connect(cluster, node, "").await?.into_stream();
+        Self::upgrade(Http::connect(cluster, node, "").await?, token).await
+    }
+
+    /// Subscribes on an existing connection.
+    pub async fn upgrade(http: Http, token: &Secret) -> TestResult<Self> {
         let mut request = format!("wss://a{TARGET}").into_client_request()?;
         request.headers_mut().insert("x-vault-token", token.expose().parse()?);
-        Ok(Self(client_async(request, stream).await?.0))
+        Ok(Self(client_async(request, http.into_stream()).await?.0))
     }
 
     async fn next(&mut self) -> TestResult<Message> {
