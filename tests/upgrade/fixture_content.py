@@ -460,6 +460,8 @@ def write_version_5(r: Recorder) -> None:
     policy = 'path "kv1/{{identity.entity.metadata.secret}}" { capabilities = ["read"] }'
     options = {f"allow_{kind}_in_identity_templates": True for kind in ("slashes", "wildcards")}
     r.store("sys/policies/acl/templated", {"policy": policy} | options)
+    subscriber = 'path "kv1/*" { capabilities = ["subscribe"] subscribe_event_types = ["kv*"] }'
+    r.store("sys/policies/acl/subscriber", {"policy": subscriber})
 
     # None of these requests contacts the directory.
     r.write("sys/auth/ldap", {"type": "ldap"})

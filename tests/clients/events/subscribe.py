@@ -7,7 +7,6 @@ plugin. Policies with `subscribe` are compared with a real Vault.
 """
 
 import contextlib
-import itertools
 import json
 import os
 import subprocess
@@ -58,6 +57,17 @@ CAPABILITIES = [["subscribe"], ["read", "subscribe", "sudo"], ["subscribe", "den
 EVENT_TYPES: list[Any] = [["*"], ["kv*", "KV-V2/*"], [], [""], [" "], ["a,b"], "*", "", [["*"]], [1], {}, True]
 # Vault's HCL decoder converts these values. Tenure requires a list of strings.
 ONLY_VAULT_ACCEPTS: list[Any] = [[1], {}]
+# Rules with a missing, misspelled or repeated key, or with the older `policy` key.
+OTHER_RULES = [
+    'capabilities = ["subscribe"]',
+    'capabilities = "subscribe"',
+    'subscribe_event_types = ["*"]',
+    'Subscribe_Event_Types = ["*"]',
+    'subscribe_event_type = ["*"]',
+    'subscribe_event_types = ["a"]\nsubscribe_event_types = ["b"]',
+    'policy = "sudo"\nsubscribe_event_types = ["*"]',
+    'policy = "subscribe"',
+]
 
 
 class Cli:
@@ -154,25 +164,27 @@ def check_events(server: DevServer, cli: Cli) -> None:
     print(f"{cli.environment['VAULT_ADDR'].split(':')[0]}: {len(events)} events, a revocation and 4 rejections")
 
 
+def rule(capabilities: list[str], event_types: Any) -> str:
+    return f"capabilities = {json.dumps(capabilities)}\nsubscribe_event_types = {json.dumps(event_types)}"
+
+
 def compare_policies(tenure: DevServer, vault: DevServer) -> None:
     """Checks that both servers accept the same policies, and report the same capabilities."""
     servers = (tenure, vault)
     tokens = [one.call("POST", "auth/token/create", {"policies": ["p"]})["auth"]["client_token"] for one in servers]
-    cases = [(one, ["*"]) for one in CAPABILITIES] + list(itertools.product([["subscribe"]], EVENT_TYPES))
+    cases = [rule(one, ["*"]) for one in CAPABILITIES] + [rule(["subscribe"], one) for one in EVENT_TYPES] + OTHER_RULES
+    known = [rule(["subscribe"], one) for one in ONLY_VAULT_ACCEPTS]
     differences = []
-    for capabilities, types in cases:
-        text = f'path "a" {{\ncapabilities = {json.dumps(capabilities)}\nsubscribe_event_types = {json.dumps(types)}\n}}'
+    for case in cases:
+        text = f'path "a" {{\n{case}\n}}'
         results = []
         for server, token in zip(servers, tokens, strict=True):
             is_accepted = server.request("PUT", "sys/policies/acl/p", {"policy": text})[0] < 300
             granted = server.call("POST", "sys/capabilities", {"token": token, "path": "a"})["data"]["capabilities"]
             results.append(sorted(granted) if is_accepted else None)
-        if types in ONLY_VAULT_ACCEPTS:
-            is_expected = results[0] is None and results[1] is not None
-        else:
-            is_expected = results[0] == results[1]
+        is_expected = (results[0] is None and results[1] is not None) if case in known else results[0] == results[1]
         if not is_expected:
-            differences.append(f"{capabilities} {types!r}: Tenure {results[0]}, Vault {results[1]}")
+            differences.append(f"{case!r}: Tenure {results[0]}, Vault {results[1]}")
     check(not differences, "\n".join(differences))
     print(f"{len(cases)} policies compared with Vault, with {len(ONLY_VAULT_ACCEPTS)} known to differ")
 
