@@ -5,10 +5,10 @@
 //   path "auth/token/create" { capabilities = ["update"] }
 //   path "sys/leases/grant/db/*" { capabilities = ["update"] }
 //
-// The capabilities are create, read, update, patch, delete, list, scan, sudo and deny. A path
-// matches exactly, except that a trailing "*" matches any suffix and a "+" segment matches any one
-// segment. Only the most specific matching rule applies, and anything not granted is denied. Rules
-// for the same path in several of a token's policies are merged, and deny takes precedence.
+// The capabilities are create, read, update, patch, delete, list, scan, subscribe, sudo and deny. A
+// path matches exactly, except that a trailing "*" matches any suffix and a "+" segment matches any
+// one segment. Only the most specific matching rule applies, and anything not granted is denied.
+// Rules for the same path in several of a token's policies are merged, and deny takes precedence.
 //
 // Every call requires one capability on one path, which its description states. Over HTTP, this is
 // the request path below /v1. Policy changes apply to existing tokens immediately.
