@@ -81,7 +81,11 @@ pub(super) fn issuer(request: &Request<'_>) -> Result<String, RequestError> {
         "" => request.active_api_address()?.trim_end_matches('/'),
         issuer => issuer,
     };
-    Ok(format!("{base}/v1/identity/oidc"))
+    let mut issuer = format!("{base}/v1/identity/oidc");
+    // Verifiers compare the exact string, and Vault's has a lowercase scheme.
+    let scheme_length = issuer.find(':').unwrap_or_default();
+    issuer[..scheme_length].make_ascii_lowercase();
+    Ok(issuer)
 }
 
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {

@@ -245,6 +245,10 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     // Verifiers can have the current key set for this long.
     let cached_until = now.saturating_add(key.cache_seconds().into());
     key.update(request)?;
+    // As in Vault. A client that sends an empty list as `null` must not leave roles allowed.
+    if request.is_null(&Key::FIELD.allowed_client_ids) {
+        key.allowed_client_ids.clear();
+    }
     if key.verification_ttl < old_ttl && !key.versions.is_empty() {
         let roles = roles_using(request, name)?;
         if let Some((role, _)) = roles

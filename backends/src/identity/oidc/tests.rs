@@ -126,11 +126,13 @@ fn a_token_needs_an_entity_and_an_allowed_client_id() {
     let (mut cluster, ann) = setup("ES256");
     let root = cluster.root.clone();
     assert_eq!(issue(&mut cluster, &root), None);
-    for allowed in ["", " ", "API", "a*"] {
-        cluster
-            .write(KEY, json!({"allowed_client_ids": allowed}))
-            .unwrap();
-        assert_eq!(issue(&mut cluster, &ann), None, "{allowed}");
+    for allowed in [None, Some(""), Some(" "), Some("API"), Some("a*")] {
+        for ids in [Some("*"), allowed] {
+            cluster
+                .write(KEY, json!({"allowed_client_ids": ids}))
+                .unwrap();
+        }
+        assert_eq!(issue(&mut cluster, &ann), None, "{allowed:?}");
     }
 }
 
