@@ -216,7 +216,8 @@ class LoginWorker(Worker):
         """Starts the next login if `error`, from a call with `login`, shows that it is invalid."""
         if isinstance(error, InvalidTokenError) and login.lifetime.is_valid():
             login.lifetime.invalidate()
-            if login is self.login:
+            # During the first login, `self.login` is not set yet.
+            if login is getattr(self, "login", None):
                 # Calls are waiting now, so skip the backoff of earlier attempts.
                 self._retry.at = 0
             self.wake()
