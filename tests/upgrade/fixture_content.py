@@ -494,7 +494,13 @@ def write_version_5(r: Recorder) -> None:
     signing_key = {"algorithm": "ES256", "allowed_client_ids": "api", "rotation_period": "87600h"}
     r.store("identity/oidc/key/services", signing_key | {"verification_ttl": "87600h"})
     r.store("identity/oidc/role/api", {"key": "services", "client_id": "api", "template": '{"n": {{identity.entity.name}}}'})
+    r.write("sys/policies/acl/caller", {"policy": 'path "identity/oidc/token/api" { capabilities = ["read"] }'})
+    r.write("auth/anycase/users/shop", password | {"token_policies": "caller"})
+    shop = r.write("auth/anycase/login/shop", password)["auth"]["client_token"]
+    signed = r.node.call("GET", "identity/oidc/token/api", None, shop)["data"]["token"]
     r.write("identity/oidc/key/services/rotate")
+    r.expect("POST", "identity/oidc/introspect", {"token": signed}, response={"active": True})
+    r.expect("GET", "identity/oidc/token/api", token=shop, response={"data": {"client_id": "api"}})
     key_set = "identity/oidc/.well-known/keys"
     r.expect("GET", key_set, response=r.node.call("GET", key_set, None, None))
 
