@@ -25,7 +25,7 @@ IDS: list[Any] = [None, "", " ", ",", "*", " *", "api", "API", " api ", "a*", "x
 KEY = {"algorithm": "ES256", "allowed_client_ids": "*"}
 ISSUERS = ["https://a.test", "HTTPS://A.test:1", "http://[::1]:8200", "https://a.test/", "https://a.test/x", "a.test"]
 ISSUERS += ["https://a.test?", "https://a.test?x", "https://a.test#x", "https://u@a.test", "https://", "ftp://a.test"]
-ISSUERS += [" https://a.test", "https://a.test\n", "https://a.test:x", "https://a.test:99999"]
+ISSUERS += [" https://a.test", "https://a.test\n", "https://a.test:x", "https://a.test:99999", "https://a.test:443"]
 ENTITY = "id name Name metadata metadata.team metadata.Team metadata. metadatas groups.names groups aliases aliases.x"
 ALIAS = "name metadata metadata.x custom_metadata custom_metadata.desk x"
 TIMES = "now now.plus.1h now.minus.90 now.plus.1d now.plus.1.5h now.plus.-1h now.plus now.plus.x now.times.1h Now nowx"
@@ -98,6 +98,27 @@ def role_fields(issuer: Issuer) -> Results:
     yield "key in use", [issuer.send("DELETE", "key/k"), issuer.send("POST", "key/k", {"verification_ttl": 599})]
 
 
+def updates(issuer: Issuer) -> Results:
+    records: dict[str, dict[str, Any]] = {
+        "key/x": KEY | {"rotation_period": "2h", "verification_ttl": "1h"},
+        "role/r": {"key": "k", "client_id": "api", "ttl": 600, "template": "{}"},
+    }
+    for path, fields in records.items():
+        for name, value in itertools.product(fields, (None, "", " ", [])):
+            issuer.write(path, **fields)
+            yield f"{name}={json.dumps(value)}", [issuer.send("POST", path, {name: value}), issuer.send("GET", path)]
+    issuer.send("DELETE", "key/x")
+
+
+def record_names(issuer: Issuer) -> Results:
+    role(issuer)
+    for kind, fields in (("key", KEY), ("role", {"key": "k", "client_id": "other"})):
+        for name in ("K", "R", "Default", "a.b-c_d", "-a", "a@b", "a%20b", "a/b"):
+            path = f"{kind}/{name}"
+            results = [issuer.send("POST", path, fields), issuer.send("GET", path), issuer.send("GET", f"{kind}?list=true")]
+            yield path, [*results, issuer.send("DELETE", path), issue(issuer)]
+
+
 def client_ids(issuer: Issuer) -> Results:
     for allowed, client_id in itertools.product(IDS, ("api", "API", " ", "*", "x,api")):
         issuer.write("key/k", allowed_client_ids=[])
@@ -142,6 +163,10 @@ def introspection(issuer: Issuer) -> Results:
     yield "just expired", is_active(issuer, short)
     issuer.send("DELETE", "role/r")
     yield "deleted role", is_active(issuer, token)
+    # This write discards Vault's cached key set.
+    issuer.write("config", issuer="")
+    published = [key["kid"] for key in issuer.send("GET", ".well-known/keys")["keys"] or []]
+    yield "key without roles", [jwt.get_unverified_header(token)["kid"] in published, is_active(issuer, token)]
     issuer.send("DELETE", "key/k")
     yield "deleted key", is_active(issuer, token)
 
@@ -173,7 +198,7 @@ def run(binary: str) -> tuple[dict[str, str], int]:
     results = {}
     with start(binary) as server:
         issuer = Issuer(server)
-        for group in (paths, config, key_fields, role_fields, client_ids, templates, introspection, rotation):
+        for group in (paths, config, key_fields, role_fields, updates, record_names, client_ids, templates, introspection, rotation):
             for name, result in group(issuer):
                 text = json.dumps(result, sort_keys=True).replace(server.address, "ADDRESS").replace(issuer.entity, "ENTITY")
                 results[f"{group.__name__}: {name}"] = re.sub(r'"[A-Za-z0-9]{26}"', "GENERATED", text)

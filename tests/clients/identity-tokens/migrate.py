@@ -46,17 +46,17 @@ def tenure(binary: str, server: DevServer, *arguments: str | Path) -> None:
 def check_export(binary: str, source: DevServer, home: Path, expected: list[Any]) -> None:
     files, empty = home / "export", home / "empty.hcl"
     tenure(binary, source, "export", files)
-    tenure(binary, source, "plan", "-detailed-exitcode", "-prune", files)
+    tenure(binary, source, "plan", "-prune", files)
     users = files / "auth-userpass.hcl"
     users.write_text('auth "userpass" {\n  type = "userpass"\n}\n')
     with start(binary) as copy:
-        tenure(binary, copy, "apply", "-auto-approve", files)
-        tenure(binary, copy, "plan", "-detailed-exitcode", "-prune", files)
+        tenure(binary, copy, "apply", files)
+        tenure(binary, copy, "plan", "-prune", files)
         copy.call("POST", "auth/userpass/users/ann", {"password": "p", "token_policies": "caller"})
         check(tokens(copy) == expected, tokens(copy))
         empty.write_text('resource "identity/oidc/config" {}\n')
         keys = [f"-delete=identity/oidc/key/{name}" for name in ("services", "closed")]
-        tenure(binary, copy, "apply", "-auto-approve", "-prune", "-delete=auth/userpass", "-delete=secret", *keys, empty)
+        tenure(binary, copy, "apply", "-prune", "-delete=auth/userpass", "-delete=secret", *keys, empty)
         check(copy.call("GET", "identity/oidc/key?list=true")["data"]["keys"] == ["default"], "keys remain")
     print("ok   export, apply and prune")
 

@@ -42,7 +42,8 @@ fn identity_tokens_are_attached_and_replaced() {
             let value = request.metadata().get("authorization").ok_or("no header")?;
             Ok(value.to_str()?.to_owned())
         };
-        let first = header()?;
+        // On a busy machine, the first token can expire before it is used.
+        let first = wait_until("a token is sent", CALL_TIMEOUT, async || header()).await?;
         ensure!(first.starts_with("Bearer ey"), "the header is not a bearer JWT");
         wait_until("the token is replaced", CALL_TIMEOUT, async || {
             ensure!(header().is_ok_and(|header| header != first), "it is the same");
