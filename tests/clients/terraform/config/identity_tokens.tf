@@ -20,5 +20,6 @@ resource "vault_identity_oidc_role" "billing" {
 
 resource "vault_identity_oidc_role" "generated" {
   name = "generated"
-  key  = var.updated ? "default" : vault_identity_oidc_key.services.name
+  key  = "default"
+  ttl  = var.updated ? 3600 : null
 }
