@@ -138,15 +138,10 @@ pub fn raft_config(
     Ok(Arc::new(config.validate()?))
 }
 
-/// Returns the option for a lease read. If the last quorum acknowledgement is too old, the read
-/// sends heartbeats and waits for them.
-pub fn lease_read(lease: Duration, wait: Duration) -> LinearizerOption {
-    LinearizerOption::new(Some(lease), true).with_wait_timeout(wait)
-}
-
-/// Returns the option for a read confirmed by a quorum round that starts after the read.
-pub fn quorum_read(wait: Duration) -> LinearizerOption {
-    LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(wait)
+/// Returns the option for a read that accepts a quorum acknowledgement of up to this `age`. If the
+/// last one is older, the read sends heartbeats and waits for them.
+pub fn read_option(age: Duration, wait: Duration) -> LinearizerOption {
+    LinearizerOption::new(Some(age), true).with_wait_timeout(wait)
 }
 
 #[cfg(test)]

@@ -10,7 +10,10 @@ use std::{
 };
 
 use openraft::{Raft, async_runtime::watch::WatchReceiver};
-use tenure_platform::{clock::total_suspend_time, pause_point, reached};
+use tenure_platform::{
+    clock::{boottime, total_suspend_time},
+    pause_point, reached,
+};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout_at},
@@ -18,7 +21,7 @@ use tokio::{
 
 use crate::{
     clock::ClusterClock,
-    options::{Timing, lease_read, quorum_read},
+    options::{Timing, read_option},
     peers::Peers,
     state::{State, StateError, StateMachine},
     types::TypeConfig,
@@ -295,9 +298,7 @@ impl ReadConfirmer {
         if self.consistency == Consistency::Lease
             && let Some(lease) = self.read_lease()
         {
-            let point = self
-                .confirm(lease_read(lease, self.confirm_timeout()))
-                .await?;
+            let point = self.confirm(lease).await?;
             // Check the lease again: a voter may have reported a shorter lease in the very
             // acknowledgement that confirmed this read.
             if self.read_lease() >= Some(lease)
@@ -306,7 +307,7 @@ impl ReadConfirmer {
                 return Ok(point);
             }
         }
-        self.confirm(quorum_read(self.confirm_timeout())).await
+        self.confirm(Duration::ZERO).await
     }
 
     /// Returns how long a quorum acknowledgement is valid for lease reads, or `None` if a voter has
@@ -320,21 +321,36 @@ impl ReadConfirmer {
         Some(self.timing.read_lease(min_voter_lease))
     }
 
-    async fn confirm(
-        &self,
-        option: openraft::raft::linearizable_read::LinearizerOption,
-    ) -> Result<ReadPoint, ReadError> {
+    /// Waits until a quorum has accepted this leader's requests that were at most `age` old when
+    /// the call started.
+    async fn confirm(&self, age: Duration) -> Result<ReadPoint, ReadError> {
+        let (since, wait) = (boottime().saturating_sub(age), self.confirm_timeout());
+        let rounds = async {
+            let mut option = read_option(age, wait);
+            loop {
+                let linearizer = self.raft.get_read_linearizer(option).await.ok()?;
+                let read_log_id = linearizer.read_log_id();
+                if self.has_quorum_since(read_log_id.committed_leader_id().term, since) {
+                    return Some(read_log_id.index());
+                }
+                reached("read confirmed by an outdated response");
+                option = read_option(Duration::ZERO, wait);
+            }
+        };
         // openraft's own timeout does not fire while its core waits for the disk.
-        let confirmed = tokio::time::timeout(
-            self.confirm_timeout() * 2,
-            self.raft.get_read_linearizer(option),
-        );
-        let Ok(Ok(linearizer)) = confirmed.await else {
+        let Ok(Some(index)) = tokio::time::timeout(wait * 2, rounds).await else {
             return Err(ReadError::NoLeader);
         };
         Ok(ReadPoint {
-            index: linearizer.read_log_id().index(),
+            index,
             time_ms: self.clock.now_ms(),
         })
+    }
+
+    fn has_quorum_since(&self, term: u64, since: Duration) -> bool {
+        let metrics = self.raft.server_metrics();
+        let stored = metrics.borrow_watched().membership_config.clone();
+        let (progress, this_node) = (self.peers.progress(), *self.raft.node_id());
+        progress.has_quorum_since(stored.membership(), this_node, term, since)
     }
 }

@@ -21,8 +21,9 @@ use openraft::{
     network::RPCOption,
     raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
 };
+use tenure_platform::clock::boottime;
 use tenure_proto::internal;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{
@@ -68,7 +69,12 @@ where
     };
     let mut client = network.client(network.append_class)?;
     let (sent, watch_sent) = watch::channel(0);
-    let source = Arc::new(Mutex::new(Some(Source { input, sent })));
+    let (record_send_time, send_times) = mpsc::unbounded_channel();
+    let source = Arc::new(Mutex::new(Some(Source {
+        input,
+        sent,
+        send_times: record_send_time,
+    })));
     // From here on, the input is dropped with the response stream or when this call fails.
     let guard = SourceGuard(source.clone());
     let mut request = Request::new(RequestStream(source));
@@ -93,6 +99,7 @@ where
         vote,
         responses,
         sent: watch_sent,
+        send_times,
         received: 0,
         stall_timeout,
         _guard: guard,
@@ -109,10 +116,11 @@ where
     Ok(responses.boxed())
 }
 
-/// openraft's request stream, and the number of requests passed to the transport.
+/// openraft's request stream, and the number and times of the requests passed to the transport.
 struct Source<S> {
     input: S,
     sent: watch::Sender<u64>,
+    send_times: mpsc::UnboundedSender<Duration>,
 }
 
 type Shared<S> = Arc<Mutex<Option<Source<S>>>>;
@@ -137,6 +145,7 @@ where
         };
         match source.input.poll_next_unpin(cx) {
             Poll::Ready(Some(request)) => {
+                let _ = source.send_times.send(boottime());
                 source.sent.send_modify(|sent| *sent += 1);
                 drop(guard);
                 Poll::Ready(Some(wire::append_request_to_proto(&request)))
@@ -166,6 +175,8 @@ struct Session<'s, S> {
     vote: Vote,
     responses: Streaming<internal::AppendResponse>,
     sent: watch::Receiver<u64>,
+    /// When each request that awaits a response was sent, oldest first.
+    send_times: mpsc::UnboundedReceiver<Duration>,
     received: u64,
     stall_timeout: Duration,
     _guard: SourceGuard<S>,
@@ -221,7 +232,8 @@ impl<S> Session<'_, S> {
     /// Records the follower's progress before openraft sees the response. Returns an error if the
     /// follower has lost acknowledged entries, or lags so far that it prevents an overdue purge of
     /// the leader's log.
-    fn process_response(&self, response: &internal::AppendResponse) -> AppendResult {
+    fn process_response(&mut self, response: &internal::AppendResponse) -> AppendResult {
+        let sent_at = self.send_times.try_recv().ok();
         let (progress, target) = (self.network.peers.progress(), self.network.target);
         let result =
             wire::append_response_from_proto(response).map_err(|e| malformed_response(&e))?;
@@ -242,7 +254,14 @@ impl<S> Session<'_, S> {
                 self.network.log_failure(problem);
                 Err(Unreachable::new(&Status::unavailable(problem)).into())
             }
-            None => Ok(result),
+            None => {
+                if let Some(sent_at) = sent_at
+                    && !matches!(result, Err(StreamAppendError::HigherVote(_)))
+                {
+                    progress.record_acceptance(target, self.vote.leader_id().term, sent_at);
+                }
+                Ok(result)
+            }
         }
     }
 

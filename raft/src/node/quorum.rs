@@ -7,6 +7,7 @@ use std::{
 };
 
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
+use tenure_platform::clock::boottime;
 use tokio::time::{Instant, sleep};
 
 use super::{Core, Node, background::TICK, sample::SAMPLE_AGE_MAX};
@@ -131,8 +132,13 @@ impl Node {
     /// other leader can have changed the membership.
     pub(super) fn leads_quorum(&self) -> bool {
         self.core().is_some_and(|core| {
-            core.leadership().is_some()
-                && core.quorum_acked_within(self.shared.config.timing.safe_lease())
+            let since = boottime().saturating_sub(self.shared.config.timing.safe_lease());
+            let metrics = core.raft.server_metrics();
+            let stored = metrics.borrow_watched().membership_config.clone();
+            let (progress, this_node) = (self.shared.peers.progress(), *core.raft.node_id());
+            core.leadership().is_some_and(|leader| {
+                progress.has_quorum_since(stored.membership(), this_node, leader.term, since)
+            })
         })
     }
 

@@ -1,6 +1,7 @@
 //! Replication progress that openraft does not track: the leader lease that each follower grants
 //! (how long after a heartbeat it refuses to vote for another candidate), bytes received before a
-//! message is complete, and entries that a follower acknowledged and then lost.
+//! message is complete, entries that a follower acknowledged and then lost, and when the last
+//! request that it accepted was sent.
 //!
 //! The transport records every append response here before openraft sees it.
 
@@ -16,7 +17,7 @@ use std::{
 use tenure_proto::internal::FollowerState;
 
 use super::lock::lock;
-use crate::types::{LogId, NodeId, Vote};
+use crate::types::{LogId, Membership, NodeId, Vote};
 
 /// What this node knows about its followers, and the bytes that it has received as a follower.
 #[derive(Default)]
@@ -38,6 +39,8 @@ struct Follower {
     acknowledged: Option<(Vote, u64)>,
     /// Whether it has lost that entry since.
     reverted: bool,
+    /// The term and the send time, on the boot clock, of the latest request whose leader it accepted.
+    accepted: Option<(u64, Duration)>,
 }
 
 impl Progress {
@@ -91,6 +94,39 @@ impl Progress {
             follower.acknowledged = Some((vote, index));
             follower.reverted = false;
         }
+    }
+
+    /// Records that a follower accepted this node as the leader of `term`, in response to a request
+    /// that was sent at the boot time `sent_at`.
+    pub fn record_acceptance(&self, id: NodeId, term: u64, sent_at: Duration) {
+        let mut followers = lock(&self.followers);
+        let follower = followers.entry(id).or_default();
+        follower.accepted = follower.accepted.max(Some((term, sent_at)));
+    }
+
+    /// Returns whether a quorum has accepted `leader` in `term`, in response to requests that were
+    /// sent at the boot time `since` or later.
+    ///
+    /// openraft's own record can be too recent: it matches responses to requests by log ID, so a
+    /// response also counts for later requests without entries. A leader that was paused would take
+    /// a response from before the pause as proof that it still leads.
+    pub fn has_quorum_since(
+        &self,
+        membership: &Membership,
+        leader: NodeId,
+        term: u64,
+        since: Duration,
+    ) -> bool {
+        let followers = lock(&self.followers);
+        let has_accepted = |id: NodeId| {
+            let accepted = followers.get(&id).and_then(|follower| follower.accepted);
+            id == leader || accepted.is_some_and(|(of, sent_at)| of == term && sent_at >= since)
+        };
+        let configs = membership.get_joint_config();
+        !configs.is_empty()
+            && configs.iter().all(|voters| {
+                voters.iter().filter(|id| has_accepted(**id)).count() > voters.len() / 2
+            })
     }
 
     /// Returns whether a conflict at `index` means that the follower lost an acknowledged entry.
@@ -164,6 +200,27 @@ mod tests {
         // The voter was rolled back to an earlier release.
         progress.record_state(3, None);
         assert_eq!(shortest(), None);
+    }
+
+    #[test]
+    fn a_quorum_counts_only_recent_requests_of_its_term_in_every_voter_set() {
+        let (progress, ms) = (Progress::default(), Duration::from_millis);
+        let has_quorum = |sets: &[&[NodeId]], since| {
+            let sets = sets.iter().map(|set| set.iter().copied().collect());
+            let membership = Membership::new_with_defaults(sets.collect(), [9]);
+            progress.has_quorum_since(&membership, 1, 7, ms(since))
+        };
+        assert!(has_quorum(&[&[1]], 0));
+        progress.record_acceptance(2, 6, ms(500));
+        progress.record_acceptance(9, 7, ms(500));
+        assert!(!has_quorum(&[&[1, 2, 3]], 0));
+        progress.record_acceptance(3, 7, ms(100));
+        progress.record_acceptance(3, 7, ms(50));
+        assert!(has_quorum(&[&[1, 2, 3]], 100));
+        assert!(!has_quorum(&[&[1, 2, 3]], 101));
+        assert!(!has_quorum(&[&[1, 2, 3, 4]], 100));
+        assert!(!has_quorum(&[&[1, 2, 3], &[1, 2, 4]], 100));
+        assert!(!has_quorum(&[&[2, 3, 4]], 100));
     }
 
     #[test]

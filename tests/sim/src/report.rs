@@ -15,6 +15,7 @@ const PATHS: &[&str] = &[
     "majority served beside a disabled node",
     "plan on uncommitted rows discarded",
     "proposed entry failed",
+    "read confirmed by an outdated response",
     "read waits for apply",
     "request repeated with its request ID",
     "request waits until an expiry is final",
