@@ -31,6 +31,8 @@ use crate::{
 
 /// The delay after a failed step.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The delay after a conflict. While the sequencer stops, every step conflicts without waiting.
+const CONFLICT_DELAY: Duration = Duration::from_millis(1);
 /// The timeout for one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -107,7 +109,12 @@ impl Manager {
                         pace::pause(started.elapsed()).await;
                     }
                 }
-                Ok(StepOutcome::Rejected(reason)) => self.reporter.report_if_stuck(reason),
+                Ok(StepOutcome::Rejected(reason)) => {
+                    self.reporter.report_if_stuck(reason);
+                    if reason == CONFLICT {
+                        sleep(CONFLICT_DELAY).await;
+                    }
+                }
                 Ok(StepOutcome::Idle(idle)) => {
                     self.reporter.record_progress();
                     if self.shared.retry_queue.reset_if_empty() {
