@@ -182,7 +182,18 @@ def initialize_for_restore(release: Release) -> None:
     check(CLAIM_CONSUMED in error, error)
     consent = "tenure/allow-manual-init=true"
     release.namespace.kubectl("annotate", "configmap", "tenure-claim", consent)
-    release.initialize()
+
+    def initialize() -> bool:
+        try:
+            release.initialize()
+        except CheckFailed as error:
+            # For up to 30 seconds, cluster DNS returns the addresses of the deleted pods.
+            if "did not confirm that it is uninitialized" not in str(error):
+                raise
+            return False
+        return True
+
+    wait_for("the peers to confirm", initialize)
 
 
 def check_founder_waits(release: Release, reason: str) -> None:
