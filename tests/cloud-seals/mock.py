@@ -186,6 +186,7 @@ class Cloud:
         return ciphertext
 
     def decrypt(self, key: str, version: int | None, ciphertext: bytes) -> bytes:
+        self.counts["decryptions"] += 1
         own_key, own_version, plaintext = self.ciphertexts.get(ciphertext, ("", 0, b""))
         if own_key != key or version not in (None, own_version):
             raise api_error(key.split("/")[0], 400, "decryption failed: the ciphertext is invalid")

@@ -8,7 +8,7 @@ use std::net::TcpListener;
 use serde_json::json;
 use tenure_client::proto::{InitRequest, RekeyTarget, StartRekeyRequest};
 use tenure_tests::Scenario;
-use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 
 pub use self::mock::MockCloud;
 use super::auto_unseal::init_auto_unsealed;
@@ -70,6 +70,14 @@ async fn check_lifecycle(
     stanza: &str,
 ) -> TestResult {
     let mut cluster = start_with_seal(scenario, cloud, 1, stanza).await?;
+    // Initializing decrypts twice, and the new active node's check once. A request of that check
+    // could be in flight when the mock starts to throttle, and would count as early.
+    wait_until("the active node has checked the stored key", WAIT_TIMEOUT, async || {
+        let decryptions = mock.count("decryptions").await?;
+        ensure!(decryptions == 3, "{decryptions} decryptions");
+        Ok(())
+    })
+    .await?;
     replace_root_key(&cluster).await?;
     ensure!(mock.count("tokens").await? == 1, "the token was not cached");
 
