@@ -21,7 +21,6 @@ const RAREST_PATHS: &[&str] = &[
     "graceful shutdown completed",
     "log truncated",
     "proposed entry failed",
-    "read confirmed by an outdated response",
     "snapshot installed",
     "transaction sequenced after an expiry that it depends on",
 ];
