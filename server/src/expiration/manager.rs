@@ -31,7 +31,7 @@ use crate::{
 
 /// The delay after a failed step.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The delay after a conflict. While the sequencer stops, every step conflicts without waiting.
+/// The delay after a conflict. While the sequencer stops, a step can conflict without ever waiting.
 const CONFLICT_DELAY: Duration = Duration::from_millis(1);
 /// The timeout for one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
