@@ -200,10 +200,10 @@ test-proto: ## lint the proto files, and check for breaking changes
 	.ci/buf
 
 docs: ## regenerate the generated pages in docs/, and the Go stubs
-	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-proto --test reference
+	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-proto --test integration reference
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-backends --test docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-server --lib description::reference
-	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent --test template_docs
+	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent --test integration template_docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent inject
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-cli --lib reference
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-tests --test docs

@@ -1,4 +1,4 @@
-//! The leases of `tenure run`. Its other tests need no database, and are in `cli/tests/dev_server`.
+//! The leases of `tenure run`. Its other tests need no database, and are in `cli/tests/integration/dev_server`.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Tests of the engine's rules. `cli/tests/dev_server/ssh.rs` checks its keys and signatures with
+//! Tests of the engine's rules. `cli/tests/integration/dev_server/ssh.rs` checks its keys and signatures with
 //! OpenSSH.
 
 use ssh_key::Certificate;

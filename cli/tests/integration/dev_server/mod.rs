@@ -1,0 +1,132 @@
+//! Runs the binary against its own dev server, for behaviour that depends on the real API.
+
+mod apply;
+mod dry_run;
+mod run;
+mod scripting;
+mod sessions;
+mod ssh;
+
+use std::{
+    io::{BufRead, BufReader},
+    path::Path,
+    process::{Child, Command, Output, Stdio},
+};
+
+use tempfile::TempDir;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_tenure");
+const ROOT_TOKEN: &str = "dev-root-canary";
+
+const JOB_HELPERS: &str = r#"
+wait_for() {
+  for _ in $(seq 600); do "$@" >/dev/null 2>&1 && return; sleep 0.1; done
+  echo "timed out waiting for: $*" >&2; return 1
+}
+trap 'jobs -p >jobs; kill $(cat jobs) 2>/dev/null || true' EXIT
+"#;
+/// Creates the AppRole `app`, whose role ID is `app` and whose policy allows reading `secret/app`.
+const APPROLE: &str = r#"{
+echo 'path "secret/data/app" { capabilities = ["read"] }' | tenure policy write app -
+tenure auth enable approle
+tenure write auth/approle/role/app role_id=app token_policies=app
+tenure write -f -field=secret_id auth/approle/role/app/secret-id >secret-id
+echo app >role-id
+tenure kv put secret/app password=canary
+} >/dev/null
+"#;
+
+/// A dev server on a free loopback port. It is killed on drop.
+struct DevServer {
+    process: Child,
+    address: String,
+    home: TempDir,
+}
+
+impl DevServer {
+    fn start() -> Self {
+        let home = TempDir::new().unwrap();
+        let config = home.path().join("server.hcl");
+        std::fs::write(&config, "unsafe_allow_api_audit_creation = true\n").unwrap();
+        let process = Command::new(BINARY)
+            .args(["server", "-dev", "-dev-no-store-token"])
+            .args([
+                "-dev-listen-address=127.0.0.1:0",
+                "-dev-root-token-id",
+                ROOT_TOKEN,
+            ])
+            .arg("-config")
+            .arg(config)
+            .env_clear()
+            .env("TMPDIR", home.path())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut server = Self {
+            process,
+            address: String::new(),
+            home,
+        };
+        let banner = BufReader::new(server.process.stdout.as_mut().unwrap());
+        let address = banner.lines().map_while(Result::ok).find_map(|line| {
+            let address = line.trim().strip_prefix("export TENURE_ADDR=")?;
+            Some(address.trim_matches('\'').to_owned())
+        });
+        server.address = address.unwrap();
+        server
+    }
+
+    /// Runs a shell script that has the binary in its `PATH` and the root token.
+    fn shell(&self, script: &str) -> Output {
+        let bin = Path::new(BINARY).parent().unwrap().display();
+        Command::new("sh")
+            .args(["-ec", script])
+            .current_dir(self.home.path())
+            .env_clear()
+            .env("PATH", format!("{bin}:{}", std::env::var("PATH").unwrap()))
+            .env("HOME", self.home.path())
+            .env("TENURE_ADDR", &self.address)
+            .env("TENURE_TOKEN", ROOT_TOKEN)
+            .output()
+            .unwrap()
+    }
+
+    /// Runs a script that must succeed, and returns its standard output.
+    fn run(&self, script: &str) -> String {
+        let output = self.shell(script);
+        let [stdout, stderr] = [output.stdout, output.stderr].map(String::from_utf8);
+        let (stdout, stderr) = (stdout.unwrap(), stderr.unwrap());
+        assert!(output.status.success(), "{script}\n{stdout}\n{stderr}");
+        stdout
+    }
+
+    /// Runs a script that can also use `wait_for COMMAND…`, and that kills its jobs when it exits.
+    fn run_with_jobs(&self, script: &str) -> String {
+        self.run(&format!("{JOB_HELPERS}{script}"))
+    }
+
+    /// Runs a script that must exit with `code` and print `message` to standard error.
+    fn assert_fails(&self, script: &str, code: i32, message: &str) {
+        let output = self.shell(script);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{script}\n{stderr}");
+        assert!(stderr.contains(message), "{script}\n{stderr}");
+    }
+
+    /// Returns a token that has only this policy.
+    fn token_with_policy(&self, policy: &str) -> String {
+        std::fs::write(self.home.path().join("only.hcl"), policy).unwrap();
+        self.run(
+            "tenure policy write only only.hcl >&2
+             tenure token create -policy=only -no-default-policy -field=token",
+        )
+    }
+}
+
+impl Drop for DevServer {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}

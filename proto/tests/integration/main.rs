@@ -1,0 +1,5 @@
+//! Integration tests of the stored encodings and the API reference.
+#![allow(clippy::unwrap_used)]
+
+mod frozen;
+mod reference;

@@ -1,0 +1,6 @@
+//! Tests of the peer port over loopback: authorization, transport, and a working Raft cluster.
+
+mod access;
+mod cluster;
+mod support;
+mod transport;

@@ -1,0 +1,306 @@
+//! Tests of append streams, timeouts, operator certificates and server shutdown.
+
+use std::{pin::Pin, sync::Arc, time::Duration};
+
+use futures_util::{Stream, StreamExt, stream};
+use openraft::{
+    RaftNetworkFactory,
+    errors::RPCError,
+    network::{NetStreamAppend, RPCOption},
+    raft::AppendEntriesRequest,
+};
+use tenure_proto::internal::{AppendRequest, PeerStatusRequest};
+use tenure_raft::{
+    network::NetworkFactory,
+    tls::{OperatorCertificate, PeerTlsOptions},
+    types::{Member, TypeConfig, Vote},
+};
+use tokio::{io::AsyncReadExt, net::TcpListener, net::TcpStream};
+use tonic::Code;
+
+use crate::peers::support::{TIMEOUT, TestNode, members, trust_each_other, with_timeout};
+
+fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
+    AppendEntriesRequest {
+        vote: Vote::new_committed(1, 1),
+        prev_log_id: None,
+        entries: vec![],
+        leader_commit: None,
+    }
+}
+
+fn option() -> RPCOption {
+    RPCOption::new(TIMEOUT)
+}
+
+/// A stream whose drop is observable through the `Arc`'s count.
+struct DropTracked<S>(S, #[allow(dead_code)] Arc<()>);
+
+impl<S: Stream + Unpin> Stream for DropTracked<S> {
+    type Item = S::Item;
+
+    fn poll_next(
+        mut self: Pin<&mut Self>,
+        cx: &mut std::task::Context<'_>,
+    ) -> std::task::Poll<Option<S::Item>> {
+        self.0.poll_next_unpin(cx)
+    }
+}
+
+#[tokio::test]
+async fn append_stream_yields_one_response_per_request() {
+    let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
+    b.start_raft().await;
+    trust_each_other(&[&a, &b]);
+    let mut factory = NetworkFactory::new(a.peers.clone());
+    let mut network = factory.new_client(2, &b.member()).await;
+    let requests = stream::iter((0..100).map(|_| heartbeat()));
+    let responses = network.stream_append(requests, option()).await.unwrap();
+    let responses: Vec<_> = with_timeout("all responses", responses.collect()).await;
+    assert_eq!(responses.len(), 100);
+    assert!(
+        responses
+            .iter()
+            .all(|response| matches!(response, Ok(Ok(None))))
+    );
+
+    let mut network = factory.new_heartbeat_client(2, &b.member()).await;
+    let responses = network
+        .stream_append(stream::iter([heartbeat()]), option())
+        .await
+        .unwrap();
+    assert_eq!(
+        with_timeout("the response", responses.collect::<Vec<_>>())
+            .await
+            .len(),
+        1
+    );
+    a.stop().await;
+    b.stop().await;
+}
+
+#[tokio::test]
+async fn idle_append_stream_stays_open_and_drops_its_input() {
+    let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
+    b.start_raft().await;
+    trust_each_other(&[&a, &b]);
+    let mut factory = NetworkFactory::new(a.peers.clone());
+    let mut network = factory.new_heartbeat_client(2, &b.member()).await;
+    let alive = Arc::new(());
+    let requests = DropTracked(
+        stream::iter([heartbeat()]).chain(stream::pending()),
+        alive.clone(),
+    );
+    let option = RPCOption::new(Duration::from_secs(3));
+    let mut responses = network.stream_append(requests, option).await.unwrap();
+    assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
+    // No response is outstanding, so the stream does not time out.
+    let next_response = tokio::time::timeout(Duration::from_secs(5), responses.next()).await;
+    assert!(next_response.is_err(), "{next_response:?}");
+    assert_eq!(Arc::strong_count(&alive), 2);
+    drop(responses);
+    // The request stream is dropped immediately, without waiting for HTTP/2.
+    assert_eq!(Arc::strong_count(&alive), 1);
+    a.stop().await;
+    b.stop().await;
+}
+
+#[tokio::test]
+async fn unresponsive_peer_times_out() {
+    let a = TestNode::start(1).await;
+    // A listener that never responds.
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let member = Member {
+        peer_address: silent.local_addr().unwrap().to_string(),
+        public_key: a.key.public_key(),
+        ..Default::default()
+    };
+    let mut factory = NetworkFactory::new(a.peers.clone());
+    let mut network = factory.new_heartbeat_client(2, &member).await;
+    let option = RPCOption::new(Duration::from_millis(400));
+    let outcome = network.stream_append(stream::iter([heartbeat()]), option);
+    let error = with_timeout("the timeout", outcome).await.err().unwrap();
+    assert!(matches!(error, RPCError::Timeout(_)), "{error}");
+    a.stop().await;
+}
+
+#[tokio::test]
+async fn dead_peer_is_unreachable_before_the_deadline() {
+    let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
+    b.start_raft().await;
+    trust_each_other(&[&a, &b]);
+    let mut factory = NetworkFactory::new(a.peers.clone());
+    let node = b.member();
+    let mut network = factory.new_client(2, &node).await;
+    let requests = stream::iter([heartbeat()]).chain(stream::pending());
+    let option = RPCOption::new(Duration::from_secs(600));
+    let mut responses = network
+        .stream_append(Box::pin(requests), option.clone())
+        .await
+        .unwrap();
+    assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
+    b.stop().await;
+    let error = with_timeout("the end", responses.next()).await;
+    assert!(
+        matches!(error, Some(Err(RPCError::Unreachable(_))) | None),
+        "{error:?}"
+    );
+    drop(responses);
+    let error = network
+        .stream_append(stream::iter([heartbeat()]), option)
+        .await
+        .err()
+        .unwrap();
+    assert!(matches!(error, RPCError::Unreachable(_)), "{error}");
+    a.stop().await;
+}
+
+#[tokio::test]
+async fn gaps_and_other_nodes_votes_are_rejected() {
+    let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
+    b.start_raft().await;
+    trust_each_other(&[&a, &b]);
+    let mut client = a.peers.raft_client(2).unwrap();
+    let vote = |node_id, committed| {
+        Some(tenure_proto::internal::Vote {
+            term: 1,
+            node_id,
+            committed,
+        })
+    };
+    let blank = |index| tenure_proto::internal::LogEntry {
+        format: 1,
+        log_id: Some(tenure_proto::internal::LogId { term: 1, index }),
+        payload: Some(tenure_proto::internal::log_entry::Payload::Blank(
+            Default::default(),
+        )),
+    };
+    let gap = AppendRequest {
+        vote: vote(1, true),
+        entries: vec![blank(0), blank(2)],
+        ..Default::default()
+    };
+    let foreign = AppendRequest {
+        vote: vote(3, true),
+        ..Default::default()
+    };
+    let candidate = AppendRequest {
+        vote: vote(1, false),
+        ..Default::default()
+    };
+    for (request, code) in [
+        (gap, Code::InvalidArgument),
+        (foreign, Code::PermissionDenied),
+        (candidate, Code::InvalidArgument),
+    ] {
+        let responses = client.append(tokio_stream::iter([request])).await.unwrap();
+        let status = responses.into_inner().message().await.unwrap_err();
+        assert_eq!(status.code(), code, "{status}");
+    }
+    a.stop().await;
+    b.stop().await;
+}
+
+#[tokio::test]
+async fn idle_handshakes_do_not_block_members() {
+    let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
+    trust_each_other(&[&a, &b]);
+    let mut idle = Vec::new();
+    for _ in 0..32 {
+        idle.push(TcpStream::connect(b.address).await.unwrap());
+    }
+    let mut client = a.peers.raft_client(2).unwrap();
+    client.status(PeerStatusRequest::default()).await.unwrap();
+    // The idle connections are eventually closed.
+    let mut buffer = [0; 16];
+    let read = with_timeout("the idle connection is closed", idle[0].read(&mut buffer)).await;
+    assert!(matches!(read, Ok(0) | Err(_)), "{read:?}");
+    a.stop().await;
+    b.stop().await;
+}
+
+#[tokio::test]
+async fn server_stops_with_open_streams() {
+    let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
+    b.start_raft().await;
+    trust_each_other(&[&a, &b]);
+    let mut client = a.peers.raft_client(2).unwrap();
+    let responses = client
+        .append(stream::pending::<AppendRequest>())
+        .await
+        .unwrap();
+    b.stop().await;
+    drop(responses);
+    a.stop().await;
+}
+
+/// Returns a node certificate signed by `ca`.
+fn issue(ca: &rcgen::Issuer<'_, rcgen::KeyPair>) -> OperatorCertificate {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = rcgen::CertificateParams::new(vec!["node".to_owned()])
+        .unwrap()
+        .signed_by(&key, ca)
+        .unwrap();
+    OperatorCertificate {
+        certificate_pem: certificate.pem().into_bytes(),
+        key_pem: key.serialize_pem().into_bytes().into(),
+    }
+}
+
+fn generate_ca() -> (String, rcgen::Issuer<'static, rcgen::KeyPair>) {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::new(vec![]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let pem = params.self_signed(&key).unwrap().pem();
+    (pem, rcgen::Issuer::new(params, key))
+}
+
+#[tokio::test]
+async fn configured_ca_is_required_in_addition_to_the_pinned_key() {
+    let (ca_pem, ca) = generate_ca();
+    let (_, other_ca) = generate_ca();
+    let signed_by = |issuer: &rcgen::Issuer<'_, rcgen::KeyPair>| PeerTlsOptions {
+        ca_pem: Some(ca_pem.clone().into_bytes()),
+        certificate: Some(issue(issuer)),
+    };
+    let a = TestNode::start_with(1, signed_by(&ca)).await;
+    let b = TestNode::start_with(2, signed_by(&ca)).await;
+    let impostor = TestNode::start_with(3, signed_by(&other_ca)).await;
+    let self_signed = TestNode::start(4).await;
+    let all = [&a, &b, &impostor, &self_signed];
+    trust_each_other(&all);
+
+    let mut client = a.peers.raft_client(2).unwrap();
+    client.status(PeerStatusRequest::default()).await.unwrap();
+    // The keys of these two nodes are in the membership, but their certificates are not from the
+    // CA. Calls from them and calls to them both fail.
+    for outsider in [&impostor, &self_signed] {
+        let mut client = outsider.peers.raft_client(2).unwrap();
+        client
+            .status(PeerStatusRequest::default())
+            .await
+            .unwrap_err();
+        let mut client = a.peers.raft_client(outsider.id).unwrap();
+        client
+            .status(PeerStatusRequest::default())
+            .await
+            .unwrap_err();
+    }
+    // A certificate from the CA is not enough without membership.
+    b.peers.set_initial_members(&members(&[&b]));
+    let mut client = a.peers.raft_client(2).unwrap();
+    crate::peers::support::wait_until("the key is rejected", || async {
+        client
+            .clone()
+            .status(PeerStatusRequest::default())
+            .await
+            .err()
+            .map(|status| status.code())
+            == Some(Code::PermissionDenied)
+    })
+    .await;
+    let _ = &mut client;
+    for node in [a, b, impostor, self_signed] {
+        node.stop().await;
+    }
+}
