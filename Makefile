@@ -72,10 +72,10 @@ test: ## the main suite: the demos, units, properties, crash tests, clusters of 
 
 test-scripts:
 	.ci/stage ci-tools .ci/isolated tests/ci/run "$${CARGO_TARGET_DIR:-target}/debug/timed"
-	.ci/stage clients .ci/isolated tests/foreign/run $(TENURE)
+	.ci/stage clients .ci/isolated tests/clients/python/run $(TENURE)
 	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
 	.ci/stage ldap tests/ldap/run $(TENURE)
-	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/versions && tests/guides/run "$$0"' $(TENURE)
+	.ci/stage guides .ci/isolated sh -c 'tests/docs/links && tests/docs/versions && tests/docs/guides "$$0"' $(TENURE)
 	.ci/stage conformance $(CONFORMANCE)
 	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check "$$0" && tests/sdk/services --guides && tests/clients/node/run --lint' $(TENURE)
 	.ci/stage console .ci/console test $(TENURE) --quick
@@ -135,7 +135,7 @@ test-console: build test-setup test-console-build #: S=console the web console i
 test-dist: dist #: S=dist the quick start from the tarball, the Debian package and `cargo install`
 	tests/dist/run $(DIST)
 
-test-clients: build #: S=clients third-party clients, such as OpenTofu with the Vault provider; needs micromamba
+test-clients: build test-setup #: S=clients third-party clients, such as OpenTofu with the Vault provider; needs micromamba
 	tests/clients/run $(TENURE) $(CLIENTS)
 
 test-sdks: test-setup #: S=sdks the session scenarios and each guide's service against a real cluster; SDKS=go selects one SDK
@@ -144,6 +144,7 @@ test-sdks: test-setup #: S=sdks the session scenarios and each guide's service a
 	.ci/isolated tests/sdk/run $(TENURE) $(SDKS)
 	$(if $(filter-out rust,$(or $(SDKS),all)),.ci/isolated tests/sdk/services $(TENURE) $(filter-out rust,$(SDKS)))
 	$(if $(filter python%,$(or $(SDKS),python)),.ci/isolated tests/sdk/recipes $(TENURE))
+	$(if $(filter python%,$(or $(SDKS),python)),tests/sdk/installed/run $(TENURE))
 
 test-go-latest: build test-setup #: S=go-latest the Go SDK's tests and scenarios with a current Go; needs micromamba or TENURE_TEST_GO
 	export TENURE_TEST_GO="$${TENURE_TEST_GO:-$$(.ci/go-latest)}"; [ -n "$$TENURE_TEST_GO" ] && \
@@ -207,7 +208,7 @@ docs: ## regenerate the generated pages in docs/, and the Go stubs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent inject
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-cli --lib reference
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-tests --test docs
-	TENURE_WRITE_DOCS=1 tests/guides/versions
+	TENURE_WRITE_DOCS=1 tests/docs/versions
 	sdk/go/generate
 
 ui: ## rebuild the web console's bundle in ui/dist, after a change in ui/ or proto/

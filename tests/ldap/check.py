@@ -141,7 +141,7 @@ def environment(server: DevServer, home: Path, **variables: str) -> dict[str, st
 
 def the_guide_works(server: DevServer, ldap: Directory) -> None:
     page = (ROOT / "docs/auth/ldap.md").read_text()
-    script = subprocess.check_output([ROOT / "tests/guides/run", "--script"], input=page, text=True)
+    script = subprocess.check_output([ROOT / "tests/docs/guides", "--script"], input=page, text=True)
     check("ldaps://ldap.example.com" in script, "the guide has another URL")
     (ldap.home / "bindpass.txt").write_text(SERVICE_PASSWORD)
     variables = environment(server, ldap.home, TENURE_TOKEN=ROOT_TOKEN, PASSWORD=PASSWORD)

@@ -17,8 +17,8 @@ use tenure_tests::{Process, Scenario, ensure_installed, ports};
 use super::Agent;
 use crate::{TestResult, run, run_with_input, start};
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/agent");
-const CONFIG: &str = include_str!("../../seeds/agent/vault-agent.hcl");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/agent/tutorial");
+const CONFIG: &str = include_str!("tutorial/vault-agent.hcl");
 const READ_CREDENTIALS: &str = "vault read aws/creds/readonly";
 const CREATE_TOKEN: &str = "vault token create -ttl=12m";
 

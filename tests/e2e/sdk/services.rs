@@ -1,5 +1,5 @@
 //! A Rust service and a Python service query PostgreSQL without a failure while leaders are killed
-//! and their tokens and credentials reach their max TTLs. `tests/clients/sdk/run` runs it.
+//! and their tokens and credentials reach their max TTLs. `tests/sdk/installed/run` runs it.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,12 +26,12 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(50);
 type Queries = Vec<String>;
 
 #[test]
-#[ignore = "takes 80 s, and needs the installed Python SDK: run `make suite S=clients`"]
+#[ignore = "takes 80 s, and needs the installed Python SDK: run `make suite S=sdks`"]
 fn no_query_fails_across_leader_kills_and_max_ttls() {
     run(async |scenario| {
         let python = std::env::var_os("TENURE_TEST_SDK_PYTHON");
         let python =
-            python.ok_or("TENURE_TEST_SDK_PYTHON is not set: run tests/clients/sdk/run")?;
+            python.ok_or("TENURE_TEST_SDK_PYTHON is not set: run tests/sdk/installed/run")?;
         let mut fixture = Fixture::start(scenario, 3).await?;
         let (ttl, max_ttl) = CREDENTIAL_TTLS;
         fixture.write_database_role("orders", ttl, max_ttl).await?;
@@ -44,7 +44,7 @@ fn no_query_fails_across_leader_kills_and_max_ttls() {
         let client = fixture.cluster.client_for_nodes(&order)?;
         let mut command = fixture.python(Path::new(&python), "python");
         command
-            .arg(repository().join("tests/clients/sdk/service.py"))
+            .arg(repository().join("tests/sdk/installed/service.py"))
             .env("TENURE_ADDR", client.addresses().collect::<Vec<_>>().join(","));
         let mut service = Process::spawn(command, &scenario.logs(), "service")?;
         wait_until("the Python service queries", CALL_TIMEOUT, async || {

@@ -1,4 +1,4 @@
-//! Runs the guides in `docs/` that need a database or another service. `tests/guides/run` runs the
+//! Runs the guides in `docs/` that need a database or another service. `tests/docs/guides` runs the
 //! others, and defines the comments with which a guide states its expected results.
 
 use std::fs;
@@ -32,7 +32,7 @@ pub async fn run_commands(
     page: &str,
     variables: &[(&str, &str)],
 ) -> TestResult<String> {
-    let mut converter = tenure_tests::command(Path::new(ROOT).join("tests/guides/run"));
+    let mut converter = tenure_tests::command(Path::new(ROOT).join("tests/docs/guides"));
     let script = run_with_input(converter.arg("--script"), page)?;
     ensure!(script.status.success(), "{script:?}");
     let directory = scenario.dir();

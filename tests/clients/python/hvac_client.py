@@ -1,7 +1,7 @@
 """hvac, the Python client for Vault, against a development server: each engine and each login, called as its users do. Then
 Ansible's collection, which stands on hvac, by a playbook.
 
-Called by tests/foreign/run, with the `tenure` binary and that of moto's server.
+Called by tests/clients/python/run, with the `tenure` binary and that of moto's server.
 """
 
 import base64

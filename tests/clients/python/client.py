@@ -1,7 +1,7 @@
 """A client that knows only the protos: gRPC of PyPI, stubs made here and now. It starts a
 development server of its own, and creates, looks up, renews, keeps alive, watches and revokes.
 
-Called by tests/foreign/run, with the `tenure` binary and the folder of the protos.
+Called by tests/clients/python/run, with the `tenure` binary and the folder of the protos.
 """
 
 import sys
