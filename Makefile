@@ -7,9 +7,8 @@ DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 DIST_VERSION = $(shell deploy/package/version)
 PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --profile=dist -q -p tenure-bench --
-CONFORMANCE := .ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 .DEFAULT_GOAL := help
-.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build dist-image dist-chart dist-sbom test-dist demo demo-agent test test-scripts test-features test-doc t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
+.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build dist-image dist-chart dist-sbom test-dist demo demo-agent test stress test-features t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -57,28 +56,12 @@ demo-agent: ## the agent: login, a leased database user, caching, revocation
 	$(CARGO) build --locked --workspace --bin tenure --example demo_agent
 	"$${CARGO_TARGET_DIR:-target}/debug/examples/demo_agent"
 
-# The scripts leave a core idle, so the checks that only compile run beside them, at the lowest
-# priority. .ci/run adds its own with LINTS.
 test: ## the main suite: the demos, units, properties, crash tests, clusters of real processes
-	.ci/stage tools $(MAKE) test-setup
-	.ci/stage schemas $(MAKE) test-deploy test-proto
-	.ci/stage build $(CARGO) build --locked --workspace --all-targets
-	.ci/stage soak .ci/isolated tests/soak/run --short $(TENURE)
-	.ci/stage demos .ci/isolated $(MAKE) demo demo-agent
-	for check in $(LINTS) test-features test-doc test-console-build; do \
-	  .ci/stage $$check nice -n 19 $(MAKE) $$check || exit; done & \
-	  $(MAKE) test-scripts; status=$$?; wait $$! && exit $$status
-	.ci/stage tests .ci/timed-tests
+	.ci/stages test
 
-test-scripts:
-	.ci/stage ci-tools .ci/isolated tests/ci/run "$${CARGO_TARGET_DIR:-target}/debug/timed"
-	.ci/stage clients .ci/isolated tests/clients/python/run $(TENURE)
-	.ci/stage migrate env SECRETS=20 tests/migrate/run $(TENURE) tenure
-	.ci/stage ldap tests/ldap/run $(TENURE)
-	.ci/stage guides .ci/isolated sh -c 'tests/docs/links && tests/docs/versions && tests/docs/guides "$$0"' $(TENURE)
-	.ci/stage conformance $(CONFORMANCE)
-	.ci/stage sdks .ci/isolated sh -c 'sdk/go/check "$$0" && tests/sdk/services --guides && tests/clients/node/run --lint' $(TENURE)
-	.ci/stage console .ci/console test $(TENURE) --quick
+stress: test-setup ## repeat the tests whose names contain T under load, N (20) times: `make stress T=step_down`
+	$(if $(T),,$(error name a test, as in `make stress T=step_down`))
+	.ci/stress $(or $(N),20) $(T)
 
 test-console-build:
 	.ci/console check
@@ -87,9 +70,6 @@ test-console-build:
 test-features:
 	$(CARGO) check --locked -p tenure-cli
 	$(CARGO) check --locked -p tenure-client
-
-test-doc:
-	.ci/isolated $(CARGO) test --locked --workspace --doc
 
 # The end-to-end tests need the binary of another crate. Other crates are built on their own.
 t: ## one crate's unit tests by name: `make t P=backends T=pki`; P=tests selects the cluster tests
@@ -106,8 +86,7 @@ test-unit: ## the unit tests only; needs neither Python nor a database
 
 # Building a test as well selects the same features as `make test`, so nothing is compiled twice.
 simulate: ## the simulator, on new seeds for SECONDS (600), JOBS at a time; SEED=n replays one
-	$(CARGO) build --locked --workspace --bin tenure-sim --test seeds \
-	  $(if $(filter 0,$(OPTIMIZE)),,--config tests/sim/optimized.toml)
+	OPTIMIZE=$(or $(OPTIMIZE),1) $(CARGO) build --locked --workspace --bin tenure-sim --test seeds
 	"$${CARGO_TARGET_DIR:-target}/debug/tenure-sim" $(if $(SEED),replay $(SEED) --trace $(addprefix --log=,$(LOG)),run \
 	  --seconds $(or $(SECONDS),600) $(addprefix --jobs=,$(JOBS))) $(addprefix --length=,$(LENGTH))
 
@@ -119,8 +98,7 @@ benchmark: ## a benchmark, on a dist build: `make benchmark B=compare`; without 
 	@target=$$(.ci/find-target benchmark B '$(B)') && $(MAKE) --no-print-directory "$$target"
 
 test-slow: test-setup #: S=slow the tests that have a time bound, with that bound, and the full input sweeps (about 10 minutes)
-	$(CARGO) build --locked --workspace --all-targets
-	TENURE_TEST_SLOW=1 .ci/nextest --profile slow
+	OPTIMIZE=$(or $(OPTIMIZE),1) TENURE_TEST_SLOW=1 .ci/nextest --profile slow
 
 test-setup:
 	.ci/setup --tests >/dev/null
@@ -179,14 +157,13 @@ test-mysql-8: test-setup #: S=mysql-8 the MySQL tests on MySQL 8.4 instead of Ma
 	tests/mysql-8
 
 test-liveness: #: S=liveness 20 seeds of slow, hung and paused nodes, with safety and liveness checks
-	$(CARGO) build --locked --workspace --all-targets
-	TENURE_TEST_SLOW=1 .ci/nextest --test e2e --run-ignored only liveness::
+	OPTIMIZE=$(or $(OPTIMIZE),1) TENURE_TEST_SLOW=1 .ci/nextest --test-threads 1 --run-ignored only liveness::
 
 test-soak: build #: S=soak 90 simulated days, idle and busy: memory, disk and CPU must not grow
 	.ci/isolated tests/soak/run $(TENURE)
 
 conformance: build ## the HTTP API against the conformance suite, with totals
-	$(CONFORMANCE)
+	.ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 
 compare: ## the same requests and command lines against Tenure and OpenBao, which it downloads (minutes)
 	$(CARGO) build --locked -p tenure-cli
@@ -207,7 +184,7 @@ docs: ## regenerate the generated pages in docs/, and the Go stubs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent --test integration template_docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent inject
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-cli --lib reference
-	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-tests --test docs
+	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-tests --test checks docs::
 	TENURE_WRITE_DOCS=1 tests/docs/versions
 	sdk/go/generate
 
@@ -297,7 +274,7 @@ policies-full: #: S=policies-full policies against their naive model, 10,000,000
 	TENURE_POLICY_TRIPLES=10000000 $(CARGO) test --locked -p tenure-core policy
 
 faults-full: test-setup #: S=faults-full the crash tests at full scale (hours)
-	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests
+	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests --test e2e --test faults
 
 snapshot-memory-full: #: S=snapshot-memory-full memory of snapshots at 5 GiB of state
 	TENURE_SNAPSHOT_MIB=5120 $(CARGO) test --locked -p tenure-raft --test snapshot_memory -- --nocapture

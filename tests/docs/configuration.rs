@@ -7,7 +7,7 @@ use tenure_agent::config::keys as agent;
 use tenure_edge::config::keys::{self, ConfigKey, KeyTable, UnsupportedKey, ValueType};
 use tenure_server::config::keys::{SEAL_VARIABLES, TABLES, VARIABLES};
 
-use crate::WRITE_DOCS_ENV;
+use super::WRITE_DOCS_ENV;
 
 const SERVER_INTRO: &str = "# Server configuration
 

@@ -24,13 +24,17 @@ fn source_files_named_in_docs_exist() {
 }
 
 /// Collects the project's files under a directory.
-fn collect_files(directory: &Path, files: &mut Vec<String>) {
+pub fn collect_files(directory: &Path, files: &mut Vec<String>) {
     for entry in fs::read_dir(directory).unwrap() {
         let (path, name) = {
             let entry = entry.unwrap();
             (entry.path(), entry.file_name())
         };
-        if name == "target" || name.to_string_lossy().starts_with('.') {
+        if ["target", "node_modules", "gen"]
+            .iter()
+            .any(|generated| name == *generated)
+            || name.to_string_lossy().starts_with('.')
+        {
             continue;
         }
         match path.is_dir() {

@@ -3,6 +3,10 @@
 use std::error::Error;
 use std::fmt;
 use std::panic::Location;
+use std::time::Duration;
+
+use tenure_client::{Code, DEADLINE_MS};
+use tenure_tests::verdict::{INCONCLUSIVE, note_violation, timed_out};
 
 /// The result of a test or of one of its steps.
 pub type TestResult<T = ()> = Result<T, Failure>;
@@ -13,19 +17,53 @@ pub type TestResult<T = ()> = Result<T, Failure>;
 pub struct Failure {
     /// The description, without the location.
     pub message: String,
+    kind: Kind,
     location: &'static Location<'static>,
+}
+
+/// What a [`Failure`] says about the product.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Kind {
+    /// The product misbehaved, which always fails the run.
+    Violation,
+    /// The test missed its precondition, or timed out while a process was starved.
+    Inconclusive,
+}
+
+impl Failure {
+    /// Creates a failure at the caller's line. Only `kind` counts, even if the message quotes an
+    /// inconclusive failure.
+    #[track_caller]
+    pub fn new(kind: Kind, message: &str) -> Self {
+        // The test could time out before it reads the result of a spawned task.
+        if kind == Kind::Violation && tokio::task::try_id().is_some() {
+            note_violation();
+        }
+        Self { message: message.replace(INCONCLUSIVE, ""), kind, location: Location::caller() }
+    }
 }
 
 impl<E: Into<Box<dyn Error>>> From<E> for Failure {
     #[track_caller]
     fn from(error: E) -> Self {
-        Self { message: error.into().to_string(), location: Location::caller() }
+        let error = error.into();
+        let code = error.downcast_ref().map(tenure_client::Error::code);
+        let message = match code {
+            Some(Code::DeadlineExceeded) => timed_out(Duration::from_millis(DEADLINE_MS), error),
+            _ => error.to_string(),
+        };
+        // The harness returns its errors as strings, and callers put context before them.
+        match message.contains(INCONCLUSIVE) {
+            true => Self::new(Kind::Inconclusive, &message),
+            false => Self::new(Kind::Violation, &message),
+        }
     }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}: {}", self.location, self.message)
+        let prefix = if self.kind == Kind::Inconclusive { INCONCLUSIVE } else { "" };
+        write!(formatter, "{prefix}{}: {}", self.location, self.message)
     }
 }
 
@@ -35,26 +73,47 @@ impl fmt::Debug for Failure {
     }
 }
 
-/// Creates a [`Failure`] from a format string.
+/// Fails if a step that has just finished took `limit` or longer. That counts as a timeout.
+#[track_caller]
+pub fn ensure_in_time(step: &str, took: Duration, limit: Duration) -> TestResult {
+    match took < limit {
+        true => Ok(()),
+        false => Err(Failure::from(timed_out(took, format!("{step} took {took:?}")))),
+    }
+}
+
+/// Creates a violation from a format string.
 macro_rules! failure {
     ($($message:tt)+) => {
-        $crate::Failure::from(format!($($message)+))
+        $crate::Failure::new($crate::failure::Kind::Violation, &format!($($message)+))
     };
 }
 
-/// Returns a [`Failure`] from the enclosing function or closure.
+/// Returns a violation from the enclosing function or closure.
 macro_rules! bail {
     ($($message:tt)+) => {
         return Err(failure!($($message)+))
     };
 }
 
-/// Returns a [`Failure`] from the enclosing function or closure unless the condition holds.
+/// Returns a violation from the enclosing function or closure unless the condition holds.
 macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {{
         let holds: bool = $condition;
         if !holds {
             bail!($($message)+);
+        }
+    }};
+}
+
+/// Like `ensure!`, for a condition that the test needs and that the product does not guarantee. A
+/// test that misses it is inconclusive, so check the guarantees that do not depend on it first.
+macro_rules! precondition {
+    ($condition:expr, $($message:tt)+) => {{
+        let holds: bool = $condition;
+        if !holds {
+            let kind = $crate::failure::Kind::Inconclusive;
+            return Err($crate::Failure::new(kind, &format!($($message)+)));
         }
     }};
 }

@@ -24,6 +24,7 @@ mod streams;
 mod support;
 mod tokens;
 mod upgrade;
+mod verdicts;
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -34,7 +35,7 @@ use tenure_client::proto::CreateTokenRequest;
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
 
-use crate::failure::{Failure, TestResult};
+use crate::failure::{Failure, TestResult, ensure_in_time};
 use crate::support::http_client;
 
 /// A test that takes longer than this is considered hung.
@@ -77,7 +78,8 @@ fn run(body: impl AsyncFnOnce(&Scenario) -> TestResult) {
     }
 }
 
-/// Starts three nodes with the default election timeout, for tests in which the leader changes.
+/// Starts three nodes with the default election timeout, for tests in which the leader changes. The
+/// test must be in an `elections` group of `.config/nextest.toml`.
 async fn three_nodes(scenario: &Scenario) -> TestResult<ServerCluster> {
     start(scenario, ServerOptions::new(3)?.with_elections()).await
 }

@@ -5,6 +5,7 @@ use std::fs;
 use tenure_tests::cluster::WAIT_TIMEOUT;
 use tenure_tests::lostwrite::Disk;
 use tenure_tests::process::copy_dir;
+use tenure_tests::verdict::INCONCLUSIVE;
 use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually, scale};
 
 const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
@@ -69,7 +70,7 @@ fn run_power_cuts(name: &str, nodes: usize, rounds: usize) {
     cluster.verify(&write_outcomes).unwrap();
     assert!(
         lost_bytes > 0,
-        "no data was lost, so the test proves nothing"
+        "{INCONCLUSIVE}no data was lost, so the test proves nothing"
     );
 }
 

@@ -1,8 +1,6 @@
 //! A short, deterministic run of the fuzz targets that works on any compiler. It runs every seed in
 //! `corpus/`, and mutations that flip, insert, truncate, duplicate and splice bytes.
 
-#![allow(clippy::unwrap_used)]
-
 mod backend_parsers;
 mod core_parsers;
 mod server_parsers;

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 /// Checks the logs of one cluster. `logs` holds the files of all runs of its nodes, named
 /// `<node>.<run>.err`.
 pub fn check(logs: &Path) -> Result<Summary, String> {
+    check_no_panic(logs)?;
     let mut votes: BTreeMap<(String, u64), (u64, PathBuf)> = BTreeMap::new();
     let mut leaders: BTreeMap<u64, u64> = BTreeMap::new();
     let mut summary = Summary::default();
@@ -53,12 +54,33 @@ pub fn check(logs: &Path) -> Result<Summary, String> {
                 if first != id {
                     return Err(format!("term {term} had two leaders: {first} and {id}"));
                 }
-            } else if line.contains("panicked at") {
-                return Err(format!("{node} panicked ({}): {line}", path.display()));
             }
         }
     }
     Ok(summary)
+}
+
+/// Fails if a process logged a panic: in Rust's own format, or in one of Tenure's log formats.
+pub fn check_no_panic(logs: &Path) -> Result<(), String> {
+    for entry in fs::read_dir(logs).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if path.is_dir() {
+            check_no_panic(&path)?;
+        }
+        if path.extension().is_none_or(|extension| extension != "err") {
+            continue;
+        }
+        let bytes = fs::read(&path).map_err(|error| error.to_string())?;
+        let log = String::from_utf8_lossy(&bytes);
+        let signs = ["panicked at", "logs: panic", r#""message":"panic""#];
+        if let Some(line) = log
+            .lines()
+            .find(|line| signs.iter().any(|sign| line.contains(sign)))
+        {
+            return Err(format!("a process panicked ({}): {line}", path.display()));
+        }
+    }
+    Ok(())
 }
 
 /// Counts what was checked, so that tests can detect a vacuous pass.

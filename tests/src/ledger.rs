@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::control::CallError;
+use crate::verdict::note_violation;
 
 /// Maps each key to its value and revision.
 pub type Records = BTreeMap<String, (String, u64)>;
@@ -24,6 +25,7 @@ impl Ledger {
         match outcome {
             Ok(revision) => {
                 if let Some(other) = self.revisions.insert(*revision, key.clone()) {
+                    note_violation();
                     self.violations.push(format!(
                         "revision {revision} was assigned to both {other} and {key}"
                     ));
@@ -43,6 +45,7 @@ impl Ledger {
     pub fn merge(&mut self, other: Self) {
         for (revision, key) in other.revisions {
             if let Some(first) = self.revisions.insert(revision, key.clone()) {
+                note_violation();
                 self.violations.push(format!(
                     "revision {revision} was assigned to both {first} and {key}"
                 ));

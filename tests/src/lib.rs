@@ -14,6 +14,7 @@
 pub mod clockshift;
 pub mod cluster;
 pub mod control;
+mod cpu_wait;
 pub mod invariants;
 pub mod isolation;
 pub mod ledger;
@@ -22,6 +23,7 @@ pub mod load;
 pub mod lostwrite;
 pub mod moto;
 pub mod mysql;
+mod pace;
 pub mod ports;
 pub mod postgres;
 pub mod preload;
@@ -30,6 +32,7 @@ pub mod random;
 pub mod scenario;
 pub mod server_cluster;
 pub mod starve;
+pub mod verdict;
 pub mod wait;
 
 pub use cluster::{Cluster, ClusterOptions, Node};

@@ -1,4 +1,4 @@
-//! A write load for bare Raft nodes. Each client writes new keys in a closed loop, follows the
+//! A write load for bare Raft nodes. Each client writes new keys at the load's pace, follows the
 //! leader, and records the outcomes in a ledger.
 
 use std::net::SocketAddr;
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::control::{CallError, Control};
 use crate::ledger::Ledger;
+use crate::pace::{Pace, WRITE_INTERVAL};
 use crate::random::Random;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,6 +20,7 @@ pub struct Load {
     stop: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
     last_ack: Arc<Mutex<Instant>>,
+    pace: Arc<Pace>,
     threads: Vec<JoinHandle<Ledger>>,
     earlier: Ledger,
 }
@@ -34,12 +36,14 @@ impl Load {
         let stop = Arc::new(AtomicBool::new(false));
         let acked = Arc::new(AtomicU64::new(0));
         let last_ack = Arc::new(Mutex::new(Instant::now()));
+        let pace = Arc::new(Pace::new(WRITE_INTERVAL, Instant::now()));
         let threads = (0..clients)
             .map(|client| {
                 let writer = Writer {
                     target: client % controls.len(),
                     controls: controls.to_vec(),
                     connection: None,
+                    pace: Arc::clone(&pace),
                     prefix: format!("k/{label}/{client}"),
                     random: random.fork(),
                 };
@@ -52,6 +56,7 @@ impl Load {
             stop,
             acked,
             last_ack,
+            pace,
             threads,
             earlier: Ledger::default(),
         }
@@ -62,10 +67,12 @@ impl Load {
         self.acked.load(Ordering::Relaxed)
     }
 
-    /// Waits until `more` further writes were acknowledged.
+    /// Waits until `more` further writes were acknowledged. The writers run at full speed until
+    /// shortly after it returns, so that a fault injected next hits writes in flight.
     pub fn wait_acked(&self, more: u64, timeout: Duration) {
         let goal = self.acked() + more;
         crate::wait::eventually("acknowledged writes", timeout, || {
+            self.pace.burst(Instant::now());
             let now = self.acked();
             if now >= goal {
                 Ok(())
@@ -103,7 +110,8 @@ impl Drop for Load {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
-            let _ = thread.join();
+            // Merging notices a revision that two writers were given.
+            self.earlier.merge(thread.join().unwrap_or_default());
         }
     }
 }
@@ -112,6 +120,7 @@ struct Writer {
     controls: Vec<SocketAddr>,
     target: usize,
     connection: Option<Control>,
+    pace: Arc<Pace>,
     prefix: String,
     random: Random,
 }
@@ -121,6 +130,10 @@ impl Writer {
         let mut ledger = Ledger::default();
         let mut count = 0_u64;
         while !stop.load(Ordering::Relaxed) {
+            if !self.pace.admit(Instant::now()) {
+                thread::sleep(WRITE_INTERVAL);
+                continue;
+            }
             let key = format!("{}/{count}", self.prefix);
             let len = self.random.between(8, 400) as usize;
             let value = self.random.text(len);

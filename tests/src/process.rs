@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
+use crate::cpu_wait;
 use crate::wait::try_eventually;
 
 /// A child process, which may have exited.
@@ -31,6 +32,14 @@ impl Process {
             .stdout(File::create(&stdout)?)
             .stderr(File::create(&stderr)?)
             .spawn()?;
+        // A starved database or mock does not excuse a node that hangs.
+        let mut words = command
+            .get_args()
+            .chain([command.get_program()])
+            .map(Path::new);
+        if words.any(|word| word.ends_with("tenure") || word.ends_with("raft_node")) {
+            cpu_wait::watch(child.id(), name);
+        }
         Ok(Self {
             name: name.to_owned(),
             child,
@@ -94,6 +103,7 @@ impl Process {
         if self.exit_status.is_none() {
             self.exit_status = self.child.wait().ok();
         }
+        cpu_wait::forget(self.pid());
     }
 
     /// Pauses the process with SIGSTOP, and waits for it to stop. On a busy machine, its threads

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use crate::process::tail;
 use crate::random::Random;
 use crate::server_cluster::WAIT_TIMEOUT;
+use crate::{invariants, verdict};
 
 /// Under `cargo test`, the scenarios of one binary run one at a time. nextest gives each its own
 /// process and schedules them by `.config/nextest.toml`.
@@ -42,7 +43,18 @@ pub fn sweep_step() -> usize {
     if is_slow_run() { 1 } else { 7 }
 }
 
-/// A running scenario.
+/// Fails if nextest runs this test outside the groups that get the CPU first.
+pub(crate) fn require_elections_group() -> Result<(), String> {
+    match std::env::var("NEXTEST_TEST_GROUP") {
+        Ok(group) if !group.ends_with("elections") && !is_slow_run() => Err(format!(
+            "this test is in the group {group}, where nodes can miss the default election timeout: \
+             use a stable leader, or add the test to `elections` in .config/nextest.toml"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// A running scenario. Dropping it fails the test if one of its processes logged a panic.
 pub struct Scenario {
     name: String,
     binary: String,
@@ -58,6 +70,7 @@ impl Scenario {
     /// Starts a scenario. `name` prefixes its output and is part of its directory name.
     pub fn new(name: &str) -> Self {
         let guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        verdict::observe();
         let seed = std::env::var("TENURE_FAULT_SEED")
             .ok()
             .and_then(|text| text.parse().ok());
@@ -75,6 +88,7 @@ impl Scenario {
             .expect("failed to create a temporary directory")
             .keep();
         let dir = dir.canonicalize().expect("the directory's canonical path");
+        fs::create_dir(dir.join("logs")).expect("failed to create the log directory");
         let binary = std::env::current_exe()
             .ok()
             .and_then(|path| Some(path.file_stem()?.to_str()?.to_owned()))
@@ -126,15 +140,9 @@ impl Scenario {
             text.as_ref()
         );
     }
-}
 
-impl Drop for Scenario {
-    fn drop(&mut self) {
-        if !std::thread::panicking() {
-            self.log("passed");
-            let _ = fs::remove_dir_all(&self.dir);
-            return;
-        }
+    /// Prints the end of the logs, and how to replay the test.
+    fn print_failure(&self) {
         let mut logs: Vec<PathBuf> = fs::read_dir(self.logs())
             .map(|entries| entries.flatten().map(|entry| entry.path()).collect())
             .unwrap_or_default();
@@ -151,7 +159,7 @@ impl Drop for Scenario {
         let test = thread.name().filter(|name| *name != "main");
         eprintln!(
             "{} FAILED: seed {}; files kept in {}\nreplay: TENURE_FAULT_SEED={} \
-             TENURE_FAULT_SCALE={} cargo test -p tenure-tests --test {} {} -- --nocapture",
+             TENURE_FAULT_SCALE={} .ci/tests --test {} {} --no-capture",
             self.name,
             self.seed,
             self.dir.display(),
@@ -160,5 +168,23 @@ impl Drop for Scenario {
             self.binary,
             test.unwrap_or(&self.name),
         );
+    }
+}
+
+impl Drop for Scenario {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.print_failure();
+            match invariants::check(&self.logs()) {
+                Ok(_) => _ = verdict::report_if_inconclusive(self.seed, &self.dir),
+                Err(violation) => eprintln!("in the logs: {violation}"),
+            }
+        } else if let Err(reason) = invariants::check_no_panic(&self.logs()) {
+            self.print_failure();
+            panic!("{reason}");
+        } else {
+            self.log("passed");
+            let _ = fs::remove_dir_all(&self.dir);
+        }
     }
 }

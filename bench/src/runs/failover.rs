@@ -45,7 +45,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let others: Vec<usize> = (0..cluster.nodes.len())
             .filter(|index| *index != active)
             .collect();
-        let traffic = Traffic::start(cluster, &others, WRITERS)?;
+        let traffic = Traffic::saturating(cluster, &others, WRITERS)?;
         traffic.wait_acked(WRITES).await?;
         let killed = Instant::now();
         cluster.node_mut(active)?.kill();

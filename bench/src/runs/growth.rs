@@ -198,7 +198,7 @@ async fn kill_and_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> 
     let active = tenure.node_index(TargetNode::Active).await?;
     let cluster = &mut tenure.cluster;
     let others: Vec<usize> = (0..3).filter(|index| *index != active).collect();
-    let traffic = Traffic::start(cluster, &others, 1)?;
+    let traffic = Traffic::saturating(cluster, &others, 1)?;
     traffic.wait_acked(20).await?;
     let killed = Instant::now();
     cluster.node_mut(active)?.kill();

@@ -122,7 +122,7 @@ async fn step_down_gap(tenure: &mut Tenure) -> Outcome<Duration> {
     let active = tenure.node_index(TargetNode::Active).await?;
     let cluster = &mut tenure.cluster;
     let all: Vec<usize> = (0..cluster.nodes.len()).collect();
-    let traffic = Traffic::start(cluster, &all, WRITERS)?;
+    let traffic = Traffic::saturating(cluster, &all, WRITERS)?;
     traffic.wait_acked(WRITES).await?;
     let requested = Instant::now();
     let stepped = cluster.root_at(active)?.step_down().await;

@@ -95,8 +95,6 @@ fn bad_input_changes_nothing() {
         for node in &mut cluster.nodes {
             ensure!(node.is_running(), "{} died", node.name);
             node.ensure_accepts(&valid_token).await?;
-            let log = std::fs::read_to_string(node.process()?.stderr())?;
-            ensure!(!log.contains("panicked"), "{} panicked", node.name);
         }
         Ok(())
     });

@@ -54,7 +54,7 @@ async fn check_leader_is_stable(
 ) -> TestResult {
     let active = cluster.wait_active().await?;
     let before = cluster.members().await?.term;
-    let traffic = Traffic::start(cluster, &ALL_NODES, 4)?;
+    let traffic = Traffic::saturating(cluster, &ALL_NODES, 4)?;
     traffic.wait_acked(20).await?;
     let starving = starve();
     let seconds = if is_slow_run() { 20 } else { 3 };

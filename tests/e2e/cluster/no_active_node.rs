@@ -7,7 +7,7 @@ use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 use tokio::task::JoinSet;
 
 use crate::http_client::Http;
-use crate::{TestResult, other_nodes_of, run, three_nodes};
+use crate::{TestResult, ensure_in_time, other_nodes_of, run, three_nodes};
 
 /// Number of concurrent writers.
 const CLIENTS: usize = 16;
@@ -34,7 +34,7 @@ fn calls_wait_for_the_next_active_node() {
         let (took, in_doubt) = write_all(&mut clients, "killed").await?;
         ensure!(in_doubt.is_empty(), "in doubt: {in_doubt:?}");
         scenario.log(format!("the active node killed: the slowest call took {took:?}"));
-        ensure!(took < Duration::from_secs(8), "{took:?}");
+        ensure_in_time("the slowest call", took, Duration::from_secs(8))?;
 
         cluster.restart(active).await?;
         cluster.unseal(active).await?;

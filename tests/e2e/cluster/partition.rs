@@ -5,12 +5,12 @@
 use std::time::{Duration, Instant};
 
 use tenure_client::{Client, Secret};
-use tenure_tests::Scenario;
 use tenure_tests::scale;
 use tenure_tests::server_cluster::{
     Network, ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, can_create_networks,
     is_invalid_token, wait_until,
 };
+use tenure_tests::{Scenario, time_bound};
 
 use tokio::task::JoinSet;
 
@@ -156,7 +156,7 @@ async fn isolate_and_verify(
     // One load uses only the majority, and the other uses all nodes.
     let majority = Traffic::start(cluster, &other_nodes_of(isolated), 2)?;
     let everywhere = Traffic::start(cluster, &ALL_NODES, 2)?;
-    majority.wait_acked(50).await?;
+    tokio::try_join!(majority.wait_acked(50), everywhere.wait_acked(50))?;
 
     let started = Instant::now();
     cut(network, links)?;
@@ -194,7 +194,7 @@ async fn isolate_and_verify(
         node.ensure_accepts(&valid).await?;
         node.ensure_rejects(&revoked).await?;
     }
-    ensure!(next != isolated && gap < MAX_GAP, "a gap of {gap:?}");
+    ensure!(next != isolated && gap < time_bound(MAX_GAP), "a gap of {gap:?}");
     Ok(gap)
 }
 

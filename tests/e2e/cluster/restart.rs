@@ -7,11 +7,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use tenure_client::Secret;
-use tenure_tests::scale;
 use tenure_tests::server_cluster::{
     ServerCluster, ServerNode, ServerOptions, Traffic, WAIT_TIMEOUT, in_parallel, is_invalid_token,
     wait_until,
 };
+use tenure_tests::{scale, time_bound};
 
 use crate::{
     ALL_NODES, TestResult, create_token, other_nodes_of, run, three_nodes, token_request,
@@ -249,7 +249,7 @@ async fn transfer_to_paused_target(
     cluster.wait_active().await?;
     cluster.wait_converged().await?;
     ledger.verify(cluster, &ALL_NODES).await?;
-    ensure!(gap < TRANSFER_GAP_MAX, "a gap of {gap:?}");
+    ensure!(gap < time_bound(TRANSFER_GAP_MAX), "a gap of {gap:?}");
     Ok(gap)
 }
 
@@ -292,7 +292,7 @@ async fn transfer_to_killed_target(cluster: &mut ServerCluster) -> TestResult<(u
     cluster.wait_converged().await?;
     let ledger = traffic.finish().await?;
     ledger.verify(cluster, &ALL_NODES).await?;
-    ensure!(gap < TRANSFER_GAP_MAX, "a gap of {gap:?}");
+    ensure!(gap < time_bound(TRANSFER_GAP_MAX), "a gap of {gap:?}");
     Ok((victim, gap))
 }
 

@@ -170,6 +170,7 @@ async fn leave_behind(
     let last = majority.cluster_status().await?.committed_index;
     let goal = last + TRAILING_ENTRIES;
     wait_until("snapshots cover the missing entries", WAIT_TIMEOUT * 2, async || {
+        traffic.wait_acked(100).await?;
         for index in other_nodes_of(lagging) {
             let covered = snapshot_index(&cluster.node(index)?.data);
             ensure!(covered >= goal, "{covered} of {goal}");

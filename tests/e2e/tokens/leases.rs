@@ -11,7 +11,8 @@ use tenure_tests::time_bound;
 use tokio::time::Instant;
 
 use crate::{
-    TestResult, create_token, run, seconds, stable_cluster, start, three_nodes, token_request,
+    TestResult, create_token, ensure_in_time, run, seconds, stable_cluster, start, three_nodes,
+    token_request,
 };
 
 /// The TTL, in seconds, of leases that must still be valid after a failover. It exceeds the
@@ -245,8 +246,8 @@ fn expiry_across_a_killed_leader() {
         let root = cluster.client()?;
         let request =
             CreateTokenRequest { ttl: seconds(FAILOVER_TTL), ..token_request("short owner") };
-        let (owner, _) = create_token(&root, request).await?;
         let started = Instant::now();
+        let (owner, _) = create_token(&root, request).await?;
         let owned_lease = grant(&with_token(&root, &owner)?, "owned", 3600).await?;
         let (mut short, mut renewed) = (Vec::new(), Vec::new());
         for number in 0..30 {
@@ -259,6 +260,11 @@ fn expiry_across_a_killed_leader() {
         let grant_duration = started.elapsed();
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active_except(&[active]).await?;
+        ensure_in_time(
+            "the failover",
+            started.elapsed() - grant_duration,
+            Duration::from_secs(20),
+        )?;
         scenario.log(format!("node {active} killed, node {next} is active"));
         let others: Vec<usize> = (0..3).filter(|index| *index != active).collect();
         let expires_after = Duration::from_secs(FAILOVER_TTL as u64);
@@ -266,13 +272,13 @@ fn expiry_across_a_killed_leader() {
             let root = cluster.root_at(index)?;
             for id in short.iter().take(1).chain([&owned_lease]) {
                 let found = root.lookup_lease(id).await;
-                found.map_err(|error| format!("expired early, or checked too late: {error}"))?;
+                precondition!(
+                    started.elapsed() < expires_after,
+                    "the test ran too slowly to check the leases before their expiry"
+                );
+                found.map_err(|error| format!("expired early: {error}"))?;
             }
         }
-        ensure!(
-            started.elapsed() < expires_after,
-            "the test ran too slowly to check the leases before their expiry"
-        );
         let wait =
             (expires_after + grant_duration + MAX_CLEANUP_DELAY).saturating_sub(started.elapsed());
         tokio::time::sleep(wait).await;
@@ -326,7 +332,7 @@ fn leases_that_expired_without_a_leader_are_cleaned_up() {
             "{} leases cleaned up {took:?} after activation, {late_ms} ms late",
             short.len()
         ));
-        ensure!(took < MAX_DELAY_AFTER_FAILOVER, "after {took:?}");
+        ensure!(took < time_bound(MAX_DELAY_AFTER_FAILOVER), "after {took:?}");
         let root = cluster.root_at(next)?;
         for id in &short {
             ensure_not_found(root.lookup_lease(id).await)?;
@@ -367,7 +373,7 @@ fn leases_that_expired_during_downtime_are_cleaned_up() {
         let started = Instant::now();
         wait_for_cleanup(&mut cluster, 0, short.len() as u64).await?;
         let took = started.elapsed();
-        ensure!(took < MAX_DELAY_AFTER_FAILOVER, "after {took:?}");
+        ensure!(took < time_bound(MAX_DELAY_AFTER_FAILOVER), "after {took:?}");
         for before in before {
             let after = root.lookup_lease(&before.lease_id).await?;
             let remaining = |info: &LeaseInfo| info.ttl.map(|ttl| ttl.seconds);

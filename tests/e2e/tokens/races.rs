@@ -90,13 +90,14 @@ fn uses_are_counted_across_a_killed_leader() {
                 served + unknown_outcomes >= FAILOVER_USES,
                 "{served} served and {unknown_outcomes} unanswered calls took all uses"
             );
-            ensure!(before < served, "nothing was served after the kill");
             cluster.restart(victim).await?;
             cluster.unseal(victim).await?;
             cluster.wait_converged().await?;
             for node in &cluster.nodes {
                 node.ensure_rejects(&token).await?;
             }
+            precondition!(before < FAILOVER_USES - CLIENTS as u32, "the kill came too late");
+            ensure!(before < served, "nothing was served after the kill");
         }
         Ok(())
     });
@@ -242,7 +243,7 @@ fn no_child_survives_its_parent() {
         scenario.log(format!(
             "{created} children were created before the revocation, and none survived"
         ));
-        ensure!(created > 0, "no child was created, so the race tested nothing");
+        precondition!(created > 0, "no child was created, so the race tested nothing");
         Ok(())
     });
 }

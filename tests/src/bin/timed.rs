@@ -3,6 +3,8 @@
 //! It appends a line to `FILE` with the elapsed seconds, the CPU seconds, the test binary and the
 //! test name, separated by tabs. The CPU time includes every descendant that has exited, even if its
 //! parent never waited for it. It exits with the test's status, or with 1 after a signal.
+//!
+//! The test runs at the CPU priority of its group in `.config/nextest.toml`.
 #![allow(clippy::print_stderr)]
 
 use std::ffi::OsString;
@@ -13,7 +15,7 @@ use std::time::{Duration, Instant};
 use std::{env, thread};
 
 use rustix::io::Errno;
-use rustix::process::{Pid, WaitOptions, WaitStatus, getpid, set_child_subreaper, wait};
+use rustix::process::{Pid, WaitOptions, WaitStatus, getpid, nice, set_child_subreaper, wait};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -34,6 +36,11 @@ fn run(arguments: &[OsString]) -> Result<ExitCode> {
     };
     // Orphans become children of this process, so that their CPU time is counted.
     set_child_subreaper(Some(getpid()))?;
+    nice(match env::var("NEXTEST_TEST_GROUP").as_deref() {
+        Ok("elections" | "busy-elections") => 0,
+        Ok("background") => 12,
+        _ => 5,
+    })?;
     let started = Instant::now();
     // The test needs the environment that nextest prepared.
     #[allow(clippy::disallowed_methods)]

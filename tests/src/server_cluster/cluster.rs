@@ -10,6 +10,11 @@ use super::node::client_builder;
 use super::{
     Host, Outcome, ServerNode, SlowHardware, TestCa, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
+use crate::scenario::require_elections_group;
+
+/// The timing of a stable leader. Fewer heartbeats save CPU time, and still renew its read lease.
+const STABLE_TIMING: &str =
+    "  performance {\n    heartbeat_ms = 200\n    election_max_ms = 8000\n  }\n";
 
 /// Settings shared by all nodes of a cluster.
 #[derive(Clone, Debug)]
@@ -68,7 +73,7 @@ impl ServerOptions {
     }
 
     /// Selects the server's default election timeout. Use it if the leader changes, or if all nodes
-    /// restart.
+    /// restart. With several nodes, the test must be in an `elections` group of nextest.
     #[must_use]
     pub fn with_elections(mut self) -> Self {
         self.stable_leader = false;
@@ -85,7 +90,7 @@ impl ServerOptions {
     /// Returns the extra lines of the `storage` stanza. A test's own timing takes precedence.
     pub(super) fn storage_lines(&self) -> String {
         match self.stable_leader && !self.storage.contains("performance") {
-            true => self.storage.clone() + "  performance {\n    election_max_ms = 8000\n  }\n",
+            true => self.storage.clone() + STABLE_TIMING,
             false => self.storage.clone(),
         }
     }
@@ -179,6 +184,9 @@ impl ServerCluster {
 
     /// Writes a node's configuration from the options, and starts it without waiting.
     pub fn launch(&mut self, index: usize) -> Outcome<()> {
+        if self.nodes.len() > 1 && !self.options.stable_leader {
+            require_elections_group()?;
+        }
         let own_peer = self.node(index)?.peer;
         let others: Vec<_> = self
             .nodes

@@ -12,6 +12,8 @@ use tokio::time::sleep;
 
 use super::node::is_invalid_token;
 use super::{Outcome, ServerCluster, WAIT_TIMEOUT, in_parallel, wait_until};
+use crate::pace::{Pace, WRITE_INTERVAL};
+use crate::verdict::note_violation;
 
 /// The delay after a failed call.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -95,22 +97,30 @@ pub struct Traffic {
     suspended: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
     ack_times: Arc<Mutex<Vec<Instant>>>,
+    pace: Arc<Pace>,
     tasks: Vec<JoinHandle<TokenLedger>>,
 }
 
 impl Traffic {
     /// Starts `writers` clients on the nodes in `indexes`. Each client starts at a different node.
+    /// Together they create about 50 tokens a second, except in [`Self::wait_acked`].
     pub fn start(cluster: &ServerCluster, indexes: &[usize], writers: usize) -> Outcome<Self> {
-        Self::paced(cluster, indexes, writers, Duration::ZERO)
+        Self::with_interval(cluster, indexes, writers, WRITE_INTERVAL)
     }
 
-    /// Like [`Self::start`], with a pause after each token, so that the load leaves CPU time free.
-    pub fn paced(
+    /// Like [`Self::start`], but always at full speed. A test that uses it belongs in one of the
+    /// `busy` groups of `.config/nextest.toml`.
+    pub fn saturating(cluster: &ServerCluster, indexes: &[usize], writers: usize) -> Outcome<Self> {
+        Self::with_interval(cluster, indexes, writers, Duration::ZERO)
+    }
+
+    fn with_interval(
         cluster: &ServerCluster,
         indexes: &[usize],
         writers: usize,
-        pause: Duration,
+        interval: Duration,
     ) -> Outcome<Self> {
+        let pace = Arc::new(Pace::new(interval, Instant::now()));
         let stop = Arc::new(AtomicBool::new(false));
         let suspended = Arc::new(AtomicBool::new(false));
         let acked = Arc::new(AtomicU64::new(0));
@@ -128,7 +138,7 @@ impl Traffic {
                 order.iter().map(|index| cluster.root_at(*index)).collect();
             let writer = Writer {
                 number,
-                pause,
+                pace: Arc::clone(&pace),
                 client,
                 readers: readers?,
                 stop: Arc::clone(&stop),
@@ -144,6 +154,7 @@ impl Traffic {
             suspended,
             acked,
             ack_times,
+            pace,
             tasks,
         })
     }
@@ -158,17 +169,17 @@ impl Traffic {
         self.acked.load(Ordering::Relaxed)
     }
 
-    /// Waits until `more` further writes were acknowledged.
+    /// Waits until `more` further writes were acknowledged. The writers run at full speed until
+    /// shortly after it returns, so that a fault injected next hits writes in flight.
     pub async fn wait_acked(&self, more: u64) -> Outcome<()> {
         let goal = self.acked() + more;
-        wait_until(
-            "writes are acknowledged",
-            WAIT_TIMEOUT,
-            async || match self.acked() {
+        wait_until("writes are acknowledged", WAIT_TIMEOUT, async || {
+            self.pace.burst(Instant::now());
+            match self.acked() {
                 now if now >= goal => Ok(()),
                 now => Err(format!("{now} of {goal}")),
-            },
-        )
+            }
+        })
         .await
     }
 
@@ -214,7 +225,7 @@ impl Drop for Traffic {
 
 struct Writer {
     number: usize,
-    pause: Duration,
+    pace: Arc<Pace>,
     client: Client,
     readers: Vec<Client>,
     stop: Arc<AtomicBool>,
@@ -228,8 +239,8 @@ impl Writer {
     async fn run(mut self) -> TokenLedger {
         let mut count = 0_usize;
         while !self.stop.load(Ordering::Relaxed) {
-            if self.suspended.load(Ordering::Relaxed) {
-                sleep(PAUSE).await;
+            if self.suspended.load(Ordering::Relaxed) || !self.pace.admit(Instant::now()) {
+                sleep(WRITE_INTERVAL).await;
                 continue;
             }
             count += 1;
@@ -258,9 +269,6 @@ impl Writer {
                 3 => self.renew(token, count).await,
                 _ => self.ledger.live.push(token),
             }
-            if !self.pause.is_zero() {
-                sleep(self.pause).await;
-            }
         }
         self.ledger
     }
@@ -278,15 +286,18 @@ impl Writer {
             .push(Instant::now());
     }
 
+    fn record_violation(&mut self, description: String) {
+        note_violation();
+        self.ledger.violations.push(description);
+    }
+
     fn record_failure(&mut self, operation: &str, error: &Error) {
         if error.applied() == Applied::Maybe {
             self.ledger.unknown += 1;
         }
         // Both the root token and the new token are valid, so rejecting either is a violation.
         if is_invalid_token(error) {
-            self.ledger
-                .violations
-                .push(format!("{operation} rejected a valid token: {error}"));
+            self.record_violation(format!("{operation} rejected a valid token: {error}"));
         }
     }
 
@@ -306,7 +317,7 @@ impl Writer {
         if reader.lookup_token(&token).await.is_ok() {
             let address = reader.addresses().next().unwrap_or_default().to_owned();
             let text = format!("{address} returned a token whose revocation was acknowledged");
-            self.ledger.violations.push(text);
+            self.record_violation(text);
         }
         self.ledger.revoked.push(token);
     }
@@ -323,7 +334,7 @@ impl Writer {
                     let address = reader.addresses().next().unwrap_or_default().to_owned();
                     let text =
                         format!("{address} returned the old TTL after an acknowledged renewal");
-                    self.ledger.violations.push(text);
+                    self.record_violation(text);
                 }
             }
             Err(error) => self.record_failure("renew", &error),

@@ -6,10 +6,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Outcome;
+use crate::verdict::timed_out;
+use crate::wait::poll_delay;
 
 /// The timeout for anything that takes a healthy cluster a second or two.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(10);
 
 /// Polls until `probe` succeeds. After `timeout`, fails with its last error.
 pub async fn wait_until<T, E: Display>(
@@ -17,17 +18,18 @@ pub async fn wait_until<T, E: Display>(
     timeout: Duration,
     mut probe: impl AsyncFnMut() -> Result<T, E>,
 ) -> Outcome<T> {
-    let deadline = Instant::now() + timeout;
+    let started = Instant::now();
     loop {
         match probe().await {
             Ok(value) => return Ok(value),
-            Err(reason) if Instant::now() >= deadline => {
-                return Err(format!(
+            Err(reason) if started.elapsed() >= timeout => {
+                let message = format!(
                     "timed out after {} s waiting until {description}: {reason}",
                     timeout.as_secs()
-                ));
+                );
+                return Err(timed_out(timeout, message));
             }
-            Err(_) => sleep(POLL).await,
+            Err(_) => sleep(poll_delay(started.elapsed())).await,
         }
     }
 }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tenure_tests::linear::{Action, Operation, linearizable};
 use tenure_tests::scale;
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::verdict::note_violation;
 
 use super::{call, enable_approle, mount_kv};
 use crate::http_client::Http;
@@ -212,7 +213,7 @@ fn contended_writes_are_linearizable_when_the_leader_dies() {
                 workload.is_stopped.store(true, Ordering::Relaxed);
                 killed
             };
-            let killed = tokio::join!(clients, fault).1?;
+            let killed = tokio::join!(clients, fault).1;
 
             let history = std::mem::take(&mut *workload.history());
             let unknown = history.operations.iter().filter(|op| op.returned.is_none());
@@ -229,6 +230,8 @@ fn contended_writes_are_linearizable_when_the_leader_dies() {
                 "not linearizable: {:#?}",
                 history.operations
             );
+            // A violation in the history takes precedence over a timeout.
+            let killed = killed?;
             wait_until("the login counts agree", WAIT_TIMEOUT, async || {
                 let index = other_nodes_of(killed)[0];
                 let root = Http::connect(&cluster, index, cluster.root().expose()).await?;
@@ -269,8 +272,12 @@ async fn check_logins(mut root: Http, mount: &str, login: &Value, history: &Hist
     let tokens = leases["data"]["keys"].as_array().map_or(0, Vec::len) as u64;
     let possible = history.logins..=history.logins + history.unknown_logins;
     let counted = &quota["data"]["counter"];
+    let counts_agree = possible.contains(&used) && tokens == used && *counted == used;
+    if !counts_agree {
+        note_violation();
+    }
     ensure!(
-        possible.contains(&used) && tokens == used && *counted == used,
+        counts_agree,
         "{possible:?} logins spent {used} uses, for {tokens} tokens counted as {counted}"
     );
     Ok(())

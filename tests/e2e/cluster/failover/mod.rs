@@ -15,7 +15,10 @@ use tenure_tests::server_cluster::{
 use tenure_tests::{scale, time_bound};
 use tokio::task::JoinSet;
 
-use crate::{ALL_NODES, TestResult, create_token, other_nodes_of, run, three_nodes, token_request};
+use crate::{
+    ALL_NODES, TestResult, create_token, ensure_in_time, other_nodes_of, run, three_nodes,
+    token_request,
+};
 
 /// Far longer than the maximum election timeout of 0.5 s.
 const PAUSE_DURATION: Duration = Duration::from_secs(2);
@@ -43,7 +46,7 @@ fn any_node_killed_under_load() {
                 gap.as_millis(),
                 traffic.acked()
             ));
-            ensure!(gap < Duration::from_secs(10), "a gap of {gap:?}");
+            ensure_in_time("the longest gap", gap, Duration::from_secs(10))?;
             cluster.restart(victim).await?;
             cluster.unseal(victim).await?;
             cluster.wait_converged().await?;
@@ -327,7 +330,7 @@ fn step_down_under_load() {
             traffic.wait_acked(60).await?;
             let gap = traffic.longest_gap(started);
             scenario.log(format!("round {round}: longest gap {} ms", gap.as_millis()));
-            ensure!(gap < Duration::from_secs(5), "a gap of {gap:?}");
+            ensure_in_time("the longest gap", gap, Duration::from_secs(5))?;
         }
         let ledger = traffic.finish().await?;
         scenario.log(format!("{} live, {} revoked", ledger.live.len(), ledger.revoked.len()));

@@ -7,7 +7,7 @@ use tenure_client::{Client, Health, Secret};
 use tenure_tests::server_cluster::{
     ServerCluster, ServerOptions, Traffic, WAIT_TIMEOUT, tenure_binary, wait_until,
 };
-use tenure_tests::{Process, Scenario, time_bound};
+use tenure_tests::{Process, Scenario, time_bound, verdict::note_violation};
 
 use crate::{ALL_NODES, TestResult, create_token, seconds, start, token_request};
 
@@ -67,7 +67,7 @@ impl<'a> Checker<'a> {
             .env("TENURE_TOKEN", token.expose());
         Ok(Self {
             _renewer: Process::spawn(command, &scenario.logs(), "renewer")?,
-            traffic: Traffic::paced(&cluster, &ALL_NODES, 2, Duration::from_millis(50))?,
+            traffic: Traffic::start(&cluster, &ALL_NODES, 2)?,
             first_served: Instant::now(),
             scenario,
             cluster,
@@ -138,7 +138,10 @@ async fn write_and_read_back(client: &Client, bytes: usize) -> TestResult {
     };
     client.write(write).await?;
     let read = client.read(&path, b"").await?;
-    ensure!(String::from_utf8_lossy(&read.data).contains(&marker), "a stale read");
+    if !String::from_utf8_lossy(&read.data).contains(&marker) {
+        note_violation();
+        bail!("a stale read");
+    }
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use tenure_tests::server_cluster::{ServerCluster, tenure_binary};
 
 use super::{get_cubbyhole, put_cubbyhole, read_state, restore, save, snapshot_records};
 use crate::http_client::Http;
-use crate::{TestResult, create_token, run, three_nodes, token_request};
+use crate::{TestResult, create_token, run, stable_cluster, three_nodes, token_request};
 
 fn run_cli(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> TestResult<Output> {
     let ca = cluster.node(index)?.dir.join("ca.pem");
@@ -197,7 +197,7 @@ fn http_saves_and_restores() {
 #[test]
 fn snapshot_operations_require_sudo() {
     run(async |scenario| {
-        let cluster = three_nodes(scenario).await?;
+        let cluster = stable_cluster(scenario).await?;
         let root = cluster.client()?;
         let file = save(&root).await?;
         let snapshot = "sys/storage/raft/snapshot";

@@ -1,9 +1,8 @@
 //! Generates the configuration pages, and checks the documentation against the source. `make docs`
 //! regenerates the pages.
 
-#![allow(clippy::unwrap_used)]
-
 mod configuration;
+mod examples;
 mod reasons;
 mod references;
 
