@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
-use tenure_backends::{Rehearsed, fields::Field};
+use tenure_backends::{Content, Rehearsed, fields::Field, without_private_keys};
 use tenure_core::policy::DEFAULT_POLICY_TEXT;
 
 use crate::{
@@ -159,10 +159,19 @@ fn write_fields(
         } else if address.kind() == Kind::GroupAlias && field.name == "auth" {
             // It is the block's label.
         } else if value.is_some() || field.required {
-            lines.push((
-                field.name,
-                format_value(field, &value::get(&stored.values, field)),
-            ));
+            let (name, mut value) = (field.name, value::get(&stored.values, field));
+            let mut warn = |text: String| export.warnings.push(printable(&text));
+            if field.content == Content::KeyFile && remove_private_keys(&mut value) {
+                warn(format!(
+                    "left out a private key in {name} of {address}; replace that key"
+                ));
+            }
+            match field.content != Content::Plain && field.content.has_secret(&value) {
+                true => warn(format!(
+                    "left out {name} of {address}, which appears to contain a secret; set it before you apply the files"
+                )),
+                false => lines.push((name, format_value(field, &value))),
+            }
         }
     }
     let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
@@ -171,6 +180,21 @@ fn write_fields(
             .iter()
             .map(|(name, value)| format!("{indent}{name:width$} = {value}\n")),
     );
+}
+
+/// Removes the PEM private keys from all strings in a value, and returns whether there were any.
+fn remove_private_keys(value: &mut Value) -> bool {
+    let visit = |found, inner| remove_private_keys(inner) || found;
+    match value {
+        Value::String(text) => {
+            let length = text.len();
+            *text = without_private_keys(text);
+            text.len() < length
+        }
+        Value::Array(items) => items.iter_mut().fold(false, visit),
+        Value::Object(members) => members.values_mut().fold(false, visit),
+        _ => false,
+    }
 }
 
 /// Returns whether a field holds a secret that a read does not return, or returns only in part.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 use serde_json::{Value, json};
 use tenure_backends::{
-    MountKind, check_mount,
+    Comparison, MountKind, check_mount,
     fields::{
         Field,
         FieldKind::{self, Bool, Choice, Duration, Map, Networks, Number, StringList, Text},
@@ -13,7 +13,7 @@ use tenure_backends::{
     resource::Resource,
 };
 use tenure_core::{
-    policy::{self, Normalization},
+    policy,
     types::{
         ClusterVersion, Meta, PolicySet,
         limits::{MOUNT_DESCRIPTION_BYTES_MAX, RATE_INTERVAL_SECONDS_MAX},
@@ -33,7 +33,7 @@ const fn field(name: &'static str, kind: FieldKind) -> Field {
 
 /// A list of case-insensitive names.
 const fn name_list(name: &'static str) -> Field {
-    field(name, StringList).compared_as(Normalization::PolicyName)
+    field(name, StringList).compared_as(Comparison::PolicyName)
 }
 
 fn new_type(kind: Kind, resource: Resource, fields: &[&[Field]]) -> Type {

@@ -6,7 +6,6 @@ use serde_json::{Map, Value, json};
 use tenure_backends::fields::{Field, FieldKind};
 use tenure_core::{
     hcl::{self, Node, NodeKind, Scalar},
-    policy::Normalization,
     types::Cidrs,
 };
 
@@ -140,10 +139,10 @@ fn is_same(field: &Field, one: &Value, other: &Value) -> bool {
 }
 
 fn comparable(field: &Field, value: &Value) -> Value {
-    let fold = |text: &str| match field.normalization() {
-        Normalization::PolicyName => text.to_lowercase(),
+    let fold = |text: &str| match field.has_policy_names() {
+        true => text.to_lowercase(),
         // A heredoc ends in a line break.
-        _ => text.trim_end_matches(['\r', '\n']).replace("\r\n", "\n"),
+        false => text.trim_end_matches(['\r', '\n']).replace("\r\n", "\n"),
     };
     let mut items: Vec<_> = strings(value).map(fold).collect();
     match field.kind {

@@ -6,6 +6,7 @@ use serde_json::json;
 use tenure_core::{mount::mount_for_path, random, request_error::RequestError, types::Path};
 
 use crate::{
+    Comparison,
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     fields::{Field, FieldKind},
     request::Request,
@@ -16,7 +17,8 @@ const MOUNTS: Field = Field::new(
     "mounts",
     FieldKind::StringList,
     "Paths of existing mounts. Either this field or plugin is required.",
-);
+)
+.compared_as(Comparison::PATH);
 const PLUGIN: Field = Field::new("plugin", FieldKind::Text, "Name of a plugin.");
 const SCOPE: Field = Field::new(
     "scope",

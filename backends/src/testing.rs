@@ -209,6 +209,7 @@ impl TestCluster {
             now: self.now,
             parameters: &(),
             remote: self.remote,
+            find_name: crate::find_name,
             client_certificates: &self.client_certificates,
             wrap_ttl: None,
         };

@@ -5,6 +5,7 @@ mod declarations;
 mod example_engine;
 mod record;
 mod resources;
+mod spellings;
 
 use std::collections::BTreeSet;
 
@@ -221,6 +222,13 @@ fn every_endpoint_requires_its_capability() {
         let token = cluster.child();
         // The built-in `default` policy grants `sys/tools/hash`.
         cluster.write_policy("default", r#"path "unrelated" { capabilities = ["read"] }"#);
+        if endpoint.path.starts_with("detailed-metadata") {
+            // This route also needs `list` under `metadata/`.
+            cluster.write_policy(
+                "default",
+                r#"path "m/n/metadata/*" { capabilities = ["list"] }"#,
+            );
+        }
         let data = data_without(endpoint, "");
         let mut send_with = |capabilities: &str| {
             let policy = format!("path \"{path}\" {{ capabilities = [{capabilities}] }}");

@@ -251,7 +251,7 @@ async fn run_server(
         rates,
         external_work: ExternalWork::new(Arc::clone(&credentials)),
         render: http::render,
-        declared_field: http::declared_field,
+        declared_fields: http::declared_fields,
         forwarder: Forwarder::default(),
         audit: Arc::clone(&audit),
     });

@@ -13,6 +13,7 @@ use tenure_core::{
 };
 
 use crate::{
+    Comparison,
     declare::record,
     fields::Field,
     request::Request,
@@ -76,7 +77,8 @@ record! {
         token_period: u64 = Duration.legacy(&["period"]);
         /// Policies to attach to issued tokens.
         #[prost(string, repeated, tag = 5)]
-        token_policies: Vec<String> = StringList.legacy(&["policies"]), check(parse_login_policies);
+        token_policies: Vec<String> =
+            StringList.grants().legacy(&["policies"]), check(parse_login_policies);
         /// If true, issued tokens do not get the "default" policy.
         #[prost(bool, tag = 6)]
         token_no_default_policy: bool = Bool.restricts();
@@ -85,7 +87,9 @@ record! {
         token_num_uses: u32 = Number.restricts();
         /// Type of issued tokens: "service", "batch", or "default" for the mount's setting.
         #[prost(string, tag = 8)]
-        token_type: String = Choice(&[DEFAULT, SERVICE, BATCH, "default-service", "default-batch"])
+        token_type: String =
+            Choice(&[DEFAULT, SERVICE, BATCH, "default-service", "default-batch"])
+                .compared_as(Comparison::Converted(stored_type))
             .default(r#""default""#),
             parse(parse_type),
             show(|kind, _| json!(if kind.is_empty() { DEFAULT } else { kind.as_str() }));
@@ -104,14 +108,18 @@ record! {
     respond = Self::add_legacy_names;
 }
 
-/// Returns the stored form of `token_type`, which is empty for the mount's setting.
 fn parse_type(request: &Request<'_>, field: &Field) -> Parsed<String> {
+    Ok(request.text(field)?.as_deref().map(stored_type))
+}
+
+/// Returns the stored form of `token_type`, which is empty for the mount's setting.
+fn stored_type(kind: &str) -> String {
     // A login cannot request a type, so `default-service` and `default-batch` are the same as
     // `service` and `batch`.
-    Ok(request.text(field)?.map(|kind| match kind.as_str() {
+    match kind {
         DEFAULT => String::new(),
         kind => kind.trim_start_matches("default-").to_owned(),
-    }))
+    }
 }
 
 impl TokenFields {

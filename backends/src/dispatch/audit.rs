@@ -5,6 +5,7 @@ use tenure_core::{policy::Operation, state::MountRecord};
 
 use crate::framework::{
     backend::{Backend, Verb},
+    exposure::Content,
     fields::{Field, FieldKind},
 };
 
@@ -13,6 +14,8 @@ use crate::framework::{
 pub enum AuditVisibility {
     /// In plaintext.
     InClear,
+    /// In plaintext, unless it contains a private key or a password.
+    Screened(Content),
     /// Strings are hashed; numbers and booleans are not. Applies to undeclared fields.
     StringsHashed,
     /// All values are hashed, because the field holds secrets.
@@ -52,7 +55,9 @@ impl AuditedFields {
         let named = all_fields().find(|field| field.has_name(name));
         match named.or_else(|| all_fields().find(|field| field.kind == FieldKind::Others)) {
             None => AuditVisibility::StringsHashed,
-            Some(field) if field.public => AuditVisibility::InClear,
+            Some(field) if field.public && field.content != Content::KeyFile => {
+                AuditVisibility::Screened(field.content)
+            }
             Some(_) => AuditVisibility::AllHashed,
         }
     }

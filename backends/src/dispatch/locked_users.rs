@@ -2,15 +2,15 @@
 //! users are locked too, but are never listed.
 
 use tenure_core::{
-    policy::Operation,
+    policy::{NameInPath, Operation},
     request_error::RequestError,
-    state::{BackendRows, MountRecord, Table, Txn, key_of, range_of, successor},
-    token::{Action, Permit, RequiredAccess},
-    types::{Path, limits::PAGE_ROWS_MAX},
+    state::{BackendRows, MountRecord, ReadError, Table, Txn, key_of, range_of, successor},
+    token::{Action, Context, Permit, RequiredAccess},
+    types::{MountId, Path, limits::PAGE_ROWS_MAX},
 };
 
 use crate::framework::{
-    backend::{Backend, LoginSupport},
+    backend::Backend,
     external_call::ExternalCalls,
     failed_logins::{Failures, LockoutRules},
     records::{Record, decode},
@@ -141,19 +141,45 @@ pub fn unlock_user(
     else {
         return Ok(txn);
     };
-    let mounts = context.cache.mounts.singleton(context.view)?;
-    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mount = mounts.find(|mount| mount.accessor == *mount_accessor);
-    if let Some((mount, logins)) =
-        mount.and_then(|mount| Some((mount, LoginSupport::for_mount(mount)?)))
-    {
-        let name = match Backend::for_mount(mount) {
-            Some(backend) if backend.has_case_insensitive_lockout => name.to_lowercase(),
-            _ => logins.normalize_name(name),
-        };
-        calls.unlock(context, mount.id, &name, &mut txn);
+    if let Some((mount, in_path)) = find_mount(context, mount_accessor)? {
+        let name = in_path.map_or_else(
+            || name.clone(),
+            |in_path| {
+                NameInPath {
+                    segment: 0,
+                    ..in_path
+                }
+                .normalize(name)
+            },
+        );
+        calls.unlock(context, mount, &name, &mut txn);
     }
     Ok(txn)
+}
+
+/// Returns the auth method with this accessor and, if its locks are case-insensitive, the position of
+/// the user's name in the path of an unlock request.
+pub(super) fn find_mount(
+    context: Context<'_>,
+    accessor: &str,
+) -> Result<Option<(MountId, Option<NameInPath>)>, ReadError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
+    Ok(mounts
+        .find(|mount| mount.accessor == accessor)
+        .and_then(|mount| {
+            let backend = Backend::for_mount(mount)?;
+            let ignores_case =
+                backend.logins.as_ref()?.case_insensitive || backend.has_case_insensitive_lockout;
+            Some((
+                mount.id,
+                ignores_case.then_some(NameInPath {
+                    segment: 4,
+                    is_rest: true,
+                    is_ascii: false,
+                }),
+            ))
+        }))
 }
 
 #[cfg(test)]

@@ -118,7 +118,7 @@ impl Rehearsal {
         calls: &ExternalCalls,
     ) -> Result<(Txn, Reply), RequestError> {
         let segments: Vec<_> = path.split('/').collect();
-        let (endpoint, captures) = backend.endpoint(verb, &segments)?;
+        let (endpoint, mut captures) = backend.endpoint(verb, &segments)?;
         if body.len() > endpoint.data_bytes_max {
             return Err(crate::errors::too_large(endpoint.data_bytes_max));
         }
@@ -133,6 +133,7 @@ impl Rehearsal {
             now: self.now,
             parameters: &(),
             remote: None,
+            find_name: crate::find_name,
             client_certificates: &[],
             wrap_ttl: None,
         };
@@ -140,6 +141,7 @@ impl Rehearsal {
         backend.name.clone_into(&mut mount.backend);
         // The real mount may allow long lifetimes.
         mount.max_ttl = Ttl::from_seconds(MOUNT_TTL_SECONDS).ok();
+        backend.normalize(&Scope::for_mount(context, &mount), endpoint, &mut captures)?;
         let mut request = Request {
             scope: Scope {
                 context,

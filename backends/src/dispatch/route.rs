@@ -15,7 +15,7 @@ use crate::framework::{
     backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
     errors::too_large,
     external_call::ExternalCalls,
-    parameters::parameters,
+    parameters::ParameterReader,
     pattern::Capture,
     request::{Page, Request, Scope},
     unsupported,
@@ -339,12 +339,7 @@ pub fn renew_login(
     };
     let body = Body::read(&[])?;
     let mut request = Request {
-        scope: Scope {
-            context,
-            caller: None,
-            mount,
-            captures: &[],
-        },
+        scope: Scope::for_mount(context, mount),
         page: Page::default(),
         txn: Txn::default(),
         random,
@@ -358,13 +353,19 @@ pub fn renew_login(
 /// Provides the parameters that policy constraints check, as the endpoint interprets them.
 impl RequestParameters for Target<'_> {
     fn parameters(&self) -> Parameters<'_> {
-        let declared = self
-            .resolved
-            .as_ref()
-            .map(|resolved| resolved.endpoint.fields);
-        // Oversized data is rejected before the handler runs, so it need not be parsed.
-        let data = self.checked_data().unwrap_or_default();
-        parameters(data, declared.unwrap_or_default())
+        let reader = match &self.resolved {
+            Ok(resolved) => {
+                let all = Backend::for_mount(&resolved.mount).map(|backend| backend.endpoints);
+                ParameterReader::for_endpoint(resolved.endpoint, &resolved.captures)
+                    .with_other_routes(resolved.endpoint, all.unwrap_or_default())
+            }
+            Err(_) => ParameterReader::new(&[]),
+        };
+        // Oversized or malformed data is rejected before the handler runs, and only an authorized
+        // caller sees that error.
+        reader
+            .read(self.checked_data().unwrap_or_default())
+            .unwrap_or_default()
     }
 }
 
@@ -383,7 +384,12 @@ impl<'a> ResolvedEndpoint<'a> {
         // The backend type may be unknown to this node if a node with a newer release created the
         // mount.
         let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;
-        let (endpoint, captures) = backend.endpoint(verb, &segments)?;
+        let (endpoint, mut captures) = backend.endpoint(verb, &segments)?;
+        backend.normalize(
+            &Scope::for_mount(context, &route.mount),
+            endpoint,
+            &mut captures,
+        )?;
         Ok(Self {
             mount: route.mount,
             endpoint,

@@ -18,6 +18,7 @@ use super::{
     errors::{NO_SUCH_PATH, NOT_FOUND, UNSUPPORTED},
     fields::{Field, FieldKind},
     hooks::CredentialHooks,
+    names::CaseInsensitive,
     pattern::{Capture, match_pattern},
     request::{Request, Scope},
     resource::Configuration,
@@ -48,6 +49,8 @@ pub struct Backend {
     pub help: &'static str,
     /// The endpoints. The most specific pattern wins, even if it does not support the operation.
     pub endpoints: &'static [Endpoint],
+    /// The names in paths that are case-insensitive. Only auth methods and `identity` can have any.
+    pub case_insensitive_names: &'static [CaseInsensitive],
     /// The error for a path that matches no endpoint.
     pub no_such_path: RequestError,
     /// Login behaviour. Set only for auth methods.
@@ -82,6 +85,7 @@ impl Backend {
             built_in: false,
             help,
             endpoints,
+            case_insensitive_names: &[],
             no_such_path: NO_SUCH_PATH,
             logins: None,
             has_case_insensitive_lockout: false,
@@ -120,6 +124,12 @@ impl Backend {
     /// Declares that users are locked out under their lower-case names.
     pub const fn with_case_insensitive_lockout(mut self) -> Self {
         self.has_case_insensitive_lockout = true;
+        self
+    }
+
+    /// Declares the case-insensitive names in paths. Handlers read them with [`Scope::name`].
+    pub const fn with_names(mut self, names: &'static [CaseInsensitive]) -> Self {
+        self.case_insensitive_names = names;
         self
     }
 

@@ -33,7 +33,7 @@ impl Field {
             (EmptyValues::Ignored, _) => {
                 !(is_null_or_empty(value) || (self.is_list() && is_empty_list()))
             }
-            (EmptyValues::Clear, _)
+            (EmptyValues::Clear | EmptyValues::GrantNothing, _)
             | (_, FieldKind::Bool | FieldKind::Number | FieldKind::SignedNumber) => true,
             (EmptyValues::ByType, _) => value != "null",
         }

@@ -1,6 +1,8 @@
 //! Declarations of request fields. `values` parses their values.
 
-use tenure_core::{policy::Normalization, types::ClusterVersion};
+use tenure_core::types::ClusterVersion;
+
+use super::{comparison::Comparison, exposure::Content};
 
 /// A request field of an endpoint.
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +15,8 @@ pub struct Field {
     pub required: bool,
     /// Whether the value may appear in plaintext in logs and audit records.
     pub public: bool,
+    /// What the value can contain by mistake. It affects only the audit log and exports.
+    pub content: Content,
     /// One line of help.
     pub help: &'static str,
     /// The value that applies if the field was never set, as JSON. `None` if that is the type's
@@ -33,7 +37,7 @@ pub struct Field {
     pub(super) empty_values: EmptyValues,
     pub(super) splits_entries: bool,
     pub(crate) merges_objects: bool,
-    pub(super) compared_as: Option<Normalization>,
+    pub(crate) compared_as: Option<Comparison>,
 }
 
 /// What `null` and an empty string mean.
@@ -44,6 +48,8 @@ pub(super) enum EmptyValues {
     ByType,
     /// Both are the type's empty value.
     Clear,
+    /// Both are an empty list, which grants nothing.
+    GrantNothing,
     /// Both count as omitted, and so does an empty list.
     Ignored,
 }
@@ -99,6 +105,7 @@ impl Field {
             kind,
             required: false,
             public: true,
+            content: Content::Plain,
             help,
             default: None,
             legacy_names: &[],
@@ -220,6 +227,19 @@ impl Field {
         }
     }
 
+    /// Marks a list that grants nothing when it is empty. `null` clears it.
+    pub const fn grants(self) -> Self {
+        Self {
+            empty_values: EmptyValues::GrantNothing,
+            ..self
+        }
+    }
+
+    /// Declares that the value is a key file or a URL.
+    pub const fn holds(self, content: Content) -> Self {
+        Self { content, ..self }
+    }
+
     /// Makes `null`, an empty string and an empty list count as omitted, for a field that clients
     /// send even when it is not set.
     pub const fn ignored_if_empty(self) -> Self {
@@ -247,9 +267,9 @@ impl Field {
     }
 
     /// Sets how policies compare the value, if its type does not determine that.
-    pub const fn compared_as(self, normalization: Normalization) -> Self {
+    pub const fn compared_as(self, comparison: Comparison) -> Self {
         Self {
-            compared_as: Some(normalization),
+            compared_as: Some(comparison),
             ..self
         }
     }

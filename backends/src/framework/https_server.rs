@@ -4,6 +4,7 @@ use tenure_core::request_error::RequestError;
 use tenure_url::HttpUrl;
 
 use super::fields::Field;
+use crate::Comparison;
 
 /// Returns the server's base URL, without a trailing slash. A bare host is accepted too.
 ///
@@ -18,6 +19,14 @@ pub fn url(field: &Field, text: &str) -> Result<String, RequestError> {
         Ok(url) => Ok(url.base()),
     }
 }
+
+/// Policies compare a URL in the form that [`url()`] returns. A pattern keeps its text.
+pub const BASE_URL: Comparison = Comparison::Converted(|text| {
+    let url = HttpUrl::parse_or_https(text)
+        .ok()
+        .filter(|_| !text.contains('*'));
+    url.map_or_else(|| text.to_owned(), |url| url.base())
+});
 
 /// Validates PEM-encoded CA certificates. An empty string selects the system trust store.
 ///

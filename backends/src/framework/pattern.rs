@@ -12,6 +12,8 @@ use tenure_core::{
 pub(crate) struct Capture<'a> {
     pub name: &'static str,
     pub segments: Vec<&'a str>,
+    /// The name in lower case, if it is case-insensitive.
+    pub normalized: Option<String>,
 }
 
 impl Capture<'_> {
@@ -65,6 +67,7 @@ pub(crate) fn match_pattern<'p>(
             captures.push(Capture {
                 name,
                 segments: rest.to_vec(),
+                normalized: None,
             });
             return Some((rank, captures));
         }
@@ -76,6 +79,7 @@ pub(crate) fn match_pattern<'p>(
                 captures.push(Capture {
                     name,
                     segments: vec![segment],
+                    normalized: None,
                 });
             }
             None if part == *segment => rank.push(SegmentMatch::Literal),

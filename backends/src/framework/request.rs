@@ -49,6 +49,26 @@ pub struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
+    /// Creates a scope without a caller or a path, for reading the mount's settings.
+    pub(crate) fn for_mount(context: Context<'a>, mount: &'a MountRecord) -> Self {
+        Self {
+            context,
+            caller: None,
+            mount,
+            captures: &[],
+        }
+    }
+
+    /// Returns the name that a variable captured, in the form that policies authorized.
+    pub fn name(&self, variable: &str) -> String {
+        let capture = self
+            .captures
+            .iter()
+            .find(|capture| capture.name == variable);
+        let normalized = capture.and_then(|capture| capture.normalized.clone());
+        normalized.unwrap_or_else(|| self.segments(variable).join("/"))
+    }
+
     /// Returns the segment that `{name}` captured.
     pub fn segment(&self, name: &str) -> &'a str {
         self.segments(name).first().copied().unwrap_or_default()

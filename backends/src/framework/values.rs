@@ -7,7 +7,7 @@ use tenure_core::{request_error::RequestError, types::Ttl};
 
 use super::{
     coercion::EMPTY,
-    fields::{Field, FieldKind},
+    fields::{EmptyValues, Field, FieldKind},
 };
 use crate::json::{self, DATA_BOUNDS, JsonError, Object};
 
@@ -37,7 +37,9 @@ impl<V: AsRef<str>> Values<V> {
             let spellings = field.spellings();
             spellings.filter_map(|field| Some((field, self.0.get(field.name)?.as_ref())))
         };
-        let found = sent().find(|(field, value)| field.is_set_by(value));
+        // A client may send an unused name of a list as `null`.
+        let is_unused = |value| value == "null" && field.empty_values == EmptyValues::GrantNothing;
+        let found = sent().find(|(field, value)| field.is_set_by(value) && !is_unused(*value));
         found.or_else(|| sent().next())
     }
 

@@ -6,6 +6,7 @@ use tenure_core::{
 };
 
 use crate::{
+    Comparison,
     fields::{Field, FieldKind},
     request::{Request, Scope},
 };
@@ -14,7 +15,8 @@ pub(super) const NAME: Field = Field::new(
     "name",
     FieldKind::Text,
     "Name of the entity, group or alias.",
-);
+)
+.compared_as(Comparison::ANY_CASE);
 pub(super) const ID: Field = Field::new("id", FieldKind::Text, "ID of the entity, group or alias.");
 pub(super) const METADATA: Field = Field::new(
     "metadata",
@@ -25,7 +27,7 @@ pub(super) const POLICIES: Field = Field::new(
     "policies",
     FieldKind::StringList,
     "Policies that the tokens of the entity or of the group's members get in addition to their own.",
-);
+).grants();
 pub(super) const DISABLED: Field = Field::new(
     "disabled",
     FieldKind::Bool,
@@ -54,7 +56,8 @@ pub(super) const ALIAS_NAME: Field = Field::new(
     "alias_name",
     FieldKind::Text,
     "Name of an alias. Requires alias_mount_accessor.",
-);
+)
+.compared_as(Comparison::DeniedAs(str::to_lowercase));
 pub(super) const ALIAS_MOUNT: Field = Field::new(
     "alias_mount_accessor",
     FieldKind::Text,
@@ -95,13 +98,15 @@ pub(super) const MEMBER_ENTITIES: Field = Field::new(
     "member_entity_ids",
     FieldKind::StringList,
     "IDs of all entities that are direct members. Only for internal groups.",
-);
+)
+.grants();
 pub(super) const MEMBER_GROUPS: Field = Field::new(
     "member_group_ids",
     FieldKind::StringList,
     "IDs of all direct subgroups, whose members are also members of this group. Only for \
      internal groups.",
-);
+)
+.grants();
 pub(super) const GROUP_ID: Field = Field::new(
     "canonical_id",
     FieldKind::Text,
@@ -110,7 +115,14 @@ pub(super) const GROUP_ID: Field = Field::new(
 );
 
 pub(super) const ENTITY: &[Field] = &[NAME, ID, METADATA, POLICIES, DISABLED];
-pub(super) const ALIAS: &[Field] = &[NAME, ID, CANONICAL_ID, MOUNT_ACCESSOR, CUSTOM_METADATA];
+/// The auth method determines whether the name of an entity's alias is case-insensitive.
+pub(super) const ALIAS: &[Field] = &[
+    NAME.compared_as(Comparison::DeniedAs(str::to_lowercase)),
+    ID,
+    CANONICAL_ID,
+    MOUNT_ACCESSOR,
+    CUSTOM_METADATA,
+];
 pub(super) const MERGE: &[Field] = &[FROM_ENTITIES, TO_ENTITY, ALIASES_TO_KEEP, FORCE];
 pub(super) const GROUP: &[Field] = &[
     NAME,
@@ -190,14 +202,6 @@ pub(super) fn name_to_write(request: &Request<'_>) -> Result<Option<String>, Req
     }
 }
 
-/// Returns a list field. As in Vault, `null` is an empty list, so it clears the current one.
-fn list(request: &Request<'_>, field: &Field) -> Result<Option<Vec<String>>, RequestError> {
-    match request.is_null(field) {
-        true => Ok(Some(Vec::new())),
-        false => request.string_list(field),
-    }
-}
-
 /// Returns a list of IDs.
 pub(super) fn ids<I: Id>(
     request: &Request<'_>,
@@ -208,13 +212,15 @@ pub(super) fn ids<I: Id>(
         I::PARSE(&text).ok_or_else(|| RequestError::argument(field.name, problem()))
     };
     let parse_all = |texts: Vec<String>| (1..).zip(texts).map(parse).collect();
-    list(request, field)?.map(parse_all).transpose()
+    request.string_list(field)?.map(parse_all).transpose()
 }
 
 pub(super) fn policies(
     request: &Request<'_>,
 ) -> Result<Option<AsWritten<PolicySet>>, RequestError> {
-    let policies = list(request, &POLICIES)?.map(|names| AsWritten::policies(&names));
+    let policies = request
+        .string_list(&POLICIES)?
+        .map(|names| AsWritten::policies(&names));
     (policies.transpose()).map_err(|error| RequestError::argument(POLICIES.name, error))
 }
 

@@ -18,12 +18,18 @@ use tenure_core::{identity, request_error::RequestError, state::Table, types::Me
 use self::fields::{ALIAS, ENTITY, GROUP, GROUP_ALIAS, LOOKUP, MERGE};
 pub use self::oidc::DEFAULT_KEY;
 use crate::{
+    CaseInsensitive,
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     errors::NOT_FOUND,
     join::joined,
     request::Request,
     resource::Configuration,
 };
+
+const NAMES: &[CaseInsensitive] = &[
+    CaseInsensitive::new("entity/name/{name...}"),
+    CaseInsensitive::new("group/name/{name...}"),
+];
 
 /// The backend.
 pub static BACKEND: Backend = Backend::new(
@@ -34,6 +40,7 @@ pub static BACKEND: Backend = Backend::new(
      identity tokens. This backend is always mounted.",
     joined!(Endpoint, &[ENDPOINTS, oidc::ENDPOINTS]),
 )
+.with_names(NAMES)
 .with_configuration(Configuration {
     resources: oidc::RESOURCES,
     excluded: &["*"],

@@ -14,6 +14,7 @@ use tenure_core::{
 
 pub(crate) use self::policy::Policy;
 use crate::{
+    Comparison,
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
     declare::{Declared, record},
     errors::NOT_FOUND,
@@ -71,7 +72,9 @@ record! {
         /// Policy in HCL or JSON, optionally base64-encoded. It sets length, and has one "charset"
         /// rule for each character set.
         #[prost(string, tag = 1)]
-        policy: String = Text.required(), check(|_, text| Ok(decode_base64(&text).unwrap_or(text)));
+        policy: String =
+            Text.compared_as(Comparison::DOCUMENT).required(),
+            check(|_, text| Ok(decode_base64(&text).unwrap_or(text)));
     }
 }
 

@@ -7,7 +7,7 @@ use tenure_core::cache::Cache;
 
 use super::{cluster_with, path};
 use crate::{
-    ALL, Backend, Endpoint, MountKind, Verb,
+    ALL, Backend, Content, Endpoint, MountKind, Verb,
     fields::{Field, FieldKind},
     testing::*,
     values::Body,
@@ -107,12 +107,12 @@ fn all_fields() -> impl Iterator<Item = (&'static Backend, &'static Field)> {
 }
 
 /// A valid write, and the cluster before it.
-struct Example<'a> {
-    cluster: &'a mut TestCluster,
+pub(super) struct Example<'a> {
+    pub(super) cluster: &'a mut TestCluster,
     backend: &'static Backend,
-    endpoint: &'static Endpoint,
-    path: String,
-    body: Value,
+    pub(super) endpoint: &'static Endpoint,
+    pub(super) path: String,
+    pub(super) body: Value,
 }
 
 impl Example<'_> {
@@ -126,7 +126,7 @@ impl Example<'_> {
         read.ok()
     }
 
-    fn attempt_with(&mut self, name: &str, value: &Value) -> Option<Value> {
+    pub(super) fn attempt_with(&mut self, name: &str, value: &Value) -> Option<Value> {
         let mut body = self.body.clone();
         body[name] = value.clone();
         self.attempt(body)
@@ -147,7 +147,7 @@ impl Example<'_> {
 
 /// Calls `check` with each of [`EXAMPLES`], and for every other write that accepts an empty object.
 /// It also gets what the write reads back as.
-fn for_each_example(mut check: impl FnMut(&mut Example<'_>, Value)) {
+pub(super) fn for_each_example(mut check: impl FnMut(&mut Example<'_>, Value)) {
     let (mut pki, mount_path) = cluster_with(&crate::secrets::pki::BACKEND);
     let root = serde_json::from_str(PKI_ROOT).unwrap();
     let root = pki.write(&format!("{mount_path}/root/generate/internal"), root);
@@ -269,4 +269,69 @@ fn reads_return_the_defaults_and_no_write_only_field() {
     });
     assert!(compared > 15, "{compared}");
     assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn null_clears_a_list_only_if_that_grants_nothing() {
+    let (mut compared, mut faults) = (0, Vec::new());
+    for_each_example(|example, _| {
+        for field in example
+            .endpoint
+            .fields
+            .iter()
+            .filter(|one| matches!(one.kind, FieldKind::StringList | FieldKind::Networks))
+        {
+            let (name, allows_more) = (field.name, field.rejects_blank_entries());
+            let null = json!({ name: null }).to_string();
+            let is_cleared = Body::read(null.as_bytes())
+                .unwrap()
+                .values
+                .string_list(field)
+                .unwrap()
+                .is_some();
+            // An issuer without `usage` has all usages.
+            let grants =
+                !allows_more && name != "usage" && (field.restricts || name.ends_with("policies"));
+            if is_cleared != grants && (grants || allows_more) {
+                faults.push(format!("{}: {name}", example.path));
+            }
+            let (before, mut body) = (example.cluster.store.clone(), example.body.clone());
+            body[name] = json!("granted");
+            if grants && example.cluster.write(&example.path, body).is_ok() {
+                let read = example.attempt_with(name, &Value::Null).unwrap_or_default();
+                assert!(
+                    !read[name].to_string().contains("granted"),
+                    "{}: {name}",
+                    example.path
+                );
+                compared += 1;
+            }
+            (example.cluster.store, example.cluster.cache) = (before, Cache::default());
+        }
+    });
+    assert!(compared > 15, "{compared}");
+    assert!(
+        faults.is_empty(),
+        "wrong use of `grants`:\n{}",
+        faults.join("\n")
+    );
+}
+
+#[test]
+fn fields_for_key_files_and_urls_are_marked() {
+    let endings = "_ca _pem _cert certificate certificates public_key pubkeys pem_keys crl crls csr url urls endpoint endpoints _host _servers _points";
+    let unmarked = all_fields().filter(|(_, field)| {
+        matches!(
+            field.kind,
+            FieldKind::Text | FieldKind::StringList | FieldKind::Statements
+        ) && field.public
+            && field.content == Content::Plain
+            && endings
+                .split(' ')
+                .any(|ending| field.name.ends_with(ending))
+    });
+    let unmarked: BTreeSet<_> = unmarked
+        .map(|(one, field)| (one.name, field.name))
+        .collect();
+    assert!(unmarked.is_empty(), "{unmarked:?}");
 }

@@ -12,6 +12,8 @@ use super::requirements::Requirements;
 use super::rule::{Grant, Policy};
 use super::rule_set::{MergedRule, RuleSet};
 use super::template::Identity;
+use crate::state::ReadError;
+use crate::token::Context;
 use crate::types::UnixMillis;
 use crate::types::limits::ACL_SHADOW_CHECKS_MAX;
 
@@ -68,10 +70,15 @@ impl Acl {
         self.own.expires
     }
 
-    /// Returns whether any rule constrains parameters. If none does, the caller can skip collecting
-    /// them.
-    pub fn constrains_parameters(&self) -> bool {
-        !self.root && self.rule_sets().any(|set| set.constrains_parameters)
+    /// Returns whether the deciding rule constrains the parameters of this request. If not, the caller
+    /// can skip parsing them.
+    pub fn constrains_parameters(&self, path: &str, operation: Operation) -> bool {
+        !self.root
+            && operation.has_parameters()
+            && self.rule_sets().any(|set| set.constrains_parameters)
+            && self
+                .grant(path, false)
+                .is_some_and(|grant| !grant.constraints.is_empty())
     }
 
     /// Returns what `sys/capabilities` reports for a path: `["root"]`, the sorted capabilities of
@@ -148,18 +155,33 @@ impl Acl {
     }
 
     /// Returns the restrictions that the deciding rule places on listing `prefix`, if any.
-    pub fn list_rules(&self, prefix: &str) -> Option<ListRules<'_>> {
+    ///
+    /// # Errors
+    /// Fails if the state cannot be read.
+    pub fn list_rules<'a>(
+        &'a self,
+        context: Context<'a>,
+        prefix: &str,
+    ) -> Result<Option<ListRules<'a>>, ReadError> {
         let prefix = [prefix.trim_end_matches('/'), "/"].concat();
-        let requirements = match self.grant(&prefix, true) {
+        let normalized = self.normalize(context, &prefix)?;
+        let requirements = match normalized.acl.grant(&normalized.path, true) {
             Some(grant) if !self.root => &grant.requirements,
-            _ => return None,
+            _ => return Ok(None),
         };
         let is_restricted = requirements.page_rows.is_some() || requirements.list_filter.is_some();
-        is_restricted.then_some(ListRules {
+        Ok(is_restricted.then(|| ListRules {
             acl: self,
-            prefix,
-            requirements,
-        })
+            context,
+            prefix: normalized.path.to_string(),
+            requirements: requirements.clone(),
+        }))
+    }
+
+    /// Returns whether a request without parameters is allowed. It is not if the state cannot be read.
+    pub(crate) fn allows(&self, context: Context<'_>, path: &str, operation: Operation) -> bool {
+        let normalized = self.normalize(context, path);
+        normalized.is_ok_and(|found| found.acl.decide(&found.path, operation, None).allowed())
     }
 
     /// Returns the grant of the deciding rule, which is the most specific rule that matches.
@@ -249,7 +271,8 @@ pub struct ListRules<'a> {
     acl: &'a Acl,
     /// The listed path, with a trailing slash.
     prefix: String,
-    requirements: &'a Requirements,
+    requirements: Requirements,
+    context: Context<'a>,
 }
 
 impl ListRules<'_> {
@@ -274,7 +297,7 @@ impl ListRules<'_> {
             true => Operation::List,
             false => Operation::Read,
         };
-        self.acl.decide(&path, operation, None).allowed()
+        self.acl.allows(self.context, &path, operation)
     }
 }
 

@@ -1,17 +1,12 @@
-//! A rule's constraints on request parameters. See `parameters` for the raw and parsed forms of a
-//! request.
+//! A rule's constraints on request parameters. They apply to a field under all of its names, and to
+//! the canonical form of its value, so that every spelling gets the same decision.
 //!
-//! **Required** and **allowed** parameters are checked against the raw form, as in Vault and
-//! OpenBao: a value is allowed if the rule lists that spelling. It is also allowed if the rule
-//! lists its parsed value, so 28800 allows every spelling of eight hours. If there is no raw form
-//! (a gRPC duration is not a string), any value equivalent to a listed one is allowed.
-//!
-//! **Denied** parameters are checked against both forms, and match any equivalent value, alone or
-//! in a list. A different spelling or a legacy field name therefore cannot bypass a rule.
+//! A list is allowed if each entry is, and denied if any entry is. A rule can also name a whole list,
+//! in any order. As in Vault, a pattern such as `*h` also matches the text that was sent.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use super::parameters::{Normalization, Parameters, ParsedParameter, Value};
+use super::parameters::{EntryKind, Origin, Parameter, Parameters, Value};
 
 /// Values by lower-case parameter name. An empty list matches any value.
 pub(super) type ValuesByName = BTreeMap<String, Vec<Value<'static>>>;
@@ -36,88 +31,55 @@ impl Constraints {
     /// Returns whether the parameters satisfy the constraints. Denied takes precedence over
     /// allowed.
     pub fn allows(&self, parameters: &Parameters<'_>) -> bool {
-        if parameters.unreadable {
-            return false;
-        }
+        !parameters.unreadable && self.violation(parameters).is_none()
+    }
+
+    /// Describes the first violation. The message includes only names that the rule itself lists,
+    /// because anything else in the request may be secret.
+    pub fn violation(&self, parameters: &Parameters<'_>) -> Option<String> {
         // Required names are case-sensitive, because backends read only the exact name.
-        let present = |name: &String| match &parameters.raw {
-            Some(raw) => raw.iter().any(|(given, _)| given == name),
-            None => parameters.parsed.iter().any(|parsed| parsed.name == *name),
+        let is_present = |name: &str| {
+            parameters.list.iter().any(|parameter| {
+                matches!(
+                    parameter.origin,
+                    Origin::Sent | Origin::Indirect | Origin::PathName
+                ) && parameter.names.iter().any(|given| given == name)
+            })
         };
-        if !self.required.iter().all(present) {
-            return false;
+        if let Some(name) = self.required.iter().find(|name| !is_present(name)) {
+            return Some(format!("{name} is required"));
         }
-        // A request without parameters passes, whatever values the server fills in for it.
-        let is_empty = match &parameters.raw {
-            Some(raw) => raw.is_empty(),
-            None => parameters.parsed.is_empty(),
-        };
-        is_empty || !self.any_denied(parameters) && self.all_allowed(parameters)
+        let rejected = parameters
+            .list
+            .iter()
+            .find(|one| self.is_denied(one) || !self.is_allowed(one))?;
+        let mut listed = listed(&self.denied, rejected).chain(listed(&self.allowed, rejected));
+        Some(match listed.next() {
+            Some((name, _)) => format!("this value of {name} is not allowed"),
+            None => "a parameter is not in allowed_parameters".to_owned(),
+        })
     }
 
-    /// Like [`Self::allows`], but ignores required parameters.
-    pub fn allows_subset(&self, parameters: &Parameters<'_>) -> bool {
-        !parameters.unreadable && !self.any_denied(parameters) && self.all_allowed(parameters)
-    }
-
-    fn any_denied(&self, parameters: &Parameters<'_>) -> bool {
-        if self.denied.contains_key(ANY_NAME) {
-            return true;
-        }
-        let values = |name: &str| self.denied.get(lowercase_name(name).as_ref());
-        let mut raw = parameters.raw.iter().flatten();
-        let mut parsed = parameters.parsed.iter();
-        raw.any(|(name, value)| values(name).is_some_and(|values| matches_any(value, values)))
-            || parsed.any(|parsed| {
-                let is_equivalent_to =
-                    |rule: &Value<'_>| is_equivalent(rule, parsed, ListMatch::Any);
-                let values = values(&parsed.name);
-                values
-                    .is_some_and(|values| values.is_empty() || values.iter().any(is_equivalent_to))
+    fn is_denied(&self, parameter: &Parameter<'_>) -> bool {
+        let is_sent = matches!(parameter.origin, Origin::Sent | Origin::Omitted);
+        (is_sent && self.denied.contains_key(ANY_NAME))
+            || listed(&self.denied, parameter).any(|(_, values)| match values.is_empty() {
+                true => parameter.origin != Origin::PathName,
+                false => values.iter().any(|value| denies(value, parameter)),
             })
     }
 
-    fn all_allowed(&self, parameters: &Parameters<'_>) -> bool {
-        let any_name = self.allowed.is_empty() || self.allowed.contains_key(ANY_NAME);
-        if self.allowed.len() == usize::from(self.allowed.contains_key(ANY_NAME)) {
+    fn is_allowed(&self, parameter: &Parameter<'_>) -> bool {
+        let any_name = self.allowed.contains_key(ANY_NAME);
+        if self.allowed.len() == usize::from(any_name) || parameter.origin == Origin::Derived {
             return true;
         }
-        let allowed = |name: &str, is_listed: &dyn Fn(&[Value<'static>]) -> bool| {
-            let values = self.allowed.get(lowercase_name(name).as_ref());
-            values.map_or(any_name, |values| values.is_empty() || is_listed(values))
-        };
-        let parsed = &parameters.parsed;
-        let is_allowed = |parsed: &ParsedParameter<'_>| {
-            let is_equivalent_to = |rule: &Value<'_>| is_equivalent(rule, parsed, ListMatch::Only);
-            allowed(&parsed.name, &|values| values.iter().any(is_equivalent_to))
-        };
-        let Some(raw) = &parameters.raw else {
-            return parsed
-                .iter()
-                .filter(|parsed| !parsed.nested)
-                .all(is_allowed);
-        };
-        let raw_allowed = raw.iter().all(|(name, value)| {
-            let parsed_is_listed = |values: &[Value<'static>]| {
-                let mut parsed = parsed
-                    .iter()
-                    .filter(|parsed| parsed.name == *name)
-                    .peekable();
-                parsed.peek().is_some() && parsed.all(|parsed| matches_any(&parsed.value, values))
-            };
-            allowed(name, &|values| {
-                matches_any(value, values) || parsed_is_listed(values)
-            })
-        });
-        // A parameter may be sent under an alias (`lease` for `ttl`) whose values the rule does not
-        // restrict. Its value must still be one that the rule allows for the canonical name.
-        let mut renamed = parsed.iter().filter(|parsed| {
-            let is_restricted = self
-                .allowed
-                .contains_key(lowercase_name(&parsed.name).as_ref());
-            is_restricted && !raw.iter().any(|(name, _)| *name == parsed.name)
-        });
-        raw_allowed && renamed.all(is_allowed)
+        // The values under the current name take precedence over those under an old one.
+        match (listed(&self.allowed, parameter).next(), parameter.origin) {
+            (None, origin) => any_name || !matches!(origin, Origin::Sent | Origin::Omitted),
+            (Some(_), Origin::Omitted) => true,
+            (Some((_, values)), _) => values.is_empty() || allow(values, parameter),
+        }
     }
 
     /// Merges the constraints of another rule on the same path. Names and values are combined, an
@@ -155,8 +117,15 @@ fn lowercase_name(name: &str) -> Cow<'_, str> {
     }
 }
 
-fn matches_any(value: &Value<'_>, values: &[Value<'static>]) -> bool {
-    values.is_empty() || values.iter().any(|pattern| matches(pattern, value))
+/// Returns a rule's values under each of the parameter's names.
+fn listed<'r>(
+    rule: &'r ValuesByName,
+    parameter: &Parameter<'_>,
+) -> impl Iterator<Item = (&'r String, &'r Vec<Value<'static>>)> {
+    parameter
+        .names
+        .iter()
+        .filter_map(|name| rule.get_key_value(lowercase_name(name).as_ref()))
 }
 
 fn matches(pattern: &Value<'_>, value: &Value<'_>) -> bool {
@@ -166,44 +135,113 @@ fn matches(pattern: &Value<'_>, value: &Value<'_>) -> bool {
     }
 }
 
-/// How a list parameter is compared with a single value in a rule.
-#[derive(Clone, Copy)]
-enum ListMatch {
-    /// Any item may match.
-    Any,
-    /// The list must have exactly one item, which matches.
-    Only,
+/// Returns the items of a list, and none for any other value.
+fn items<'v>(value: &'v Value<'v>) -> &'v [Value<'v>] {
+    match value {
+        Value::List(items) => items,
+        _ => &[],
+    }
 }
 
-/// Returns whether a parsed parameter is equivalent to a value in a rule.
-fn is_equivalent(rule: &Value<'_>, parsed: &ParsedParameter<'_>, items: ListMatch) -> bool {
-    let value = &parsed.value;
-    if parsed.normalization == Normalization::Verbatim {
-        return matches(rule, value);
+/// A value in a rule, in the canonical form of one field.
+enum RuleValue {
+    /// A pattern for one entry.
+    Entry(String),
+    /// All entries of a list, which are patterns if the rule has them in one string.
+    Whole {
+        entries: Vec<String>,
+        are_patterns: bool,
+    },
+}
+
+impl RuleValue {
+    fn parse(value: &Value<'_>, parameter: &Parameter<'_>) -> Option<Self> {
+        let mut entries = match ((parameter.canonical.as_ref()?.parse_rule)(value), value) {
+            (Some(entries), _) => entries,
+            // A pattern is not a valid number, duration or map.
+            (None, Value::Text(pattern)) => vec![pattern.to_string()],
+            (None, _) => return None,
+        };
+        let are_patterns = !matches!(value, Value::List(_));
+        Some(match are_patterns && entries.len() == 1 {
+            true => Self::Entry(entries.pop()?),
+            false => Self::Whole {
+                entries,
+                are_patterns,
+            },
+        })
     }
-    // Endpoints drop blank entries, so adding one must not get a list past a denial.
-    let is_dropped = |item: &Value<'_>| matches!(items, ListMatch::Any) && *item == Value::from("");
-    match (&parsed.normalization.normalize(rule), value) {
-        (Value::List(rule), Value::List(items)) => {
-            // Compare as sets, ignoring order and duplicates.
-            let is_subset = |subset: &[Value<'_>], superset: &[Value<'_>]| {
-                subset
-                    .iter()
-                    .filter(|item| !is_dropped(item))
-                    .all(|one| superset.iter().any(|other| one == other))
-            };
-            is_subset(rule, items) && is_subset(items, rule)
+
+    fn matches_entry(&self, entry: &str) -> bool {
+        matches!(self, Self::Entry(pattern) if glob(pattern, entry))
+    }
+
+    /// Compares whole lists, ignoring order and duplicates.
+    fn matches_whole(&self, given: &[String]) -> bool {
+        let Self::Whole {
+            entries,
+            are_patterns,
+        } = self
+        else {
+            return given.is_empty() && self.matches_entry("");
+        };
+        let matches = |entry: &str, one: &str| {
+            // In `a,*`, the star stands for further entries.
+            let is_any = entry == "*" && given.len() >= entries.len();
+            entry == one || (*are_patterns && (is_any || glob(entry, one)))
+        };
+        given
+            .iter()
+            .all(|one| entries.iter().any(|entry| matches(entry, one)))
+            && entries
+                .iter()
+                .all(|entry| given.iter().any(|one| matches(entry, one)))
+    }
+}
+
+/// Returns whether a value in `denied_parameters` matches the parameter or one of its entries.
+fn denies(value: &Value<'_>, parameter: &Parameter<'_>) -> bool {
+    let mut sent = items(&parameter.sent).iter().chain([&parameter.sent]);
+    if sent.any(|sent| matches(value, sent)) {
+        return true;
+    }
+    let (Some(rule), Some(canonical)) = (RuleValue::parse(value, parameter), &parameter.canonical)
+    else {
+        return false;
+    };
+    let entries = &canonical.entries;
+    rule.matches_whole(entries)
+        || entries.iter().any(|entry| rule.matches_entry(entry))
+        // A pattern such as `*,*` is written for the comma-separated form.
+        || matches!(value, Value::Text(pattern) if pattern.contains(',') && glob(pattern, &entries.join(",")))
+}
+
+/// Returns whether the values in `allowed_parameters` match the parameter or all of its entries.
+fn allow(values: &[Value<'_>], parameter: &Parameter<'_>) -> bool {
+    let is_listed = |sent: &Value<'_>| values.iter().any(|value| matches(value, sent));
+    let (sent, sent_items) = (&parameter.sent, items(&parameter.sent));
+    let Some(canonical) = &parameter.canonical else {
+        return is_listed(sent) || (!sent_items.is_empty() && sent_items.iter().all(is_listed));
+    };
+    let rules: Vec<_> = values
+        .iter()
+        .filter_map(|value| RuleValue::parse(value, parameter))
+        .collect();
+    let is_allowed = |entry: &String| rules.iter().any(|rule| rule.matches_entry(entry));
+    let is_whole = |rule: &RuleValue| match (rule, canonical.kind) {
+        (RuleValue::Whole { entries, .. }, EntryKind::Statement) => *entries == canonical.entries,
+        _ => rule.matches_whole(&canonical.entries),
+    };
+    rules.iter().any(is_whole)
+        || match canonical.entries.as_slice() {
+            // Clearing any other list can remove a restriction.
+            [] if canonical.kind == EntryKind::Grant => {
+                rules.iter().any(|rule| matches!(rule, RuleValue::Entry(_)))
+            }
+            [] => *sent == Value::Null && is_listed(sent),
+            [_] if canonical.kind != EntryKind::Network && is_listed(sent) => true,
+            entries => entries.iter().all(is_allowed),
         }
-        (rule, Value::List(values)) => match (items, values.as_slice()) {
-            (ListMatch::Any, []) => is_dropped(rule),
-            (ListMatch::Any, values) => values.iter().any(|item| matches(rule, item)),
-            (ListMatch::Only, [item]) => matches(rule, item),
-            (ListMatch::Only, _) => false,
-        },
-        (Value::List(rule), value) if rule.is_empty() => is_dropped(value),
-        (Value::List(rule), value) => rule.iter().all(|rule| matches(rule, value)),
-        (rule, value) => matches(rule, value),
-    }
 }
 
 /// Matches a value against a pattern. As in Vault and OpenBao, a leading or trailing `*` is a

@@ -82,7 +82,7 @@ pub fn check_draft(
     Ok(DraftReport {
         error: None,
         warnings,
-        paths: reports(&acl, paths, true),
+        paths: reports(context, &acl, paths, true)?,
     })
 }
 

@@ -86,8 +86,7 @@ impl Acl {
         }
     }
 
-    /// Describes the parameter that violates the deciding rule. The message includes only names
-    /// that the rule itself lists, because anything else in the request may be secret.
+    /// Describes the parameter that violates the deciding rule.
     pub(crate) fn rejected_parameter(
         &self,
         path: &str,
@@ -95,7 +94,7 @@ impl Acl {
         parameters: &Parameters<'_>,
     ) -> Option<String> {
         let grant = self.grant(path, operation.is_list())?;
-        grant.rejected_parameter(parameters)
+        grant.constraints.violation(parameters)
     }
 }
 
@@ -103,26 +102,6 @@ fn sorted<'n>(names: impl Iterator<Item = &'n PolicyName>) -> Vec<PolicyName> {
     let mut names: Vec<_> = names.cloned().collect();
     names.sort();
     names
-}
-
-impl Grant {
-    fn rejected_parameter(&self, parameters: &Parameters<'_>) -> Option<String> {
-        let constraints = &self.constraints;
-        let mut required = constraints.required.iter();
-        if let Some(name) = required.find(|name| !parameters.names().any(|given| given == **name)) {
-            return Some(format!("{name} is required"));
-        }
-        let mut names = parameters.names();
-        let name =
-            names.find(|name| !constraints.allows_subset(&parameters.filter_by_name(name)))?;
-        let name = name.to_lowercase();
-        let is_in_rule =
-            constraints.allowed.contains_key(&name) || constraints.denied.contains_key(&name);
-        Some(match is_in_rule {
-            true => format!("this value of {name} is not allowed"),
-            false => "a parameter is not in allowed_parameters".to_owned(),
-        })
-    }
 }
 
 /// Example: `the deciding rule, path "a/*" in policy ops, grants read`.

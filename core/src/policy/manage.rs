@@ -2,7 +2,7 @@
 //! existing tokens immediately, because each request reads the policies from its own view.
 
 use super::{
-    Acl, DecidingRule, EffectiveRule, Operation, Policy, PolicyError,
+    Acl, DecidingRule, EffectiveRule, Normalized, Operation, Policy, PolicyError,
     acl_cache::{policy_key, record},
     decode_base64, parse,
 };
@@ -15,8 +15,8 @@ use crate::{
         successor,
     },
     token::{
-        Action, ErrorKind, MissingPrivilege, Permit, Plan, RequiredAccess, TokenError, TokenTarget,
-        allowed, lookup_target,
+        Action, Context, ErrorKind, MissingPrivilege, Permit, Plan, RequiredAccess, TokenError,
+        TokenTarget, allowed, lookup_target,
     },
     types::{
         PolicyName, PolicySet,
@@ -336,7 +336,7 @@ pub fn capabilities(
         let policies = entry.record().policies.union(&entry.identity_policies());
         require_readable(permit, &policies)?;
     }
-    Ok(reports(&entry.acl(context)?, paths, explain))
+    Ok(reports(context, &entry.acl(context)?, paths, explain)?)
 }
 
 /// Fails unless the caller may read all of `policies`.
@@ -353,13 +353,18 @@ pub(super) fn require_readable(
 }
 
 /// Returns the capabilities that `acl` grants on each path.
-pub(super) fn reports(acl: &Acl, paths: &[String], explain: bool) -> Vec<CapabilityReport> {
+pub(super) fn reports(
+    context: Context<'_>,
+    acl: &Acl,
+    paths: &[String],
+    explain: bool,
+) -> Result<Vec<CapabilityReport>, ReadError> {
     let results = paths.iter().map(|path| {
-        let path = path.strip_prefix('/').unwrap_or(path);
-        CapabilityReport {
-            capabilities: acl.capabilities(path),
-            rule: explain.then(|| acl.deciding_rule(path)),
-        }
+        let Normalized { acl, path } = acl.normalize(context, path.trim_start_matches('/'))?;
+        Ok(CapabilityReport {
+            capabilities: acl.capabilities(&path),
+            rule: explain.then(|| acl.deciding_rule(&path)),
+        })
     });
     results.collect()
 }

@@ -21,7 +21,8 @@
 //!
 //! **Paths.** [`Acl::decide`] denies non-canonical paths, even for root. A canonical path has no
 //! empty, `.` or `..` segment, no control character, and at most one trailing slash. Paths are
-//! compared byte by byte, without case folding or percent-decoding.
+//! compared byte by byte, without percent-decoding. [`Acl::normalize`] first handles the names that
+//! are case-insensitive.
 
 mod acl;
 mod acl_cache;
@@ -35,6 +36,7 @@ mod explain;
 mod ignored;
 mod index;
 mod manage;
+mod names;
 mod parameters;
 mod parse;
 mod pattern;
@@ -62,7 +64,11 @@ pub use manage::{
     ShowCapabilities, ShowEffectiveRules, WritePolicy, capabilities, delete, effective_rules, list,
     read, write,
 };
-pub use parameters::{Normalization, Number, Parameters, RequestParameters, Value};
+pub(crate) use names::has_capitals;
+pub use names::{FindName, NameInPath, Normalized};
+pub use parameters::{
+    Canonical, EntryKind, Number, Origin, Parameter, Parameters, RequestParameters, Value,
+};
 pub use parse::{decode_base64, fmt, parse, parse_base64};
 pub use rule::Policy;
 pub use template::{Alias, Group, Identity};

@@ -1,13 +1,10 @@
 //! Request parameters as policy rules see them. Values are often secret, so they are compared but
 //! never printed.
 //!
-//! A request has two forms: *raw*, as the caller spelled it, and *parsed*, as the server
-//! interpreted it. For example, the raw `8h` parses to 28,800 seconds, and the raw name `lease`
-//! parses to `ttl`. `constraints` describes which form each check uses.
+//! A declared field has a [`Canonical`] form, which is the same for all spellings of its value. Any
+//! other parameter is compared as it was sent.
 
 use std::{borrow::Cow, collections::BTreeMap, fmt};
-
-use crate::types::{Cidrs, PolicyName, Ttl};
 
 /// A number, normalized so that `1` and `1.0` are equal.
 #[derive(Clone, Copy, PartialEq)]
@@ -40,7 +37,8 @@ impl Number {
         }
     }
 
-    fn text(self) -> String {
+    /// Returns the number as JSON.
+    pub fn text(self) -> String {
         match self.0 {
             Repr::Integer(value) => value.to_string(),
             Repr::Float(value) => value.to_string(),
@@ -79,93 +77,67 @@ impl<'a> From<&'a str> for Value<'a> {
     }
 }
 
-/// How a field's value is normalized. A rule's value is normalized the same way before the two are
-/// compared.
+/// Converts a value in a rule to canonical entries. Returns `None` if the field cannot have it.
+type ParseRule = dyn Fn(&Value<'_>) -> Option<Vec<String>>;
+
+/// A field's value as the server will use it.
+pub struct Canonical {
+    /// The entries of a list or map, or the one value of a scalar. An empty value has none.
+    pub entries: Vec<String>,
+    /// Converts a value in a rule in the same way.
+    pub parse_rule: Box<ParseRule>,
+    /// What the entries are.
+    pub kind: EntryKind,
+}
+
+/// The kinds of entries that `allowed_parameters` treats specially.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Normalization {
-    /// Not normalized, because the value is stored as written.
-    Verbatim,
-    /// A string.
-    Text,
-    /// A number, which may be written as a string.
-    Number,
-    /// A boolean, which may be written as a string or a number.
-    Bool,
-    /// A duration in any unit, normalized to seconds.
-    Duration,
-    /// A policy name.
-    PolicyName,
-    /// A CIDR block.
+pub enum EntryKind {
+    /// Any other kind.
+    Plain,
+    /// Grants, of which a caller that may choose some may also choose none.
+    Grant,
+    /// Statements, whose order matters.
+    Statement,
+    /// CIDR blocks, whose text can mislead a pattern: `10.0.0.1/0` is every address.
     Network,
-    /// A path, ignoring leading and trailing slashes.
-    Path,
 }
 
-impl Normalization {
-    /// Returns the canonical form of `value`, or `value` itself if it cannot be parsed.
-    pub(super) fn normalize<'v>(self, value: &Value<'v>) -> Value<'v> {
-        let normalized = match (self, value) {
-            (_, Value::List(items)) => {
-                let items = items.iter().map(|item| self.normalize(item));
-                Some(Value::List(items.collect()))
-            }
-            (Self::Text, Value::Bool(flag)) => Some(Value::Text(flag.to_string().into())),
-            (Self::Text, Value::Number(number)) => Some(Value::Text(number.text().into())),
-            (Self::Number, Value::Text(text)) => Number::parse(text.trim()).map(Value::Number),
-            (Self::Bool, Value::Text(text)) => parse_bool(text).map(Value::Bool),
-            (Self::Bool, Value::Number(number)) => match number.0 {
-                Repr::Integer(0) => Some(Value::Bool(false)),
-                Repr::Integer(1) => Some(Value::Bool(true)),
-                _ => None,
-            },
-            (Self::Duration, Value::Text(text)) => {
-                let ttl = text.parse::<Ttl>().ok();
-                ttl.map(|ttl| Value::Number(Number::integer(ttl.as_seconds().into())))
-            }
-            (Self::PolicyName, Value::Text(text)) => {
-                let name = PolicyName::parse(text).ok();
-                name.map(|name| Value::Text(name.as_str().to_owned().into()))
-            }
-            (Self::Path, Value::Text(text)) => {
-                Some(Value::Text(text.trim_matches('/').to_owned().into()))
-            }
-            (Self::Network, Value::Text(text)) => {
-                let net = Cidrs::parse([text.as_ref()]).ok();
-                net.map(|net| Value::Text(net.to_string().into()))
-            }
-            _ => None,
-        };
-        normalized.unwrap_or_else(|| value.clone())
-    }
+/// How a parameter came into a request, which determines the constraints that apply to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The caller sent it. All constraints apply.
+    Sent,
+    /// The caller sent a value that counts as omitted, which does not satisfy `required_parameters`.
+    Omitted,
+    /// It is an option in the path, or a member of an object. `allowed_parameters` need not name it.
+    Indirect,
+    /// It identifies an object in the path. Only a rule's lists of values apply.
+    PathName,
+    /// It is in one item of a batch, or the server filled it in. `allowed_parameters` need not name
+    /// it, and it does not satisfy `required_parameters`.
+    Implied,
+    /// It is another reading of what the caller sent. Only `denied_parameters` applies.
+    Derived,
 }
 
-/// Parses the boolean spellings that Vault and OpenBao accept.
-fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
-        _ => None,
-    }
+/// One occurrence of a parameter.
+pub struct Parameter<'a> {
+    /// The names that rules can use for it, the current name first.
+    pub names: Vec<Cow<'a, str>>,
+    /// The value as it was sent.
+    pub sent: Value<'a>,
+    /// The canonical value, unless the field is undeclared or stored verbatim, or the value is invalid.
+    pub canonical: Option<Canonical>,
+    /// How it came into the request.
+    pub origin: Origin,
 }
 
-/// A parameter as the server interpreted it.
-#[derive(Clone)]
-pub(super) struct ParsedParameter<'a> {
-    pub name: Cow<'a, str>,
-    pub value: Value<'a>,
-    pub normalization: Normalization,
-    /// Whether it is nested in another parameter. If so, `allowed_parameters` checks only the outer
-    /// one.
-    pub nested: bool,
-}
-
-/// A request's parameters, in order. A name may occur more than once, and every occurrence is
-/// checked.
-#[derive(Clone, Default)]
+/// A request's parameters. A name may occur more than once, and every occurrence is checked.
+#[derive(Default)]
 pub struct Parameters<'a> {
-    /// The parameters as the caller spelled them, if the request has a separate raw form.
-    pub(super) raw: Option<Vec<(Cow<'a, str>, Value<'a>)>>,
-    pub(super) parsed: Vec<ParsedParameter<'a>>,
+    /// The occurrences, in order.
+    pub list: Vec<Parameter<'a>>,
     /// Whether decoding failed. Every constraint then denies the request.
     pub(super) unreadable: bool,
 }
@@ -179,72 +151,19 @@ impl<'a> Parameters<'a> {
         }
     }
 
-    /// Iterates over the raw and parsed names.
-    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
-        let raw = self.raw.iter().flatten().map(|(name, _)| name.as_ref());
-        raw.chain(self.parsed.iter().map(|parsed| parsed.name.as_ref()))
-    }
-
-    /// Returns only the parameters named `name`.
-    pub(super) fn filter_by_name(&self, name: &str) -> Self {
-        let raw = self.raw.as_ref().map(|raw| {
-            let raw = raw.iter().filter(|(given, _)| given == name);
-            raw.cloned().collect()
-        });
-        let parsed = self.parsed.iter().filter(|parsed| parsed.name == name);
-        Self {
-            raw,
-            parsed: parsed.cloned().collect(),
-            unreadable: self.unreadable,
-        }
-    }
-
-    /// Returns whether there are no parsed parameters.
+    /// Returns whether there are no parameters.
     pub fn is_empty(&self) -> bool {
-        self.parsed.is_empty()
+        self.list.is_empty()
     }
 
-    /// Adds a parameter without normalizing it.
-    pub fn push(&mut self, name: impl Into<Cow<'a, str>>, value: Value<'a>) {
-        self.push_normalized(name, value, Normalization::Verbatim);
-    }
-
-    /// Adds a parameter, normalizing its value.
-    pub fn push_normalized(
-        &mut self,
-        name: impl Into<Cow<'a, str>>,
-        value: Value<'a>,
-        normalization: Normalization,
-    ) {
-        self.parsed.push(ParsedParameter {
-            name: name.into(),
-            value: normalization.normalize(&value),
-            normalization,
-            nested: false,
+    /// Adds a parameter that has no canonical form.
+    pub fn push(&mut self, name: impl Into<Cow<'a, str>>, sent: Value<'a>) {
+        self.list.push(Parameter {
+            names: vec![name.into()],
+            sent,
+            canonical: None,
+            origin: Origin::Sent,
         });
-    }
-
-    /// Adds parameters that are nested in one already added, so that rules can deny them by their
-    /// own names.
-    pub fn extend_nested(&mut self, others: Self) {
-        let others = others.parsed.into_iter();
-        self.parsed.extend(others.map(|other| ParsedParameter {
-            nested: true,
-            ..other
-        }));
-    }
-
-    /// Attaches the request's raw form. `None` means that it could not be decoded, which makes the
-    /// parameters unreadable.
-    pub fn with_raw(self, raw: Option<Self>) -> Self {
-        let Some(raw) = raw else {
-            return Self::unreadable();
-        };
-        let raw = raw.parsed.into_iter();
-        Self {
-            raw: Some(raw.map(|raw| (raw.name, raw.value)).collect()),
-            ..self
-        }
     }
 }
 
@@ -260,12 +179,12 @@ impl<'a, N: Into<Cow<'a, str>>> FromIterator<(N, Value<'a>)> for Parameters<'a> 
 
 impl fmt::Debug for Parameters<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Parameters({})", self.parsed.len())
+        write!(f, "Parameters({})", self.list.len())
     }
 }
 
-/// A request whose parameters policies can constrain. They are collected only if one of the
-/// caller's rules has constraints.
+/// A request whose parameters policies can constrain. They are collected only if the deciding
+/// rule has constraints.
 pub trait RequestParameters: Sync {
     /// Returns all parameters that rules can constrain.
     fn parameters(&self) -> Parameters<'_>;

@@ -2,6 +2,8 @@
 
 use std::{fmt, ops::Range};
 
+use super::names::{NameInPath, has_capitals};
+
 /// A path pattern. Rules with equal patterns are merged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Pattern {
@@ -33,6 +35,33 @@ impl Pattern {
             plus_offsets,
             glob,
         }
+    }
+
+    pub fn has_capitals(&self) -> bool {
+        has_capitals(&self.text)
+    }
+
+    /// Returns the pattern with the name in lower case. There can be two results, because a Greek
+    /// sigma has another form at the end of a word, and a `*` may or may not continue the word.
+    pub fn normalized(&self, name: NameInPath) -> impl Iterator<Item = Self> {
+        let continued = (self.glob && self.text.contains('Σ')).then(|| {
+            let mut text = name.normalize(&[&self.text, "a"].concat());
+            text.pop();
+            text
+        });
+        [name.normalize(&self.text)]
+            .into_iter()
+            .chain(continued)
+            .map(|text| {
+                // A letter's length in bytes can change.
+                let offsets = self.text.match_indices('+').zip(text.match_indices('+'));
+                let wildcards = offsets.filter(|((old, _), _)| self.plus_offsets.contains(old));
+                Self {
+                    plus_offsets: wildcards.map(|(_, (new, _))| new).collect(),
+                    text,
+                    glob: self.glob,
+                }
+            })
     }
 
     pub fn is_exact(&self) -> bool {

@@ -150,6 +150,11 @@ impl Grant {
             || self.requirements != Requirements::default()
     }
 
+    /// Returns whether the grant has a capability and no restriction.
+    pub fn only_grants(&self) -> bool {
+        !self.capabilities.grants_nothing() && !self.has_restrictions()
+    }
+
     /// Returns whether this grant may deny a request that `other` allows.
     pub fn is_narrower_than(&self, other: &Self) -> bool {
         self.has_restrictions()

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::acl::Acl;
 use super::capability::Capability;
 use super::index::HeadIndex;
+use super::names::NameInPath;
 use super::pattern::Pattern;
 use super::rule::{Grant, Policy, Rule};
 use super::template::{Filled, Identity};
@@ -52,6 +54,8 @@ pub(super) struct RuleSet {
     /// The indexes of the rules without wildcards, sorted by path.
     exact: Vec<usize>,
     wildcards: HeadIndex,
+    /// The indexes of the rules whose pattern has a capital letter.
+    with_capitals: Vec<usize>,
     /// The names of the source policies. Unnamed policies are omitted.
     pub names: Vec<PolicyName>,
     /// The earliest expiry time of any rule, after which the set must be compiled again.
@@ -81,7 +85,10 @@ impl RuleSet {
                     Filled::Absent => continue,
                     // Such a rule is skipped in Vault. With constraints it can no longer be written.
                     Filled::Unknown(_) if !rule.grant.has_restrictions() => continue,
-                    Filled::Rejected(pattern) | Filled::Unknown(pattern) => {
+                    Filled::Unmatchable(_) if rule.grant.only_grants() => continue,
+                    Filled::Rejected(pattern)
+                    | Filled::Unmatchable(pattern)
+                    | Filled::Unknown(pattern) => {
                         rejected.push(RejectedRule::new(pattern, &rule.grant, policy_index));
                         continue;
                     }
@@ -106,24 +113,88 @@ impl RuleSet {
                 policies,
             });
         }
-        let patterns = rules.iter().map(|rule| &rule.pattern).zip(0..);
-        let (exact, wildcards): (Vec<_>, _) = patterns.partition(|(pattern, _)| pattern.is_exact());
         let source_rules = policies.iter().flat_map(|policy| &policy.rules);
         let expiry_times = source_rules
             .filter(is_unexpired)
             .filter_map(|rule| rule.expires);
         Self {
-            // Patterns sort by their text first.
-            exact: exact.into_iter().map(|(_, index)| index).collect(),
-            wildcards: HeadIndex::new(wildcards),
-            names,
             expires: expiry_times
                 .chain(shared.and_then(|shared| shared.expires))
                 .min(),
+            ..Self::index(rules, rejected, names)
+        }
+    }
+
+    /// Merges some rules of `acl` under their normalized patterns, and adds its rejected rules.
+    pub fn normalized(
+        acl: &Acl,
+        name: NameInPath,
+        rules: Vec<(Pattern, &Self, &MergedRule)>,
+    ) -> Self {
+        let mut merged: BTreeMap<Pattern, MergedRule> = BTreeMap::new();
+        for (pattern, set, rule) in rules {
+            let same = merged.entry(pattern.clone());
+            let same = same
+                .and_modify(|same| same.grant.merge(&rule.grant))
+                .or_insert_with(|| MergedRule {
+                    pattern,
+                    grant: rule.grant.clone(),
+                    policies: Vec::new(),
+                });
+            // The names of the shared policies follow the ACL's own.
+            let offset = if std::ptr::eq(set, &*acl.own) {
+                0
+            } else {
+                acl.own.names.len()
+            };
+            same.policies
+                .extend(rule.policies.iter().map(|index| offset + index));
+            same.policies.sort_unstable();
+            same.policies.dedup();
+        }
+        let rejected = acl
+            .own
+            .rejected
+            .iter()
+            .flat_map(|RejectedRule { denial, intended }| {
+                let patterns = denial.pattern.normalized(name);
+                patterns.map(|pattern| {
+                    RejectedRule::new(pattern, intended, denial.policies.first().copied())
+                })
+            });
+        let names = acl.rule_sets().flat_map(|set| &set.names).cloned();
+        Self::index(
+            merged.into_values().collect(),
+            rejected.collect(),
+            names.collect(),
+        )
+    }
+
+    /// Indexes rules that are sorted by pattern.
+    fn index(rules: Vec<MergedRule>, rejected: Vec<RejectedRule>, names: Vec<PolicyName>) -> Self {
+        let patterns = rules.iter().map(|rule| &rule.pattern).zip(0..);
+        let with_capitals = patterns
+            .clone()
+            .filter(|(pattern, _)| pattern.has_capitals());
+        let (exact, wildcards): (Vec<_>, _) = patterns.partition(|(pattern, _)| pattern.is_exact());
+        Self {
+            // Patterns sort by their text first.
+            exact: exact.into_iter().map(|(_, index)| index).collect(),
+            wildcards: HeadIndex::new(wildcards),
+            with_capitals: with_capitals.map(|(_, index)| index).collect(),
+            names,
+            expires: None,
             constrains_parameters: rules.iter().any(|rule| !rule.grant.constraints.is_empty()),
             rules,
             rejected,
         }
+    }
+
+    /// Returns the rules whose pattern has a capital letter.
+    pub fn with_capitals(&self) -> impl Iterator<Item = &MergedRule> {
+        self.with_capitals
+            .iter()
+            .filter_map(|index| self.rules.get(*index))
     }
 
     /// Returns whether no rule has expired since the set was compiled.

@@ -109,6 +109,9 @@ pub(super) enum Filled {
     /// A value is present but cannot be used. The pattern covers the paths that the rule could be
     /// meant for.
     Rejected(Pattern),
+    /// With its values, the path matches no request. The pattern covers everything from the first
+    /// irregular value on.
+    Unmatchable(Pattern),
     /// A directive is unknown. The pattern covers everything from that directive on.
     Unknown(Pattern),
 }
@@ -250,7 +253,7 @@ impl PathTemplate {
         {
             // No request has this path, so it is unknown which paths the value stands for.
             text.truncate(offset);
-            return Filled::Rejected(Pattern::new(text, true, &values));
+            return Filled::Unmatchable(Pattern::new(text, true, &values));
         }
         let pattern = Pattern::new(text, glob, &values);
         match is_rejected {

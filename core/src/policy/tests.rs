@@ -3,6 +3,7 @@
 mod decide;
 mod format;
 mod manage;
+mod names;
 mod parameters;
 mod parse;
 mod properties;

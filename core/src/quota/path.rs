@@ -57,17 +57,19 @@ impl QuotaPath {
 
     /// Returns whether the quota applies to `path`.
     pub fn covers(&self, path: &str) -> bool {
-        let normalized = self.normalized();
-        let Some(rest) = path.strip_prefix(normalized) else {
-            return false;
-        };
-        normalized.is_empty() || rest.is_empty() || rest.starts_with('/')
+        is_within(path, self.normalized())
     }
 
     /// Returns whether both normalize to the same path.
     pub fn is_same(&self, other: &Self) -> bool {
         self.path == other.path
     }
+}
+
+/// Returns whether `path` is `prefix` or is below it. Every path is below the empty prefix.
+pub(super) fn is_within(path: &str, prefix: &str) -> bool {
+    let rest = path.strip_prefix(prefix);
+    rest.is_some_and(|rest| prefix.is_empty() || rest.is_empty() || rest.starts_with('/'))
 }
 
 impl fmt::Debug for QuotaPath {

@@ -3,8 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::QuotaPath;
-use crate::state::RateLimitsRecord;
+use super::{QuotaPath, path::is_within};
+use crate::{
+    policy::{NameInPath, has_capitals},
+    state::RateLimitsRecord,
+};
 
 /// All rate limits, indexed for lookup.
 #[derive(Debug, Default)]
@@ -12,6 +15,8 @@ pub struct RateRules {
     /// Keyed by normalized path.
     rules: BTreeMap<String, RateRule>,
     exempt: Vec<QuotaPath>,
+    /// Whether a limit or an exemption may have a case-insensitive name that is not in lower case.
+    has_capitals: bool,
     /// Whether responses include rate limit headers.
     pub headers: bool,
 }
@@ -42,11 +47,54 @@ impl RateRules {
             };
             (limit.path.normalized().to_owned(), rule)
         });
+        let paths = record
+            .limits
+            .iter()
+            .map(|limit| &limit.path)
+            .chain(&record.exempt);
+        let mut paths = paths.map(QuotaPath::normalized);
         Self {
+            has_capitals: paths.any(|path| NameInPath::is_possible(path) && has_capitals(path)),
             rules: rules.collect(),
             exempt: record.exempt.clone(),
             headers: record.headers,
         }
+    }
+
+    /// Returns whether the limit for `path` can depend on a case-insensitive name in it.
+    pub fn depends_on_case(&self, path: &str) -> bool {
+        !self.rules.is_empty()
+            && NameInPath::is_possible(path)
+            && (self.has_capitals || has_capitals(path))
+    }
+
+    /// Like [`Self::rule`], for a path with a case-insensitive name. Of several limits on that name,
+    /// the one with the lowest rate applies.
+    pub fn rule_for_name(&self, path: &str, name: NameInPath) -> Option<&RateRule> {
+        let path = name.normalize(path);
+        if !self.has_capitals {
+            return self.rule(&path);
+        }
+        let covered_length = |quota: &str| {
+            let quota = name.normalize(quota);
+            is_within(&path, &quota).then_some(quota.len())
+        };
+        if self
+            .exempt
+            .iter()
+            .any(|exempt| covered_length(exempt.normalized()).is_some())
+        {
+            return None;
+        }
+        let covering = self
+            .rules
+            .iter()
+            .filter_map(|(quota, rule)| Some((covered_length(quota)?, rule)));
+        let spacing =
+            |rule: &RateRule| (u128::from(rule.interval_ms) << 32) / u128::from(rule.rate.max(1));
+        covering
+            .max_by_key(|(length, rule)| (*length, spacing(rule)))
+            .map(|(_, rule)| rule)
     }
 
     /// Returns the limit with the longest path that covers `path`. Only that limit applies. Returns

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     policy::{Acl, DenyReason, Parameters, RequestParameters},
-    types::Ttl,
+    state::ReadError,
 };
 
 /// Proof that a caller is authorized for one action. It holds the context it was checked against,
@@ -128,11 +128,14 @@ fn permit<'a, A: Action>(
     parameters: &dyn RequestParameters,
 ) -> Result<Permit<'a, A>, TokenError> {
     let access = action.required_access();
-    let parameters = constrained_parameters(parameters, acl);
-    let (reason, sudo) = evaluate(acl, &access, &parameters, context.wrap_ttl);
+    let request = Context {
+        parameters,
+        ..context
+    };
+    let (reason, sudo) = evaluate(request, acl, &access)?;
     if let Some(reason) = reason {
         let accessor = caller.entry().record().accessor.clone();
-        let denial = Denial::new(acl, &access, &parameters, accessor, reason, sudo);
+        let denial = Denial::new(request, acl, &access, accessor, reason, sudo)?;
         return Err(TokenError::NotGranted(Box::new(denial)));
     }
     drop(access);
@@ -154,18 +157,12 @@ pub fn allowed<A: Action>(
     actions: impl IntoIterator<Item = A>,
 ) -> Result<Vec<bool>, TokenError> {
     let (_, acl) = current_caller_and_acl(context, caller)?;
-    let parameters = constrained_parameters(context.parameters, &acl);
     let is_allowed = |action: A| {
-        evaluate(
-            &acl,
-            &action.required_access(),
-            &parameters,
-            context.wrap_ttl,
-        )
-        .0
-        .is_none()
+        Ok(evaluate(context, &acl, &action.required_access())?
+            .0
+            .is_none())
     };
-    Ok(actions.into_iter().map(is_allowed).collect())
+    actions.into_iter().map(is_allowed).collect()
 }
 
 /// Returns whether any of the actions is allowed, ignoring parameter constraints. If none is, skip
@@ -179,16 +176,17 @@ pub fn may_be_allowed<A: Action>(
     actions: impl IntoIterator<Item = A>,
 ) -> Result<bool, TokenError> {
     let acl = caller.entry.acl(context)?;
-    let is_possible = |action: A| {
-        let (reason, _) = evaluate(
-            &acl,
-            &action.required_access(),
-            &Parameters::default(),
-            context.wrap_ttl,
-        );
-        matches!(reason, None | Some(DenyReason::Parameters))
+    let context = Context {
+        parameters: &(),
+        ..context
     };
-    Ok(actions.into_iter().any(is_possible))
+    for action in actions {
+        let (reason, _) = evaluate(context, &acl, &action.required_access())?;
+        if matches!(reason, None | Some(DenyReason::Parameters)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns whether a valid token other than the caller's is allowed to perform an action.
@@ -198,13 +196,7 @@ pub(crate) fn is_allowed<A: Action>(
     action: &A,
 ) -> Result<bool, TokenError> {
     let acl = entry.acl(context)?;
-    let parameters = constrained_parameters(context.parameters, &acl);
-    let (reason, _) = evaluate(
-        &acl,
-        &action.required_access(),
-        &parameters,
-        context.wrap_ttl,
-    );
+    let (reason, _) = evaluate(context, &acl, &action.required_access())?;
     Ok(reason.is_none())
 }
 
@@ -217,26 +209,34 @@ fn current_caller_and_acl(
     Ok((caller, acl))
 }
 
-/// Returns the request's parameters if the ACL has any parameter constraints. They always come from
+/// Returns the request's parameters if the rule for `path` constrains them. They always come from
 /// the request and never from the action, so every submitted field is checked even if it is unused.
-fn constrained_parameters<'a>(parameters: &'a dyn RequestParameters, acl: &Acl) -> Parameters<'a> {
-    match acl.constrains_parameters() {
-        true => parameters.parameters(),
-        false => Parameters::default(),
-    }
+fn constrained_parameters<'a>(
+    context: Context<'a>,
+    acl: &Acl,
+    path: &str,
+    access: &RequiredAccess<'_>,
+) -> Option<Parameters<'a>> {
+    acl.constrains_parameters(path, access.operation)
+        .then(|| context.parameters.parameters())
 }
 
 /// Returns the reason for denial, if any, and whether the caller has `sudo` on the path.
 fn evaluate(
+    context: Context<'_>,
     acl: &Acl,
     access: &RequiredAccess<'_>,
-    parameters: &Parameters<'_>,
-    wrap_ttl: Option<Ttl>,
-) -> (Option<DenyReason>, bool) {
-    let decision = acl.decide(&access.path, access.operation, Some(parameters));
+) -> Result<(Option<DenyReason>, bool), ReadError> {
+    let wrap_ttl = context.wrap_ttl;
+    let normalized = acl.normalize(context, &access.path)?;
+    let parameters = constrained_parameters(context, &normalized.acl, &normalized.path, access);
+    let decision = normalized
+        .acl
+        .decide(&normalized.path, access.operation, parameters.as_ref());
     let mut sudo = decision.sudo();
     let is_allowed_at = |path| {
-        let decided = acl.decide(path, access.operation, Some(parameters));
+        let parameters = constrained_parameters(context, acl, path, access);
+        let decided = acl.decide(path, access.operation, parameters.as_ref());
         let permit = decided.into_permit();
         permit.is_ok_and(|permit| permit.wrapping().allows(wrap_ttl))
     };
@@ -261,5 +261,5 @@ fn evaluate(
         }
         Err(reason) => Some(reason),
     };
-    (reason, sudo)
+    Ok((reason, sudo))
 }

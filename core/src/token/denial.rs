@@ -3,9 +3,11 @@
 
 use std::{borrow::Cow, fmt};
 
+use super::Context;
 use super::RequiredAccess;
 use crate::{
-    policy::{Acl, DecidingRule, DenyReason, Operation, Parameters},
+    policy::{Acl, DecidingRule, DenyReason, Operation},
+    state::ReadError,
     types::{Accessor, PolicyName, TokenId, limits::DENIAL_PART_BYTES_MAX},
 };
 
@@ -39,23 +41,31 @@ pub struct Denial {
 
 impl Denial {
     pub(super) fn new(
+        context: Context<'_>,
         acl: &Acl,
         access: &RequiredAccess<'_>,
-        parameters: &Parameters<'_>,
         accessor: Option<Accessor>,
         reason: DenyReason,
         sudo: bool,
-    ) -> Self {
-        let rule = acl.rule_for_operation(&access.path, access.operation);
+    ) -> Result<Self, ReadError> {
+        let normalized = acl.normalize(context, &access.path)?;
+        let rule = normalized
+            .acl
+            .rule_for_operation(&normalized.path, access.operation);
         let can_read = |name: &PolicyName| {
             let path = format!("sys/policies/acl/{name}");
-            acl.decide(&path, Operation::Read, None).allowed()
+            acl.allows(context, &path, Operation::Read)
         };
-        Self {
+        Ok(Self {
             shows_rule: sudo || rule.policies.iter().all(can_read),
             parameter: match reason {
                 DenyReason::Parameters => {
-                    acl.rejected_parameter(&access.path, access.operation, parameters)
+                    let parameters = context.parameters.parameters();
+                    normalized.acl.rejected_parameter(
+                        &normalized.path,
+                        access.operation,
+                        &parameters,
+                    )
                 }
                 _ => None,
             },
@@ -64,7 +74,7 @@ impl Denial {
             accessor,
             reason,
             rule,
-        }
+        })
     }
 
     /// Returns the denial that is the source of an error, if any.

@@ -82,7 +82,7 @@ use bytes::Bytes;
 
 use crate::{
     cache::Cache,
-    policy::RequestParameters,
+    policy::{FindName, RequestParameters},
     state::{Txn, View},
     types::{Ttl, UnixMillis},
 };
@@ -102,6 +102,8 @@ pub struct Context<'a> {
     pub now: UnixMillis,
     /// The request's parameters, for policies with parameter constraints.
     pub parameters: &'a dyn RequestParameters,
+    /// Finds the case-insensitive names that backends declare in their paths.
+    pub find_name: FindName,
     /// The client's address, if known, for tokens that are bound to CIDRs.
     pub remote: Option<IpAddr>,
     /// The DER certificates from the client's TLS handshake, its own first. The client holds that

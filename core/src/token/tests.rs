@@ -101,6 +101,7 @@ impl TestCluster {
             now,
             parameters: &(),
             remote: self.remote,
+            find_name: |_, _| Ok(None),
             client_certificates: &[],
             wrap_ttl: None,
         };
@@ -142,6 +143,7 @@ impl TestCluster {
             now: self.now,
             parameters: &(),
             remote: self.remote,
+            find_name: |_, _| Ok(None),
             client_certificates: &[],
             wrap_ttl: None,
         }

@@ -168,7 +168,10 @@ impl AuditCollector {
                     ..context
                 };
                 let acl = caller.entry().acl(context).ok();
-                let rule = acl.map(|acl| acl.deciding_rule(&path));
+                let normalized = acl
+                    .as_ref()
+                    .and_then(|acl| acl.normalize(context, &path).ok());
+                let rule = normalized.map(|found| found.acl.deciding_rule(&found.path));
                 (Some(access.operation), rule)
             }
             Err(error) => match &error.denial {

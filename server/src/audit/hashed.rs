@@ -1,7 +1,7 @@
 //! Replaces the values in JSON text with HMACs. Field names and structure are preserved, so that
 //! records can be searched. It works on the text, so numbers keep every digit.
 
-use tenure_backends::AuditVisibility;
+use tenure_backends::{AuditVisibility, Content};
 use tenure_core::barrier::AuditKey;
 
 use crate::limits::{
@@ -95,7 +95,7 @@ impl<'a> JsonHasher<'a> {
             if is_object {
                 let name = self.consume_value();
                 item_visibility = visibility(Some(&unescaped(name)));
-                match name.len() > AUDIT_NAME_BYTES_MAX {
+                match name.len() > AUDIT_NAME_BYTES_MAX || Content::Plain.is_secret(name) {
                     true => self.push_hash(name),
                     false => self.out.push_str(name),
                 }
@@ -130,6 +130,13 @@ impl<'a> JsonHasher<'a> {
         self.value_count += 1;
         let first = self.peek();
         match (first, visibility) {
+            (_, AuditVisibility::Screened(content)) => {
+                let raw = self.consume_value();
+                match has_secret(content, raw) {
+                    true => self.push_hash(&unescaped(raw)),
+                    false => self.out.push_str(raw),
+                }
+            }
             (Some('{' | '['), AuditVisibility::StringsHashed | AuditVisibility::AllHashed)
                 if depth_left > 0 =>
             {
@@ -165,6 +172,11 @@ impl<'a> JsonHasher<'a> {
         self.out.push_str(&self.key.hash(value));
         self.out.push('"');
     }
+}
+
+/// Returns whether a JSON value contains a private key or a password, however it is escaped.
+fn has_secret(content: Content, raw: &str) -> bool {
+    serde_json::from_str(raw).map_or(true, |value| content.has_secret(&value))
 }
 
 /// Returns whether a string is a timestamp in the server's format.
@@ -218,6 +230,26 @@ mod tests {
         let mut random = TestRandom::new(1);
         let keyring = Keyring::generate(UnixMillis::new(0), &mut random);
         Barrier::new(&keyring).unwrap().audit_key("file")
+    }
+
+    #[test]
+    fn private_keys_and_passwords_are_found_in_fields_that_are_not_secret() {
+        for (content, value, expected) in [
+            (Content::Plain, r#""-----BEGIN EC PRIVATE KEY-----""#, true),
+            (Content::Plain, r#"[{"a":"PRIVATE\u0020KEY"}]"#, true),
+            (Content::Plain, r#""https:\/\/ann:a/b@host""#, true),
+            (Content::Plain, r#""https://host/?Password=a""#, true),
+            (Content::Url, r#""https://host/jwk/ann@example.com""#, false),
+            (Content::Url, r#""ann:password@host""#, true),
+            (Content::Url, r#""https://host:443/keys?v=1""#, false),
+            (
+                Content::Plain,
+                r#""arn:aws:iam::1:user/ann@example.com""#,
+                false,
+            ),
+        ] {
+            assert_eq!(has_secret(content, value), expected, "{value}");
+        }
     }
 
     fn visibility_of(name: &str) -> AuditVisibility {

@@ -92,6 +92,7 @@ pub use self::{
     events::SubscribeRequest,
     kv_watch::kv_watch_request,
     lease_list::direct_child,
+    mount::requested_backend,
     refused::Refused,
     streams::{event_to_proto, watch_action},
 };

@@ -338,6 +338,16 @@ fn lockout_to_proto(lockout: UserLockout) -> v1::UserLockoutConfig {
     }
 }
 
+/// Returns the type and version of the backend that a request would mount.
+pub fn requested_backend(request: &v1::MountRequest) -> Option<(String, String)> {
+    let mut kinds = [MountKind::Secrets, MountKind::Auth].into_iter();
+    let (name, mut options) = kinds.find_map(|kind| resolve_backend(kind, request).ok())?;
+    Some((
+        name,
+        options.remove("version").unwrap_or_else(|| "1".to_owned()),
+    ))
+}
+
 /// Returns the requested backend and its options. A version suffix on the type, as in `kv-v2`,
 /// becomes the `version` option.
 fn resolve_backend(

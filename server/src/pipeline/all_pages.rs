@@ -389,6 +389,7 @@ mod tests {
                 now,
                 parameters: &(),
                 remote: None,
+                find_name: tenure_backends::find_name,
                 client_certificates: &[],
                 wrap_ttl: None,
             };
@@ -404,6 +405,7 @@ mod tests {
             now,
             parameters: &(),
             remote: None,
+            find_name: tenure_backends::find_name,
             client_certificates: &[],
             wrap_ttl: None,
         };

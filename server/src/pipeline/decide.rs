@@ -89,58 +89,22 @@ impl Pipeline {
         external_results: &ExternalCalls,
     ) -> Result<Decision, Error> {
         let parameters =
-            CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_field);
+            CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_fields);
         let ttl_config = self.state.ttl.load();
         let token_context = token::Context {
             client_certificates: context.client_certificates(),
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
             ..pinned.context(view, keys, &ttl_config, &parameters, context.address())
         };
-        let update_lease_quotas = |mut planned: Planned<CallResponse>| -> Result<_, Error> {
-            quota::update_lease_counts(view, &mut planned.txn, &mut SystemRandom)?;
-            Ok(planned)
-        };
-        let to_decision = |planned: Result<Planned<CallResponse>, Error>| match planned {
-            Ok(planned) if !planned.txn.is_empty() => Decision::Commit(Commit {
-                reads: view.take_reads(),
-                txn: planned.txn,
-                response: Ok(planned.response),
-                spends_use: false,
-            }),
-            Err(error) if error.reason == DedupeError::Pending.reason() => Decision::AwaitOriginal,
-            planned => Decision::Respond(planned.map(|planned| planned.response)),
-        };
         let audit_is_enabled = self.audit.is_enabled();
         if audit_is_enabled {
             let path = call.path();
             context.audit.set_path(path, token_context, &keys.barrier);
         }
-        let unauthenticated = UnauthenticatedScope {
-            context: token_context,
-            token: context.token().ok(),
-            external_results,
-        };
-        if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {
-            if audit_is_enabled {
-                let operation = match call.operation() {
-                    Some(operation @ (Operation::Read | Operation::List)) => operation,
-                    _ => Operation::Update,
-                };
-                context.audit.set_unauthenticated(operation);
-            }
-            // An unauthenticated read cannot be wrapped unless it writes, as an OIDC callback does.
-            // Otherwise anyone could create any number of wrapping tokens, for example by reading a
-            // CA certificate.
-            let is_wrapped_read = call.kind().access == Access::Read && context.wrap.is_some();
-            let planned =
-                planned.and_then(|planned| match is_wrapped_read && planned.txn.is_empty() {
-                    true => Err(wrapping_unsupported()),
-                    false => Ok(planned),
-                });
-            let planned =
-                planned.and_then(|planned| self.wrap(call, context, token_context, planned));
-            let planned = planned.and_then(update_lease_quotas);
-            return Ok(to_decision(planned));
+        if let Some(planned) =
+            self.plan_unauthenticated(call, context, token_context, external_results)
+        {
+            return Ok(to_decision(view, planned));
         }
         let caller = match token::identify(token_context, context.token()?) {
             Ok(caller) => caller,
@@ -155,17 +119,57 @@ impl Pipeline {
             deadline: context.deadline,
             external_results,
         };
-        if !caller.is_use_limited() {
-            let planned = self
-                .plan(call, scope, context)
-                .and_then(update_lease_quotas);
-            return Ok(to_decision(planned));
+        match caller.is_use_limited() {
+            true => self.decide_use_limited(call, scope, context),
+            false => Ok(to_decision(view, self.plan(call, scope, context))),
         }
+    }
+
+    /// Plans a call that needs no token. Returns `None` if it needs one.
+    fn plan_unauthenticated(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+        token_context: token::Context<'_>,
+        external_results: &ExternalCalls,
+    ) -> Option<Result<Planned<CallResponse>, Error>> {
+        let planned = call.plan_unauthenticated(&UnauthenticatedScope {
+            context: token_context,
+            token: context.token().ok(),
+            external_results,
+        })?;
+        if self.audit.is_enabled() {
+            let operation = match call.operation() {
+                Some(operation @ (Operation::Read | Operation::List)) => operation,
+                _ => Operation::Update,
+            };
+            context.audit.set_unauthenticated(operation);
+        }
+        // An unauthenticated read cannot be wrapped unless it writes, as an OIDC callback does.
+        // Otherwise anyone could create any number of wrapping tokens, for example by reading a
+        // CA certificate.
+        let is_wrapped_read = call.kind().access == Access::Read && context.wrap.is_some();
+        Some(
+            planned.and_then(|planned| match is_wrapped_read && planned.txn.is_empty() {
+                true => Err(wrapping_unsupported()),
+                false => self.wrap(call, context, token_context, planned),
+            }),
+        )
+    }
+
+    /// Decides the call of a use-limited token. It spends a use whether it succeeds or fails, in the
+    /// same transaction.
+    fn decide_use_limited(
+        &self,
+        call: &dyn AnyCall,
+        scope: Scope<'_>,
+        context: &Context,
+    ) -> Result<Decision, Error> {
         if !self.state.node.is_active() {
             return Ok(Decision::Forward);
         }
-        // The call spends a use whether it succeeds or fails, in the same transaction.
-        let spend = token::spend_use(token_context, &caller, &mut SystemRandom)?;
+        let view = scope.context.view;
+        let spend = token::spend_use(scope.context, scope.caller, &mut SystemRandom)?;
         let mut txn = spend.txn;
         // A last use revokes the token, but must not carry any write into the revocations' reserve.
         txn.set_urgency(Urgency::Ordinary);
@@ -274,6 +278,24 @@ impl Pipeline {
             }
         }
         Ok(planned)
+    }
+}
+
+/// Updates the lease count quotas for a plan that spends no token use, and decides what to do with it.
+fn to_decision(view: &View<'_>, planned: Result<Planned<CallResponse>, Error>) -> Decision {
+    let planned = planned.and_then(|mut planned| {
+        quota::update_lease_counts(view, &mut planned.txn, &mut SystemRandom)?;
+        Ok(planned)
+    });
+    match planned {
+        Ok(planned) if !planned.txn.is_empty() => Decision::Commit(Commit {
+            reads: view.take_reads(),
+            txn: planned.txn,
+            response: Ok(planned.response),
+            spends_use: false,
+        }),
+        Err(error) if error.reason == DedupeError::Pending.reason() => Decision::AwaitOriginal,
+        planned => Decision::Respond(planned.map(|planned| planned.response)),
     }
 }
 

@@ -72,6 +72,7 @@ mod tests {
             now,
             parameters: &(),
             remote: None,
+            find_name: tenure_backends::find_name,
             client_certificates: &[],
             wrap_ttl: None,
         };

@@ -21,7 +21,7 @@ pub(super) fn plan<C: Call>(
     options: &ListOptions,
 ) -> Result<Planned<C::Answer>, Error> {
     let acl = permit.caller().entry().acl(permit.context())?;
-    let rules = acl.list_rules(&permit.action().required_access().path);
+    let rules = acl.list_rules(permit.context(), &permit.action().required_access().path)?;
     let max_rows = rules.as_ref().and_then(|rules| rules.page_rows());
     let filter = |response: &mut C::Answer| match &rules {
         Some(rules)

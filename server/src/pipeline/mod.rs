@@ -99,8 +99,8 @@ pub struct Pipeline {
     pub external_work: ExternalWork,
     /// Renders a response as HTTP JSON, for response wrapping and audit records.
     pub render: wrap::Render,
-    /// Finds the declaration of a call's field, which determines how policies compare its values.
-    pub declared_field: parameters::DeclaredField,
+    /// Finds the declarations of a call's fields, which determine how policies compare values.
+    pub declared_fields: parameters::DeclaredFields,
     /// The stream over which a standby forwards calls.
     pub forwarder: forward::Forwarder,
     /// The audit devices.

@@ -58,7 +58,7 @@ impl Pipeline {
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let parameters =
-            CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_field);
+            CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_fields);
         let ttl_config = self.state.ttl.load();
         let token_context = token::Context {
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),

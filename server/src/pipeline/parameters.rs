@@ -2,7 +2,7 @@
 //! reflection, so no call has to declare its parameters and none can omit one. The parameters of an
 //! HTTP request are also provided as the client sent them, before translation to the message.
 
-use std::{borrow::Cow, sync::LazyLock};
+use std::sync::LazyLock;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -10,25 +10,30 @@ use prost_reflect::{
     DescriptorPool, DynamicMessage, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor,
     ReflectMessage, Value as Wire,
 };
-use tenure_backends::{fields::Field, json::read_parameters};
-use tenure_core::policy::{self, Normalization, Number, Parameters, Value};
+use serde_json::{Value as Json, json};
+use tenure_backends::{
+    ParameterReader,
+    fields::{Field, FieldKind},
+};
+use tenure_core::policy::{self, Origin, Parameters, Value};
 
 use super::AnyCall;
+use crate::operations::requested_backend;
 
 /// A request's parameters as the client sent them: the text of a JSON object, or empty. It has no
 /// `Debug`, because it may hold secrets.
 #[derive(Clone, Default)]
 pub struct RawParameters(pub Bytes);
 
-/// Returns the declaration of a field, given a gRPC method and the name that policies use.
-pub type DeclaredField = fn(&str, &str) -> Option<&'static Field>;
+/// Returns the fields that the HTTP routes of a gRPC method declare.
+pub type DeclaredFields = fn(&str) -> Vec<Field>;
 
 /// A call's parameters: its message and, for an HTTP request, the parameters as the client sent
 /// them.
 pub struct CallParameters<'a> {
     call: &'a dyn AnyCall,
     raw_parameters: Option<&'a RawParameters>,
-    declared_field: DeclaredField,
+    declared_fields: DeclaredFields,
 }
 
 impl<'a> CallParameters<'a> {
@@ -36,120 +41,160 @@ impl<'a> CallParameters<'a> {
     pub fn new(
         call: &'a dyn AnyCall,
         raw_parameters: Option<&'a RawParameters>,
-        declared_field: DeclaredField,
+        declared_fields: DeclaredFields,
     ) -> Self {
         Self {
             call,
             raw_parameters,
-            declared_field,
+            declared_fields,
         }
     }
 
     /// Creates the parameters of a request on a stream. They are compared by their types alone.
     pub fn for_stream(call: &'a dyn AnyCall) -> Self {
-        Self::new(call, None, |_, _| None)
+        Self::new(call, None, |_| Vec::new())
+    }
+
+    /// Returns the parameters, or `None` if the message or the HTTP request cannot be decoded.
+    fn read(&self) -> Option<Parameters<'a>> {
+        let declared = (self.declared_fields)(self.call.kind().method);
+        let mut message = MessageReader {
+            declared: &declared,
+            parameters: Parameters::default(),
+        };
+        message.add_call(self.call)?;
+        let Some(RawParameters(raw)) = self.raw_parameters else {
+            return Some(message.parameters);
+        };
+        let mut parameters = ParameterReader::new(&declared).read(raw)?;
+        let sent = parameters.list.len();
+        for mut parameter in message.parameters.list {
+            // A lease ID can come from the URL, which is not part of the path that policies see.
+            let is_named = |name| parameter.names.iter().any(|one| one == name);
+            if is_named("lease_id") && declared.iter().any(|field| field.name == "lease_id") {
+                parameters.list.push(parameter);
+            } else if sent > 0 {
+                // The message also has values that the server filled in, and members of objects.
+                let is_repeated = parameters
+                    .list
+                    .iter()
+                    .take(sent)
+                    .any(|one| one.origin == Origin::Sent && one.names == parameter.names);
+                parameter.origin = match parameter.origin {
+                    Origin::Sent if is_repeated => Origin::Derived,
+                    Origin::Sent => Origin::Implied,
+                    origin => origin,
+                };
+                parameters.list.push(parameter);
+            }
+        }
+        Some(parameters)
     }
 }
 
 impl policy::RequestParameters for CallParameters<'_> {
     fn parameters(&self) -> Parameters<'_> {
-        let Some(parsed) = message_parameters(self.call, self.declared_field) else {
-            return Parameters::unreadable();
-        };
-        match self.raw_parameters {
-            None => parsed,
-            Some(RawParameters(text)) if text.is_empty() => {
-                parsed.with_raw(Some(Parameters::default()))
-            }
-            Some(RawParameters(text)) => {
-                let text = std::str::from_utf8(text).ok();
-                parsed.with_raw(text.and_then(read_parameters))
+        self.read().unwrap_or_else(Parameters::unreadable)
+    }
+}
+
+/// Converts the fields that are set in a message to the parameters of the equivalent HTTP request.
+struct MessageReader<'d> {
+    declared: &'d [Field],
+    parameters: Parameters<'static>,
+}
+
+impl MessageReader<'_> {
+    fn add_call(&mut self, call: &dyn AnyCall) -> Option<()> {
+        static POOL: LazyLock<Option<DescriptorPool>> =
+            LazyLock::new(|| DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).ok());
+        let name = call.kind().message;
+        if !name.is_empty() {
+            let kind = POOL.as_ref()?.get_message_by_name(name)?;
+            self.add_message(&DynamicMessage::decode(kind, call.encode().as_slice()).ok()?);
+        }
+        Some(())
+    }
+
+    fn add_message(&mut self, message: &DynamicMessage) {
+        let kind = message.descriptor();
+        for (field, value) in message.fields() {
+            let Some(name) = policy_name(kind.name(), field.name()) else {
+                continue;
+            };
+            match (to_json(&field.kind(), value), value) {
+                (Some((json, _)), _) if name == "no_wait" => {
+                    self.add("sync", &json!(false), FieldKind::Bool, Origin::Sent);
+                    self.add(&name, &json, FieldKind::Bool, Origin::Derived);
+                }
+                (Some((json, field_kind)), _) => {
+                    self.add(&name, &json, field_kind, Origin::Sent);
+                    self.add_other_spellings(message, &name, &json);
+                }
+                (None, Wire::Message(inner)) => self.add_message(inner),
+                (None, _) => {}
             }
         }
     }
-}
 
-/// Returns the fields that are set, or `None` if the message does not match its descriptor.
-fn message_parameters(
-    call: &dyn AnyCall,
-    declared_field: DeclaredField,
-) -> Option<Parameters<'static>> {
-    static POOL: LazyLock<Option<DescriptorPool>> =
-        LazyLock::new(|| DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).ok());
-    let mut parameters = Parameters::default();
-    let name = call.kind().message;
-    if name.is_empty() {
-        return Some(parameters);
-    }
-    let kind = POOL.as_ref()?.get_message_by_name(name)?;
-    let message = DynamicMessage::decode(kind, call.encode().as_slice()).ok()?;
-    let declared = |name: &str| declared_field(call.kind().method, name);
-    add_fields(&message, &declared, &mut parameters);
-    Some(parameters)
-}
-
-/// Returns the declaration of one call's field, by the name that policies use.
-type Declarations<'a> = &'a dyn Fn(&str) -> Option<&'static Field>;
-
-fn add_fields(
-    message: &DynamicMessage,
-    declared: Declarations<'_>,
-    parameters: &mut Parameters<'static>,
-) {
-    let kind = message.descriptor();
-    for (field, value) in message.fields() {
-        if let Some(name) = policy_name(kind.name(), field.name()) {
-            add_field(name, &field, value, declared, parameters);
+    /// Adds the spellings that a field's declaration cannot express, so that denials cover them.
+    fn add_other_spellings(&mut self, message: &DynamicMessage, name: &str, json: &Json) {
+        let mut add =
+            |name: &str, text: &str| self.add(name, &json!(text), FieldKind::Text, Origin::Derived);
+        match (message.descriptor().name(), name) {
+            ("MountRequest", "type") => {
+                let Some((backend, version)) = message
+                    .transcode_to()
+                    .ok()
+                    .as_ref()
+                    .and_then(requested_backend)
+                else {
+                    return;
+                };
+                add("type", &backend);
+                if backend == "kv" {
+                    add("type", &format!("kv-v{version}"));
+                }
+            }
+            // In a rule, `a/*` is a pattern. In a quota, it is the same as `a`.
+            (_, "path" | "rate_limit_exempt_paths") => {
+                let paths = json
+                    .as_array()
+                    .map_or(std::slice::from_ref(json), Vec::as_slice);
+                for path in paths.iter().filter_map(Json::as_str) {
+                    let path = path.trim_end_matches('*').trim_end_matches('/');
+                    add(name, path);
+                    add(name, &format!("{path}/*"));
+                }
+            }
+            _ => {}
         }
     }
-}
 
-fn add_field(
-    name: Cow<'static, str>,
-    field: &FieldDescriptor,
-    value: &Wire,
-    declared: Declarations<'_>,
-    parameters: &mut Parameters<'static>,
-) {
-    let normalization = declared(&name).map_or_else(|| by_type(field), Field::normalization);
-    let Wire::Message(inner) = value else {
-        return parameters.push_normalized(
-            name,
-            to_policy_value(&field.kind(), value),
-            normalization,
+    /// Adds a value as its declared field, or else as a field of type `kind`.
+    fn add(&mut self, name: &str, json: &Json, kind: FieldKind, mut origin: Origin) {
+        let find = |fields: &[Field]| fields.iter().find(|field| field.name == name).copied();
+        let mut field = find(self.declared);
+        let mut objects = self.declared.iter().filter(|_| field.is_none());
+        if let Some((object, member)) =
+            objects.find_map(|object| Some((object, find(object.members)?)))
+        {
+            self.parameters
+                .push(object.name, Value::Map(Default::default()));
+            (field, origin) = (Some(member), Origin::Indirect);
+        }
+        let reader = ParameterReader::new(self.declared);
+        let typed = field.unwrap_or(Field::new("", kind, ""));
+        reader.add(
+            &typed,
+            (&json.to_string(), as_sent(json)),
+            origin,
+            &mut self.parameters,
         );
-    };
-    let kind = inner.descriptor();
-    if kind.full_name() == "google.protobuf.Duration" {
-        let part = |name| inner.get_field_by_name(name);
-        let seconds = part("seconds").and_then(|part| part.as_i64()).unwrap_or(0);
-        let nanos = part("nanos").and_then(|part| part.as_i32()).unwrap_or(0);
-        // Round a duration under one second up, as the handlers do, so that it does not count as
-        // zero.
-        let seconds = seconds.max(i64::from(seconds == 0 && nanos > 0));
-        let seconds = Value::Number(Number::integer(seconds.into()));
-        return parameters.push_normalized(name, seconds, Normalization::Duration);
-    }
-    if let Some(list) = sole_list_field(&kind) {
-        // A wrapper for an optional list, where empty differs from absent.
-        let items = to_policy_value(&list.kind(), &inner.get_field(&list));
-        return parameters.push_normalized(name, items, normalization);
-    }
-    if kind.package_name() == "google.protobuf" {
-        return parameters.push(name, Value::Map(Default::default()));
-    }
-    if matches!(kind.name(), "MountConfig" | "UserLockoutConfig") {
-        // Clients send this as one object. Rules can refer to the object, and can deny the fields
-        // inside it.
-        let mut nested = Parameters::default();
-        add_fields(inner, declared, &mut nested);
-        if !nested.is_empty() {
-            parameters.push(name, Value::Map(Default::default()));
-            parameters.extend_nested(nested);
+        if let (None, Some(added)) = (field, self.parameters.list.last_mut()) {
+            added.names = vec![name.to_owned().into()];
         }
-        return;
     }
-    add_fields(inner, declared, parameters);
 }
 
 fn sole_list_field(kind: &MessageDescriptor) -> Option<FieldDescriptor> {
@@ -160,7 +205,7 @@ fn sole_list_field(kind: &MessageDescriptor) -> Option<FieldDescriptor> {
 
 /// Returns the name that policies use for a field, as in Vault and OpenBao. Returns `None` if the
 /// field is part of the path or only controls the response.
-fn policy_name(message: &str, field: &str) -> Option<Cow<'static, str>> {
+fn policy_name(message: &str, field: &str) -> Option<String> {
     Some(match (message, field) {
         (_, "request_id" | "page_size" | "page_token")
         | (_, "look" | "listing" | "uuid" | "prefix" | "irrevocable" | "force" | "target")
@@ -170,55 +215,80 @@ fn policy_name(message: &str, field: &str) -> Option<Cow<'static, str>> {
         (_, "name") => return None,
         ("RateLimit" | "LeaseCountQuota", "path") => "path".into(),
         (_, "path") => return None,
-        ("StartRekeyRequest", "shares" | "threshold") => format!("secret_{field}").into(),
+        ("StartRekeyRequest", "shares" | "threshold") => format!("secret_{field}"),
         (_, "share") => "key".into(),
         (
             "WriteTokenRoleRequest",
             "period" | "explicit_max_ttl" | "num_uses" | "bound_cidrs" | "no_default_policy",
-        ) => format!("token_{field}").into(),
-        _ => field.to_owned().into(),
+        ) => format!("token_{field}"),
+        _ => field.to_owned(),
     })
 }
 
-/// Returns how the values of a field that only gRPC has are normalized, so that different spellings
-/// of one value compare equal.
-fn by_type(field: &FieldDescriptor) -> Normalization {
-    match field.kind() {
-        Kind::Bool => Normalization::Bool,
-        Kind::String | Kind::Bytes | Kind::Enum(_) | Kind::Message(_) => Normalization::Text,
-        _ => Normalization::Number,
-    }
-}
-
-fn to_policy_value(kind: &Kind, value: &Wire) -> Value<'static> {
-    let number = |number: i128| Value::Number(Number::integer(number));
-    match value {
-        Wire::Bool(flag) => Value::Bool(*flag),
-        Wire::I32(value) => number((*value).into()),
-        Wire::I64(value) => number((*value).into()),
-        Wire::U32(value) => number((*value).into()),
-        Wire::U64(value) => number((*value).into()),
-        Wire::F32(value) => float((*value).into()),
-        Wire::F64(value) => float(*value),
-        Wire::String(text) => Value::Text(text.clone().into()),
-        Wire::Bytes(bytes) => Value::Text(STANDARD.encode(bytes).into()),
-        Wire::EnumNumber(value) => match kind {
-            Kind::Enum(kind) => Value::Text(enum_value_name(kind, *value).into()),
-            _ => number((*value).into()),
-        },
-        Wire::List(items) => Value::List(
-            items
-                .iter()
-                .map(|item| to_policy_value(kind, item))
-                .collect(),
+/// Returns a value as JSON, with its type. Returns `None` for a message that only groups fields.
+fn to_json(kind: &Kind, value: &Wire) -> Option<(Json, FieldKind)> {
+    Some(match value {
+        Wire::Bool(flag) => (json!(flag), FieldKind::Bool),
+        Wire::I32(number) => (json!(number), FieldKind::SignedNumber),
+        Wire::I64(number) => (json!(number), FieldKind::SignedNumber),
+        Wire::U32(number) => (json!(number), FieldKind::Number),
+        Wire::U64(number) => (json!(number), FieldKind::Number),
+        Wire::F32(number) => (json!(number), FieldKind::SignedNumber),
+        Wire::F64(number) => (json!(number), FieldKind::SignedNumber),
+        Wire::String(text) => (json!(text), FieldKind::Text),
+        Wire::Bytes(bytes) => (json!(STANDARD.encode(bytes)), FieldKind::Text),
+        Wire::EnumNumber(number) => (
+            json!(kind.as_enum().map(|kind| enum_value_name(kind, *number))),
+            FieldKind::Text,
         ),
-        // Policies cannot express a map value, so its content is never needed.
-        Wire::Map(_) | Wire::Message(_) => Value::Map(Default::default()),
+        Wire::List(items) => {
+            let items = items
+                .iter()
+                .map(|item| to_json(kind, item).map_or(json!({}), |(json, _)| json));
+            (items.collect(), FieldKind::Statements)
+        }
+        Wire::Map(entries) => {
+            let entries = entries
+                .iter()
+                .map(|(name, value)| (name.as_str().unwrap_or_default(), value.as_str()));
+            (entries.collect(), FieldKind::Map)
+        }
+        Wire::Message(inner) => return message_to_json(inner),
+    })
+}
+
+fn message_to_json(message: &DynamicMessage) -> Option<(Json, FieldKind)> {
+    let kind = message.descriptor();
+    if kind.full_name() == "google.protobuf.Duration" {
+        let part = |name| message.get_field_by_name(name);
+        let seconds = part("seconds").and_then(|part| part.as_i64()).unwrap_or(0);
+        let nanos = part("nanos").and_then(|part| part.as_i32()).unwrap_or(0);
+        // Round a duration under one second up, as the handlers do, so that it does not count as
+        // zero.
+        return Some((
+            json!(seconds.max(i64::from(seconds == 0 && nanos > 0))),
+            FieldKind::Duration,
+        ));
+    }
+    match sole_list_field(&kind) {
+        // A wrapper for an optional list, where empty differs from absent.
+        Some(list) => to_json(&list.kind(), &message.get_field(&list)),
+        None => (kind.package_name() == "google.protobuf").then(|| (json!({}), FieldKind::Object)),
     }
 }
 
-fn float(value: f64) -> Value<'static> {
-    Number::float(value).map_or(Value::Null, Value::Number)
+fn as_sent(json: &Json) -> Value<'static> {
+    match json {
+        Json::Null => Value::Null,
+        Json::Bool(flag) => Value::Bool(*flag),
+        Json::Number(number) => {
+            policy::Number::parse(&number.to_string()).map_or(Value::Null, Value::Number)
+        }
+        Json::String(text) => Value::Text(text.clone().into()),
+        Json::Array(items) => Value::List(items.iter().map(as_sent).collect()),
+        // Rules cannot contain maps, so only the canonical form needs the content.
+        Json::Object(_) => Value::Map(Default::default()),
+    }
 }
 
 /// Returns Vault's name for an enum value: `default-service` for `ROLE_TOKEN_TYPE_DEFAULT_SERVICE`.

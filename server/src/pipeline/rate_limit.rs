@@ -1,6 +1,7 @@
 //! The pipeline's first stage. Rate limits apply before the token is looked up, so they also limit
 //! token guessing.
 
+use tenure_core::{policy::NameInPath, state::View};
 use tonic::{Request, Status};
 
 use super::{AnyCall, Pipeline};
@@ -34,11 +35,33 @@ impl Pipeline {
             return Ok(RateLimitHeaders::default());
         };
         let limits = self.rates.limits(&keys, &self.state.node)?;
-        let admitted = self.rates.take(&limits, path, request.remote_addr());
+        let name = limits
+            .rules
+            .depends_on_case(path)
+            .then(|| self.find_name(path))
+            .flatten();
+        let admitted = self.rates.take(&limits, path, name, request.remote_addr());
         admitted.map_err(|limited: RateLimited| {
             let mut status = Status::from(limited.error());
             limited.write_to(status.metadata_mut());
             status
         })
+    }
+
+    /// Finds the case-insensitive name in a path. While this node's state cannot be read, as during a
+    /// snapshot install, the whole path counts as one, so that no spelling escapes its limit.
+    fn find_name(&self, path: &str) -> Option<NameInPath> {
+        let found = self.state.try_pin_local().and_then(|(pinned, keys)| {
+            let (view, ttl) = (
+                View::new(&pinned.state, &keys.barrier),
+                self.state.ttl.load(),
+            );
+            NameInPath::find(pinned.context(&view, &keys, &ttl, &(), None), path).ok()
+        });
+        found.unwrap_or(Some(NameInPath {
+            segment: 0,
+            is_rest: true,
+            is_ascii: false,
+        }))
     }
 }

@@ -100,7 +100,7 @@ impl Pipeline {
         context: &Context,
     ) -> Result<ViewReadSet, Error> {
         let parameters =
-            CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_field);
+            CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_fields);
         let authorize = |scope: &Scope<'_>| {
             call.authorize(*scope)?;
             Ok(scope.context.view.reads())

@@ -363,6 +363,7 @@ impl Sealer {
                 now,
                 parameters: &(),
                 remote: None,
+                find_name: tenure_backends::find_name,
                 client_certificates: &[],
                 wrap_ttl: None,
             };

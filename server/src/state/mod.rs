@@ -103,6 +103,7 @@ impl Pinned {
             now: self.now,
             parameters,
             remote,
+            find_name: tenure_backends::find_name,
             client_certificates: &[],
             wrap_ttl: None,
         }

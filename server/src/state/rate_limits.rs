@@ -19,6 +19,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use tenure_admission::ClientNetwork;
 use tenure_core::{
+    policy::NameInPath,
     quota::{RateDecision, RateRules},
     state::{RateLimits, TAG, Table, View},
 };
@@ -45,7 +46,8 @@ pub struct CompiledLimits {
     /// The number of times the state had been replaced.
     epoch: u64,
     revision: u64,
-    rules: RateRules,
+    /// The limits.
+    pub rules: RateRules,
 }
 
 /// Tracks this node's per-client usage, and when the limits last changed.
@@ -132,7 +134,7 @@ impl RateLimiter {
         self.epoch.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Counts one request from a client to a path.
+    /// Counts one request from a client to a path, which may have a case-insensitive name.
     ///
     /// # Errors
     /// The client has exceeded the limit.
@@ -140,10 +142,12 @@ impl RateLimiter {
         &self,
         compiled: &CompiledLimits,
         path: &str,
+        name: Option<NameInPath>,
         client: Option<SocketAddr>,
     ) -> Result<RateLimitHeaders, RateLimited> {
         let rules = &compiled.rules;
-        let Some(rule) = rules.rule(path) else {
+        let rule = name.map_or_else(|| rules.rule(path), |name| rules.rule_for_name(path, name));
+        let Some(rule) = rule else {
             return Ok(RateLimitHeaders::default());
         };
         let clients = self.clients.get_or_init(ClientTable::default);

@@ -47,6 +47,23 @@ async fn count_until_limited(http: &mut Http) -> TestResult<u32> {
     Err(failure!("nothing is limited"))
 }
 
+#[test]
+fn a_rate_limit_on_a_name_counts_every_spelling() {
+    run(async |scenario| {
+        let cluster = crate::single_node(scenario).await?;
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+        http.request("POST", "sys/auth/userpass", r#"{"type":"userpass"}"#).await?.must_be(204)?;
+        for (limited, spellings) in [("ann", ["Ann", "ANN"]), ("Bob", ["bob", "BOB"])] {
+            let path = |name| format!("auth/userpass/users/{name}");
+            cluster.client()?.write_rate_limit(rate_limit(limited, &path(limited), 1, 600)).await?;
+            for (name, status) in [(spellings[0], 404), (spellings[1], 429), ("Other", 404)] {
+                http.request("GET", &path(name), "").await?.must_be(status)?;
+            }
+        }
+        Ok(())
+    });
+}
+
 /// Each node counts requests separately for each client address, before it looks up the token. A
 /// change to a rate limit applies immediately.
 #[test]

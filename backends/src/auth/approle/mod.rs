@@ -14,12 +14,15 @@ use self::{
     setting::{read as reads, reset as resets, write as writes},
 };
 use crate::{
+    CaseInsensitive,
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     declare::Declared,
     errors::wrong_credentials,
     resource::{Configuration, Resource},
 };
+
+const NAMES: &[CaseInsensitive] = &[CaseInsensitive::new("role/{role_name}")];
 
 /// The auth method.
 pub static BACKEND: Backend = Backend::new(
@@ -32,6 +35,7 @@ pub static BACKEND: Backend = Backend::new(
      changes this.",
     ENDPOINTS,
 )
+.with_names(NAMES)
 .with_configuration(CONFIGURATION)
 .with_logins(LoginSupport {
     case_insensitive: false,

@@ -11,6 +11,7 @@ use tenure_core::{
 
 use super::secret_id::{SecretId, uuid};
 use crate::{
+    Comparison,
     auth::token_fields::TokenFields,
     backend::Reply,
     declare::{Declared, record},
@@ -30,7 +31,8 @@ record! {
     pub(super) struct Role {
         /// Role ID that clients present to log in. Defaults to a random UUID for a new role.
         #[prost(string, tag = 1)]
-        pub role_id: String = Text.secret().write_only(), parse(parse_role_id);
+        pub role_id: String =
+            Text.compared_as(Comparison::TRIMMED).secret().write_only(), parse(parse_role_id);
         /// Whether logins require a secret ID. If false, the role must have bound CIDR blocks.
         #[prost(bool, tag = 3)]
         pub bind_secret_id: bool = Bool.default("true").restricts();
@@ -199,7 +201,7 @@ impl Role {
 }
 
 pub(super) fn name(scope: &Scope<'_>) -> String {
-    scope.segment("role_name").to_lowercase()
+    scope.name("role_name")
 }
 
 pub(super) fn find(scope: &Scope<'_>) -> Result<Option<Role>, RequestError> {

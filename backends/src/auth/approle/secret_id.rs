@@ -14,6 +14,7 @@ use tenure_core::{
 
 use super::role::{self, Role};
 use crate::{
+    Comparison,
     backend::Reply,
     errors::NOT_FOUND,
     expiring::Expiring,
@@ -24,13 +25,16 @@ use crate::{
     request::Request,
 };
 
-const SECRET_ID: Field = Field::new("secret_id", FieldKind::Text, "The secret ID.").secret();
+const SECRET_ID: Field = Field::new("secret_id", FieldKind::Text, "The secret ID.")
+    .compared_as(Comparison::TRIMMED)
+    .secret();
 const METADATA: Field = Field::new(
     "metadata",
     FieldKind::Text,
     "Metadata for the secret ID and its tokens: a string that contains a JSON object of \
      strings, or comma-separated key=value pairs.",
-);
+)
+.compared_as(Comparison::Expanded(metadata_pairs));
 const CIDR_LIST: Field = Field::new(
     "cidr_list",
     FieldKind::Networks,
@@ -268,6 +272,17 @@ fn parse_metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, Re
     let meta = Meta::new(entries.clone().into_iter().chain([role_name_entry(role)]));
     meta.map_err(|error| RequestError::argument(METADATA.name, error))?;
     Ok(entries)
+}
+
+/// Returns metadata as `key=value` entries, or the text itself if it is invalid.
+fn metadata_pairs(text: &str) -> Vec<String> {
+    match parse_metadata(text, "r") {
+        Ok(entries) => entries
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect(),
+        Err(_) => vec![text.to_owned()],
+    }
 }
 
 /// Returns the `role_name` metadata entry that every token gets.

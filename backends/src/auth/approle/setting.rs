@@ -5,6 +5,7 @@ use tenure_core::request_error::RequestError;
 
 use super::role::{self, Role};
 use crate::{
+    Comparison,
     auth::token_fields::TokenFields,
     backend::{Endpoint, Reply, Verb},
     declare::Declared,
@@ -14,8 +15,17 @@ use crate::{
     values::Body,
 };
 
-const BOUND_CIDRS: Field = Role::FIELD.secret_id_bound_cidrs.legacy(&[]);
-const BOUND_CIDR_LIST: Field = BOUND_CIDRS.named("bound_cidr_list");
+/// Returns a field that requests cannot send under its legacy name, although rules on that name apply.
+const fn current_name_only(field: Field) -> Field {
+    field
+        .legacy(&[])
+        .compared_as(Comparison::AlsoNamed(field.legacy_names))
+}
+
+const BOUND_CIDRS: Field = current_name_only(Role::FIELD.secret_id_bound_cidrs);
+const BOUND_CIDR_LIST: Field = BOUND_CIDRS
+    .named("bound_cidr_list")
+    .compared_as(Comparison::AliasOf(BOUND_CIDRS.name));
 /// Unlike the role's path, `role-id` returns the role ID.
 const ROLE_ID: Field = {
     let mut field = Role::FIELD.role_id;
@@ -46,7 +56,7 @@ const SETTINGS: [(&str, &[Field; 1]); 13] = [
     ("role/{role_name}/bound-cidr-list", &[BOUND_CIDR_LIST]),
     (
         "role/{role_name}/token-bound-cidrs",
-        &[TokenFields::FIELD.token_bound_cidrs.legacy(&[])],
+        &[current_name_only(TokenFields::FIELD.token_bound_cidrs)],
     ),
     (
         "role/{role_name}/period",
@@ -58,11 +68,11 @@ const SETTINGS: [(&str, &[Field; 1]); 13] = [
     ),
     (
         "role/{role_name}/token-ttl",
-        &[TokenFields::FIELD.token_ttl.legacy(&[])],
+        &[current_name_only(TokenFields::FIELD.token_ttl)],
     ),
     (
         "role/{role_name}/token-max-ttl",
-        &[TokenFields::FIELD.token_max_ttl.legacy(&[])],
+        &[current_name_only(TokenFields::FIELD.token_max_ttl)],
     ),
     ("role/{role_name}/role-id", &[ROLE_ID]),
     (

@@ -7,6 +7,7 @@ use tenure_core::{
 };
 
 use crate::{
+    Comparison, Content,
     aws::{AwsAccount, AwsEndpoint, AwsKeys},
     backend::Reply,
     declare::{Declared, record},
@@ -33,13 +34,13 @@ record! {
         secret_key: String = Text.secret().write_only();
         /// Stored without effect: EC2 is never called.
         #[prost(string, tag = 9)]
-        endpoint: String = Text.since(ClusterVersion::V3), drop_if_too_new();
+        endpoint: String = Text.holds(Content::Url).since(ClusterVersion::V3), drop_if_too_new();
         /// Custom IAM endpoint. Defaults to the AWS endpoint.
         #[prost(string, tag = 3)]
-        iam_endpoint: String = Text, parse(parse_endpoint);
+        iam_endpoint: String = Text.holds(Content::Url), parse(parse_endpoint);
         /// Custom STS endpoint. Defaults to the AWS endpoint.
         #[prost(string, tag = 4)]
-        sts_endpoint: String = Text, parse(parse_endpoint);
+        sts_endpoint: String = Text.holds(Content::Url), parse(parse_endpoint);
         /// AWS region for STS calls.
         #[prost(string, tag = 5)]
         sts_region: String = Text, check(check_region);
@@ -50,10 +51,12 @@ record! {
         /// Additional headers that a login's signed request may contain.
         #[prost(string, repeated, tag = 7)]
         pub allowed_headers: Vec<String> =
-            StringList.named("allowed_sts_header_values").restricts();
+            StringList.named("allowed_sts_header_values")
+                .compared_as(Comparison::ANY_CASE).grants().restricts();
         /// Maximum number of retries after a transient AWS error, or -1 for the default.
         #[prost(uint32, optional, tag = 8)]
-        max_retries: Option<u32> = Text.default("-1"), parse(parse_max_retries);
+        max_retries: Option<u32> =
+            Text.compared_as(Comparison::INTEGER).default("-1"), parse(parse_max_retries);
     }
 }
 

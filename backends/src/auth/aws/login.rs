@@ -14,6 +14,7 @@ use tenure_url::HttpUrl;
 
 use super::{config::ClientConfig, principal::Principal, role::Role};
 use crate::{
+    Content,
     aws::{self, AwsCall, AwsOperation, AwsOutcome, SignedRequest},
     backend::{Login, Reply},
     errors::{LOGIN_DENIED, UNREACHABLE},
@@ -62,6 +63,7 @@ const URL: Field = Field::new(
     FieldKind::Text,
     "Base64-encoded URL of the signed request, such as https://sts.amazonaws.com/.",
 )
+.holds(Content::Url)
 .required();
 const BODY: Field = Field::new(
     "iam_request_body",

@@ -27,7 +27,7 @@ record! {
     pub(super) struct Role {
         /// ARNs of the IAM users and roles that may log in. A trailing * is a wildcard.
         #[prost(string, repeated, tag = 1)]
-        principals: Vec<String> = StringList.named("bound_iam_principal_arn").restricts();
+        principals: Vec<String> = StringList.named("bound_iam_principal_arn").grants().restricts();
         /// Whether to bind the role to the principals' unique IDs, so that a new principal with the
         /// same name cannot log in. Requires the iam:GetUser and iam:GetRole permissions.
         #[prost(bool, tag = 2)]

@@ -21,6 +21,7 @@ use super::{
     role::{Role, name},
 };
 use crate::{
+    Content,
     backend::Reply,
     external_call::{Download, OutboundCall},
     fields::{Field, FieldKind},
@@ -32,13 +33,15 @@ use crate::{
     request::Request,
 };
 
-const CRL: Field = Field::new("crl", FieldKind::Text, "The PEM-encoded CRL.");
+const CRL: Field =
+    Field::new("crl", FieldKind::Text, "The PEM-encoded CRL.").holds(Content::KeyFile);
 const URL: Field = Field::new(
     "url",
     FieldKind::Text,
     "HTTP or HTTPS URL from which to download the CRL, now and periodically. Set either crl or \
      url.",
-);
+)
+.holds(Content::Url);
 
 pub(super) const FIELDS: &[Field] = &[CRL, URL];
 

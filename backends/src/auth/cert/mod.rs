@@ -20,6 +20,7 @@ mod tests;
 use tenure_core::cluster_version::ClusterVersion;
 
 use crate::{
+    CaseInsensitive,
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     declare::Declared,
@@ -27,6 +28,11 @@ use crate::{
     limits::CERT_CRL_UPLOAD_BYTES_MAX,
     resource::{Configuration, Resource},
 };
+
+const NAMES: &[CaseInsensitive] = &[
+    CaseInsensitive::new("certs/{name}"),
+    CaseInsensitive::new("crls/{name}"),
+];
 
 /// The auth method.
 pub static BACKEND: Backend = Backend::new(
@@ -36,6 +42,7 @@ pub static BACKEND: Backend = Backend::new(
      and the names that may log in.",
     ENDPOINTS,
 )
+.with_names(NAMES)
 .with_configuration(CONFIGURATION)
 .with_logins(LoginSupport {
     case_insensitive: false,

@@ -11,6 +11,7 @@ use super::{
     role::check_certificates,
 };
 use crate::{
+    Content,
     declare::record,
     external_call::{Download, OutboundCall},
     fields::Field,
@@ -34,11 +35,13 @@ record! {
         /// PEM-encoded certificates that may sign OCSP responses or issue their signers, in
         /// addition to the client certificate's issuer.
         #[prost(string, tag = 2)]
-        ca_certificates: String = Text.named("ocsp_ca_certificates").secret().restricts(),
+        ca_certificates: String =
+            Text.named("ocsp_ca_certificates").holds(Content::KeyFile).secret().restricts(),
             check(check_signers), readable();
         /// URLs of the OCSP responders. Defaults to those in the client certificate.
         #[prost(string, repeated, tag = 3)]
-        servers: Vec<String> = StringList.named("ocsp_servers_override").restricts_unless_empty(),
+        servers: Vec<String> =
+            StringList.named("ocsp_servers_override").holds(Content::Url).restricts_unless_empty(),
             check(check_servers);
         /// If true, a certificate is accepted, and a warning is logged, when its responders are
         /// unreachable or failing. A response that cannot be verified still denies it.

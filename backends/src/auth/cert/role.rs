@@ -8,6 +8,7 @@ use super::{
     ocsp::OcspSettings,
 };
 use crate::{
+    Comparison, Content,
     auth::token_fields::TokenFields,
     backend::Reply,
     declare::{Declared, record},
@@ -25,20 +26,20 @@ record! {
         /// PEM-encoded CA certificates to trust, or the one client certificate to accept. Required
         /// for a new role.
         #[prost(string, tag = 1)]
-        pub certificate: String = Text.secret().restricts(), readable();
+        pub certificate: String = Text.holds(Content::KeyFile).secret().restricts(), readable();
         /// Display name of issued tokens. Defaults to the role's name.
         #[prost(string, tag = 2)]
         pub display_name: String = Text;
         /// OIDs of extensions to copy to the token's metadata. The key is the OID with dashes for
         /// dots.
         #[prost(string, repeated, tag = 4)]
-        pub allowed_metadata_extensions: Vec<String> = StringList.restricts();
+        pub allowed_metadata_extensions: Vec<String> = StringList.grants().restricts();
     }
     inputs {
         /// Role name, which some clients repeat here. The name in the path takes precedence.
         name = Text;
         /// Deprecated name of token_ttl.
-        lease = Duration;
+        lease = Duration.compared_as(Comparison::AliasOf("token_ttl"));
     }
     groups {
         #[prost(message, required, tag = 3)]
@@ -107,7 +108,7 @@ pub(super) fn check_certificates(field: &Field, text: &str) -> Result<(), Reques
 
 /// Returns the name in the path. The names of roles and CRLs are case-insensitive.
 pub(super) fn name(scope: &Scope<'_>) -> String {
-    scope.segment("name").to_lowercase()
+    scope.name("name")
 }
 
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {

@@ -5,6 +5,7 @@ use tenure_core::request_error::RequestError;
 
 use super::member;
 use crate::{
+    Content,
     auth::token_fields::TokenFields,
     backend::Reply,
     declare::{Declared, record},
@@ -30,12 +31,13 @@ record! {
         /// API URL of a GitHub Enterprise Server, such as https://host/api/v3/. Defaults to the
         /// github.com API.
         #[prost(string, tag = 3)]
-        base_url: String = Text, check(check_base_url),
+        base_url: String = Text.holds(Content::Url).compared_as(https_server::BASE_URL),
+            check(check_base_url),
             show(|url, _| json!(if url.is_empty() { String::new() } else { format!("{url}/") }));
         /// PEM-encoded CA certificates for verifying the server. Defaults to the system trust
         /// store.
         #[prost(string, tag = 4)]
-        pub ca_cert: String = Text, check(https_server::ca_certificates);
+        pub ca_cert: String = Text.holds(Content::KeyFile), check(https_server::ca_certificates);
     }
     groups {
         #[prost(message, required, tag = 5)]

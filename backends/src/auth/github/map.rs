@@ -4,6 +4,7 @@ use serde_json::json;
 use tenure_core::{request_error::RequestError, types::PolicySet};
 
 use crate::{
+    Comparison,
     auth::token_fields::parse_login_policies,
     backend::Reply,
     errors::NOT_FOUND,
@@ -17,6 +18,8 @@ pub(super) const VALUE: Field = Field::new(
     FieldKind::StringList,
     "Comma-separated list of policies.",
 )
+.compared_as(Comparison::ANY_CASE)
+.grants()
 .required();
 
 /// The name of the mapping that applies to all members.
@@ -78,7 +81,7 @@ mapped! {
 }
 
 fn name(scope: &Scope<'_>) -> String {
-    scope.segment("name").to_ascii_lowercase()
+    scope.name("name")
 }
 
 pub(super) fn exists<M: PolicyMapping>(scope: &Scope<'_>) -> Result<bool, RequestError> {

@@ -22,6 +22,7 @@ use self::{
     member::Member,
 };
 use crate::{
+    CaseInsensitive,
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
     declare::Declared,
@@ -40,6 +41,11 @@ const TOKEN: Field = Field::new(
 .required()
 .secret();
 
+const NAMES: &[CaseInsensitive] = &[
+    CaseInsensitive::new("map/teams/{name}").ascii(),
+    CaseInsensitive::new("map/users/{name}").ascii(),
+];
+
 /// The auth method.
 pub static BACKEND: Backend = Backend::new(
     "github",
@@ -49,6 +55,7 @@ pub static BACKEND: Backend = Backend::new(
      mappings. Each renewal checks with GitHub again.",
     ENDPOINTS,
 )
+.with_names(NAMES)
 .with_configuration(CONFIGURATION)
 .with_logins(LOGINS);
 

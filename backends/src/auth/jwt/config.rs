@@ -9,6 +9,7 @@ use super::{
     provider::{AUTHORIZATION_ENDPOINT, DISCOVERY_PATH, Provider, TOKEN_ENDPOINT},
 };
 use crate::{
+    Comparison, Content,
     auth::jws::{PublicKey, algorithm_names},
     backend::Reply,
     declare::{Declared, record},
@@ -41,10 +42,13 @@ record! {
     pub(super) struct KeySetUrl {
         /// URL of a JSON Web Key Set that verifies tokens.
         #[prost(string, tag = 1)]
-        pub url: String = Text.named("jwks_url"), check(trimmed);
+        pub url: String =
+            Text.named("jwks_url")
+                .holds(Content::Url).compared_as(Comparison::TRIMMED), check(trimmed);
         /// PEM-encoded CA certificates for jwks_url. Defaults to the system trust store.
         #[prost(string, tag = 2)]
-        pub ca_pem: String = Text.named("jwks_ca_pem").restricts(), check(ca_certificates);
+        pub ca_pem: String =
+            Text.named("jwks_ca_pem").holds(Content::KeyFile).restricts(), check(ca_certificates);
     }
 }
 
@@ -54,24 +58,30 @@ record! {
         /// PEM-encoded public keys or certificates that verify tokens. Set exactly one of this
         /// field, jwks_url, jwks_pairs and oidc_discovery_url.
         #[prost(string, repeated, tag = 1)]
-        pub public_keys: Vec<String> = StringList.named("jwt_validation_pubkeys").restricts();
+        pub public_keys: Vec<String> =
+            StringList.named("jwt_validation_pubkeys").holds(Content::KeyFile).grants().restricts();
         /// Several key sets, each an object with jwks_url and optionally jwks_ca_pem.
         #[prost(message, repeated, tag = 3)]
-        jwks_pairs: Vec<KeySetUrl> = Objects;
+        jwks_pairs: Vec<KeySetUrl> = Objects.holds(Content::KeyFile);
         /// Issuer URL of an OpenID Connect provider, without /.well-known/openid-configuration.
         #[prost(string, tag = 4)]
-        pub discovery_url: String = Text.named("oidc_discovery_url"), check(trimmed);
+        pub discovery_url: String =
+            Text.named("oidc_discovery_url")
+                .holds(Content::Url).compared_as(Comparison::TRIMMED), check(trimmed);
         /// PEM-encoded CA certificates for all of the provider's endpoints. Defaults to the system
         /// trust store.
         #[prost(string, tag = 5)]
-        pub discovery_ca_pem: String = Text.named("oidc_discovery_ca_pem").restricts(),
+        pub discovery_ca_pem: String =
+            Text.named("oidc_discovery_ca_pem").holds(Content::KeyFile).restricts(),
             check(ca_certificates);
         /// Client ID from the provider. Required for logins in a browser.
         #[prost(string, tag = 6)]
-        pub client_id: String = Text.named("oidc_client_id"), check(trimmed);
+        pub client_id: String =
+            Text.named("oidc_client_id").compared_as(Comparison::TRIMMED), check(trimmed);
         /// Client secret from the provider. Required with oidc_client_id.
         #[prost(message, required, tag = 7)]
-        pub client_secret: SecretBytes = Text.named("oidc_client_secret").secret().write_only(),
+        pub client_secret: SecretBytes =
+            Text.named("oidc_client_secret").compared_as(Comparison::TRIMMED).secret().write_only(),
             parse(parse_client_secret);
         /// How the provider returns its response: "query" (the default) or "form_post".
         #[prost(string, tag = 8)]
@@ -90,7 +100,8 @@ record! {
         pub bound_issuer: String = Text.restricts();
         /// Role for logins that name none.
         #[prost(string, tag = 12)]
-        pub default_role: String = Text, check(|_, name| Ok(name.to_lowercase()));
+        pub default_role: String =
+            Text.compared_as(Comparison::ANY_CASE), check(|_, name| Ok(name.to_lowercase()));
         /// Stored for compatibility, and kept if omitted. It has no effect without namespaces.
         #[prost(bool, tag = 13)]
         namespace_in_state: bool = Bool.default("true");

@@ -16,11 +16,14 @@ mod tests;
 use tenure_core::types::ClusterVersion;
 
 use crate::{
+    CaseInsensitive,
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     declare::Declared,
     errors::LOGIN_DENIED,
     resource::{Configuration, Resource},
 };
+
+const NAMES: &[CaseInsensitive] = &[CaseInsensitive::new("role/{name}")];
 
 /// The auth method under the name `jwt`.
 pub static JWT: Backend = backend(
@@ -39,6 +42,7 @@ pub static OIDC: Backend = backend(
 
 const fn backend(name: &'static str, help: &'static str) -> Backend {
     Backend::new(name, MountKind::Auth, help, ENDPOINTS)
+        .with_names(NAMES)
         .with_configuration(CONFIGURATION)
         .with_logins(LoginSupport {
             case_insensitive: false,

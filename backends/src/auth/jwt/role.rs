@@ -11,6 +11,7 @@ use tenure_core::{
 
 use super::claims::items;
 use crate::{
+    Comparison, Content,
     auth::token_fields::{self, TokenFields},
     backend::Reply,
     declare::{Declared, record},
@@ -96,7 +97,8 @@ record! {
         /// Allowed values of redirect_uri. Required for oidc roles, except in the device flow. The
         /// port of a loopback address is not compared.
         #[prost(string, repeated, tag = 13)]
-        pub allowed_redirect_uris: Vec<String> = StringList.restricts();
+        pub allowed_redirect_uris: Vec<String> =
+            StringList.holds(Content::Url).grants().restricts();
         /// Scopes to request in addition to openid.
         #[prost(string, repeated, tag = 14)]
         pub oidc_scopes: Vec<String> = StringList;
@@ -120,7 +122,7 @@ record! {
     }
     inputs {
         /// Deprecated name of token_num_uses.
-        num_uses = Number.restricts();
+        num_uses = Number.compared_as(Comparison::AliasOf("token_num_uses")).restricts();
     }
     groups {
         #[prost(message, required, tag = 17)]
@@ -222,7 +224,7 @@ impl Role {
 
 /// Returns the role's name in the path. Role names are case-insensitive.
 fn name(scope: &Scope<'_>) -> String {
-    scope.segment("name").to_lowercase()
+    scope.name("name")
 }
 
 pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {

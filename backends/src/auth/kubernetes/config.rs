@@ -9,6 +9,7 @@ use tenure_core::{
 
 use super::{claims::Claims, signature};
 use crate::{
+    Comparison, Content,
     auth::jws::PublicKey,
     backend::Reply,
     declare::{Declared, record},
@@ -30,21 +31,24 @@ record! {
         /// URL of the Kubernetes API server, such as https://host:port. If omitted, tokens are
         /// verified only with pem_keys.
         #[prost(string, tag = 1)]
-        pub host: String = Text.named("kubernetes_host");
+        pub host: String = Text.named("kubernetes_host").holds(Content::Url);
         /// PEM-encoded CA certificates for verifying the API server. Defaults to the CA certificate
         /// of Tenure's pod, or else the system trust store.
         #[prost(string, tag = 2)]
-        pub ca_certificates: String = Text.named("kubernetes_ca_cert").restricts(),
+        pub ca_certificates: String =
+            Text.named("kubernetes_ca_cert").holds(Content::KeyFile).restricts(),
             check(https_server::ca_certificates);
         /// Service account token for calling the TokenReview API. Defaults to the token of Tenure's
         /// pod, or else the token under review.
         #[prost(string, tag = 3)]
-        pub reviewer_jwt: String = Text.named("token_reviewer_jwt").secret().write_only(),
+        pub reviewer_jwt: String =
+            Text.named("token_reviewer_jwt").compared_as(Comparison::TRIMMED).secret().write_only(),
             check(check_token);
         /// PEM-encoded public keys or certificates. If set, each token must be signed by one of
         /// them. An entry may hold several.
         #[prost(string, repeated, tag = 4)]
-        pub keys: Vec<String> = StringList.named("pem_keys").restricts_unless_empty(),
+        pub keys: Vec<String> =
+            StringList.named("pem_keys").holds(Content::KeyFile).restricts_unless_empty(),
             check(check_keys);
         /// Required issuer of tokens, if disable_iss_validation is false. Defaults to
         /// kubernetes/serviceaccount.

@@ -20,6 +20,7 @@ use zeroize::Zeroizing;
 
 use self::{claims::ServiceAccount, config::Config, role::Role};
 use crate::{
+    CaseInsensitive,
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
     declare::Declared,
@@ -44,6 +45,8 @@ const NAMESPACE_SELECTOR: Unsupported = Unsupported::rejected(
     "namespace labels are not read; list the namespaces in bound_service_account_namespaces",
 );
 
+const NAMES: &[CaseInsensitive] = &[CaseInsensitive::new("role/{name}")];
+
 /// The auth method.
 pub static BACKEND: Backend = Backend::new(
     "kubernetes",
@@ -53,6 +56,7 @@ pub static BACKEND: Backend = Backend::new(
      accounts may log in.",
     ENDPOINTS,
 )
+.with_names(NAMES)
 .with_configuration(CONFIGURATION)
 .with_logins(LoginSupport {
     case_insensitive: false,

@@ -4,6 +4,7 @@ use tenure_core::{request_error::RequestError, token::matches_glob};
 
 use super::claims::ServiceAccount;
 use crate::{
+    Comparison,
     auth::token_fields::TokenFields,
     backend::Reply,
     declare::{Declared, record},
@@ -18,11 +19,12 @@ record! {
         /// Names of the service accounts that may log in. * is a wildcard; a single * allows all
         /// names.
         #[prost(string, repeated, tag = 1)]
-        names: Vec<String> = StringList.named("bound_service_account_names").restricts();
+        names: Vec<String> = StringList.named("bound_service_account_names").grants().restricts();
         /// Namespaces of the service accounts that may log in. * is a wildcard; a single * allows
         /// all namespaces.
         #[prost(string, repeated, tag = 2)]
-        namespaces: Vec<String> = StringList.named("bound_service_account_namespaces").restricts();
+        namespaces: Vec<String> =
+            StringList.named("bound_service_account_namespaces").grants().restricts();
         /// Audience that service account tokens must have. If empty, any audience is accepted.
         #[prost(string, tag = 3)]
         pub audience: String = Text.restricts(), omit_if_empty();
@@ -35,7 +37,7 @@ record! {
     }
     inputs {
         /// Deprecated name of token_num_uses.
-        num_uses = Number.restricts();
+        num_uses = Number.compared_as(Comparison::AliasOf("token_num_uses")).restricts();
     }
     groups {
         #[prost(message, required, tag = 5)]
@@ -78,7 +80,7 @@ pub(super) fn normalize_name(name: &str) -> String {
 }
 
 fn name(scope: &Scope<'_>) -> String {
-    normalize_name(scope.segment("name"))
+    scope.name("name")
 }
 
 pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {

@@ -4,6 +4,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use tenure_core::request_error::RequestError;
 
 use crate::{
+    Comparison, Content,
     auth::token_fields::TokenFields,
     backend::Reply,
     declare::{Declared, record},
@@ -29,14 +30,17 @@ record! {
     pub(super) struct Config {
         /// Comma-separated ldap:// or ldaps:// URLs, which are tried in order.
         #[prost(string, tag = 1)]
-        pub url: String = Text.default(r#""ldap://127.0.0.1""#), check(check_urls);
+        pub url: String =
+            Text.holds(Content::Url)
+                .compared_as(Comparison::Expanded(split_urls)).default(r#""ldap://127.0.0.1""#),
+            check(check_urls);
         /// Encrypt ldap:// connections with StartTLS.
         #[prost(bool, tag = 2)]
         pub starttls: bool = Bool;
         /// PEM-encoded CA certificates for verifying the server. Defaults to the system trust
         /// store.
         #[prost(string, tag = 3)]
-        pub certificate: String = Text, check(check_certificates);
+        pub certificate: String = Text.holds(Content::KeyFile), check(check_certificates);
         /// Has no effect, and is rejected if TLS is used: servers are always verified.
         #[prost(bool, tag = 4)]
         insecure_tls: bool = Bool;
@@ -48,7 +52,7 @@ record! {
         pub tls_max_version: String = Text.default(r#""tls12""#), check(check_tls_version);
         /// PEM-encoded client certificate.
         #[prost(string, tag = 7)]
-        pub client_tls_cert: String = Text.write_only();
+        pub client_tls_cert: String = Text.holds(Content::KeyFile).write_only();
         /// PEM-encoded key of the client certificate.
         #[prost(message, required, tag = 8)]
         pub client_tls_key: SecretBytes = Text.secret().write_only();
@@ -72,7 +76,7 @@ record! {
         pub userdn: String = Text.restricts(), check(check_base);
         /// Attribute that holds the username, such as uid or sAMAccountName.
         #[prost(string, tag = 15)]
-        pub userattr: String = Text.default(r#""cn""#),
+        pub userattr: String = Text.compared_as(Comparison::ANY_CASE).default(r#""cn""#),
             check(|field, name| check_attribute(field, name.to_ascii_lowercase()));
         /// Filter that a user's entry must match. It can use {{.UserAttr}} and {{.Username}}.
         #[prost(string, tag = 16)]
@@ -128,6 +132,12 @@ record! {
 
 impl Record for Config {
     const KIND: u8 = 0;
+}
+
+fn split_urls(text: &str) -> Vec<String> {
+    text.split(',')
+        .map(|url| url.trim().to_lowercase())
+        .collect()
 }
 
 fn parse_urls(text: &str) -> Option<Vec<LdapUrl>> {

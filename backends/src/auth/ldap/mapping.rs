@@ -7,6 +7,7 @@ use tenure_core::{request_error::RequestError, types::PolicySet};
 
 use super::config::Config;
 use crate::{
+    Comparison,
     auth::token_fields::parse_login_policies,
     backend::Reply,
     declare::{Declared, record},
@@ -22,7 +23,7 @@ record! {
     pub(super) struct Group {
         /// Policies of the group's members.
         #[prost(string, repeated, tag = 1)]
-        policies: Vec<String> = StringList, check(check_policies);
+        policies: Vec<String> = StringList.grants(), check(check_policies);
     }
 }
 
@@ -31,10 +32,12 @@ record! {
     pub(super) struct User {
         /// Policies of the user.
         #[prost(string, repeated, tag = 1)]
-        policies: Vec<String> = StringList, check(check_policies);
+        policies: Vec<String> = StringList.grants(), check(check_policies);
         /// Groups of the user, in addition to those in the directory.
         #[prost(string, repeated, tag = 2)]
-        pub groups: Vec<String> = StringList, show(|groups, _| json!(groups.join(",")));
+        pub groups: Vec<String> =
+            StringList.compared_as(Comparison::LikeNameInPath).grants(),
+            show(|groups, _| json!(groups.join(",")));
     }
     check = Self::check;
 }
@@ -70,8 +73,9 @@ impl User {
     }
 }
 
-fn name(scope: &Scope<'_>) -> Result<String, RequestError> {
-    Ok(Config::current(scope)?.mapping_name(&scope.segments("name").join("/")))
+/// Returns whether the mount's mappings have case-insensitive names.
+pub(super) fn ignores_case(scope: &Scope<'_>) -> Result<bool, RequestError> {
+    Ok(!Config::current(scope)?.case_sensitive_names)
 }
 
 pub(super) fn list<M: Record>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
@@ -79,14 +83,14 @@ pub(super) fn list<M: Record>(request: &mut Request<'_>) -> Result<Reply, Reques
 }
 
 pub(super) fn read<M: Record + Declared>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mapping = request.get::<M>(name(request)?.as_str())?;
+    let mapping = request.get::<M>(request.name("name").as_str())?;
     Ok(mapping.ok_or(NOT_FOUND)?.to_reply())
 }
 
 pub(super) fn write<M: Record + Declared>(
     request: &mut Request<'_>,
 ) -> Result<Reply, RequestError> {
-    let (name, mut mapping) = (name(request)?, M::with_defaults());
+    let (name, mut mapping) = (request.name("name"), M::with_defaults());
     mapping.update(request)?;
     request.put(name.as_str(), &mapping)?;
     Ok(Reply::default())
@@ -94,7 +98,7 @@ pub(super) fn write<M: Record + Declared>(
 
 pub(super) fn delete<M: Record>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     // The name as written can be left from a time when names were case-sensitive.
-    for name in BTreeSet::from([name(request)?, request.segments("name").join("/")]) {
+    for name in BTreeSet::from([request.name("name"), request.segments("name").join("/")]) {
         request.delete::<M>(name.as_str());
     }
     Ok(Reply::default())

@@ -17,6 +17,7 @@ use self::{
     mapping::{Group, User},
 };
 use crate::{
+    CaseInsensitive,
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, LoginSupport, MountKind, Verb},
     declare::Declared,
@@ -24,6 +25,12 @@ use crate::{
     resource::{Configuration, Resource},
     unsupported::Unsupported,
 };
+
+const NAMES: &[CaseInsensitive] = &[
+    CaseInsensitive::new("groups/{name...}").only_if(mapping::ignores_case),
+    CaseInsensitive::new("users/{name...}").only_if(mapping::ignores_case),
+    CaseInsensitive::new("login/{username...}"),
+];
 
 /// The auth method.
 pub static BACKEND: Backend = Backend::new(
@@ -35,6 +42,7 @@ pub static BACKEND: Backend = Backend::new(
     ENDPOINTS,
 )
 .since(ClusterVersion::V5)
+.with_names(NAMES)
 .with_configuration(CONFIGURATION)
 .with_logins(LOGINS)
 .with_case_insensitive_lockout();

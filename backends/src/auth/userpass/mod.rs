@@ -13,6 +13,7 @@ use tenure_core::{
 
 use self::password::PasswordHash;
 use crate::{
+    CaseInsensitive,
     auth::token_fields::{self, TokenFields},
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
     declare::{Declared, record},
@@ -30,6 +31,11 @@ const PASSWORD_HASH: Unsupported = Unsupported::rejected(
     "bcrypt hashes cannot be imported; send password instead",
 );
 
+const NAMES: &[CaseInsensitive] = &[
+    CaseInsensitive::new("users/{name}"),
+    CaseInsensitive::new("login/{name}"),
+];
+
 /// The auth method.
 pub static BACKEND: Backend = Backend::new(
     "userpass",
@@ -39,6 +45,7 @@ pub static BACKEND: Backend = Backend::new(
      unlocked or given a new password; `user_lockout_config` changes this.",
     ENDPOINTS,
 )
+.with_names(NAMES)
 .with_configuration(CONFIGURATION)
 .with_logins(LOGINS);
 
@@ -138,7 +145,7 @@ impl Record for User {
 }
 
 fn name(scope: &Scope<'_>) -> String {
-    LOGINS.normalize_name(scope.segment("name"))
+    scope.name("name")
 }
 
 fn find(scope: &Scope<'_>) -> Result<Option<User>, RequestError> {

@@ -250,6 +250,7 @@ fn captures(name: &str) -> [Capture<'_>; 1] {
     [Capture {
         name: "path",
         segments: name.split_terminator('/').collect(),
+        normalized: None,
     }]
 }
 

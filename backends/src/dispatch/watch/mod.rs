@@ -189,8 +189,8 @@ impl WatchTarget {
         let below = name.as_str().get(self.name.len()..).unwrap_or_default();
         let mut directory = self.list_path(&self.name);
         for entry in below.trim_start_matches('/').split_inclusive('/') {
-            let is_hidden =
-                (acl.list_rules(&directory)).is_some_and(|rules| !rules.is_visible(entry));
+            let is_hidden = (acl.list_rules(context, &directory)?)
+                .is_some_and(|rules| !rules.is_visible(entry));
             if is_hidden || !is_allowed(&directory, Verb::List)? {
                 return Ok(false);
             }

@@ -97,7 +97,7 @@ record! {
         pub verification_ttl: u64 = Duration.default("86400");
         /// Client IDs of the roles that may use the key, or `*` for all. If empty, no role may.
         #[prost(string, repeated, tag = 4)]
-        pub allowed_client_ids: Vec<String> = StringList.restricts();
+        pub allowed_client_ids: Vec<String> = StringList.grants().restricts();
     }
     internal {
         /// The version that signs, and then the next one. Empty until they are generated.
@@ -245,10 +245,6 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     // Verifiers can have the current key set for this long.
     let cached_until = now.saturating_add(key.cache_seconds().into());
     key.update(request)?;
-    // As in Vault. A client that sends an empty list as `null` must not leave roles allowed.
-    if request.is_null(&Key::FIELD.allowed_client_ids) {
-        key.allowed_client_ids.clear();
-    }
     if key.verification_ttl < old_ttl && !key.versions.is_empty() {
         let roles = roles_using(request, name)?;
         if let Some((role, _)) = roles

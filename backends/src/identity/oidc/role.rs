@@ -4,6 +4,7 @@ use tenure_core::{random::push_base62, request_error::RequestError};
 
 use super::{key::Key, require_version, template};
 use crate::{
+    Comparison,
     backend::{Endpoint, Reply, Verb},
     declare::{Declared, record},
     errors::NOT_FOUND,
@@ -49,7 +50,7 @@ record! {
         /// Additional claims: a JSON object in which `{{parameters}}` stand for values. It can be
         /// base64-encoded.
         #[prost(string, tag = 2)]
-        pub template: String = Text, check(template::check);
+        pub template: String = Text.compared_as(Comparison::DOCUMENT), check(template::check);
         /// TTL of the tokens. At most the key's `verification_ttl`.
         #[prost(uint64, tag = 3)]
         pub ttl: u64 = Duration.default("86400");

@@ -6,6 +6,7 @@ use serde_json::Value;
 use tenure_core::request_error::RequestError;
 
 use crate::{
+    Comparison,
     backend::Reply,
     declare::{Declared, record},
     errors::NOT_FOUND,
@@ -31,17 +32,20 @@ record! {
             Choice(&[IAM_USER, ASSUMED_ROLE, FEDERATION_TOKEN, SESSION_TOKEN]);
         /// ARNs of the IAM roles that may be assumed. Only for assumed_role.
         #[prost(string, repeated, tag = 2)]
-        pub role_arns: Vec<String> = StringList.restricts();
+        pub role_arns: Vec<String> = StringList.grants().restricts();
         /// ARNs of managed policies. They are attached to an IAM user, or limit the permissions of
         /// temporary credentials.
         #[prost(string, repeated, tag = 3)]
         pub policy_arns: Vec<String> = StringList.restricts_unless_empty();
         /// Inline IAM policy as a JSON string. It applies like the policies in policy_arns.
         #[prost(string, tag = 4)]
-        pub policy_document: String = Text.restricts(), check(|_, text| compact(&text));
+        pub policy_document: String =
+            Text.compared_as(Comparison::Converted(|text| compact(text).unwrap_or(text.into())))
+                .restricts(),
+            check(|_, text| compact(&text));
         /// IAM groups to add users to. Only for iam_user.
         #[prost(string, repeated, tag = 5)]
-        pub iam_groups: Vec<String> = StringList;
+        pub iam_groups: Vec<String> = StringList.grants();
         /// Tags for IAM users, as an object or a list of name=value pairs. Only for iam_user.
         #[prost(btree_map = "string, string", tag = 6)]
         pub iam_tags: BTreeMap<String, String> = Map;

@@ -8,6 +8,7 @@ use tenure_core::{
 
 use super::settings::{check_region, parse_endpoint, parse_max_retries};
 use crate::{
+    Comparison, Content,
     aws::{AwsAccount, AwsKeys},
     declare::record,
     fields::Field,
@@ -38,23 +39,24 @@ record! {
         region: String = Text, check(check_region);
         /// Custom IAM endpoint. Defaults to the AWS endpoint.
         #[prost(string, tag = 4)]
-        iam_endpoint: String = Text, parse(parse_endpoint);
+        iam_endpoint: String = Text.holds(Content::Url), parse(parse_endpoint);
         /// Custom STS endpoint. Defaults to the AWS endpoint.
         #[prost(string, tag = 5)]
-        sts_endpoint: String = Text, parse(parse_endpoint);
+        sts_endpoint: String = Text.holds(Content::Url), parse(parse_endpoint);
         /// AWS region for STS calls. Defaults to region.
         #[prost(string, tag = 6)]
         sts_region: String = Text, check(check_region);
         /// Stored without effect: only sts_endpoint is called.
         #[prost(string, repeated, tag = 9)]
         sts_fallback_endpoints: Vec<String> =
-            StringList.since(ClusterVersion::V3), drop_if_too_new();
+            StringList.holds(Content::Url).since(ClusterVersion::V3), drop_if_too_new();
         /// Stored without effect: only sts_region is used.
         #[prost(string, repeated, tag = 10)]
         sts_fallback_regions: Vec<String> = StringList.since(ClusterVersion::V3), drop_if_too_new();
         /// Maximum number of retries after a transient AWS error, or -1 for the default.
         #[prost(uint32, optional, tag = 7)]
-        max_retries: Option<u32> = Text.default("-1"), parse(parse_max_retries);
+        max_retries: Option<u32> =
+            Text.compared_as(Comparison::INTEGER).default("-1"), parse(parse_max_retries);
         /// Go template that generates the names of new users and sessions.
         #[prost(string, tag = 8)]
         username_template: String = Text, show(|text, _| or_default_template(text).into());

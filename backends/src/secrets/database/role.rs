@@ -12,6 +12,7 @@ use crate::{
     errors::NOT_FOUND,
     records::Record,
     request::{Request, Scope},
+    secrets::database::statement_list::DECODED,
 };
 
 record! {
@@ -23,15 +24,15 @@ record! {
         /// Statements that create a user, with the placeholders {{name}}, {{password}} and
         /// {{expiration}}.
         #[prost(string, repeated, tag = 2)]
-        pub creation_statements: Vec<String> = Statements;
+        pub creation_statements: Vec<String> = Statements.compared_as(DECODED);
         /// Statements that revoke a user. By default it is dropped, and in PostgreSQL its objects
         /// go to a role without privileges.
         #[prost(string, repeated, tag = 3)]
-        pub revocation_statements: Vec<String> = Statements;
+        pub revocation_statements: Vec<String> = Statements.compared_as(DECODED);
         /// Statements that extend a user's validity. Defaults to ALTER ROLE with VALID UNTIL in
         /// PostgreSQL, and to none in MySQL.
         #[prost(string, repeated, tag = 4)]
-        pub renew_statements: Vec<String> = Statements;
+        pub renew_statements: Vec<String> = Statements.compared_as(DECODED);
         /// Stored but never run: Tenure itself removes a user whose creation fails.
         #[prost(string, repeated, tag = 5)]
         rollback_statements: Vec<String> = Statements;

@@ -10,6 +10,7 @@ use tenure_core::{
 };
 
 use crate::{
+    Comparison,
     fields::{Field, FieldKind},
     request::Request,
 };
@@ -37,7 +38,8 @@ const MAX_IDLE: Field = setting(
     "max_idle_connections",
     FieldKind::Text,
     "Stored without effect: idle connections are closed after a minute.",
-);
+)
+.compared_as(Comparison::INTEGER);
 const MAX_LIFETIME: Field = setting(
     "max_connection_lifetime",
     FieldKind::Duration,

@@ -3,6 +3,11 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_core::types::text;
 
+use crate::Comparison;
+
+/// Policies compare the decoded statements.
+pub(super) const DECODED: Comparison = Comparison::Expanded(|entry| decode(&[entry.to_owned()]));
+
 /// Returns the SQL of a statements field. Each entry can be a JSON array of strings, and can be
 /// base64-encoded.
 pub(super) fn decode(entries: &[String]) -> Vec<String> {

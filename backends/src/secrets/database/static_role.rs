@@ -24,6 +24,7 @@ use crate::{
     limits::STATIC_ROLE_PERIOD_SECONDS_MIN,
     records::Record,
     request::{Request, Scope},
+    secrets::database::statement_list::DECODED,
     setting::Parsed,
 };
 
@@ -47,7 +48,7 @@ record! {
         /// Statements that set the password, with the placeholders {{name}} and {{password}}.
         /// Defaults to ALTER ROLE or ALTER USER.
         #[prost(string, repeated, tag = 3)]
-        rotation_statements: Vec<String> = Statements;
+        rotation_statements: Vec<String> = Statements.compared_as(DECODED);
         /// Credential options. The key password_policy names a password policy that overrides the
         /// connection's.
         #[prost(string, tag = 8)]

@@ -12,6 +12,7 @@ use super::{
     validity::{self, NOT_BEFORE_DURATION},
 };
 use crate::{
+    Comparison,
     fields::{Field, FieldKind},
     join::joined,
     request::Request,
@@ -33,6 +34,7 @@ const MAX_PATH_LENGTH: Field = Field::new(
     "How many levels of CAs may follow this one, or -1 for no limit. Defaults to one less than its \
      issuer allows.",
 )
+.compared_as(Comparison::INTEGER)
 .restricts();
 
 /// The fields of a CA's certificate or CSR.

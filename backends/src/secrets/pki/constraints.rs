@@ -12,6 +12,7 @@ use super::{
     syntax,
 };
 use crate::{
+    Comparison,
     fields::{Field, FieldKind},
     request::{Request, Scope},
     x509::{
@@ -32,7 +33,8 @@ pub(super) const FIELDS: &[Field] = &[
         "permitted_dns_domains",
         "Limits the CA to these DNS domains.",
     ),
-    field("permitted_ip_ranges", "Limits the CA to these CIDR blocks."),
+    field("permitted_ip_ranges", "Limits the CA to these CIDR blocks.")
+        .compared_as(Comparison::Network),
     field(
         "permitted_email_addresses",
         "Limits the CA to these e-mail addresses or domains.",
@@ -50,6 +52,7 @@ pub(super) const FIELDS: &[Field] = &[
         "excluded_ip_ranges",
         "CIDR blocks that the CA must not certify.",
     )
+    .compared_as(Comparison::Network)
     .each_entry_restricts(),
     field(
         "excluded_email_addresses",

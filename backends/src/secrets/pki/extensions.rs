@@ -10,6 +10,7 @@ use super::{
     store::Urls,
 };
 use crate::{
+    Comparison,
     fields::{Field, FieldKind},
     request::Request,
     x509::name::URI,
@@ -52,12 +53,14 @@ pub(super) const KEY_USAGE: Field = Field::new(
     "key_usage",
     FieldKind::StringList,
     "Key usages, such as `DigitalSignature`. A CA always has `CertSign` and `CRLSign`.",
-);
+)
+.compared_as(Comparison::ANY_CASE);
 const EXT_KEY_USAGE: Field = Field::new(
     "ext_key_usage",
     FieldKind::StringList,
     "Extended key usages, such as `ServerAuth`.",
-);
+)
+.compared_as(Comparison::ANY_CASE);
 const EXT_KEY_USAGE_OIDS: Field = Field::new(
     "ext_key_usage_oids",
     FieldKind::StringList,

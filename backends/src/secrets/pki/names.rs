@@ -14,6 +14,7 @@ use super::{
     syntax,
 };
 use crate::{
+    Comparison,
     fields::{Field, FieldKind},
     limits::{PKI_NAME_BYTES_MAX, PKI_NAMES_MAX},
     request::Request,
@@ -24,13 +25,19 @@ use crate::{
 };
 
 pub(super) const COMMON_NAME: Field =
-    Field::new("common_name", FieldKind::Text, "The subject's common name.");
+    Field::new("common_name", FieldKind::Text, "The subject's common name.")
+        .compared_as(super::syntax::DNS_NAME);
 const ALT_NAMES: Field = Field::new(
     "alt_names",
     FieldKind::StringList,
     "DNS names and e-mail addresses to include as subject alternative names (SANs).",
-);
-const IP_SANS: Field = Field::new("ip_sans", FieldKind::StringList, "IP address SANs.");
+)
+.compared_as(super::syntax::DNS_NAME);
+const IP_SANS: Field = Field::new("ip_sans", FieldKind::StringList, "IP address SANs.")
+    .compared_as(Comparison::Converted(|text| {
+        text.parse::<std::net::IpAddr>()
+            .map_or_else(|_| text.to_owned(), |address| address.to_string())
+    }));
 const URI_SANS: Field = Field::new(
     "uri_sans",
     FieldKind::StringList,
@@ -40,7 +47,8 @@ pub(super) const OTHER_SANS: Field = Field::new(
     "other_sans",
     FieldKind::StringList,
     "Other SANs, each in the form `OID;UTF8:value`.",
-);
+)
+.compared_as(Comparison::Converted(OtherName::canonical));
 const EXCLUDE_CN: Field = Field::new(
     "exclude_cn_from_sans",
     FieldKind::Bool,
@@ -70,6 +78,19 @@ pub(super) struct OtherName {
 }
 
 impl OtherName {
+    /// Returns the usual spelling of a name, or the text itself if it is invalid.
+    pub fn canonical(text: &str) -> String {
+        let (Some(name), Some((id, _))) = (Self::parse(text), text.split_once(';')) else {
+            return text.to_owned();
+        };
+        let arcs = id.split('.').map(|arc| {
+            arc.trim()
+                .parse::<u128>()
+                .map_or_else(|_| arc.to_owned(), |arc| arc.to_string())
+        });
+        format!("{};UTF8:{}", arcs.collect::<Vec<_>>().join("."), name.value)
+    }
+
     /// Parses `OID;UTF8:value`.
     pub fn parse(text: &str) -> Option<Self> {
         let (id, rest) = text.split_once(';')?;

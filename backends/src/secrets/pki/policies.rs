@@ -15,16 +15,17 @@ const KEYS: [&str; 3] = ["oid", "cps", "notice"];
 
 /// Splits comma-separated OIDs and JSON lists into one entry per policy, and validates each.
 pub(super) fn normalize(given: &[String]) -> Result<Vec<String>, RequestError> {
-    let mut entries = Vec::new();
-    for text in given {
-        match serde_json::from_str(text) {
-            Ok(Value::Array(policies)) => entries.extend(policies.iter().map(to_entry)),
-            Ok(policy @ Value::Object(_)) => entries.push(to_entry(&policy)),
-            _ => entries.extend(text.split(',').map(|oid| oid.trim().to_owned())),
-        }
-    }
+    let entries: Vec<_> = given.iter().flat_map(|text| split(text)).collect();
     encode(&entries)?;
     Ok(entries)
+}
+
+pub(super) fn split(text: &str) -> Vec<String> {
+    match serde_json::from_str(text) {
+        Ok(Value::Array(policies)) => policies.iter().map(to_entry).collect(),
+        Ok(policy @ Value::Object(_)) => vec![to_entry(&policy)],
+        _ => text.split(',').map(|oid| oid.trim().to_owned()).collect(),
+    }
 }
 
 /// Formats a policy as Vault does. Anything else is kept, and fails validation.

@@ -17,6 +17,7 @@ use super::{
     validity,
 };
 use crate::{
+    Comparison,
     backend::{Endpoint, Reply, Verb},
     declare::{Declared, record},
     errors::NOT_FOUND,
@@ -68,39 +69,46 @@ record! {
     pub(super) struct Role {
         /// The domains to which the `allow_` options apply.
         #[prost(string, repeated, tag = 30)]
-        pub allowed_domains: Vec<String> = StringList.restricts();
+        pub allowed_domains: Vec<String> =
+            StringList.compared_as(super::syntax::DNS_NAME).grants().restricts();
         /// The allowed URIs. `*` matches any characters.
         #[prost(string, repeated, tag = 31)]
-        pub allowed_uri_sans: Vec<String> = StringList.restricts();
+        pub allowed_uri_sans: Vec<String> = StringList.grants().restricts();
         /// The allowed other SANs, as `OID;UTF8:pattern`, or `*` for all.
         #[prost(string, repeated, tag = 32)]
-        pub allowed_other_sans: Vec<String> = StringList.restricts();
+        pub allowed_other_sans: Vec<String> =
+            StringList
+                .compared_as(Comparison::Converted(OtherName::canonical)).grants().restricts();
         /// Limits IP addresses to these CIDR blocks.
         #[prost(string, repeated, tag = 33)]
-        pub allowed_ip_sans_cidr: Vec<String> = StringList.restricts_unless_empty();
+        pub allowed_ip_sans_cidr: Vec<String> =
+            StringList.compared_as(Comparison::Network).restricts_unless_empty();
         /// Patterns for the subject's serialNumber.
         #[prost(string, repeated, tag = 34)]
-        pub allowed_serial_numbers: Vec<String> = StringList.restricts();
+        pub allowed_serial_numbers: Vec<String> = StringList.grants().restricts();
         /// Patterns for the subject's user IDs.
         #[prost(string, repeated, tag = 35)]
-        pub allowed_user_ids: Vec<String> = StringList.restricts();
+        pub allowed_user_ids: Vec<String> = StringList.grants().restricts();
         /// What a common name may be: `email`, `hostname` or both, or `disabled` to allow anything.
         #[prost(string, repeated, tag = 36)]
         pub cn_validations: Vec<String> =
-            StringList.restricts_unless_empty().default(r#"["email","hostname"]"#);
+            StringList.compared_as(Comparison::ANY_CASE).restricts_unless_empty()
+                .default(r#"["email","hostname"]"#);
         /// The key usages.
         #[prost(string, repeated, tag = 37)]
         pub key_usage: Vec<String> =
-            StringList.default(r#"["DigitalSignature","KeyAgreement","KeyEncipherment"]"#);
+            StringList.compared_as(Comparison::ANY_CASE)
+                .default(r#"["DigitalSignature","KeyAgreement","KeyEncipherment"]"#);
         /// Additional extended key usages, such as `TimeStamping`.
         #[prost(string, repeated, tag = 38)]
-        pub ext_key_usage: Vec<String> = StringList;
+        pub ext_key_usage: Vec<String> = StringList.compared_as(Comparison::ANY_CASE);
         /// Additional extended key usages, as OIDs.
         #[prost(string, repeated, tag = 39)]
         pub ext_key_usage_oids: Vec<String> = StringList;
         /// Certificate policies: OIDs, or a JSON list of objects with `oid`, `cps` and `notice`.
         #[prost(string, repeated, tag = 40)]
-        pub policy_identifiers: Vec<String> = Statements;
+        pub policy_identifiers: Vec<String> =
+            Statements.compared_as(Comparison::Expanded(policies::split));
         /// The subject's countries (C).
         #[prost(string, repeated, tag = 41)]
         pub country: Vec<String> = StringList;

@@ -15,6 +15,7 @@ use super::{
     syntax,
 };
 use crate::{
+    Comparison, Content,
     declare::record,
     fields::Field,
     records::Record,
@@ -51,10 +52,11 @@ record! {
         pub default_follows_latest_issuer: bool = Bool;
         /// The mount's URL, for `{{cluster_path}}`.
         #[prost(string, tag = 7)]
-        pub cluster_path: String = Text.named("path"), check(url_or_empty);
+        pub cluster_path: String = Text.named("path").holds(Content::Url), check(url_or_empty);
         /// The URL of a mirror of the mount's public data, for `{{cluster_aia_path}}`.
         #[prost(string, tag = 8)]
-        pub cluster_aia_path: String = Text.named("aia_path"), check(url_or_empty);
+        pub cluster_aia_path: String =
+            Text.named("aia_path").holds(Content::Url), check(url_or_empty);
     }
     internal {
         /// The name of each issuer, by ID. A name may be empty.
@@ -91,16 +93,16 @@ record! {
     pub(super) struct Urls {
         /// URLs of the issuer's certificate.
         #[prost(string, repeated, tag = 1)]
-        pub issuing_certificates: Vec<String> = StringList;
+        pub issuing_certificates: Vec<String> = StringList.holds(Content::Url);
         /// URLs of the CRL.
         #[prost(string, repeated, tag = 2)]
-        pub crl_distribution_points: Vec<String> = StringList;
+        pub crl_distribution_points: Vec<String> = StringList.holds(Content::Url);
         /// URLs of the OCSP responder.
         #[prost(string, repeated, tag = 3)]
-        pub ocsp_servers: Vec<String> = StringList;
+        pub ocsp_servers: Vec<String> = StringList.holds(Content::Url);
         /// URLs of the delta CRL.
         #[prost(string, repeated, tag = 4)]
-        pub delta_crl_distribution_points: Vec<String> = StringList;
+        pub delta_crl_distribution_points: Vec<String> = StringList.holds(Content::Url);
     }
     internal {
         /// The mount and its issuers have different request fields for this.
@@ -135,7 +137,7 @@ record! {
         issuer_name = Text;
         /// Any of `read-only`, `issuing-certificates`, `crl-signing` and `ocsp-signing`. Defaults
         /// to all.
-        usage = StringList.restricts();
+        usage = StringList.compared_as(Comparison::ANY_CASE).restricts();
         /// Replace `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.
         enable_aia_url_templating = Bool;
     }

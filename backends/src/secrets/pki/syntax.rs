@@ -4,10 +4,17 @@ use std::borrow::Cow;
 
 use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
+use crate::Comparison;
 use crate::x509::uri;
 
 const HOST_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;
+
+/// A certificate keeps the spelling of a DNS name, but clients ignore its case and a final dot.
+pub(super) const DNS_NAME: Comparison = Comparison::DeniedAs(|name| {
+    let name = name.trim().trim_end_matches('.');
+    to_ascii(name).as_deref().unwrap_or(name).to_lowercase()
+});
 
 /// Converts the internationalized labels of a domain to Punycode. ASCII labels are not changed or
 /// checked.

@@ -5,6 +5,7 @@ use tenure_core::request_error::RequestError;
 
 use super::keys;
 use crate::{
+    Content,
     backend::{Endpoint, EndpointAuth, Reply, Verb},
     errors::NOT_FOUND,
     fields::{Field, FieldKind},
@@ -36,7 +37,8 @@ const PUBLIC_KEY: Field = Field::new(
     "public_key",
     FieldKind::Text,
     "The public key of `private_key`, as in a `.pub` file. If omitted, it is derived.",
-);
+)
+.holds(Content::KeyFile);
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(Verb::Read, "config/ca", read, "Read the CA's public key."),

@@ -1,6 +1,6 @@
 //! Chooses the critical options and extensions of a certificate.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use tenure_core::{policy::Identity, request_error::RequestError};
 
@@ -32,17 +32,93 @@ pub(super) fn parse(request: &Request<'_>, field: &Field) -> Parsed<Options> {
     let Some(map) = request.map(field)? else {
         return Ok(None);
     };
-    let options = map.into_iter().map(|(name, value)| {
-        let value = value.unwrap_or_default();
-        match name.trim().is_empty() || name.contains('\0') || value.contains('\0') {
-            true => Err(RequestError::argument(
-                field.name,
-                "must not have a blank name or a NUL character",
-            )),
-            false => Ok((name, value)),
+    let options = map
+        .into_iter()
+        .map(|(name, value)| (name, value.unwrap_or_default()));
+    let options = options.collect();
+    check(field, &options)?;
+    Ok(Some(options))
+}
+
+/// The options that OpenSSH defines, in its PROTOCOL.certkeys.
+const KNOWN_CRITICAL: [&str; 3] = ["force-command", "source-address", "verify-required"];
+const KNOWN_EXTENSIONS: [&str; 6] = [
+    "no-touch-required",
+    "permit-X11-forwarding",
+    "permit-agent-forwarding",
+    "permit-port-forwarding",
+    "permit-pty",
+    "permit-user-rc",
+];
+
+/// Rejects options that OpenSSH would not read as they were meant.
+fn check(field: &Field, options: &Options) -> Result<(), RequestError> {
+    let is_critical = field.name.ends_with(CRITICAL_OPTIONS.name);
+    match options
+        .iter()
+        .find_map(|(name, value)| problem(is_critical, name, value))
+    {
+        Some(problem) => Err(RequestError::argument(field.name, problem)),
+        None => Ok(()),
+    }
+}
+
+fn problem(is_critical: bool, name: &str, value: &str) -> Option<String> {
+    let known = |name: &str| {
+        KNOWN_CRITICAL
+            .into_iter()
+            .chain(KNOWN_EXTENSIONS)
+            .find(|known| known.eq_ignore_ascii_case(name.trim()))
+    };
+    let is_option = |part: &str| match part.split_once('=') {
+        Some((next, _)) => {
+            known(next).is_some() || (!is_critical && next.contains('@') && !next.contains('"'))
         }
-    });
-    options.collect::<Result<_, _>>().map(Some)
+        None => known(part).is_some(),
+    };
+    if name.trim().is_empty() || name.contains('\0') || value.contains('\0') {
+        return Some("must not have a blank name or a NUL character".to_owned());
+    }
+    if name.contains(',') || value.split([',', '\n']).skip(1).any(is_option) {
+        return Some(
+            "has several options in one entry; send them as a JSON object or a list".to_owned(),
+        );
+    }
+    let known = known(name)?;
+    let problem = match known {
+        _ if known != name => "must be spelled exactly like this",
+        _ if is_critical && !KNOWN_CRITICAL.contains(&known) => {
+            "is an extension, not a critical option"
+        }
+        _ if !is_critical && KNOWN_CRITICAL.contains(&known) => {
+            "is a critical option, and has no effect as an extension"
+        }
+        "force-command" if value.trim().is_empty() => "must have a command",
+        "source-address" if !value.split(',').all(is_network) => {
+            "must be addresses or CIDR blocks without host bits, separated by commas only"
+        }
+        "force-command" | "source-address" => return None,
+        _ if value.is_empty() => return None,
+        _ => "is a flag, so its value must be empty",
+    };
+    Some(format!("{known} {problem}"))
+}
+
+fn is_network(text: &str) -> bool {
+    let (address, prefix) = text
+        .split_once('/')
+        .map_or((text, None), |(address, prefix)| (address, Some(prefix)));
+    let (bits, zeros) = match address.parse() {
+        Ok(IpAddr::V4(address)) => (32, address.to_bits().trailing_zeros()),
+        Ok(IpAddr::V6(address)) => (128, address.to_bits().trailing_zeros()),
+        Err(_) => return false,
+    };
+    prefix.is_none_or(|prefix| {
+        !prefix.starts_with('+')
+            && prefix
+                .parse()
+                .is_ok_and(|length: u32| (bits - zeros..=bits).contains(&length))
+    })
 }
 
 fn is_listed(list: &str, name: &str) -> bool {
@@ -59,6 +135,11 @@ fn not_allowed(field: &Field) -> RequestError {
 
 /// Returns the critical options to sign.
 pub(super) fn critical(request: &Request<'_>, role: &Role) -> Result<Options, RequestError> {
+    // An earlier release may have stored defaults that hide a restriction.
+    check(
+        &Role::FIELD.default_critical_options,
+        &role.default_critical_options,
+    )?;
     let mut options = parse(request, &CRITICAL_OPTIONS)?.unwrap_or_default();
     if options.is_empty() {
         return Ok(role.default_critical_options.clone());
@@ -89,6 +170,7 @@ pub(super) fn extensions(
             false => Err(not_allowed(&EXTENSIONS)),
         };
     }
+    check(&Role::FIELD.default_extensions, &role.default_extensions)?;
     for (name, value) in &role.default_extensions {
         let value = match identity {
             _ if !role.default_extensions_template || !value.contains("{{") => value.clone(),
@@ -112,4 +194,34 @@ pub(super) fn extensions(
         );
     }
     Ok(options)
+}
+
+#[test]
+fn options_that_openssh_would_misread_are_rejected() {
+    for (is_critical, option, is_valid) in [
+        (false, "permit-pty=", true),
+        (false, "login@example.com=a,b@example.com", true),
+        (true, "force-command=dd conv=sync,noerror", true),
+        (true, "source-address=10.0.0.0/8,::1,0.0.0.0/0", true),
+        (false, "permit-pty=true", false),
+        (false, "permit-pty,permit-user-rc=", false),
+        (false, "a@example.com=1,b@example.com=2", false),
+        (false, "permit-x11-forwarding=", false),
+        (false, "force-command=ls", false),
+        (true, "permit-pty=", false),
+        (true, "verify-required=1", false),
+        (true, "force-command=", false),
+        (true, "force-command=ls, source-address=::1", false),
+        (true, "force-command=ls,verify-required", false),
+        (true, "source-address=", false),
+        (true, "source-address=10.1.0.0/8", false),
+        (true, "source-address=::1, ::2", false),
+    ] {
+        let (name, value) = option.split_once('=').unwrap();
+        assert_eq!(
+            problem(is_critical, name, value).is_none(),
+            is_valid,
+            "{option}"
+        );
+    }
 }

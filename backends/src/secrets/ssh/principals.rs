@@ -7,6 +7,7 @@ use tenure_core::{policy::Identity, request_error::RequestError};
 
 use super::{entries, role::Role};
 use crate::{
+    Comparison,
     fields::{Field, FieldKind},
     limits::SSH_PRINCIPALS_MAX,
 };
@@ -15,7 +16,8 @@ pub(super) const FIELD: Field = Field::new(
     "valid_principals",
     FieldKind::Text,
     "Comma-separated user or host names. A user certificate defaults to the role's `default_user`.",
-);
+)
+.compared_as(Comparison::COMMA_LIST);
 
 fn invalid(problem: impl std::fmt::Display) -> RequestError {
     RequestError::argument(FIELD.name, problem)

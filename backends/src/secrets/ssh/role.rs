@@ -7,6 +7,7 @@ use tenure_core::{request_error::RequestError, token::ErrorKind};
 
 use super::{key_lengths, options};
 use crate::{
+    Comparison,
     backend::{Endpoint, Reply, Verb},
     declare::{Declared, record},
     errors::NOT_FOUND,
@@ -46,7 +47,7 @@ record! {
     pub(super) struct Role {
         /// Must be `ca`.
         #[prost(string, tag = 1)]
-        key_type: String = Text.required(), check(check_key_type);
+        key_type: String = Text.compared_as(Comparison::ANY_CASE).required(), check(check_key_type);
         /// Whether the role signs user certificates.
         #[prost(bool, tag = 2)]
         pub allow_user_certificates: bool = Bool;
@@ -56,20 +57,20 @@ record! {
         /// Comma-separated principals of user certificates, or `*` for any. If empty, none is
         /// allowed.
         #[prost(string, tag = 4)]
-        pub allowed_users: String = Text.restricts();
+        pub allowed_users: String = Text.compared_as(Comparison::COMMA_LIST).restricts();
         /// Whether `allowed_users` can contain identity templates.
         #[prost(bool, tag = 5)]
         pub allowed_users_template: bool = Bool.restricts();
         /// Comma-separated principals of a user certificate whose request names none. They must be
         /// in `allowed_users`.
         #[prost(string, tag = 6)]
-        pub default_user: String = Text;
+        pub default_user: String = Text.compared_as(Comparison::COMMA_LIST);
         /// Whether `default_user` can contain identity templates.
         #[prost(bool, tag = 7)]
         pub default_user_template: bool = Bool;
         /// Comma-separated domains of host certificates, or `*` for any. If empty, none is allowed.
         #[prost(string, tag = 8)]
-        pub allowed_domains: String = Text.restricts();
+        pub allowed_domains: String = Text.compared_as(Comparison::COMMA_LIST).restricts();
         /// Whether `allowed_domains` can contain identity templates.
         #[prost(bool, tag = 9)]
         pub allowed_domains_template: bool = Bool.restricts();
@@ -88,7 +89,7 @@ record! {
         pub allow_empty_principals: bool = Bool;
         /// Comma-separated critical options that a request can set. If empty, it can set any.
         #[prost(string, tag = 14)]
-        pub allowed_critical_options: String = Text.restricts();
+        pub allowed_critical_options: String = Text.compared_as(Comparison::COMMA_LIST).restricts();
         /// Critical options of a certificate whose request sets none. One that a request cannot set
         /// always applies.
         #[prost(btree_map = "string, string", tag = 15)]
@@ -97,7 +98,7 @@ record! {
         /// Comma-separated extensions that a request can set, or `*` for any. If empty, it can set
         /// none.
         #[prost(string, tag = 16)]
-        pub allowed_extensions: String = Text.restricts();
+        pub allowed_extensions: String = Text.compared_as(Comparison::COMMA_LIST).restricts();
         /// Extensions of a certificate whose request sets none.
         #[prost(btree_map = "string, string", tag = 17)]
         pub default_extensions: BTreeMap<String, String> =

@@ -21,6 +21,7 @@ use super::{
     role::Role,
 };
 use crate::{
+    Content,
     backend::{Endpoint, Reply, Verb},
     fields::{Field, FieldKind},
     join::joined,
@@ -37,6 +38,7 @@ const PUBLIC_KEY: Field = Field::new(
     FieldKind::Text,
     "The public key to sign, as in a `.pub` file.",
 )
+.holds(Content::KeyFile)
 .required();
 const KEY_TYPE: Field = keys::KEY_TYPE.default(r#""rsa""#);
 const CERT_TYPE: Field = Field::new(

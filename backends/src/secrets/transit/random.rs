@@ -6,6 +6,7 @@ use zeroize::Zeroizing;
 
 use super::hash_endpoint::encode_output;
 use crate::{
+    Comparison,
     backend::Reply,
     fields::{Field, FieldKind},
     limits::RANDOM_BYTES_MAX,
@@ -17,6 +18,7 @@ pub(super) const BYTES: Field = Field::new(
     FieldKind::Number,
     "Number of bytes to generate. A count in the path takes precedence.",
 )
+.compared_as(Comparison::InPath("source"))
 .default("32");
 /// The accepted source names. All read from the operating system.
 const SOURCES: [&str; 3] = ["platform", "seal", "all"];

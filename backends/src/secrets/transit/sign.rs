@@ -19,6 +19,7 @@ use super::{
     unsupported,
 };
 use crate::{
+    Comparison,
     backend::Reply,
     fields::{Field, FieldKind},
     request::Request,
@@ -36,7 +37,8 @@ pub(super) const OLD_HASH_ALGORITHM: Field = Field::new(
     "algorithm",
     FieldKind::Choice(SIGNED_HASHES),
     "Deprecated name of hash_algorithm.",
-);
+)
+.compared_as(Comparison::AliasOf(HASH_ALGORITHM.name));
 pub(super) const HMAC_ALGORITHM: Field = Field::new(
     "algorithm",
     FieldKind::Choice(HMAC_HASHES),
@@ -63,7 +65,8 @@ pub(super) const SALT_LENGTH: Field = Field::new(
     FieldKind::Text,
     "Salt length for pss: auto (or 0) for the maximum, hash (or -1) for the digest length, \
      or a number of bytes. Verification detects the length unless a number of bytes is given.",
-);
+)
+.compared_as(Comparison::Converted(canonical_salt_length));
 pub(super) const SIGNATURE: Field = Field::new(
     "signature",
     FieldKind::Text,
@@ -81,6 +84,15 @@ pub(super) const HMAC: Field = Field::new(
 struct SignatureOptions {
     key_type: KeyType,
     scheme: Scheme,
+}
+
+fn canonical_salt_length(text: &str) -> String {
+    match (text, text.parse::<u32>()) {
+        ("", _) | (_, Ok(0)) => "auto".to_owned(),
+        ("-1", _) => "hash".to_owned(),
+        (_, Ok(bytes)) => bytes.to_string(),
+        _ => text.to_lowercase(),
+    }
 }
 
 impl SignatureOptions {
@@ -101,13 +113,10 @@ impl SignatureOptions {
             false => HMAC_HASHES,
         };
         let hash = Hash::from_request(request, &hash_fields, allowed)?;
-        let salt_length = request
-            .text(&SALT_LENGTH)?
-            .unwrap_or_default()
-            .to_lowercase();
+        let salt_length = canonical_salt_length(&request.text(&SALT_LENGTH)?.unwrap_or_default());
         let (short_salt, salt_bytes) = match (salt_length.as_str(), salt_length.parse::<u32>()) {
-            ("" | "auto" | "0", _) => (false, 0),
-            ("hash" | "-1", _) => (true, 0),
+            ("auto", _) => (false, 0),
+            ("hash", _) => (true, 0),
             (_, Ok(bytes)) => (false, bytes),
             _ => {
                 let problem = "must be auto, hash, -1 or a number of bytes";

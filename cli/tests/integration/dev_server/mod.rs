@@ -2,6 +2,7 @@
 
 mod apply;
 mod dry_run;
+mod exposure;
 mod run;
 mod scripting;
 mod sessions;

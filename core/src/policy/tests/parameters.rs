@@ -243,41 +243,27 @@ fn constraints_from_several_policies_are_merged() {
     assert!(!is_allowed(&denied, &[]));
 }
 
-/// Checks constraints against both the raw and the parsed form of a request.
 #[test]
-fn denied_matches_any_spelling_and_allowed_only_listed_ones() {
-    let with_ttl = |text: &'static str| {
-        let mut parsed = Parameters::default();
-        parsed.push_normalized("ttl", text.into(), Normalization::Duration);
-        parsed.with_raw(Some([("ttl", Value::from(text))].into_iter().collect()))
+fn each_item_of_an_undeclared_list_is_checked() {
+    let list = |items: &[&'static str]| {
+        [(
+            "k",
+            Value::List(items.iter().map(|item| (*item).into()).collect()),
+        )]
     };
-    let passes = |constraints: &str, parameters: &Parameters<'_>| {
-        let acl = acl(&[&rule(constraints)]);
-        acl.decide("x", Update, Some(parameters)).allowed()
+    let allowing = acl(&[&rule(r#"allowed_parameters = { k = ["a", "b*"] }"#)]);
+    assert!(is_allowed(&allowing, &list(&["bc", "a"])));
+    assert!(!is_allowed(&allowing, &list(&["a", "c"])) && !is_allowed(&allowing, &list(&[])));
+    let denying = acl(&[&rule(r#"denied_parameters = { k = ["a"] }"#)]);
+    assert!(is_allowed(&denying, &list(&["c"])) && !is_allowed(&denying, &list(&["c", "a"])));
+}
+
+#[test]
+fn unreadable_parameters_satisfy_no_constraint() {
+    let passes = |constraints| {
+        acl(&[&rule(constraints)])
+            .decide("x", Update, Some(&Parameters::unreadable()))
+            .allowed()
     };
-    for (constraints, allowed) in [
-        ("allowed_parameters = { ttl = [\"8h\"] }", true),
-        ("allowed_parameters = { ttl = [28800] }", true),
-        ("allowed_parameters = { ttl = [\"480m\"] }", false),
-        ("denied_parameters = { ttl = [\"8h\"] }", false),
-        ("denied_parameters = { ttl = [28800] }", false),
-        ("denied_parameters = { ttl = [\"480m\"] }", false),
-        ("denied_parameters = { ttl = [\"9h\"] }", true),
-        ("required_parameters = [\"ttl\"]", true),
-    ] {
-        assert_eq!(
-            passes(constraints, &with_ttl("8h")),
-            allowed,
-            "{constraints}"
-        );
-    }
-    // Undecodable parameters satisfy no constraint. Values that the server fills in are not checked
-    // if the caller sent nothing.
-    let unreadable = Parameters::default().with_raw(None);
-    assert!(!passes("allowed_parameters = { ttl = [] }", &unreadable) && passes("", &unreadable));
-    let mut parsed = Parameters::default();
-    parsed.push_normalized("token", "own".into(), Normalization::Text);
-    let implied = parsed.clone().with_raw(Some(Parameters::default()));
-    let denied = "denied_parameters = { token = [] }";
-    assert!(passes(denied, &implied) && !passes(denied, &parsed));
+    assert!(!passes("allowed_parameters = { ttl = [] }") && passes(""));
 }

@@ -102,13 +102,19 @@ fn parses_expiration_list_and_approval_keys() {
             "{now}"
         );
     }
+    let cluster = crate::token::tests::TestCluster::new(1);
+    let view = crate::state::View::new(&cluster.store, &cluster.barrier);
+    let context = cluster.context(&view);
     // The lowest limit wins, and zero means no limit.
     let list_rule_with =
         |rule: &str| format!("path \"kv/\" {{ capabilities = [\"list\"] {rule} }}");
     let page_rows = |rules: &[&str]| {
         let texts: Vec<_> = rules.iter().map(|rule| list_rule_with(rule)).collect();
         let acl = compile_at(&texts.iter().map(String::as_str).collect::<Vec<_>>(), 0);
-        let rows = acl.list_rules("kv").and_then(|rules| rules.page_rows());
+        let rows = acl
+            .list_rules(context, "kv")
+            .unwrap()
+            .and_then(|rules| rules.page_rows());
         rows.map(std::num::NonZeroU32::get)
     };
     let (fifty, seven) = ("pagination_limit = 50", "pagination_limit = \"7\"");
@@ -126,7 +132,7 @@ fn parses_expiration_list_and_approval_keys() {
         ],
         0,
     );
-    let rules = acl.list_rules("kv/").unwrap();
+    let rules = acl.list_rules(context, "kv/").unwrap().unwrap();
     assert!(
         rules.is_visible("a")
             && rules.is_visible("b/")

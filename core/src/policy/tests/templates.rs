@@ -197,12 +197,17 @@ fn a_value_that_cannot_be_used_never_lifts_a_restriction() {
             let acl = with_broad_grant("s/NAME/*", rule, "eu/pay", options);
             assert!(!allows(&acl, Update, "s/eu/pay/x"), "{rule}");
             assert!(allows(&acl, Update, "s/eu/other"), "{rule}");
-            // These form no valid path, so the rule covers everything from the value on.
+            // These form no valid path, so a restriction covers everything from the value on.
             for name in [
                 "/eu", "eu/", "eu//pay", "us/../eu", "..", ".", "eu\n", "\u{85}",
             ] {
                 let acl = with_broad_grant("s/r/NAME/*", rule, name, options);
-                assert!(!allows(&acl, Update, "s/r/eu/pay/x"), "{rule} {name:?}");
+                let only_grants = rule == r#"capabilities = ["read"]"#;
+                assert_eq!(
+                    allows(&acl, Update, "s/r/eu/pay/x"),
+                    only_grants,
+                    "{rule} {name:?}"
+                );
                 assert!(allows(&acl, Update, "s/other"), "{rule} {name:?}");
             }
             // An absent value drops the rule.

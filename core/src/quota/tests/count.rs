@@ -463,6 +463,7 @@ fn only_grants_under_one_quota_contend() {
             now: sim.cluster.now,
             parameters: &(),
             remote: None,
+            find_name: |_, _| Ok(None),
             client_certificates: &[],
             wrap_ttl: None,
         };

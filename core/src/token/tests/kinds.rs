@@ -988,6 +988,7 @@ fn request_conflicts_with_revocation_of_its_source_path() {
         now: cluster.now,
         parameters: &(),
         remote: None,
+        find_name: |_, _| Ok(None),
         client_certificates: &[],
         wrap_ttl: None,
     };

@@ -39,6 +39,7 @@ pub(crate) fn plan<T, E: std::fmt::Debug>(
         now,
         parameters: &(),
         remote: None,
+        find_name: |_, _| Ok(None),
         client_certificates: &[],
         wrap_ttl: None,
     };
@@ -317,6 +318,7 @@ fn caller_is_revalidated_when_time_advances() {
         now,
         parameters: &(),
         remote: None,
+        find_name: |_, _| Ok(None),
         client_certificates: &[],
         wrap_ttl: None,
     };

@@ -3,6 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
 use tenure_backends::{
+    Comparison,
     fields::{
         Field,
         FieldKind::{Bool, Choice, Duration, Text},
@@ -35,7 +36,8 @@ const LEASE_ID: Field = Field::new(
     "lease_id",
     Text,
     "The lease ID. It can be omitted if the path contains it.",
-);
+)
+.compared_as(Comparison::TRIMMED);
 const PAYLOAD: Field = Field::new(
     "payload",
     Text,

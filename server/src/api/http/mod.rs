@@ -70,7 +70,7 @@ use self::{
 pub use self::{
     error::error_response,
     route::Operation,
-    route_table::{declared_field, pattern_of, patterns},
+    route_table::{declared_fields, pattern_of, patterns},
     wrapping::render,
 };
 use super::Services;

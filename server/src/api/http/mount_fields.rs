@@ -6,7 +6,10 @@ use tenure_backends::fields::{
 };
 use tenure_core::types::ClusterVersion;
 
-use super::{fields::Fields, token_fields::TOKEN_TYPES};
+use super::{
+    fields::Fields,
+    token_fields::{TOKEN_TYPE_NAME, TOKEN_TYPES},
+};
 use crate::error::Error;
 
 /// Declares a list of field or header names. Terraform sends `[""]` for an empty list.
@@ -62,6 +65,7 @@ pub const TOKEN_TYPE: Field = Field::new(
     Choice(TOKEN_TYPES),
     "Type of token that an auth method issues. Defaults to `default-service`.",
 )
+.compared_as(TOKEN_TYPE_NAME)
 .cleared_by_null();
 pub const LISTING_VISIBILITY: Field = Field::new(
     "listing_visibility",

@@ -4,13 +4,13 @@
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 use tenure_backends::{
+    Comparison,
     fields::{
         Field,
         FieldKind::{Bool, Text},
     },
     unsupported::Unsupported,
 };
-use tenure_core::policy::Normalization;
 use tenure_proto::v1;
 
 use super::{
@@ -39,10 +39,10 @@ const READ_TUNING: &str = "Returns a mount's settings, with the TTLs that are in
 
 const FROM: Field = Field::new("from", Text, "Current path of the mount.")
     .required()
-    .compared_as(Normalization::Path);
+    .compared_as(Comparison::PATH);
 const TO: Field = Field::new("to", Text, "New path of the mount.")
     .required()
-    .compared_as(Normalization::Path);
+    .compared_as(Comparison::PATH);
 const GENERIC_MOUNT_PATHS: Field = Field::new(
     "generic_mount_paths",
     Bool,

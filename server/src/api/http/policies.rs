@@ -3,16 +3,14 @@
 
 use serde_json::{Map, Value, json};
 use tenure_backends::{
+    Comparison,
     fields::{
         Field,
         FieldKind::{Bool, StringList, Text},
     },
     unsupported::Unsupported,
 };
-use tenure_core::{
-    policy::Normalization,
-    types::{ClusterVersion, limits::PAGE_ROWS_MAX},
-};
+use tenure_core::types::{ClusterVersion, limits::PAGE_ROWS_MAX};
 use tenure_proto::v1::{self, get_capabilities_request::Target};
 
 use super::{
@@ -37,6 +35,7 @@ const TEXT: Field = Field::new(
     Text,
     "The policy in HCL or JSON, optionally base64-encoded.",
 )
+.compared_as(Comparison::DOCUMENT)
 .legacy(&["rules"])
 .required()
 .ignored_if_empty();
@@ -56,7 +55,7 @@ const PATHS: Field = Field::new("paths", StringList, "Paths to check.")
     .legacy(&["path"])
     .required()
     .ignored_if_empty()
-    .compared_as(Normalization::Path);
+    .compared_as(Comparison::PATH);
 const EXPLAIN: Field = Field::new(
     "explain",
     Bool,

@@ -2,13 +2,13 @@
 
 use serde_json::json;
 use tenure_backends::{
+    Comparison,
     fields::{
         Field,
         FieldKind::{Bool, Duration, Number, Statements, Text},
     },
     unsupported::Unsupported,
 };
-use tenure_core::policy::Normalization;
 use tenure_proto::v1;
 
 use super::{
@@ -28,7 +28,7 @@ const PATH: Field = Field::new(
     Text,
     "Path prefix that the quota covers. If it is empty, the quota is global.",
 )
-.compared_as(Normalization::Path);
+.compared_as(Comparison::PATH);
 const RATE: Field = Field::new(
     "rate",
     Number,
@@ -60,7 +60,7 @@ const EXEMPT_PATHS: Field = Field::new(
     "Path prefixes that are exempt from rate limits.",
 )
 .cleared_by_null()
-.compared_as(Normalization::Path);
+.compared_as(Comparison::PATH);
 const RESPONSE_HEADERS: Field = Field::new(
     "enable_rate_limit_response_headers",
     Bool,

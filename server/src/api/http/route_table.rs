@@ -142,13 +142,11 @@ pub fn find_by_method(
     entries.clone().find_map(match_path).or_else(fallback)
 }
 
-/// Returns the field with this name, or the nested field, on any route of a gRPC method.
-pub fn declared_field(method: &str, name: &str) -> Option<&'static Field> {
+/// Returns the fields of all routes of a gRPC method.
+pub fn declared_fields(method: &str) -> Vec<Field> {
     let serves_method = |entry: &&RouteEntry| matches!(entry.handler, Handler::Call(binding) if binding.method == method);
-    let fields = table().iter().filter(serves_method);
-    let fields = fields.flat_map(|entry| &entry.fields);
-    let mut fields = fields.flat_map(|field| std::iter::once(field).chain(field.members));
-    fields.find(|field| field.name == name)
+    let routes = table().iter().filter(serves_method);
+    routes.flat_map(|entry| &entry.fields).copied().collect()
 }
 
 /// A unary method of the public API, which may have HTTP routes.

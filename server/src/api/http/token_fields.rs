@@ -1,13 +1,18 @@
 //! The fields of the routes under `auth/token/`.
 
+use tenure_backends::Comparison;
 use tenure_backends::fields::{
     Field,
     FieldKind::{Bool, Choice, Duration, Map, Networks, Number, Statements, StringList, Text},
 };
-use tenure_core::{policy::Normalization, types::ClusterVersion};
+use tenure_core::types::ClusterVersion;
 
-pub const TOKEN: Field = Field::new("token", Text, "The token.").secret();
-pub const ACCESSOR: Field = Field::new("accessor", Text, "The token's accessor.").required();
+pub const TOKEN: Field = Field::new("token", Text, "The token.")
+    .compared_as(Comparison::TRIMMED)
+    .secret();
+pub const ACCESSOR: Field = Field::new("accessor", Text, "The token's accessor.")
+    .compared_as(Comparison::TRIMMED)
+    .required();
 pub const INCREMENT: Field = Field::new(
     "increment",
     Duration,
@@ -32,13 +37,18 @@ pub mod create {
      the caller's.",
     )
     .restricts()
-    .compared_as(Normalization::PolicyName);
+    .compared_as(Comparison::PolicyName);
     pub const META: Field = Field::new("meta", Map, "Metadata that lookups return.");
     pub const DISPLAY_NAME: Field = Field::new(
         "display_name",
         Text,
         "Human-readable name. It is stored with the prefix `token-`.",
-    );
+    )
+    .compared_as(Comparison::Converted(|name| {
+        // As in `DisplayName::for_token`, except that a rule keeps its wildcards.
+        let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '*', "-");
+        name.strip_suffix('-').unwrap_or(&name).to_owned()
+    }));
     pub const NUM_USES: Field = Field::new(
         "num_uses",
         Number,
@@ -89,13 +99,14 @@ pub mod create {
      or, without `sudo`, the parent's, which are inherited by default.",
     )
     .restricts()
-    .compared_as(Normalization::Network);
+    .compared_as(Comparison::Network);
     pub const ENTITY_ALIAS: Field = Field::new(
         "entity_alias",
         Text,
         "Attach the token to the entity with this alias at `auth/token`. Requires a role that \
      allows the alias.",
     )
+    .compared_as(Comparison::ANY_CASE)
     .since(ClusterVersion::V4);
 
     pub const ALL: &[Field] = &[
@@ -125,6 +136,12 @@ pub const TOKEN_TYPES: &[&str] = &[
     "default-batch",
 ];
 
+/// How policies compare [`TOKEN_TYPES`].
+pub const TOKEN_TYPE_NAME: Comparison = Comparison::Converted(|name| match name {
+    "default" => "default-service".to_owned(),
+    name => name.to_owned(),
+});
+
 /// The fields of a token role. Omitted fields keep their values.
 pub mod role {
     use super::*;
@@ -137,7 +154,7 @@ pub mod role {
     }
 
     const fn policies(name: &'static str, help: &'static str) -> Field {
-        names(name, help).compared_as(Normalization::PolicyName)
+        names(name, help).compared_as(Comparison::PolicyName)
     }
 
     pub const ALLOWED_POLICIES: Field = policies(
@@ -158,6 +175,7 @@ pub mod role {
         "allowed_entity_aliases",
         "Values that a token's `entity_alias` can have, with `*` as a wildcard.",
     )
+    .compared_as(Comparison::ANY_CASE)
     .since(ClusterVersion::V4);
     pub const ORPHAN: Field = Field::new("orphan", Bool, "Create tokens without a parent.");
     pub const RENEWABLE: Field = Field::new("renewable", Bool, "Whether tokens can be renewed.")
@@ -198,13 +216,14 @@ pub mod role {
     .split_entries()
     .cleared_by_null()
     .restricts()
-    .compared_as(Normalization::Network);
+    .compared_as(Comparison::Network);
     pub const TOKEN_TYPE: Field = Field::new(
         "token_type",
         Choice(TOKEN_TYPES),
         "Token type. With `default-service` or `default-batch`, the caller can choose the other \
      type.",
     )
+    .compared_as(TOKEN_TYPE_NAME)
     .default(r#""default-service""#);
     pub const NO_DEFAULT_POLICY: Field = Field::new(
         "token_no_default_policy",

@@ -7,10 +7,12 @@ use tenure_core::{
 };
 
 use crate::{
+    Comparison, Content,
     declare::record,
     fields::Field,
     records::Record,
     request::Request,
+    secrets::database::statement_list::DECODED,
     secrets::database::{
         change::PasswordChange,
         plugins::{self, Plugin},
@@ -41,11 +43,12 @@ record! {
         pub password: String = Text.secret().write_only();
         /// Roles that may use the connection. * is a wildcard. If empty, no role may use it.
         #[prost(string, repeated, tag = 4)]
-        pub allowed_roles: Vec<String> = StringList.restricts();
+        pub allowed_roles: Vec<String> = StringList.grants().restricts();
         /// Statements that rotate-root runs to set the admin's password, with the placeholders
         /// {{name}} and {{password}}. Defaults to ALTER ROLE or ALTER USER.
         #[prost(string, repeated, tag = 12)]
-        pub rotation_statements: Vec<String> = Statements.named("root_rotation_statements");
+        pub rotation_statements: Vec<String> =
+            Statements.named("root_rotation_statements").compared_as(DECODED);
         /// Name of the password policy (sys/policies/password) for generated passwords. Defaults to
         /// 20 letters, digits and dashes.
         #[prost(string, tag = 14)]
@@ -63,7 +66,7 @@ record! {
         /// PEM-encoded CA certificates for verifying the database server. Defaults to the system
         /// trust store.
         #[prost(string, tag = 8)]
-        pub tls_ca: String = Text;
+        pub tls_ca: String = Text.holds(Content::KeyFile);
         /// PEM-encoded client certificate and private key to present to the database.
         #[prost(string, tag = 9)]
         pub tls_certificate: String = Text.secret().write_only();
@@ -74,7 +77,8 @@ record! {
     }
     inputs {
         /// MySQL only. Another name for tls_certificate.
-        tls_certificate_key = Text.secret().write_only();
+        tls_certificate_key =
+            Text.compared_as(Comparison::AliasOf("tls_certificate")).secret().write_only();
         /// The key of tls_certificate in PEM, if that field holds only the certificate. Send both
         /// in the same request.
         private_key = Text.secret().write_only();

@@ -257,9 +257,10 @@ fn parameter_constraints_handle_alternate_spellings() {
         ),
         ("kv/config", r#"{"max_versions":4}"#, "OK"),
         ("kv/metadata/a", r#"{"max_versions":"3"}"#, "OK"),
+        ("kv/metadata/a", r#"{"max_versions":3}"#, "OK"),
         (
             "kv/metadata/a",
-            r#"{"max_versions":3}"#,
+            r#"{"max_versions":4}"#,
             "PERMISSION_DENIED",
         ),
         ("kv/metadata/a", r#"{"cas_required":"true"}"#, "OK"),

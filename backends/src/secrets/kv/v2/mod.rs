@@ -194,7 +194,8 @@ const ENDPOINTS: &[Endpoint] = &[
         Verb::List,
         "detailed-metadata/{path...}",
         detailed::list,
-        "List the names under a prefix, with each secret's metadata in key_info.",
+        "List the names under a prefix, with each secret's metadata in key_info. Shows only what \
+         the caller can also list and read under metadata/.",
     ),
 ];
 

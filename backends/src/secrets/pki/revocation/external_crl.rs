@@ -10,6 +10,7 @@ use tenure_core::{request_error::RequestError, types::UnixMillis};
 
 use super::crl::{CrlHeader, CrlSigner, PEM_LABEL};
 use crate::{
+    Content,
     backend::{Endpoint, Reply, Verb},
     fields::{Field, FieldKind},
     json::{self as text, Object},
@@ -43,7 +44,8 @@ const CRLS: Field = Field::new(
     "crls",
     FieldKind::Statements,
     "The CRLs to combine, in PEM. The issuer's key must have signed them.",
-);
+)
+.holds(Content::KeyFile);
 const REVOKED_CERTS: Field = Field::new(
     "revoked_certs",
     FieldKind::Objects,

@@ -10,6 +10,7 @@ use tenure_core::{
 
 use super::{Authority, Revocation, config::CrlConfig, crl, entries, sha256};
 use crate::{
+    Comparison,
     backend::{Endpoint, Reply, Verb},
     fields::{Field, FieldKind},
     hooks::{CredentialHooks, CredentialRevocation},
@@ -29,7 +30,10 @@ const SERIAL_NUMBER: Field = Field::new(
     "serial_number",
     FieldKind::Text,
     "The serial number of a stored certificate, in hexadecimal with colons or hyphens.",
-);
+)
+.compared_as(Comparison::Converted(|text| {
+    Serial::parse(text).map_or_else(|| text.to_lowercase(), |serial| serial.to_string())
+}));
 // A file with a certificate often holds its private key too.
 const CERTIFICATE: Field = Field::new(
     "certificate",

@@ -9,6 +9,7 @@ use tenure_core::{
 };
 
 use crate::{
+    Comparison,
     fields::{Field, FieldKind},
     json::go_duration,
     records::Record,
@@ -36,7 +37,8 @@ pub(super) const REVOKED_CERTS: Field = flag(
 const REVOCATION_LIST: Field = flag(
     "tidy_revocation_list",
     "An old name of `tidy_revoked_certs`.",
-);
+)
+.compared_as(Comparison::AliasOf(REVOKED_CERTS.name));
 pub(super) const EXPIRED_ISSUERS: Field = flag(
     "tidy_expired_issuers",
     "Delete expired issuers other than the default issuer. Their keys remain.",
@@ -80,7 +82,13 @@ pub(super) const PAUSE: Field = Field::new(
     "pause_duration",
     FieldKind::Text,
     "The average time to wait per certificate, such as `10ms`. Default: no wait.",
-);
+)
+.compared_as(Comparison::Converted(|text| {
+    duration::parse(text, PAUSE_MAX).map_or_else(
+        |_| text.to_owned(),
+        |pause| format!("{}ms", pause.as_millis()),
+    )
+}));
 pub(super) const PAGE_SIZE: Field = Field::new(
     "page_size",
     FieldKind::Number,

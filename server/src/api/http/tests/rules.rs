@@ -28,109 +28,127 @@ fn passes(rule: &str, parameters: &Parameters<'_>) -> bool {
 /// over gRPC.
 fn evaluate<C: HttpCall>(rule: &str, body: &str) -> (bool, bool) {
     let pattern = C::ROUTES[0].pattern;
-    let call: C =
-        parse_as(pattern, body).unwrap_or_else(|error| panic!("{body}: {}", error.message));
+    let call = input(pattern, body).and_then(|mut input| {
+        input.captures.retain(|_| pattern.contains('{'));
+        C::from_http(&mut input)
+    });
+    let call = call.unwrap_or_else(|error| panic!("{body}: {}", error.message));
     let raw = RawParameters(body.to_owned().into());
     let over_http = passes(
         rule,
-        &CallParameters::new(&call, Some(&raw), declared_field).parameters(),
+        &CallParameters::new(&call, Some(&raw), declared_fields).parameters(),
     );
     (
         over_http,
         passes(
             rule,
-            &CallParameters::new(&call, None, declared_field).parameters(),
+            &CallParameters::new(&call, None, declared_fields).parameters(),
         ),
     )
 }
 
 /// Each row has the expected result over HTTP and over gRPC (`+` for allowed), a rule and a body.
-/// The HTTP results match OpenBao's except in rows marked `!`: Tenure compares numbers by value,
-/// and a denied value is denied in every spelling and under every field alias.
+/// They differ only for a pattern on the text of a duration, and for a field that the message lacks.
 const CREATE: &str = r#"
     ++  allowed_parameters = { ttl = ["8h"] } | {"ttl":"8h"}
     --  denied_parameters = { ttl = ["8h"] } | {"ttl":"8h"}
-    -+  allowed_parameters = { ttl = ["8h"] } | {"ttl":"480m"}
+    ++  allowed_parameters = { ttl = ["8h"] } | {"ttl":"480m"}
     +-  allowed_parameters = { ttl = ["*h"] } | {"ttl":"8h"}
-    --! denied_parameters = { ttl = ["8h"] } | {"ttl":"480m"}
-    --! denied_parameters = { ttl = ["8h"] } | {"ttl":28800}
-    --! denied_parameters = { ttl = [] } | {"lease":"8h"}
-    ++! allowed_parameters = { ttl = [28800] } | {"ttl":28800}
-    ++! allowed_parameters = { ttl = [28800] } | {"ttl":"8h"}
-    -+  denied_parameters = { lease = [] } | {"lease":"8h"}
-    -+  allowed_parameters = { ttl = ["8h"] } | {"lease":"8h"}
-    +-  allowed_parameters = { lease = ["8h"] } | {"lease":"8h"}
+    --  denied_parameters = { ttl = ["8h"] } | {"ttl":"480m"}
+    --  denied_parameters = { ttl = ["8h"] } | {"ttl":28800}
+    --  denied_parameters = { ttl = [] } | {"lease":"8h"}
+    ++  allowed_parameters = { ttl = [28800] } | {"ttl":28800}
+    ++  allowed_parameters = { ttl = [28800] } | {"ttl":"8h"}
+    --  denied_parameters = { lease = [] } | {"lease":"8h"}
+    ++  allowed_parameters = { ttl = ["8h"] } | {"lease":"8h"}
+    ++  allowed_parameters = { lease = ["8h"] } | {"lease":"8h"}
     -+  allowed_parameters = { ttl = ["8h"] } | {"ttl":"8h","other":1}
     ++  allowed_parameters = { ttl = ["8h"] "*" = [] } | {"ttl":"8h","other":1}
     --  allowed_parameters = { ttl = ["8h"] "*" = [] } | {"ttl":"9h"}
-    --! allowed_parameters = { ttl = ["8h"] "*" = [] } | {"lease":"9h"}
+    --  allowed_parameters = { ttl = ["8h"] "*" = [] } | {"lease":"9h"}
     ++  allowed_parameters = { ttl = ["8h"] "*" = [] } | {"lease":"8h"}
     ++  allowed_parameters = { TTL = ["8h"] } | {"ttl":"8h"}
-    -+  allowed_parameters = { ttl = ["8h"] } | {"ttl":null}
-    -+  allowed_parameters = { ttl = ["8h"] } | {"ttl":""}
+    ++  allowed_parameters = { ttl = ["8h"] } | {"ttl":null}
+    ++  allowed_parameters = { ttl = ["8h"] } | {"ttl":""}
     ++  allowed_parameters = { ttl = ["8h"] } |
     ++  denied_parameters = { "*" = [] } |
     --  denied_parameters = { "*" = [] } | {"ttl":"8h"}
-    +-  required_parameters = ["ttl"] | {"ttl":null}
-    -+  required_parameters = ["ttl"] | {"lease":"8h"}
+    --  required_parameters = ["ttl"] | {"ttl":null}
+    ++  required_parameters = ["ttl"] | {"lease":"8h"}
     ++  required_parameters = ["ttl"] | {"ttl":"8h"}
     ++  allowed_parameters = { policies = ["ops"] } | {"policies":"ops"}
-    -+  allowed_parameters = { policies = ["ops"] } | {"policies":["ops"]}
+    ++  allowed_parameters = { policies = ["ops"] } | {"policies":["ops"]}
     ++  allowed_parameters = { policies = [["ops"]] } | {"policies":["ops"]}
-    --  allowed_parameters = { policies = ["ops", "dev"] } | {"policies":["ops","dev"]}
+    ++  allowed_parameters = { policies = ["ops", "dev"] } | {"policies":["ops","dev"]}
     --  denied_parameters = { policies = ["ops"] } | {"policies":"ops"}
-    --! denied_parameters = { policies = ["ops"] } | {"policies":["dev","ops"]}
-    --! denied_parameters = { policies = ["ops*"] } | {"policies":["dev"," OPS1"]}
-    --! denied_parameters = { policies = [["ops","dev"]] } | {"policies":["dev","ops"]}
-    --! denied_parameters = { policies = [["ops"]] } | {"policies":"ops"}
+    --  denied_parameters = { policies = ["ops"] } | {"policies":["dev","ops"]}
+    --  denied_parameters = { policies = ["ops*"] } | {"policies":["dev"," OPS1"]}
+    --  denied_parameters = { policies = [["ops","dev"]] } | {"policies":["dev","ops"]}
+    --  denied_parameters = { policies = [["ops"]] } | {"policies":"ops"}
     ++  denied_parameters = { policies = ["ops"] } | {"policies":["dev"]}
     ++  allowed_parameters = { renewable = [true] } | {"renewable":true}
-    -+  allowed_parameters = { renewable = ["true"] } | {"renewable":true}
-    --! denied_parameters = { renewable = [true] } | {"renewable":"true"}
+    ++  allowed_parameters = { renewable = ["true"] } | {"renewable":true}
+    --  denied_parameters = { renewable = [true] } | {"renewable":"true"}
     ++  allowed_parameters = { num_uses = ["3"] } | {"num_uses":"3"}
-    -+  allowed_parameters = { num_uses = ["3"] } | {"num_uses":3}
-    --! denied_parameters = { num_uses = ["3"] } | {"num_uses":3}
+    ++  allowed_parameters = { num_uses = ["3"] } | {"num_uses":3}
+    --  denied_parameters = { num_uses = ["3"] } | {"num_uses":3}
     ++  allowed_parameters = { meta = [] } | {"meta":{"a":"b"}}
     --  allowed_parameters = { meta = ["b"] } | {"meta":{"a":"b"}}
-    --! denied_parameters = { bound_cidrs = ["10.0.0.0/8"] } | {"bound_cidrs":"10.1.2.3/8"}
+    --  denied_parameters = { bound_cidrs = ["10.0.0.0/8"] } | {"bound_cidrs":"10.1.2.3/8"}
     --  denied_parameters = { type = ["batch"] } | {"type":"batch"}
     -+  allowed_parameters = { ttl = ["8h"] } | {"ttl":"9h","ttl":"8h"}
 "#;
 
 const ROLE: &str = r#"
-    -+  denied_parameters = { period = [] } | {"period":"1h"}
-    --! denied_parameters = { token_period = [] } | {"period":"1h"}
+    --  denied_parameters = { period = [] } | {"period":"1h"}
+    --  denied_parameters = { token_period = [] } | {"period":"1h"}
     ++  allowed_parameters = { token_period = ["1h"] } | {"token_period":"1h"}
     ++  allowed_parameters = { token_type = ["default-batch"] } | {"token_type":"default-batch"}
-    --! denied_parameters = { allowed_policies = ["ops"] } | {"allowed_policies":"dev,ops"}
+    --  denied_parameters = { allowed_policies = ["ops"] } | {"allowed_policies":"dev,ops"}
     --  denied_parameters = { allowed_policies = [] } | {"allowed_policies":[]}
-    --! denied_parameters = { allowed_policies_glob = ["ops"] } | {"allowed_policies_glob":"OPS"}
-    --! denied_parameters = { token_bound_cidrs = ["10.0.0.0/8"] } | {"bound_cidrs":"10.1.2.3/8"}
-    --! denied_parameters = { token_period = [0] } | {"token_period":""}
+    --  denied_parameters = { allowed_policies_glob = ["ops"] } | {"allowed_policies_glob":"OPS"}
+    --  denied_parameters = { token_bound_cidrs = ["10.0.0.0/8"] } | {"bound_cidrs":"10.1.2.3/8"}
+    --  denied_parameters = { token_period = [0] } | {"token_period":""}
 "#;
 
 const REMOUNT: &str = r#"
-    --! denied_parameters = { from = ["a"] } | {"from":"a/","to":"b"}
-    --! denied_parameters = { to = ["b/"] } | {"from":"a","to":"/b"}
+    --  denied_parameters = { from = ["a"] } | {"from":"a/","to":"b"}
+    --  denied_parameters = { to = ["b/"] } | {"from":"a","to":"/b"}
 "#;
 
 const QUOTA: &str = r#"
-    --! denied_parameters = { path = ["a"] } | {"path":"a/","rate":1}
+    --  denied_parameters = { path = ["a"] } | {"path":"a/","rate":1}
+    --  denied_parameters = { path = ["a"] } | {"path":"a/*","rate":1}
 "#;
 
 const QUOTA_CONFIG: &str = r#"
-    --! denied_parameters = { rate_limit_exempt_paths = ["a"] } | {"rate_limit_exempt_paths":["a/"]}
+    --  denied_parameters = { rate_limit_exempt_paths = ["a"] } | {"rate_limit_exempt_paths":["a/"]}
 "#;
 
 const CAPABILITIES: &str = r#"
-    --! denied_parameters = { paths = ["a"] } | {"path":"b,/a"}
+    --  denied_parameters = { paths = ["a"] } | {"path":"b,/a"}
 "#;
 
 const MOUNT: &str = r#"
     --  allowed_parameters = { type = ["kv"] } | {"type":"kv","config":{"max_lease_ttl":"1h"}}
     ++  allowed_parameters = { type = ["kv"] config = [] } | {"type":"kv","config":{"max_lease_ttl":"1h"}}
-    --! denied_parameters = { max_lease_ttl = ["60m"] } | {"type":"kv","config":{"max_lease_ttl":"1h"}}
+    --  denied_parameters = { max_lease_ttl = ["60m"] } | {"type":"kv","config":{"max_lease_ttl":"1h"}}
     ++  denied_parameters = { config = [] } | {"type":"kv"}
+    --  denied_parameters = { config = [] } | {"type":"kv","config":{"listing_visibility":"unauth"}}
+    ++  allowed_parameters = { type = [] config = [] } | {"type":"kv","config":{"listing_visibility":"unauth"}}
+    --  allowed_parameters = { "*" = [] max_lease_ttl = ["1m"] } | {"type":"kv","config":{"max_lease_ttl":"1h"}}
+    --  denied_parameters = { type = ["kv"] } | {"type":"generic"}
+    --  denied_parameters = { type = ["kv-v2"] } | {"type":"kv","options":{"version":"2"}}
+    ++  denied_parameters = { type = ["kv-v2"] } | {"type":"kv"}
+"#;
+
+const REVOKE_LEASE: &str = r#"
+    --  denied_parameters = { sync = [false] } | {"sync":"f"}
+    ++  allowed_parameters = { sync = [] } | {"sync":false}
+"#;
+
+const POLICY: &str = r#"
+    --  denied_parameters = { policy = ["*sudo*"] } | {"rules":"IyBzdWRv"}
 "#;
 
 #[test]
@@ -152,6 +170,111 @@ fn constraints_apply_to_raw_and_parsed_parameters() {
     check::<v1::WriteRateLimitRequest>(QUOTA);
     check::<v1::WriteQuotaConfigRequest>(QUOTA_CONFIG);
     check::<v1::GetCapabilitiesRequest>(CAPABILITIES);
+    check::<v1::RevokeLeaseRequest>(REVOKE_LEASE);
+    check::<v1::WritePolicyRequest>(POLICY);
+}
+
+#[test]
+fn a_lease_id_gets_one_decision_in_the_url_the_body_and_a_message() {
+    let lease_id = "team/a".to_owned();
+    let calls: [&dyn crate::pipeline::AnyCall; 2] = [
+        &v1::RenewLeaseRequest {
+            lease_id: lease_id.clone(),
+            increment: None,
+        },
+        &v1::RevokeLeaseRequest {
+            lease_id,
+            no_wait: false,
+        },
+    ];
+    for (rule, expected) in [
+        (r#"allowed_parameters = { lease_id = ["team/*"] }"#, true),
+        (r#"allowed_parameters = { lease_id = ["other/*"] }"#, false),
+        (r#"denied_parameters = { lease_id = ["team/*"] }"#, false),
+        (r#"required_parameters = ["lease_id"]"#, true),
+    ] {
+        for body in [
+            None,
+            Some(""),
+            Some("{}"),
+            Some(r#"{"lease_id":" team/a"}"#),
+        ] {
+            let raw = body.map(|body| RawParameters(body.into()));
+            for call in calls {
+                let sent = CallParameters::new(call, raw.as_ref(), declared_fields);
+                assert_eq!(
+                    passes(rule, &sent.parameters()),
+                    expected,
+                    "{rule}: {body:?}"
+                );
+            }
+        }
+    }
+}
+
+/// Sends each declared field under each of its names, with a rule on each of its names.
+#[test]
+fn declared_fields_get_one_decision_over_http_and_grpc() {
+    use tenure_backends::fields::FieldKind;
+
+    fn check<C: HttpCall>() {
+        let members = C::FIELDS.iter().flat_map(|object| {
+            object
+                .members
+                .iter()
+                .map(|member| (Some(object.name), member))
+        });
+        for (object, field) in members.chain(C::FIELDS.iter().map(|field| (None, field))) {
+            let (in_rule, sent) = match field.kind {
+                FieldKind::Text => ("7".to_owned(), r#""7""#.to_owned()),
+                FieldKind::Number => (r#""7""#.to_owned(), "7.0".to_owned()),
+                FieldKind::Bool => ("true".to_owned(), r#""1""#.to_owned()),
+                FieldKind::Duration => (r#""1h""#.to_owned(), r#""60m""#.to_owned()),
+                FieldKind::Map => (r#""a=b""#.to_owned(), r#"{"a":"b"}"#.to_owned()),
+                FieldKind::Choice(texts) => (format!("{:?}", texts[0]), format!("{:?}", texts[0])),
+                FieldKind::Object => continue,
+                _ => (r#""::1""#.to_owned(), r#"["::1"]"#.to_owned()),
+            };
+            for (listed, name) in field
+                .spellings()
+                .flat_map(|one| field.spellings().map(move |other| (one.name, other.name)))
+            {
+                let body = format!(r#"{{"{name}":{sent}}}"#);
+                let body =
+                    object.map_or(body.clone(), |object| format!(r#"{{"{object}":{body}}}"#));
+                let outer = object.unwrap_or("other");
+                for (rule, expected) in [
+                    (
+                        format!("allowed_parameters = {{ {listed} = [{in_rule}] {outer} = [] }}"),
+                        true,
+                    ),
+                    (
+                        format!("allowed_parameters = {{ {listed} = [0] {outer} = [] }}"),
+                        false,
+                    ),
+                    (
+                        format!("denied_parameters = {{ {listed} = [{in_rule}] }}"),
+                        false,
+                    ),
+                    (
+                        format!("denied_parameters = {{ {outer} = [] }}"),
+                        object.is_none(),
+                    ),
+                ] {
+                    assert_eq!(
+                        evaluate::<C>(&rule, &body),
+                        (expected, expected),
+                        "{rule}: {body}"
+                    );
+                }
+            }
+        }
+    }
+    check::<v1::MountRequest>();
+    check::<v1::TuneMountRequest>();
+    check::<v1::CreateTokenRequest>();
+    check::<v1::WriteTokenRoleRequest>();
+    check::<v1::RenewLeaseRequest>();
 }
 
 /// Returns the ways in which a client may write this number of seconds.
@@ -297,7 +420,7 @@ fn unconstrained_fields(pool: &DescriptorPool, message: &str, method: Serving) -
         let mut message = DynamicMessage::new(kind.clone());
         message.set_field(field, non_default_field(field));
         let call = decode(message.encode_to_vec().into()).unwrap();
-        let sent = CallParameters::new(call.as_ref(), None, declared_field);
+        let sent = CallParameters::new(call.as_ref(), None, declared_fields);
         passes(r#"denied_parameters = { "*" = [] }"#, &sent.parameters())
     });
     let hidden: Vec<_> = hidden.map(|field| field.name().to_owned()).collect();
