@@ -18,25 +18,22 @@ fn unstarted_cluster(scenario: &Scenario, nodes: usize) -> Cluster {
 }
 
 /// Writes entries and takes snapshots until the active node has purged its log well past the index
-/// `below`.
+/// `below`. A snapshot is not enough: the leader postpones the purge while it retries a request to
+/// a follower that is down.
 fn wait_purged(cluster: &Cluster, below: u64) {
     let active = cluster.wait_active();
-    eventually(
-        "a snapshot beyond the log of the others",
-        WAIT_TIMEOUT,
-        || {
-            let _ = cluster.nodes[active].call("entries 60");
-            let _ = cluster.nodes[active].call("snapshot");
-            let status = cluster.nodes[active]
-                .status()
-                .map_err(|error| error.to_string())?;
-            if status.snapshot > below + 200 {
-                Ok(())
-            } else {
-                Err(format!("{status:?}"))
-            }
-        },
-    );
+    eventually("a purge beyond the log of the others", WAIT_TIMEOUT, || {
+        let _ = cluster.nodes[active].call("entries 60");
+        let _ = cluster.nodes[active].call("snapshot");
+        let status = cluster.nodes[active]
+            .status()
+            .map_err(|error| error.to_string())?;
+        if status.purged > below + 160 {
+            Ok(())
+        } else {
+            Err(format!("{status:?}"))
+        }
+    });
 }
 
 /// A new node joins a cluster whose log has been purged. It installs a snapshot under load and

@@ -63,6 +63,8 @@ pub struct Status {
     pub last_log: u64,
     /// Index of the last entry in the latest snapshot.
     pub snapshot: u64,
+    /// Index of the last entry that was purged from the log.
+    pub purged: u64,
     /// Voter IDs in the node's view of the membership.
     pub voters: Vec<u64>,
     /// Learner IDs in the node's view of the membership.
@@ -159,6 +161,7 @@ impl Control {
             applied: number("applied"),
             last_log: number("last_log"),
             snapshot: number("snapshot"),
+            purged: number("purged"),
             revision: number("revision"),
             time_ms: number("time_ms"),
             voters: ids("voters"),

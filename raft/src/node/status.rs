@@ -69,6 +69,8 @@ pub struct NodeStatus {
     pub log_bytes: u64,
     /// Index covered by the last snapshot.
     pub snapshot_index: Option<u64>,
+    /// Last index that was purged from the log. A follower that lacks it needs a snapshot.
+    pub purged_index: Option<u64>,
     /// The cluster version that this node has applied.
     pub cluster_version: u32,
     /// Revision of the state.
@@ -149,6 +151,7 @@ impl Node {
             applied_index: applied.index,
             log_bytes: core.log.bytes_since_purge(),
             snapshot_index: metrics.snapshot.map(|id| id.index()),
+            purged_index: metrics.purged.map(|id| id.index()),
             cluster_version: core.state.cluster_version(),
             revision: applied.revision,
             cluster_time_ms: core.clock.now_ms(),

@@ -456,6 +456,7 @@ impl Service {
             "applied": status.applied_index,
             "last_log": status.last_log_index,
             "snapshot": status.snapshot_index,
+            "purged": status.purged_index,
             "revision": status.revision,
             "time_ms": status.cluster_time_ms,
             "skew_ms": status.clock_skew_ms,
