@@ -2,6 +2,7 @@
 //! majority can serve. Raft itself only replaces a leader that stops sending heartbeats.
 
 use std::{
+    collections::VecDeque,
     sync::{PoisonError, atomic::Ordering},
     time::Duration,
 };
@@ -41,6 +42,33 @@ impl<T: PartialEq> StallTimer<T> {
     }
 }
 
+/// Detects a follower that has not applied what its leader had applied some time ago, whether it is
+/// stuck or only too slow.
+struct LagMonitor {
+    /// The leader's applied index at each recent tick, oldest first.
+    leader_indexes: VecDeque<u64>,
+    ticks_max: usize,
+}
+
+impl LagMonitor {
+    fn new(lag_max: Duration) -> Self {
+        Self {
+            leader_indexes: VecDeque::new(),
+            ticks_max: lag_max.div_duration_f64(TICK) as usize,
+        }
+    }
+
+    /// Takes this tick's applied indexes. Returns whether this node lags by more than the limit.
+    fn tick(&mut self, applied: u64, leader_applied: Option<u64>) -> bool {
+        match leader_applied {
+            Some(index) => self.leader_indexes.push_back(index),
+            None => self.leader_indexes.clear(),
+        }
+        self.leader_indexes.len() > self.ticks_max
+            && (self.leader_indexes.pop_front()).is_some_and(|index| applied < index)
+    }
+}
+
 impl Node {
     /// Returns whether an fsync of the log has been running for too long.
     pub fn is_disk_stalled(&self) -> bool {
@@ -66,23 +94,13 @@ impl Node {
         let Some(core) = self.core() else { return };
         let stall_limit = self.shared.config.timing.stall_limit();
         let (mut quorum_timer, mut commit_timer) = (StallTimer::new(), StallTimer::new());
-        let (mut lag_timer, mut lag_target) = (StallTimer::new(), 0);
+        let mut lag = LagMonitor::new(stall_limit * 2);
         loop {
             sleep(TICK).await;
             self.update_elections_enabled();
 
-            // Measure how long this follower takes to reach the leader's applied index. The target
-            // moves to the leader's current index only after the previous target has been reached.
-            let applied = core.state.applied().index;
-            lag_target = match self.leader_applied_index(core) {
-                Some(index) if applied >= lag_target => index,
-                Some(_) => lag_target,
-                None => 0,
-            };
-            let lagging_for = lag_timer.tick((applied < lag_target).then_some(lag_target));
-            self.shared
-                .lagging
-                .store(lagging_for > stall_limit * 2, Ordering::Relaxed);
+            let is_lagging = lag.tick(core.state.applied().index, self.leader_applied_index(core));
+            self.shared.lagging.store(is_lagging, Ordering::Relaxed);
 
             let leadership = core.leadership().filter(|_| !core.is_single_voter());
             let metrics = core.raft.data_metrics().borrow_watched().clone();
@@ -152,5 +170,30 @@ impl Node {
             *stand_after.unwrap_or_else(PoisonError::into_inner) = Some(until);
         }
         self.step_down(core, leadership).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the ticks at which a follower counts as lagging, while its leader applies 100 entries
+    /// in each tick.
+    fn lagging_ticks(applied_at: impl Fn(u64) -> u64) -> Vec<u64> {
+        let mut lag = LagMonitor::new(TICK * 50);
+        (1..=300)
+            .filter(|tick| lag.tick(applied_at(*tick), Some(tick * 100)))
+            .collect()
+    }
+
+    #[test]
+    fn a_follower_lags_while_it_is_behind_by_more_than_the_limit() {
+        let behind = |ticks| lagging_ticks(|tick| tick.saturating_sub(ticks) * 100);
+        assert_eq!(behind(50), [0; 0]);
+        assert_eq!(behind(51), Vec::from_iter(51..=300));
+        // This one keeps reaching earlier indexes of the leader, at half its speed.
+        assert_eq!(lagging_ticks(|tick| tick * 50), Vec::from_iter(101..=300));
+        let catches_up = lagging_ticks(|tick| if tick < 80 { 0 } else { tick * 100 });
+        assert_eq!(catches_up, Vec::from_iter(51..80));
     }
 }
