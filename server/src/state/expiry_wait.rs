@@ -3,11 +3,15 @@
 //! A renewal that was sequenced just before its token's expiry time can commit long after it. A node
 //! therefore calls a token or lease expired only once it has applied an entry that is stamped with
 //! the expiry time or a later one, which no such renewal can follow. The expiration manager commits
-//! that entry, if no other write does.
+//! that entry, if no other write does. If a renewal or a revocation commits first, nothing is due and
+//! no such entry need follow, so a waiting request is repeated after every commit.
 
 use std::time::Duration;
 
-use tenure_core::{state::View, types::UnixMillis};
+use tenure_core::{
+    state::{Store, View},
+    types::UnixMillis,
+};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Pinned, State};
@@ -19,13 +23,18 @@ pub struct PendingExpiry {
     expiry: UnixMillis,
     /// The cluster time of the attempt.
     now: UnixMillis,
+    /// The revision that the attempt's state had applied.
+    revision: u64,
 }
 
 impl PendingExpiry {
     /// Returns the pending expiry of an attempt that read `pinned` through `view`, if it has one.
     pub fn find(pinned: &Pinned, view: &View<'_>) -> Option<Self> {
-        let (expiry, now) = (view.pending_expiry()?, pinned.now);
-        Some(Self { expiry, now })
+        Some(Self {
+            expiry: view.pending_expiry()?,
+            now: pinned.now,
+            revision: pinned.state.committed_revision(),
+        })
     }
 }
 
@@ -38,7 +47,8 @@ pub struct ExpiryWait {
 }
 
 impl ExpiryWait {
-    /// Waits until the expiry is final. The caller then repeats its attempt, which sees any renewal.
+    /// Waits until the expiry is final or the state has changed. The caller then repeats its attempt,
+    /// which sees any renewal.
     ///
     /// # Errors
     /// UNAVAILABLE if no such entry is applied in time.
@@ -54,8 +64,10 @@ impl ExpiryWait {
         self.repeats = Some(pending.now);
         let mut applied = state.node.watch_applied()?;
         let expiry_ms = pending.expiry.get();
-        let is_final = applied.wait_for(|applied| applied.time_ms >= expiry_ms);
-        match timeout_at(give_up_at.min(deadline), is_final).await {
+        let has_changed = applied.wait_for(|applied| {
+            applied.time_ms >= expiry_ms || applied.revision > pending.revision
+        });
+        match timeout_at(give_up_at.min(deadline), has_changed).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Error::expiry_pending()),
         }
