@@ -29,6 +29,9 @@ pub const BACKLOG_AGE_MS_MAX: u64 = 2_000;
 pub const BACKLOG_WAIT_MS_MAX: u64 = 5_000;
 /// Maximum total size of the entries in one append message.
 pub const APPEND_BYTES_MAX: usize = 8 << 20;
+/// Maximum append messages to one follower that await a response. A follower accepts 64 before an
+/// fsync, so each message is covered by its next one. A follower that commits depend on has about four.
+pub const APPEND_WINDOW_REQUESTS: usize = 16;
 /// Maximum message size on the peer port.
 pub const PEER_MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Size of one snapshot chunk.

@@ -23,6 +23,8 @@ pub struct Timing {
     /// Maximum election timeout in milliseconds. This is also the leader lease: after hearing from
     /// the leader, a voter rejects other candidates for this long.
     pub election_max_ms: u64,
+    /// Whether a leader may serve reads within its lease. If not, a quorum confirms every read.
+    pub allows_lease_reads: bool,
 }
 
 impl Default for Timing {
@@ -33,6 +35,7 @@ impl Default for Timing {
             heartbeat_ms: 50,
             election_min_ms: 750,
             election_max_ms: 1_000,
+            allows_lease_reads: true,
         }
     }
 }
@@ -157,6 +160,7 @@ mod tests {
                     heartbeat_ms,
                     election_min_ms,
                     election_max_ms: election_min_ms + 1,
+                    ..Timing::default()
                 };
                 assert!(raft_config(timing, TRAILING_ENTRIES).is_ok(), "{timing:?}");
             }

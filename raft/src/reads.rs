@@ -10,10 +10,7 @@ use std::{
 };
 
 use openraft::{Raft, async_runtime::watch::WatchReceiver};
-use tenure_platform::{
-    clock::{boottime, total_suspend_time},
-    pause_point, reached,
-};
+use tenure_platform::{clock::total_suspend_time, pause_point, reached};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout_at},
@@ -22,7 +19,7 @@ use tokio::{
 use crate::{
     clock::ClusterClock,
     options::{Timing, read_option},
-    peers::Peers,
+    peers::{Peers, SendTime},
     state::{State, StateError, StateMachine},
     types::TypeConfig,
     view::{View, ViewError},
@@ -32,8 +29,9 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
     /// Uses the lease on the leader and ReadIndex elsewhere. Assumes that the voters' clock rates
-    /// differ by less than 40% over half a second. After a full outage, these reads fail with
-    /// `NoLeader` until a node is active, because cluster time is unknown until then.
+    /// differ by less than 40% over half a second, and that the leader's clock runs while it is
+    /// paused. [`Timing::allows_lease_reads`] turns the lease off. After a full outage, these reads
+    /// fail with `NoLeader` until a node is active, because cluster time is unknown until then.
     Lease,
     /// Uses a quorum round that starts after the read, with no clock assumptions. After a full
     /// outage the returned time may be too early, so do not check TTLs against it.
@@ -296,6 +294,7 @@ impl ReadConfirmer {
     /// Fails if it is not the leader or cannot reach a quorum.
     pub async fn confirm_as_leader(&self) -> Result<ReadPoint, ReadError> {
         if self.consistency == Consistency::Lease
+            && self.timing.allows_lease_reads
             && let Some(lease) = self.read_lease()
         {
             let point = self.confirm(lease).await?;
@@ -324,7 +323,7 @@ impl ReadConfirmer {
     /// Waits until a quorum has accepted this leader's requests that were at most `age` old when
     /// the call started.
     async fn confirm(&self, age: Duration) -> Result<ReadPoint, ReadError> {
-        let (since, wait) = (boottime().saturating_sub(age), self.confirm_timeout());
+        let (since, wait) = (SendTime::now().earlier_by(age), self.confirm_timeout());
         let rounds = async {
             let mut option = read_option(age, wait);
             loop {
@@ -347,7 +346,7 @@ impl ReadConfirmer {
         })
     }
 
-    fn has_quorum_since(&self, term: u64, since: Duration) -> bool {
+    fn has_quorum_since(&self, term: u64, since: SendTime) -> bool {
         let metrics = self.raft.server_metrics();
         let stored = metrics.borrow_watched().membership_config.clone();
         let (progress, this_node) = (self.peers.progress(), *self.raft.node_id());

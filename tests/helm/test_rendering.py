@@ -28,6 +28,7 @@ REJECTED = [
     ("server.ha.enabled=true,server.standalone.enabled=true", "exactly one"),
     ("server.standalone.config=x", "server.standalone.enabled"),
     ("server.ha.raft.config=x", "health_address"),
+    ("server.ha.raft.config=x,server.ha.raft.readConfirmation=quorum", "set read_confirmation"),
     ("server.ha.disruptionBudget.maxUnavailable=2", "quorum"),
     ("server.serviceAccount.serviceDiscovery.enabled=false", "server.service.active.enabled"),
     ("server.serviceAccount.create=false", "server.serviceAccount.name"),
@@ -128,6 +129,11 @@ class Rendering(unittest.TestCase):
         before = template(variant("default"))
         self.assertEqual(template(render("--set", "server.ha.replicas=5")), before)
         self.assertNotEqual(template(render("--set", "server.logLevel=debug")), before)
+
+    def test_reads_can_be_confirmed_by_a_quorum(self) -> None:
+        resources = render("--set", "server.ha.raft.readConfirmation=quorum")
+        self.assertRegex(str(resources), r'storage "raft" \{[^}]*read_confirmation = "quorum"')
+        self.assertNotIn("read_confirmation", str(variant("default")))
 
     def test_the_injector_gets_an_external_ca_and_disabled_native_sidecars(self) -> None:
         values = "tls.secretName=external-ca,injector.agentDefaults.nativeSidecar=false"

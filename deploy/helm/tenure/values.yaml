@@ -80,6 +80,9 @@ server:
     raft:
       enabled: true
       setNodeId: true
+      # "lease" (the server's default) or "quorum". Use quorum if a hypervisor can pause the
+      # Kubernetes nodes. It adds a round trip to each read on the active node.
+      readConfirmation: ""
       # HCL that replaces the generated listener, storage, telemetry and service_registration
       # stanzas. Prefer extraConfig. It must keep ports 8200, 8201, 8202 (health_address) and 9200,
       # and the certificate in /etc/tenure/tls.

@@ -1,5 +1,8 @@
 //! Pipelined replication: a stream of append requests to a follower, and a stream of responses.
 //!
+//! Only [`APPEND_WINDOW_REQUESTS`] requests await a response at a time. The entries that accumulate
+//! meanwhile are sent together, so a follower with a slow disk gets larger requests, not a backlog.
+//!
 //! When openraft stops replicating over a stream, it drops the response stream and then waits for a
 //! lock that its request stream may hold. The request stream must therefore be dropped at the same
 //! time, not when HTTP/2 eventually notices. To allow that, it is stored in an `Option` that the
@@ -9,7 +12,7 @@
 use std::{
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -21,9 +24,9 @@ use openraft::{
     network::RPCOption,
     raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
 };
-use tenure_platform::clock::boottime;
 use tenure_proto::internal;
 use tokio::sync::{mpsc, watch};
+use tokio_util::sync::PollSender;
 use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{
@@ -31,9 +34,9 @@ use super::{
     wire,
 };
 use crate::{
-    limits::APPEND_STALL_MS,
+    limits::{APPEND_STALL_MS, APPEND_WINDOW_REQUESTS},
     peer_server::HEARTBEAT_HEADER,
-    peers::TrafficClass,
+    peers::{SendTime, TrafficClass},
     types::{TypeConfig, Vote},
 };
 
@@ -69,11 +72,11 @@ where
     };
     let mut client = network.client(network.append_class)?;
     let (sent, watch_sent) = watch::channel(0);
-    let (record_send_time, send_times) = mpsc::unbounded_channel();
+    let (record_send_time, send_times) = mpsc::channel(APPEND_WINDOW_REQUESTS);
     let source = Arc::new(Mutex::new(Some(Source {
         input,
         sent,
-        send_times: record_send_time,
+        send_times: PollSender::new(record_send_time),
     })));
     // From here on, the input is dropped with the response stream or when this call fails.
     let guard = SourceGuard(source.clone());
@@ -120,7 +123,8 @@ where
 struct Source<S> {
     input: S,
     sent: watch::Sender<u64>,
-    send_times: mpsc::UnboundedSender<Duration>,
+    /// Has room for one time for each request of the window.
+    send_times: PollSender<SendTime>,
 }
 
 type Shared<S> = Arc<Mutex<Option<Source<S>>>>;
@@ -143,9 +147,13 @@ where
         let Some(source) = guard.as_mut() else {
             return Poll::Ready(None);
         };
+        // Wait for room first, because openraft chooses a request's entries when it is polled.
+        if ready!(source.send_times.poll_reserve(cx)).is_err() {
+            return Poll::Ready(None);
+        }
         match source.input.poll_next_unpin(cx) {
             Poll::Ready(Some(request)) => {
-                let _ = source.send_times.send(boottime());
+                let _ = source.send_times.send_item(SendTime::now());
                 source.sent.send_modify(|sent| *sent += 1);
                 drop(guard);
                 Poll::Ready(Some(wire::append_request_to_proto(&request)))
@@ -176,7 +184,7 @@ struct Session<'s, S> {
     responses: Streaming<internal::AppendResponse>,
     sent: watch::Receiver<u64>,
     /// When each request that awaits a response was sent, oldest first.
-    send_times: mpsc::UnboundedReceiver<Duration>,
+    send_times: mpsc::Receiver<SendTime>,
     received: u64,
     stall_timeout: Duration,
     _guard: SourceGuard<S>,

@@ -7,11 +7,10 @@ use std::{
 };
 
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
-use tenure_platform::clock::boottime;
 use tokio::time::{Instant, sleep};
 
 use super::{Core, Node, background::TICK, sample::SAMPLE_AGE_MAX};
-use crate::{options::Timing, reads::Consistency};
+use crate::{options::Timing, peers::SendTime, reads::Consistency};
 
 /// The quorum counts as lost after this long without evidence of one. A normal election is shorter.
 pub const QUORUM_SILENCE_MAX: Duration = SAMPLE_AGE_MAX;
@@ -132,7 +131,7 @@ impl Node {
     /// other leader can have changed the membership.
     pub(super) fn leads_quorum(&self) -> bool {
         self.core().is_some_and(|core| {
-            let since = boottime().saturating_sub(self.shared.config.timing.safe_lease());
+            let since = SendTime::now().earlier_by(self.shared.config.timing.safe_lease());
             let metrics = core.raft.server_metrics();
             let stored = metrics.borrow_watched().membership_config.clone();
             let (progress, this_node) = (self.shared.peers.progress(), *core.raft.node_id());

@@ -14,10 +14,38 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tenure_platform::clock::boottime;
 use tenure_proto::internal::FollowerState;
 
 use super::lock::lock;
 use crate::types::{LogId, Membership, NodeId, Vote};
+
+/// When a request was sent. Two calls of [`Self::now`] are ordered even if the clock has not advanced
+/// between them, as across the pause of a virtual machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SendTime {
+    boottime: Duration,
+    sequence: u64,
+}
+
+impl SendTime {
+    /// Returns a time that is later than all earlier results.
+    pub fn now() -> Self {
+        static SEQUENCE: AtomicU64 = AtomicU64::new(0);
+        Self {
+            boottime: boottime(),
+            sequence: SEQUENCE.fetch_add(1, Ordering::SeqCst),
+        }
+    }
+
+    /// Returns the time that is `age` earlier on the boot clock.
+    pub fn earlier_by(self, age: Duration) -> Self {
+        Self {
+            boottime: self.boottime.saturating_sub(age),
+            ..self
+        }
+    }
+}
 
 /// What this node knows about its followers, and the bytes that it has received as a follower.
 #[derive(Default)]
@@ -39,8 +67,8 @@ struct Follower {
     acknowledged: Option<(Vote, u64)>,
     /// Whether it has lost that entry since.
     reverted: bool,
-    /// The term and the send time, on the boot clock, of the latest request whose leader it accepted.
-    accepted: Option<(u64, Duration)>,
+    /// The term and the send time of the latest request whose leader it accepted.
+    accepted: Option<(u64, SendTime)>,
 }
 
 impl Progress {
@@ -97,15 +125,15 @@ impl Progress {
     }
 
     /// Records that a follower accepted this node as the leader of `term`, in response to a request
-    /// that was sent at the boot time `sent_at`.
-    pub fn record_acceptance(&self, id: NodeId, term: u64, sent_at: Duration) {
+    /// that was sent at `sent_at`.
+    pub fn record_acceptance(&self, id: NodeId, term: u64, sent_at: SendTime) {
         let mut followers = lock(&self.followers);
         let follower = followers.entry(id).or_default();
         follower.accepted = follower.accepted.max(Some((term, sent_at)));
     }
 
     /// Returns whether a quorum has accepted `leader` in `term`, in response to requests that were
-    /// sent at the boot time `since` or later.
+    /// sent at `since` or later.
     ///
     /// openraft's own record can be too recent: it matches responses to requests by log ID, so a
     /// response also counts for later requests without entries. A leader that was paused would take
@@ -115,7 +143,7 @@ impl Progress {
         membership: &Membership,
         leader: NodeId,
         term: u64,
-        since: Duration,
+        since: SendTime,
     ) -> bool {
         let followers = lock(&self.followers);
         let has_accepted = |id: NodeId| {
@@ -204,7 +232,11 @@ mod tests {
 
     #[test]
     fn a_quorum_counts_only_recent_requests_of_its_term_in_every_voter_set() {
-        let (progress, ms) = (Progress::default(), Duration::from_millis);
+        let progress = Progress::default();
+        let ms = |ms| SendTime {
+            boottime: Duration::from_millis(ms),
+            sequence: 0,
+        };
         let has_quorum = |sets: &[&[NodeId]], since| {
             let sets = sets.iter().map(|set| set.iter().copied().collect());
             let membership = Membership::new_with_defaults(sets.collect(), [9]);

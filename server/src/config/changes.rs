@@ -95,6 +95,7 @@ fn compare_storage(changed: &mut ChangedKeys, old: &StorageConfig, new: &Storage
         retry_join,
         join_token_required,
         timing,
+        read_confirmation,
         snapshot_threshold_bytes,
         trailing_logs,
         cache_size_bytes,
@@ -109,6 +110,8 @@ fn compare_storage(changed: &mut ChangedKeys, old: &StorageConfig, new: &Storage
     let differs = old.join_token_required != *join_token_required;
     changed.record(raft_key("join_token_required"), differs);
     changed.record(raft_key("performance"), old.timing != *timing);
+    let differs = old.read_confirmation != *read_confirmation;
+    changed.record(raft_key("read_confirmation"), differs);
     let cache_size = old.cache_size_bytes != *cache_size_bytes;
     changed.record(raft_key("cache_size_bytes"), cache_size);
     let threshold = old.snapshot_threshold_bytes != *snapshot_threshold_bytes;

@@ -45,7 +45,7 @@ pub use seal::{KeySource, SealStanza, SealStanzas, StaticSeal, TransitSeal};
 pub use self_init::{ClaimLocation, ConfigurationFiles, RecoveryRecipients, SelfInitConfig};
 pub use settings::{Config, TelemetryConfig};
 pub use snapshots::{S3Storage, SnapshotSchedule, SnapshotStorage};
-pub use storage::{RaftTiming, RetryJoin, StorageConfig, TemporaryData};
+pub use storage::{RaftTiming, ReadConfirmation, RetryJoin, StorageConfig, TemporaryData};
 
 impl Config {
     /// Loads files and directories in order, applies environment variables, and validates the
@@ -108,6 +108,7 @@ impl Config {
                 retry_join: Vec::new(),
                 join_token_required: false,
                 timing: RaftTiming::default(),
+                read_confirmation: ReadConfirmation::default(),
                 snapshot_threshold_bytes: SNAPSHOT_LOG_BYTES,
                 trailing_logs: TRAILING_ENTRIES,
                 cache_size_bytes: defaults::CACHE_SIZE_BYTES,

@@ -31,6 +31,8 @@ pub struct StorageConfig {
     pub join_token_required: bool,
     /// `performance { heartbeat_ms, election_min_ms, election_max_ms }`.
     pub timing: RaftTiming,
+    /// `read_confirmation`: how the active node confirms that it still leads before a read.
+    pub read_confirmation: ReadConfirmation,
     /// `snapshot_threshold_bytes`: log bytes between snapshots.
     pub snapshot_threshold_bytes: u64,
     /// `trailing_logs`: log entries retained after a snapshot.
@@ -60,6 +62,16 @@ impl Default for RaftTiming {
     }
 }
 
+/// How the active node confirms that it still leads before it serves a read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReadConfirmation {
+    /// By a recent response of a quorum. This assumes that its clock runs while it is paused.
+    #[default]
+    Lease,
+    /// By a round trip to a quorum that starts after the read.
+    Quorum,
+}
+
 /// A `retry_join` stanza: a node to contact in order to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetryJoin {
@@ -83,6 +95,7 @@ pub(super) struct StorageDraft {
     retry_join: Vec<RetryJoin>,
     join_token_required: bool,
     timing: RaftTiming,
+    read_confirmation: ReadConfirmation,
     snapshot_threshold_bytes: u64,
     trailing_logs: u64,
     cache_size_bytes: u64,
@@ -97,6 +110,7 @@ impl StorageDraft {
             retry_join: Vec::new(),
             join_token_required: false,
             timing: RaftTiming::default(),
+            read_confirmation: ReadConfirmation::default(),
             snapshot_threshold_bytes: SNAPSHOT_LOG_BYTES,
             trailing_logs: TRAILING_ENTRIES,
             cache_size_bytes: defaults::CACHE_SIZE_BYTES,
@@ -140,6 +154,7 @@ impl StorageDraft {
             retry_join: self.retry_join,
             join_token_required: self.join_token_required,
             timing: self.timing,
+            read_confirmation: self.read_confirmation,
             snapshot_threshold_bytes: self.snapshot_threshold_bytes,
             trailing_logs: self.trailing_logs,
             cache_size_bytes: self.cache_size_bytes,
@@ -175,6 +190,12 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
     let trailing = section.number("trailing_logs")?;
     let cache_size = section.number("cache_size_bytes")?;
     let join_token_required = section.flag("join_token_required")?;
+    let read_confirmation =
+        section.parse("read_confirmation", |v| match as_string(v)?.as_str() {
+            "lease" => Ok(ReadConfirmation::Lease),
+            "quorum" => Ok(ReadConfirmation::Quorum),
+            _ => Err("must be \"lease\" or \"quorum\"".into()),
+        })?;
     let mut timing = RaftTiming::default();
     if let Some(stanza) = section.stanza("performance")? {
         timing = read_timing(stanza, warnings)?;
@@ -194,6 +215,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
         retry_join,
         join_token_required,
         timing,
+        read_confirmation: read_confirmation.map_or_else(Default::default, |setting| setting.value),
         snapshot_threshold_bytes: bytes.unwrap_or(SNAPSHOT_LOG_BYTES),
         trailing_logs: trailing.unwrap_or(TRAILING_ENTRIES),
         cache_size_bytes: cache_size.unwrap_or(defaults::CACHE_SIZE_BYTES),

@@ -51,6 +51,7 @@ storage "raft" {
   }
   snapshot_threshold_bytes = 33554432
   trailing_logs = 20000
+  read_confirmation = "quorum"
   cache_size_bytes = 16777216
   retry_join {
     leader_peer_addr = "tenure-1.tenure:8201"
@@ -98,6 +99,7 @@ fn full_configuration_is_parsed() {
     assert_eq!(storage.timing.election_max_ms, 1000);
     assert_eq!(storage.snapshot_threshold_bytes, 32 << 20);
     assert_eq!(storage.trailing_logs, 20_000);
+    assert_eq!(storage.read_confirmation, ReadConfirmation::Quorum);
     assert_eq!(storage.cache_size_bytes, 16 << 20);
     assert_eq!(
         storage.retry_join[0].peer_addr.to_string(),
@@ -395,6 +397,10 @@ fn invalid_input_is_rejected_with_key_and_line() {
         (
             storage("performance {\n election_min_ms = 1200\n }"),
             "election_max_ms: must be greater than",
+        ),
+        (
+            storage("read_confirmation = \"none\""),
+            "read_confirmation: must be \"lease\" or \"quorum\"",
         ),
         (
             storage("retry_join { }"),

@@ -10,7 +10,10 @@ use tenure_edge::{listen::bindable_address, process};
 use tenure_raft::{clock::SystemClock, node::NodeConfig, options::Timing, tls::PeerTlsOptions};
 
 use super::RunError;
-use crate::{config::Config, limits};
+use crate::{
+    config::{Config, ReadConfirmation},
+    limits,
+};
 
 pub(super) fn ttl_config(config: &Config) -> Result<TtlConfig, RunError> {
     let ttl = |duration: Duration| Ttl::from_seconds(duration.as_secs());
@@ -49,6 +52,7 @@ pub(super) fn node_config(config: &Config) -> NodeConfig {
             heartbeat_ms: timing.heartbeat_ms,
             election_min_ms: timing.election_min_ms,
             election_max_ms: timing.election_max_ms,
+            allows_lease_reads: config.storage.read_confirmation == ReadConfirmation::Lease,
         },
         snapshot_log_bytes: config.storage.snapshot_threshold_bytes,
         trailing_entries: config.storage.trailing_logs,

@@ -73,6 +73,7 @@ impl Arguments {
             heartbeat_ms: 80,
             election_min_ms: 400,
             election_max_ms: 800,
+            ..Timing::default()
         };
         while let Some(flag) = arguments.next() {
             if flag == "--sealed" {

@@ -64,6 +64,9 @@ storage "raft" {
   # Use a subdirectory of the volume. The server creates it and restricts its permissions, which
   # it cannot do for the volume's root directory.
   path = "{{ .Values.server.dataStorage.mountPath }}/data"
+  {{- with .Values.server.ha.raft.readConfirmation }}
+  read_confirmation = {{ quote . }}
+  {{- end }}
   {{- if include "tenure.ha" . }}
   # List every node, including this one. A node that has no cluster yet tries them all.
   {{- range until (int (include "tenure.replicas" .)) }}

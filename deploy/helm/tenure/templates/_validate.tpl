@@ -121,6 +121,9 @@
 
 {{- if or $server.ha.raft.config $server.standalone.config }}
   {{- $key := include "tenure.ha" . | empty | ternary "server.standalone.config" "server.ha.raft.config" }}
+  {{- if $server.ha.raft.readConfirmation }}
+    {{- fail (printf "server.ha.raft.readConfirmation has no effect with %s: set read_confirmation in its storage stanza" $key) }}
+  {{- end }}
   {{- /* Nothing outside the pod reaches a loopback address. */}}
   {{- $reachable := regexReplaceAll `"(127\.[\d.]+|localhost|\[::1\]):\d+"` $config `"loopback"` }}
   {{- if not (regexMatch `health_address\s*=\s*"[^"]*:8202"` $reachable) }}

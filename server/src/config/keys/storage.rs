@@ -47,6 +47,13 @@ pub const RAFT: KeyTable = KeyTable {
             "Raft heartbeat and election timing.",
         ),
         key(
+            "read_confirmation",
+            TEXT,
+            || "lease".into(),
+            "How the active node confirms that it still leads before a read: `lease` or `quorum`. \
+             Use `quorum` on all nodes if a hypervisor can pause them and stop their clocks.",
+        ),
+        key(
             "snapshot_threshold_bytes",
             ValueType::Number(
                 *defaults::SNAPSHOT_THRESHOLD_BYTES_RANGE.start(),
