@@ -314,6 +314,8 @@ pub const SEAL_ERROR_CHARS_MAX: usize = 512;
 pub const AUTO_UNSEAL_AFTER_SEAL_MS: u64 = 3_000;
 /// Timeout for the commit that activates new key shares, regardless of the caller's deadline.
 pub const REKEY_COMMIT_MS_MAX: u64 = 30_000;
+/// How long the response to a key change waits for this node to sync its commit.
+pub const KEY_CHANGE_SYNC_MS_MAX: u64 = 3_000;
 /// How long new key shares are retained for a caller that lost the response and repeats the
 /// request.
 pub const REKEY_RESPONSE_RETENTION_MS: u64 = 5 * 60 * 1_000;
@@ -323,6 +325,11 @@ pub const ROTATION_CHECK_MS: u64 = 5_000;
 /// Maximum size of a cleanup step's transaction, unless it covers only one record. It is half of
 /// the transaction size limit.
 pub const CLEANUP_STEP_BYTES_MAX: usize = TRANSACTION_BYTES_MAX / 2;
+/// Maximum number of rows in a cleanup step while commits are slow or crowded.
+pub const CLEANUP_LARGE_STEP_ROWS_MAX: usize = 2_048;
+/// Ordinary writes are throttled while more rows than fit in a step are due, and the first has been
+/// due for this long.
+pub const EXPIRY_OVERDUE_MS: u64 = 2_000;
 /// How long a request waits to learn whether a token or lease was renewed just before it expired.
 pub const EXPIRY_WAIT_MS_MAX: u64 = 3_000;
 /// A problem is reported if cleanup has pending work but makes no progress for this long.

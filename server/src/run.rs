@@ -352,7 +352,8 @@ async fn run_server(
                 }
             }
         };
-        stopped.run_until_cancelled(report_key_loss).await;
+        let persist = crate::seal::persist_each_key_change(watched_node.clone(), &watched_keys);
+        (stopped.run_until_cancelled(futures_util::future::join(report_key_loss, persist))).await;
     });
     let unsealer = Arc::clone(&sealer);
     let stopped = stop.clone();

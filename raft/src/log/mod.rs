@@ -140,6 +140,11 @@ impl LogStore {
             .await
     }
 
+    /// Makes the commit index durable, which otherwise happens only with the next append.
+    pub async fn sync_commit_index(&self) -> io::Result<()> {
+        self.run_job(|done| Job::Sync { done }).await
+    }
+
     /// Syncs queued writes and stops the sync thread. Later writes fail. Blocks. The files are
     /// closed when the last handle and reader are dropped.
     pub fn close(self) {

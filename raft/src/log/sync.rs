@@ -39,6 +39,8 @@ pub(super) enum Job {
     },
     /// Write a vote and make it durable.
     Vote { vote: Vote, done: Done },
+    /// Make all earlier writes durable, including the commit index.
+    Sync { done: Done },
     /// Truncate the log after `keep`.
     Truncate { keep: Option<LogId>, done: Done },
     /// Make the deletion of the entries up to `upto` durable, and drop their files.
@@ -61,6 +63,7 @@ impl Job {
         match self {
             Self::Append { done, .. } => done.io_completed(Err(error())),
             Self::Vote { done, .. }
+            | Self::Sync { done }
             | Self::Truncate { done, .. }
             | Self::Purge { done, .. }
             | Self::MarkReverted { done, .. } => {
@@ -84,7 +87,8 @@ pub(super) struct SyncThread {
 struct SyncBatch {
     appends: Vec<IOFlushed<TypeConfig>>,
     last: Option<LogId>,
-    votes: Vec<Done>,
+    /// The waiters for votes and plain syncs.
+    waiters: Vec<Done>,
     vote: Option<Vote>,
 }
 
@@ -122,11 +126,12 @@ impl SyncThread {
                 }
                 Job::Vote { vote, done } => {
                     batch.vote = Some(vote);
-                    batch.votes.push(done);
+                    batch.waiters.push(done);
                 }
+                Job::Sync { done } => batch.waiters.push(done),
                 other => return (batch, Some(other)),
             }
-            if batch.appends.len() + batch.votes.len() < LOG_SYNC_JOBS_MAX {
+            if batch.appends.len() + batch.waiters.len() < LOG_SYNC_JOBS_MAX {
                 next = self.queue.try_recv();
             }
         }
@@ -135,7 +140,7 @@ impl SyncThread {
 
     /// Fsyncs once, updates the marker, and then replies.
     async fn sync_batch(&mut self, batch: SyncBatch) {
-        if batch.appends.is_empty() && batch.votes.is_empty() {
+        if batch.appends.is_empty() && batch.waiters.is_empty() {
             return;
         }
         let result = self
@@ -144,7 +149,7 @@ impl SyncThread {
         for done in batch.appends {
             done.io_completed(clone_result(&result));
         }
-        for done in batch.votes {
+        for done in batch.waiters {
             reply(done, clone_result(&result));
         }
     }

@@ -320,6 +320,18 @@ impl Node {
         is_current_single_voter || self.read(Consistency::Quorum, deadline).await.is_ok()
     }
 
+    /// Makes this node apply everything that it has applied so far again after a power loss, even if
+    /// it then finds no quorum.
+    ///
+    /// # Errors
+    /// The fsync failed, or the log is closed.
+    pub async fn sync_commit_index(&self) -> std::io::Result<()> {
+        match self.core() {
+            Some(core) => core.log.sync_commit_index().await,
+            None => Ok(()),
+        }
+    }
+
     /// Returns this node's estimate of cluster time, in milliseconds since the Unix epoch.
     pub fn cluster_time_ms(&self) -> u64 {
         self.core().map_or(0, |core| core.clock.now_ms())

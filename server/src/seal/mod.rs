@@ -9,6 +9,7 @@ mod attempt;
 mod attempts;
 mod auto_unseal;
 mod configured;
+mod durability;
 mod gate;
 mod init;
 mod join;
@@ -25,6 +26,7 @@ mod share_rate;
 mod snapshot;
 mod unseal;
 
+pub(crate) use durability::persist_each_key_change;
 pub(crate) use provider::{Credentials, GoogleCredentials};
 
 use std::{

@@ -55,8 +55,14 @@ impl Sealer {
         let is_allowed = || self.check_can_recover().is_ok();
         self.catch_up_until(RESTART_WAIT, is_allowed).await;
         self.check_can_recover()?;
+        self.explain_rejection(self.recover_with_share(share, source))
+            .await?;
+        self.status()
+    }
+
+    async fn recover_with_share(&self, share: Share, source: Option<IpAddr>) -> Result<(), Error> {
         let Some((shares, validity)) = self.collect_share(share, source).await? else {
-            return self.status();
+            return Ok(());
         };
         // The lock keeps auto-unseal and other requests from unsealing the node meanwhile.
         let mut attempt = self.submitted_shares.lock().await;
@@ -66,8 +72,7 @@ impl Sealer {
             self.publish_progress(&attempt);
             result?;
         }
-        drop(attempt);
-        self.status()
+        Ok(())
     }
 
     fn check_can_recover(&self) -> Result<(), Error> {

@@ -64,8 +64,7 @@ impl Sealer {
             return Ok(ShareValidity::Unverified);
         }
         // The share may come from a rekey that this node has not applied yet.
-        let deadline = Instant::now() + CATCH_UP_WAIT;
-        let is_current = !self.node.is_initialized() || self.node.is_current(deadline).await;
+        let is_current = self.catch_up().await;
         match (self.knows_share(share), is_current) {
             (true, _) => Ok(ShareValidity::Verified),
             (false, true) => Err(attempts::unknown_share()),
@@ -131,10 +130,39 @@ impl Sealer {
         if !self.accepts_shares(migrate) {
             return self.status();
         }
-        if let Some((shares, validity)) = self.collect_share(share, source).await? {
-            self.unseal_with_shares(&shares, validity, migrate).await?;
-        }
+        self.explain_rejection(async {
+            match self.collect_share(share, source).await? {
+                Some((shares, validity)) => {
+                    self.unseal_with_shares(&shares, validity, migrate).await
+                }
+                None => Ok(()),
+            }
+        })
+        .await?;
         self.status()
+    }
+
+    /// Runs the submission of a share. If it rejects shares on a state that may be stale, the error
+    /// reports that, so that the holders of the right shares do not conclude that they are lost.
+    pub(super) async fn explain_rejection(
+        &self,
+        submission: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
+        let Err(mut error) = submission.await else {
+            return Ok(());
+        };
+        if matches!(error.reason, "WRONG_SHARES" | "INVALID_SHARE") && !self.catch_up().await {
+            error.message.push_str(
+                ". This node has no quorum, so it may have missed a rekey: if the shares are \
+                 current, start the other nodes and submit them again",
+            );
+        }
+        Err(error)
+    }
+
+    /// Waits briefly for a current state, and returns false if it may still be stale.
+    async fn catch_up(&self) -> bool {
+        !self.node.is_initialized() || self.node.is_current(Instant::now() + CATCH_UP_WAIT).await
     }
 
     /// Verifies a share and adds it to the attempt. Returns the shares once they reach the
@@ -144,8 +172,11 @@ impl Sealer {
         share: Share,
         source: Option<IpAddr>,
     ) -> Result<Option<(Vec<Share>, ShareValidity)>, Error> {
-        let threshold = self.threshold()?;
-        attempts::check_length(&share, threshold)?;
+        // A rekey that this node has not applied yet may have changed the length of the shares.
+        if attempts::check_length(&share, self.threshold()?).is_err() {
+            self.catch_up().await;
+            attempts::check_length(&share, self.threshold()?)?;
+        }
         let validity = self.check_share(&share).await?;
         let mut attempt = self.submitted_shares.lock().await;
         if !self.keys.is_sealed() {

@@ -169,6 +169,8 @@ pub struct Keys {
     last_change_revision: Mutex<u64>,
     /// Notified when the node seals itself because its keys cannot decrypt a changed keyring.
     lost: Notify,
+    /// Notified when a key change is applied, even while the node is sealed.
+    changed: Notify,
     /// See [`Keys::expect_root_key`].
     expected_root: Mutex<Weak<RootKey>>,
 }
@@ -227,6 +229,7 @@ impl Keys {
             _ => None,
         });
         if let Some(revision) = change_revisions.max() {
+            self.changed.notify_one();
             let root = self.expected_root().upgrade();
             self.apply_key_change(revision, |keys| {
                 keys.with_changes(&WrittenRecords(changes), root.as_deref())
@@ -267,6 +270,11 @@ impl Keys {
         self.last_change_revision
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until a change of the keys or their shares is applied. There must be only one caller.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
     }
 
     /// Waits until the node seals itself because its keys cannot decrypt a changed keyring.

@@ -212,6 +212,40 @@ fn rekey_survives_an_immediate_crash() {
     });
 }
 
+/// All nodes are killed after a rekey that one of them missed, and are started one at a time.
+#[test]
+fn nodes_without_a_quorum_remember_a_rekey_or_report_that_they_may_not() {
+    run(async |scenario| {
+        let mut cluster = start(scenario, ServerOptions::new(3)?).await?;
+        let (leader, absent) = (cluster.wait_active().await?, cluster.standby().await?);
+        let old = cluster.keys()?.clone();
+        cluster.node_mut(absent)?.kill();
+        let new = rekey(&cluster.root_at(leader)?, &old, 5, 3).await?;
+        // Nodes that outlive the leader could elect another one and commit.
+        for index in other_nodes_of(leader).into_iter().chain([leader]) {
+            cluster.node_mut(index)?.kill();
+        }
+
+        cluster.restart(absent).await?;
+        let client = cluster.node(absent)?.client();
+        let mut last_error = String::new();
+        for share in new.quorum() {
+            last_error = client.unseal(share).await.err().map_or(last_error, |e| e.to_string());
+        }
+        ensure!(last_error.contains("may have missed a rekey"), "{last_error}");
+        cluster.node_mut(absent)?.kill();
+
+        cluster.restart(leader).await?;
+        check_old_shares_are_rejected(&cluster, leader, &old).await?;
+        let (client, mut is_sealed) = (cluster.node(leader)?.client(), true);
+        for share in new.quorum() {
+            is_sealed = client.unseal(share).await?.sealed;
+        }
+        ensure!(!is_sealed, "the new shares did not unseal the node");
+        Ok(())
+    });
+}
+
 /// With verification required, the old shares stay in effect until the new ones are verified. Wrong
 /// shares do not count, and verification can be restarted.
 #[test]

@@ -22,7 +22,7 @@ use crate::{
     error::Error,
     limits::{REKEY_COMMIT_MS_MAX, REKEY_RESPONSE_RETENTION_MS},
     random::SystemRandom,
-    seal::{pgp, provider::encrypt_and_verify},
+    seal::{durability::persist_key_changes, pgp, provider::encrypt_and_verify},
     state::StateView,
 };
 
@@ -155,16 +155,18 @@ impl Attempts {
             }
             Ok(Some(txn))
         });
-        match committed.await {
-            Ok(_) => {
-                tracing::info!(?kind, "rekey completed; the new key is active");
-                Ok(false)
-            }
+        let is_active = match committed.await {
+            Ok(_) => true,
             Err(error) if error.applied == Applied::Maybe => {
-                Ok(!self.wait_until_active(candidate, deadline).await)
+                self.wait_until_active(candidate, deadline).await
             }
-            Err(error) => Err(error),
+            Err(error) => return Err(error),
+        };
+        if is_active {
+            persist_key_changes(&self.state.node).await;
+            tracing::info!(?kind, "rekey completed; the new key is active");
         }
+        Ok(!is_active)
     }
 
     /// Waits until a commit whose outcome is unknown is visible. Returns false at the deadline.

@@ -13,7 +13,10 @@ use super::{
     registry::Attempts,
 };
 use crate::{
-    error::Error, random::SystemRandom, requester::Requester, seal::provider::encrypt_and_verify,
+    error::Error,
+    random::SystemRandom,
+    requester::Requester,
+    seal::{durability::persist_key_changes, provider::encrypt_and_verify},
 };
 
 /// Whether recovery unseal is enabled, and the progress of enabling it.
@@ -100,6 +103,7 @@ impl Attempts {
                 Ok(Some(recovery::enable(view, &quorum, &mut SystemRandom)?))
             });
             committed.await?;
+            persist_key_changes(&self.state.node).await;
             tracing::warn!(
                 "recovery unseal is enabled: a quorum of recovery keys can decrypt the cluster's \
                  data and snapshots"
@@ -137,6 +141,7 @@ impl Attempts {
             Ok(Some(txn))
         });
         disabled.await?;
+        persist_key_changes(&self.state.node).await;
         tracing::info!(
             "recovery unseal is disabled; the barrier key and the root key are replaced"
         );
