@@ -238,6 +238,11 @@ impl Sequencer {
         self.queue.lock().is_congested(Instant::now())
     }
 
+    /// Sets whether ordinary writes are throttled. Waiting writes notice with the next commit.
+    pub(crate) fn throttle(&self, is_throttled: bool) {
+        self.queue.lock().is_throttled = is_throttled;
+    }
+
     /// Returns the writes that are not known to be applied, unless the sequencer has stopped.
     pub(crate) fn uncommitted(&self) -> Option<Uncommitted> {
         self.queue.lock().uncommitted()

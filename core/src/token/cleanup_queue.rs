@@ -44,6 +44,30 @@ pub(super) fn queue_cubbyhole_cleanup(
     Ok(())
 }
 
+/// Cleans up the cubbyhole of `first`, and those that follow it in the queue, until about `limit` rows
+/// are deleted or a task `is_skipped`. Responds with the last token whose cubbyhole it reached.
+pub fn clean_up_cubbyholes(
+    context: Context<'_>,
+    first: TokenHash,
+    limit: usize,
+    is_skipped: impl Fn(&CleanupTask) -> bool,
+) -> Result<Plan<TokenHash>, TokenError> {
+    let (mut txn, mut token) = (Txn::default(), first);
+    loop {
+        txn.append(clean_up_cubbyhole(context, &token, limit - txn.ops().len())?.txn);
+        let next = next_cleanup_task(context.view, Some(&CleanupTask::Cubbyhole(token)))?;
+        match next.filter(|task| txn.ops().len() < limit && !is_skipped(task)) {
+            Some(CleanupTask::Cubbyhole(next)) => token = next,
+            Some(CleanupTask::Path(_)) | None => {
+                return Ok(Plan {
+                    txn,
+                    response: token,
+                });
+            }
+        }
+    }
+}
+
 /// Deletes up to `limit` cubbyhole secrets of a deleted token. Responds with whether more may
 /// remain.
 pub fn clean_up_cubbyhole(

@@ -10,7 +10,7 @@ use crate::{
         Dedupes, Due, DueCursor, DueKind, EventKind, Leases, ReadError, TimeIndex, Tokens, Txn,
         View, key_of,
     },
-    types::{Expiry, UnixMillis, limits::CLEANUP_ROWS_MAX},
+    types::{Expiry, UnixMillis},
 };
 
 /// The number of records deleted in one expiration step.
@@ -36,10 +36,7 @@ pub fn due(
     now: UnixMillis,
     limit: usize,
 ) -> Result<Vec<Due>, ReadError> {
-    let rows = view.peek::<TimeIndex>(
-        TimeIndex::due_range(cursor, now),
-        limit.min(CLEANUP_ROWS_MAX),
-    )?;
+    let rows = view.peek::<TimeIndex>(TimeIndex::due_range(cursor, now), limit)?;
     Ok(rows.into_iter().map(|row| row.key).collect())
 }
 

@@ -45,7 +45,7 @@ pub(crate) use authorize::is_allowed;
 pub use authorize::{Authorizer, Permit, allowed, authorize, authorize_with, may_be_allowed};
 pub(crate) use batch::{to_owner as batch_owner_of, valid_until as batch_token_valid_until};
 pub use cleanup::{TreeCursor, TreeProgress, clean_up, clean_up_some, sweep_marker};
-pub use cleanup_queue::{clean_up_cubbyhole, next_cleanup_task};
+pub use cleanup_queue::{clean_up_cubbyhole, clean_up_cubbyholes, next_cleanup_task};
 pub(crate) use create::plan_token as issue;
 pub use create::{CreateRequest, CreatedToken, create, create_root};
 pub use denial::Denial;

@@ -215,7 +215,7 @@ pub const LEASE_QUOTAS_MAX: usize = 64;
 pub const PAGE_ROWS_MAX: usize = 500;
 /// Default page size of a listing.
 pub const PAGE_ROWS_DEFAULT: usize = 100;
-/// Maximum number of rows that one cleanup transaction scans.
+/// Maximum number of rows that one cleanup transaction scans, unless commits are slow or crowded.
 pub const CLEANUP_ROWS_MAX: usize = 256;
 
 /// Total size of stored events above which the oldest are deleted, regardless of age.

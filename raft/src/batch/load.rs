@@ -35,6 +35,11 @@ impl Load {
         self.0.iter().map(|load| load.bytes).sum()
     }
 
+    /// Returns the number of transactions in a lane.
+    pub fn transactions(&self, lane: Lane) -> usize {
+        self.0[lane as usize].transactions
+    }
+
     /// Returns whether a lane has reached a limit. The size of the next transaction does not count,
     /// so that small ones cannot starve a large one.
     pub fn is_full(&self, lane: Lane) -> bool {

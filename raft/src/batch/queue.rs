@@ -122,6 +122,8 @@ pub(super) struct Queue {
     /// The task can propose a batch once this many transactions are queued.
     wake_at: usize,
     is_closed: bool,
+    /// Whether ordinary writes are limited to as many as fit in one entry.
+    pub is_throttled: bool,
 }
 
 impl Queue {
@@ -140,6 +142,7 @@ impl Queue {
             rows: VecDeque::new(),
             wake_at: 1,
             is_closed: false,
+            is_throttled: false,
         }
     }
 
@@ -159,8 +162,11 @@ impl Queue {
 
     fn is_full(&self, lane: Lane, now: Instant) -> bool {
         let is_overdue = |batch: &Batch| now >= batch.started + BACKLOG_AGE_MAX;
-        self.load.is_full(lane)
-            || lane == Lane::Ordinary && self.batches.front().is_some_and(is_overdue)
+        let is_held_back = || {
+            self.batches.front().is_some_and(is_overdue)
+                || self.is_throttled && self.load.transactions(lane) >= ENTRY_TRANSACTIONS_MAX
+        };
+        self.load.is_full(lane) || lane == Lane::Ordinary && is_held_back()
     }
 
     /// Returns whether ordinary writes have to wait to enter, or are slow to commit.

@@ -48,6 +48,14 @@ impl Node {
             && self.is_active()
     }
 
+    /// Sets whether this activation accepts only one log entry's worth of ordinary writes at a time.
+    /// Background work that waits for each of its commits then gets a larger share of them.
+    pub fn throttle_writes(&self, is_throttled: bool) {
+        if let Some(active) = &*self.shared.active.load() {
+            active.sequencer.throttle(is_throttled);
+        }
+    }
+
     /// Commits a transaction that was planned on the applied state, and waits until it is applied
     /// locally. On a conflict, waits until the conflicting write is applied, so that a new view
     /// includes it.

@@ -47,6 +47,11 @@ pub(super) trait Job: Send {
     fn is_paced(&self) -> bool {
         false
     }
+
+    /// Returns whether the job has fallen so far behind that ordinary writes must be throttled.
+    fn is_overdue(&self) -> bool {
+        false
+    }
 }
 
 /// A job's entry in `JOB_ORDER`.

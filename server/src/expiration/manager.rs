@@ -71,9 +71,10 @@ enum StepOutcome {
 /// The result of planning and committing a job's step.
 enum Attempt {
     NoWork,
-    /// The transaction had this size.
+    /// The transaction had this size and revision. A step that needs no commit has no revision.
     Committed {
         bytes: usize,
+        revision: Option<u64>,
     },
     /// A row that the step read has changed.
     Conflict,
@@ -102,7 +103,12 @@ impl Manager {
         let state = self.shared.deps.state.clone();
         loop {
             let started = Instant::now();
-            match self.step(&state).await {
+            let outcome = self.step(&state).await;
+            // Throttling would not help a manager that cannot commit.
+            let is_overdue = matches!(outcome, Ok(StepOutcome::Progress(_)))
+                && self.jobs.0.values().any(|job| job.is_overdue());
+            state.node.throttle_writes(is_overdue);
+            match outcome {
                 Ok(StepOutcome::Progress(kind)) => {
                     self.reporter.record_progress();
                     if self.jobs.get(kind).is_paced() {
@@ -134,7 +140,8 @@ impl Manager {
 
     /// Runs one bounded step of the next job that has work, or returns how long to sleep.
     async fn step(&mut self, state: &State) -> Result<StepOutcome, Error> {
-        let deadline = Instant::now() + STEP_TIMEOUT;
+        let started = Instant::now();
+        let deadline = started + STEP_TIMEOUT;
         self.retry_deferred();
         let pinned = self.pin_state(deadline).await?;
         // After a restore, expiration is held (suspended) until an operator resumes it.
@@ -162,9 +169,13 @@ impl Manager {
                     self.scheduler.shrink(kind, rows);
                     return Ok(StepOutcome::Rejected(CONFLICT));
                 }
-                Attempt::Committed { bytes } => {
+                Attempt::Committed { bytes, revision } => {
                     if bytes <= CLEANUP_STEP_BYTES_MAX / 2 {
-                        self.scheduler.grow(kind, rows);
+                        self.scheduler.grow(kind);
+                    }
+                    if let Some(revision) = revision {
+                        let transactions = revision.saturating_sub(pinned.state.revision());
+                        self.scheduler.record_load(started.elapsed(), transactions);
                     }
                     return Ok(StepOutcome::Progress(kind));
                 }
@@ -251,7 +262,7 @@ impl Manager {
             Ok(planned) => planned,
             Err(error) => return Ok(Attempt::Failed(error.reason)),
         };
-        let mut bytes = 0;
+        let (mut bytes, mut revision) = (0, None);
         if let Some(reads) = reads {
             // Steps run one at a time, so they leave room for other revocations.
             let txn = Prepared::new(reads, txn, None, &keys.barrier)?.into_revocation();
@@ -260,14 +271,14 @@ impl Manager {
                 return Ok(Attempt::Rejected(TOO_LARGE));
             }
             match submitter.submit(txn).await {
-                Ok(_) => {}
+                Ok(committed) => revision = Some(committed),
                 Err(SubmitError::Conflict) => return Ok(Attempt::Conflict),
                 Err(SubmitError::TooLarge { .. }) => return Ok(Attempt::Failed(TOO_LARGE)),
                 Err(error) => return Err(error.into()),
             }
         }
         on_commit(&mut self.shared);
-        Ok(Attempt::Committed { bytes })
+        Ok(Attempt::Committed { bytes, revision })
     }
 
     /// Moves the row of a failed one-row step to the retry queue.

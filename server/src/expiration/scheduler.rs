@@ -1,16 +1,28 @@
 //! Chooses which job runs next, and how many rows its step covers.
+//!
+//! Steps run one at a time, and each waits behind all queued writes. Small steps delay requests the
+//! least, but a step has to cover what those writes leave behind, or cleanup would fall behind for as
+//! long as they last.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use tenure_core::types::limits::CLEANUP_ROWS_MAX;
 
 use super::{job::JobKind, jobs::JOB_ORDER};
-use crate::limits::CREDENTIAL_REVOCATION_BATCH;
+use crate::limits::{CLEANUP_LARGE_STEP_ROWS_MAX, CREDENTIAL_REVOCATION_BATCH};
+
+/// Rows to cover for each transaction that commits during a step. A request adds up to four rows to
+/// the time index, and the expiry job may get only every other step.
+const ROWS_PER_TRANSACTION: u64 = 8;
+/// Rows to cover for each millisecond that a step takes, so that a slow disk does not limit the rate.
+const ROWS_PER_MS: u64 = 4;
 
 /// The position in the round-robin order, and each job's batch size.
 #[derive(Default)]
 pub(super) struct Scheduler {
     turn: usize,
+    /// The batch size that would keep up with the load during the last step.
+    rows_needed: usize,
     /// Batch sizes of the jobs whose steps were shrunk, by job name.
     rows_max: BTreeMap<&'static str, usize>,
 }
@@ -34,7 +46,7 @@ impl Scheduler {
     pub(super) fn rows_max(&self, kind: JobKind, is_paced: bool) -> usize {
         let limit = match is_paced {
             true => CREDENTIAL_REVOCATION_BATCH,
-            false => CLEANUP_ROWS_MAX,
+            false => (self.rows_needed).clamp(CLEANUP_ROWS_MAX, CLEANUP_LARGE_STEP_ROWS_MAX),
         };
         let shrunk = self.rows_max.get(kind.name);
         shrunk.map_or(limit, |rows| limit.min(*rows))
@@ -47,14 +59,21 @@ impl Scheduler {
         rows > 1
     }
 
-    /// Doubles the batch size after a step of at most `rows` rows used no more than half of the
-    /// byte limit.
-    pub(super) fn grow(&mut self, kind: JobKind, rows: usize) {
-        if rows * 2 >= CLEANUP_ROWS_MAX {
-            self.rows_max.remove(kind.name);
-        } else {
+    /// Doubles a shrunk batch size, after a step used no more than half of the byte limit.
+    pub(super) fn grow(&mut self, kind: JobKind) {
+        if let Some(rows) = self.rows_max.remove(kind.name)
+            && rows * 2 < CLEANUP_LARGE_STEP_ROWS_MAX
+        {
             self.rows_max.insert(kind.name, rows * 2);
         }
+    }
+
+    /// Records how long a step took, and how many transactions were committed meanwhile.
+    pub(super) fn record_load(&mut self, took: Duration, transactions: u64) {
+        let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+        let by_time = took_ms.saturating_mul(ROWS_PER_MS);
+        let rows = by_time.max(transactions.saturating_mul(ROWS_PER_TRANSACTION));
+        self.rows_needed = usize::try_from(rows).unwrap_or(usize::MAX);
     }
 }
 

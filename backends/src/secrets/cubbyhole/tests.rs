@@ -60,6 +60,28 @@ fn revoke(cluster: &mut TestCluster, token: &TokenId) {
 }
 
 #[test]
+fn one_step_cleans_up_many_cubbyholes_within_its_limit() {
+    let mut cluster = TestCluster::new(1);
+    for _ in 0..10 {
+        let token = cluster.child();
+        write(&mut cluster, &token, "cubbyhole/a", r#"{"k":"v"}"#).unwrap();
+        revoke(&mut cluster, &token);
+    }
+    // Each cubbyhole has one secret and one queue row.
+    for (limit, skips_others, remaining) in [(8, false, 6), (100, true, 5), (100, false, 0)] {
+        let CleanupTask::Cubbyhole(first) = cluster.rows::<CleanupQueue>()[0].key else {
+            panic!("the task is not for a cubbyhole");
+        };
+        let step = |context: Context<'_>, _: &mut dyn Random| {
+            token::clean_up_cubbyholes(context, first, limit, |_| skips_others)
+        };
+        cluster.commit(step).unwrap();
+        assert_eq!(row_counts(&cluster), (remaining, 0));
+        assert_eq!(cluster.rows::<CleanupQueue>().len(), remaining);
+    }
+}
+
+#[test]
 fn cubbyhole_is_private_to_its_token() {
     let mut cluster = TestCluster::new(1);
     let (owner, other, root) = (cluster.child(), cluster.child(), cluster.root.clone());

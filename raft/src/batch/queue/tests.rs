@@ -242,6 +242,22 @@ fn each_lane_has_its_own_limit_on_bytes_until_they_are_applied() {
 }
 
 #[test]
+fn throttling_limits_only_the_number_of_ordinary_writes() {
+    let mut queue = Queue::new(0, APPLIED);
+    queue.is_throttled = true;
+    let accepted = |queue: &mut Queue, lane| {
+        let accepts = |_: &usize| push(queue, blind_write(lane, 1)).is_ok();
+        (0..2 * ENTRY_TRANSACTIONS_MAX).take_while(accepts).count()
+    };
+    assert_eq!(accepted(&mut queue, Lane::Ordinary), ENTRY_TRANSACTIONS_MAX);
+    for lane in [Lane::Renewal, Lane::Revocation] {
+        assert_eq!(accepted(&mut queue, lane), 2 * ENTRY_TRANSACTIONS_MAX);
+    }
+    queue.is_throttled = false;
+    assert!(accepted(&mut queue, Lane::Ordinary) > 0);
+}
+
+#[test]
 fn an_old_batch_holds_back_only_ordinary_writes() {
     let mut queue = Queue::new(0, APPLIED);
     push_increment(&mut queue, COUNTER);

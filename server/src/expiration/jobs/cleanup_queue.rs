@@ -31,13 +31,10 @@ impl QueuedTasks {
     /// Returns the next task that is not waiting in the retry queue, wrapping around at the end of
     /// the cleanup queue.
     fn next_task(&self, view: &View<'_>, shared: &Shared) -> Result<Option<CleanupTask>, Error> {
-        let deferred = &shared.retry_queue;
-        let is_deferred =
-            |task: &CleanupTask| deferred.contains_row(|| key_of::<CleanupQueue>(task));
         let (mut after, mut wrapped) = (self.last_task.clone(), false);
         loop {
             match token::next_cleanup_task(view, after.as_ref())? {
-                Some(task) if is_deferred(&task) => after = Some(task),
+                Some(task) if is_deferred(&task, shared) => after = Some(task),
                 Some(task) => return Ok(Some(task)),
                 None if wrapped || after.is_none() => return Ok(None),
                 None => (after, wrapped) = (None, true),
@@ -52,6 +49,11 @@ impl QueuedTasks {
         };
         self.last_task = Some(CleanupTask::Path(path));
     }
+}
+
+/// Returns whether a task is waiting in the retry queue.
+fn is_deferred(task: &CleanupTask, shared: &Shared) -> bool {
+    (shared.retry_queue).contains_row(|| key_of::<CleanupQueue>(task))
 }
 
 impl Job for QueuedTasks {
@@ -81,9 +83,10 @@ impl Job for QueuedTasks {
                 }))
             }
             Some(CleanupTask::Cubbyhole(token)) => {
-                let plan = token::clean_up_cubbyhole(context, &token, rows)?;
+                let is_deferred = |task: &CleanupTask| is_deferred(task, shared);
+                let plan = token::clean_up_cubbyholes(context, token, rows, is_deferred)?;
                 Some(Step::new(plan.txn, move |_| {
-                    self.last_task = Some(CleanupTask::Cubbyhole(token));
+                    self.last_task = Some(CleanupTask::Cubbyhole(plan.response));
                 }))
             }
         })

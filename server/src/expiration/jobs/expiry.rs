@@ -6,6 +6,7 @@ use super::due_rows;
 use crate::{
     error::Error,
     expiration::job::{FirstRow, Job, JobKind, RunCondition, Shared, Step},
+    limits::EXPIRY_OVERDUE_MS,
     pace,
     random::SystemRandom,
 };
@@ -18,6 +19,8 @@ struct Expiry {
     /// Whether to take small steps and pause after each. Set when the next due rows are mostly
     /// external credentials, whose revocation waits for an external system anyway.
     is_paced: bool,
+    /// Whether the last step was late, and could not cover all due rows.
+    is_overdue: bool,
 }
 
 impl Job for Expiry {
@@ -27,6 +30,7 @@ impl Job for Expiry {
         shared: &Shared,
         rows: usize,
     ) -> Result<Option<Step<'_>>, Error> {
+        self.is_overdue = false;
         let due = due_rows::read(context, shared, &shared.time_index.due, rows)?;
         let Some(earliest_expiry) = due.all.first().map(|earliest_expiry| earliest_expiry.at)
         else {
@@ -38,10 +42,12 @@ impl Job for Expiry {
         self.is_paced = plan.response.credentials > rows / 2
             && pending_revocations == 0
             && pace::can_pause(earliest_expiry, context.now);
+        let late_ms = context.now.get().saturating_sub(earliest_expiry.get());
+        self.is_overdue = !self.is_paced && due.all.len() >= rows && late_ms > EXPIRY_OVERDUE_MS;
         tracing::debug!(
             leases = plan.response.leases,
             tokens = plan.response.tokens,
-            late_ms = context.now.get().saturating_sub(earliest_expiry.get()),
+            late_ms,
             "deleting expired records"
         );
         Ok(Some(Step::new(plan.txn, move |shared| {
@@ -56,5 +62,9 @@ impl Job for Expiry {
 
     fn is_paced(&self) -> bool {
         self.is_paced
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.is_overdue
     }
 }

@@ -86,7 +86,23 @@ fn batch_size_halves_on_rejection_and_grows_again() {
         CLEANUP_ROWS_MAX
     );
     for expected in [2, 4, 8, 16, 32, 64, 128, 256, 256] {
-        scheduler.grow(kind, scheduler.rows_max(kind, false));
+        scheduler.grow(kind);
         assert_eq!(scheduler.rows_max(kind, false), expected);
+    }
+}
+
+#[test]
+fn steps_grow_with_the_writes_and_the_time_that_they_wait_for() {
+    let (mut scheduler, kind) = (Scheduler::default(), expiry::JOB);
+    for (took_ms, transactions, rows) in [
+        (5, 10, 256),
+        (5, 100, 800),
+        (250, 1, 1_000),
+        (1_500, 768, 2_048),
+        (5, 1, 256),
+    ] {
+        scheduler.record_load(Duration::from_millis(took_ms), transactions);
+        assert_eq!(scheduler.rows_max(kind, false), rows);
+        assert_eq!(scheduler.rows_max(kind, true), CREDENTIAL_REVOCATION_BATCH);
     }
 }
