@@ -26,7 +26,7 @@ pub use browser::GrpcWebTranslator;
 pub use conn::{ConnInfo, HealthWatchSlot};
 pub use layers::{
     BodyBudget, BoxedService, Deadline, Edge, LimitedStream, OperatorMatcher, RequestId,
-    Reservation, ResponseBudget,
+    Reservation, ResponseBudget, WriteShare, WriteTicket,
 };
 pub use methods::Methods;
 pub use protocol::{Protocol, is_upload};

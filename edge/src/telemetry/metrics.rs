@@ -83,6 +83,8 @@ pub enum ShedReason {
     Responses,
     /// The stream limit is reached.
     Streams,
+    /// Writes hold all the in-flight slots that they may use.
+    Writes,
 }
 
 impl From<AdmissionError> for ShedReason {
@@ -95,7 +97,7 @@ impl From<AdmissionError> for ShedReason {
 }
 
 impl ShedReason {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Full,
         Self::Share,
         Self::Arriving,
@@ -103,6 +105,7 @@ impl ShedReason {
         Self::Bytes,
         Self::Responses,
         Self::Streams,
+        Self::Writes,
     ];
 
     fn as_str(self) -> &'static str {
@@ -114,6 +117,7 @@ impl ShedReason {
             Self::Bytes => "bytes",
             Self::Responses => "answers",
             Self::Streams => "streams",
+            Self::Writes => "writes",
         }
     }
 }

@@ -52,6 +52,8 @@ pub struct AuditDetails {
     pub is_request_recorded: bool,
     /// Whether the request was forwarded, so that another node records its response.
     pub is_forwarded: bool,
+    /// Whether the request was rejected for lack of capacity before it started.
+    pub is_shed: bool,
     /// What the request's transaction created.
     pub created: CreatedRecords,
 }
@@ -205,6 +207,13 @@ impl AuditCollector {
         if forwarded {
             self.mark_recorded();
         }
+    }
+
+    /// Leaves the request out of the log, like those that the listener sheds. Waiting for a device
+    /// would use the capacity that the rejection protects.
+    pub fn set_shed(&self) {
+        self.lock_details().is_shed = true;
+        self.mark_recorded();
     }
 
     /// Marks the incoming request as audited by the pipeline, so that it is not recorded twice.

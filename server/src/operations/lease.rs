@@ -11,6 +11,7 @@ use tenure_core::{
         RevokeLease, RevokePrefix,
         credential::{self, RevocationTarget},
     },
+    state::Urgency,
     token::Permit,
     types::{Accessor, LeaseId, Path, Secret},
 };
@@ -103,6 +104,7 @@ impl Call for v1::ReadLeasePayloadRequest {
 
 impl Call for v1::RenewLeaseRequest {
     const ACCESS: Access = Access::Write;
+    const URGENCY: Urgency = Urgency::Renewal;
     type Action = RenewLease;
 
     fn action(&self) -> Result<RenewLease, Error> {
@@ -137,6 +139,7 @@ impl Call for v1::RenewLeaseRequest {
 
 impl Call for v1::RevokeLeaseRequest {
     const ACCESS: Access = Access::Write;
+    const URGENCY: Urgency = Urgency::Revocation;
     type Action = RevokeLease;
 
     fn action(&self) -> Result<RevokeLease, Error> {
@@ -161,6 +164,7 @@ impl Call for v1::RevokeLeaseRequest {
 
 impl Call for v1::RevokePrefixRequest {
     const ACCESS: Access = Access::Write;
+    const URGENCY: Urgency = Urgency::Revocation;
     type Action = RevokePrefix;
 
     fn action(&self) -> Result<RevokePrefix, Error> {

@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use tenure_core::{
+    state::Urgency,
     token::{
         self, Create, CreatePath, CreateRequest, Lookup, Permit, Renew, Revoke, RevokeOrphan,
         TokenParams, TokenTarget,
@@ -136,6 +137,7 @@ macro_rules! renew {
     ($($request:ident -> $response:ident: $target:expr;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Write;
+            const URGENCY: Urgency = Urgency::Renewal;
             type Action = Renew;
 
             fn action(&self) -> Result<Renew, Error> {
@@ -197,6 +199,7 @@ macro_rules! revoke {
     ($($request:ident -> $response:ident: $rule:ident, $action:ident, $target:expr, $build:expr;)*) => {$(
         impl Call for v1::$request {
             const ACCESS: Access = Access::Write;
+            const URGENCY: Urgency = Urgency::Revocation;
             type Action = $action;
 
             fn action(&self) -> Result<$action, Error> {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 use tenure_core::{
     policy::Operation,
+    state::Urgency,
     token::{self, Action, Permit, RequiredAccess},
 };
 use tenure_proto::Rpc;
@@ -43,6 +44,8 @@ pub struct CallKind {
     pub allows_stale_state: bool,
     /// See [`Call::IS_LIST`].
     pub is_list: bool,
+    /// See [`Call::URGENCY`].
+    pub urgency: Urgency,
 }
 
 impl CallKind {
@@ -55,6 +58,7 @@ impl CallKind {
             unauthenticated: None,
             allows_stale_state: false,
             is_list: false,
+            urgency: Urgency::Ordinary,
         }
     }
 }
@@ -168,6 +172,7 @@ impl<C: Call> AnyCall for C {
             unauthenticated: C::UNAUTHENTICATED,
             allows_stale_state: C::ALLOWS_STALE_STATE,
             is_list: C::IS_LIST,
+            urgency: C::URGENCY,
             ..CallKind::new::<C>(C::ACCESS)
         }
     }

@@ -152,7 +152,8 @@ impl Pipeline {
         let is_returned_to_standby = context.forwarded
             && !details.is_request_recorded
             && response.as_ref().is_err_and(is_not_active);
-        if is_returned_to_standby || details.is_forwarded && !details.is_request_recorded {
+        let is_not_served_here = details.is_forwarded || details.is_shed;
+        if is_returned_to_standby || is_not_served_here && !details.is_request_recorded {
             return response;
         }
         context.audit.mark_recorded();

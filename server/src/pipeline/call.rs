@@ -6,7 +6,7 @@
 use futures_util::future::BoxFuture;
 use tenure_backends::external_call::ExternalCalls;
 use tenure_core::{
-    state::Txn,
+    state::{Txn, Urgency},
     token::{self, Action, CallerToken, Permit, authorize},
     types::TokenId,
 };
@@ -124,6 +124,10 @@ pub trait Call: Rpc {
     /// Whether the response is a page of names and metadata, which may be long and holds no
     /// secrets.
     const IS_LIST: bool = false;
+
+    /// Whether the call is always a renewal or a revocation. An overloaded node admits it as one
+    /// even if its own state is too old to plan it.
+    const URGENCY: Urgency = Urgency::Ordinary;
 
     /// Returns the request ID that makes retries idempotent, or an empty string.
     fn request_id(&self) -> &str {

@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
 use tenure_core::types::TokenId;
-use tenure_edge::listen::{ConnInfo, Deadline, RequestId};
+use tenure_edge::listen::{ConnInfo, Deadline, RequestId, WriteTicket};
 use tenure_raft::node::{Node, Quorum};
 use tokio::time::Instant;
 use tonic::{Request, metadata::MetadataMap};
@@ -46,6 +46,8 @@ pub struct Context {
     pub wrap: Option<WrapSettings>,
     /// The mount that the call requires, if it was translated from an engine-specific gRPC call.
     pub expected_mount: Option<ExpectedMount>,
+    /// Counts the request against its listener's limit on writes.
+    pub write_ticket: WriteTicket,
     /// Collects the details for the request's audit records.
     pub audit: AuditCollector,
 }
@@ -90,6 +92,7 @@ impl Context {
             unauthenticated_access: extensions.get().copied().unwrap_or_default(),
             raw_parameters: extensions.get().cloned(),
             expected_mount: extensions.get().cloned(),
+            write_ticket: extensions.get().cloned().unwrap_or_default(),
             audit: AuditCollector::new(extensions.get().cloned()),
         })
     }
@@ -128,6 +131,8 @@ impl Context {
             expected_mount: None,
             unauthenticated_access,
             raw_parameters,
+            // The forwarding node has counted the request.
+            write_ticket: WriteTicket::default(),
             audit: AuditCollector::default(),
         })
     }
@@ -148,6 +153,7 @@ impl Context {
             waits_for_active: self.waits_for_active,
             wrap: None,
             expected_mount: None,
+            write_ticket: WriteTicket::default(),
             audit: self.audit.for_delivery(),
         }
     }

@@ -40,6 +40,10 @@ impl Pipeline {
         let outcome = loop {
             // Authenticate, route, authorize and plan.
             let (attempt, decision) = running.plan().await?;
+            // A read can turn out to write, for example by spending a use of its token.
+            if matches!(decision, Decision::Commit(_) | Decision::Forward) {
+                self.admit_write(call, context)?;
+            }
             if self.must_forward(&decision, access) {
                 return Ok(Execution::Forward);
             }

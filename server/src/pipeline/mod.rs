@@ -4,6 +4,7 @@
 //! | Stage | Runs in | Code |
 //! |---|---|---|
 //! | rate limit | `call` | `rate_limit.rs` |
+//! | admit a write | `execute` | `write_admission.rs` |
 //! | authenticate, route, authorize, plan | `execute_authorized` in `execution.rs` | `decide.rs` |
 //! | audit the request | `execute_authorized` | `audit.rs` |
 //! | commit | `execute_authorized` | `state/submitter.rs` |
@@ -50,6 +51,7 @@ mod self_removal;
 mod standby;
 mod unauthenticated_access;
 pub mod wrap;
+mod write_admission;
 
 use std::sync::Arc;
 
@@ -183,8 +185,11 @@ impl Pipeline {
         };
         // Wrapping a response is a write.
         let writes = access == Access::Write || access == Access::Read && context.wrap.is_some();
-        if writes && !self.state.node.is_active() {
-            return Ok(Execution::Forward);
+        if writes {
+            self.admit_write(call, context)?;
+            if !self.state.node.is_active() {
+                return Ok(Execution::Forward);
+            }
         }
         if context.allows_unauthenticated(kind.unauthenticated) {
             return self.execute_unauthenticated(call, context).await;

@@ -156,7 +156,8 @@ impl Pipeline {
     pub(super) fn mark_authenticated<T>(&self, request: &Request<T>) {
         if let Some(connection) = request.extensions().get::<ConnInfo>()
             && !connection.is_authenticated()
-            && self.identify_locally(request).is_some()
+            && let Ok(context) = Context::from_request(request, CallOptions::default())
+            && self.identify_locally(&context).is_some()
         {
             connection.mark_authenticated();
         }
@@ -166,15 +167,15 @@ impl Pipeline {
     pub fn has_root_token(&self, headers: &HeaderMap, extensions: &Extensions) -> bool {
         let metadata = MetadataMap::from_headers(headers.clone());
         let request = Request::from_parts(metadata, extensions.clone(), ());
-        self.identify_locally(&request)
-            .is_some_and(|caller| caller.is_root())
+        let context = Context::from_request(&request, CallOptions::default()).ok();
+        let caller = context.and_then(|context| self.identify_locally(&context));
+        caller.is_some_and(|caller| caller.is_root())
     }
 
     /// Identifies the caller from this node's local state. The result is used only to prioritize
     /// clients when the node is at capacity. A token that has not been replicated here yet counts
     /// as unauthenticated until its next request.
-    fn identify_locally<T>(&self, request: &Request<T>) -> Option<CallerToken> {
-        let context = Context::from_request(request, CallOptions::default()).ok()?;
+    pub(super) fn identify_locally(&self, context: &Context) -> Option<CallerToken> {
         let token = context.token().ok()?;
         // A sealed node cannot identify any token.
         let (pinned, keys) = self.state.try_pin_local()?;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, future::try_join_all, stream::FuturesUnordered};
 use serde_json::json;
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::timeout};
 
 use crate::http_client::{Http, HttpResponse};
 use crate::operations::monitoring::{metric, wait_for_metric, wait_for_problem};
@@ -23,8 +23,15 @@ struct Setup {
 
 impl Setup {
     async fn start(scenario: &Scenario) -> TestResult<Self> {
-        let options =
-            ServerOptions { slow_hardware: true, ..ServerOptions::new(3)?.with_stable_leader() };
+        Self::with_listener(scenario, "").await
+    }
+
+    async fn with_listener(scenario: &Scenario, settings: &str) -> TestResult<Self> {
+        let options = ServerOptions {
+            slow_hardware: true,
+            listener: settings.to_owned(),
+            ..ServerOptions::new(3)?.with_stable_leader()
+        };
         let mut cluster = start(scenario, options).await?;
         let leader = cluster.wait_active().await?;
         let mut root = Http::connect(&cluster, leader, cluster.root().expose()).await?;
@@ -104,10 +111,13 @@ fn a_token_is_not_called_expired_while_its_renewal_may_commit() {
         let proposed = metric(leader, PROPOSED_OPERATIONS).await?;
         ensure!(proposed > before, "no renewal was proposed");
 
+        // The renewal is the last commit, so only that can wake this request.
+        let lookup = ("GET", "auth/token/lookup-self");
+        let waiting = setup.send((setup.leader, &token), lookup, String::new()).await?;
+        setup.root.request("GET", "auth/token/lookup-self", "").await?.must_be(200)?;
         setup.hold_commits(false)?;
         renewal.await??.must_be(200)?;
-        let lookup = holder.request("GET", "auth/token/lookup-self", "");
-        lookup.await?.must_be(200).map(drop)
+        waiting.await??.must_be(200).map(drop)
     });
 }
 
@@ -146,6 +156,53 @@ fn a_backlog_rejects_writes_and_leaves_room_for_revocations_and_renewals() {
         read.await?.must_be(404)?;
         let problem = r#"tenure_problem{kind="write_backlog"}"#;
         wait_for_metric(setup.cluster.node(leader)?, problem, Some(0)).await
+    });
+}
+
+/// Of 16 request slots, one is reserved for operators, and ordinary writes may hold twelve.
+#[test]
+fn waiting_writes_leave_request_slots_for_revocations_renewals_and_reads() {
+    run(async |scenario| {
+        let mut setup = Setup::with_listener(scenario, "  max_inflight_requests = 16\n").await?;
+        let rules =
+            json!({"policy": r#"path "*" { capabilities = ["create", "read", "update"] }"#});
+        let rules = rules.to_string();
+        setup.root.request("PUT", "sys/policies/acl/app", &rules).await?.must_be(204)?;
+        let app = setup.create_token(r#"{"policies":["app"],"ttl":"1h"}"#).await?;
+        let revoked = setup.create_token(r#"{"policies":["app"]}"#).await?;
+        let standby = setup.cluster.standby().await?;
+        for (node, token, withdrawal, body) in [
+            (setup.leader, &revoked, ("POST", "auth/token/revoke-self"), ""),
+            // Only its plan shows that this write is urgent.
+            (standby, &app, ("PUT", "sys/policies/acl/other"), &rules),
+        ] {
+            setup.cluster.wait_converged().await?;
+            setup.hold_commits(true)?;
+            let mut writes = FuturesUnordered::new();
+            for _ in 0..14 {
+                let secret = r#"{"a":"b"}"#.to_owned();
+                writes.push(setup.send((node, &app), ("POST", "kv/crowd"), secret).await?);
+            }
+            for _ in 0..2 {
+                let rejected = timeout(WAIT_TIMEOUT, writes.next()).await?.ok_or("no response")?;
+                ensure_applied(&rejected??.must_be(503)?, "no")?;
+            }
+            let renew = ("POST", "auth/token/renew-self");
+            let renewal = setup.send((node, &app), renew, String::new()).await?;
+            let withdrawal = setup.send((node, token), withdrawal, body.to_owned()).await?;
+            let mut reader = Http::connect(&setup.cluster, node, &app).await?;
+            reader.request("GET", "kv/missing", "").await?.must_be(404)?;
+
+            setup.hold_commits(false)?;
+            renewal.await??.must_be(200)?;
+            withdrawal.await??.must_be(204)?;
+            for response in try_join_all(writes).await? {
+                response?.must_be(204)?;
+            }
+            let shed = r#"tenure_requests_shed_total{reason="writes"}"#;
+            wait_for_metric(setup.cluster.node(node)?, shed, Some(2)).await?;
+        }
+        Ok(())
     });
 }
 

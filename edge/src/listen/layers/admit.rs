@@ -20,6 +20,7 @@ use super::client_address::client_address;
 use super::dependencies::{Edge, OperatorMatcher};
 use super::middleware::{Middleware, Next};
 use super::responses::MeteredBody;
+use super::write_slots::WriteSlots;
 use crate::limits::{EdgeLimits, HEALTH_CALLS_MAX, streams_max};
 use crate::telemetry::{Metrics, ShedReason};
 
@@ -61,6 +62,7 @@ pub(in crate::listen) struct Admit {
     /// The same calls by token hash, so that a token used from many addresses is still limited to
     /// one share.
     in_flight_by_token: FairLimiter<u64>,
+    writes: Arc<WriteSlots>,
     open_calls: FairLimiter<ClientNetwork>,
     /// Counts each [`LimitedStream`] instead of `open_calls`, until its last byte is sent. That can
     /// be long after its handler has ended it.
@@ -85,6 +87,7 @@ impl Admit {
         Self {
             in_flight: FairLimiter::new(in_flight),
             in_flight_by_token: FairLimiter::new(in_flight),
+            writes: WriteSlots::new(limits.inflight_requests_max),
             open_calls: FairLimiter::new(SlotLimits::with_total(limits.open_calls_max)),
             // There are two limits on streams: one for leases and one for secrets.
             open_streams: FairLimiter::new(SlotLimits::with_total(
@@ -167,8 +170,10 @@ impl Middleware for Admit {
         let protocol = Protocol::from_request(&request);
         let budget = self.bodies.responses(network, self.metrics.clone());
         request.extensions_mut().insert(budget.clone());
+        let (ticket, write) = self.writes.ticket();
+        request.extensions_mut().insert(ticket);
         let response = next.handle(request).await;
-        drop(in_flight);
+        drop((write, in_flight));
         if http_body::Body::is_end_stream(response.body()) {
             return response;
         }

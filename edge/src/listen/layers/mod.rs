@@ -16,6 +16,7 @@ mod read_ahead;
 mod receive;
 mod responses;
 mod scrub;
+mod write_slots;
 
 pub(super) use admit::Admit;
 pub use admit::LimitedStream;
@@ -35,3 +36,4 @@ pub use observe::RequestId;
 pub(super) use receive::ReceiveBody;
 pub use responses::{Reservation, ResponseBudget};
 pub(super) use scrub::ScrubHeaders;
+pub use write_slots::{WriteShare, WriteTicket};
