@@ -166,7 +166,9 @@ fn write_fields(
                     "left out a private key in {name} of {address}; replace that key"
                 ));
             }
-            match field.content != Content::Plain && field.content.has_secret(&value) {
+            // A read has already redacted a connection URL, but kept its `{{password}}`.
+            let is_redacted = address.r#type.resource.redacted.contains(&name);
+            match !is_redacted && field.content.has_secret(&value) {
                 true => warn(format!(
                     "left out {name} of {address}, which appears to contain a secret; set it before you apply the files"
                 )),

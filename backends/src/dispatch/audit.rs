@@ -12,8 +12,6 @@ use crate::framework::{
 /// How a field's value appears in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditVisibility {
-    /// In plaintext.
-    InClear,
     /// In plaintext, unless it contains a private key or a password.
     Screened(Content),
     /// Strings are hashed; numbers and booleans are not. Applies to undeclared fields.

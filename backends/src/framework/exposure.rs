@@ -2,6 +2,8 @@
 //! a field that is not secret.
 
 use serde_json::Value;
+use tenure_core::types::text::decode_base64;
+use zeroize::Zeroizing;
 
 /// What a field that is not secret can contain by mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,20 +33,78 @@ impl Content {
     /// Returns whether `text` appears to contain a private key or a password.
     pub fn is_secret(self, text: &str) -> bool {
         let mut urls = text.split("://").skip(usize::from(self != Self::Url));
-        text.contains("PRIVATE KEY")
-            || text.contains("PuTTY-User-Key-File")
-            || urls.any(has_password)
+        has_private_key(text)
+            || urls.any(|url| match self {
+                Self::Url => has_password(url),
+                // In other text, such as a policy, a URL ends with its word.
+                _ => url
+                    .split([' ', '\t', '\n', '"'])
+                    .next()
+                    .is_some_and(has_password),
+            })
+    }
+}
+
+/// Returns whether `text` has a private key file, as it is, in base64, or without its PEM header.
+fn has_private_key(text: &str) -> bool {
+    const MARKERS: [&str; 4] = [
+        "PRIVATE KEY-",
+        "PRIVATE KEY -",
+        "PRIVATE KEY BLOCK",
+        "PuTTY-User-Key-File",
+    ];
+    /// The length of the base64 text from which a key is recognized.
+    const START_CHARS: usize = 32;
+    let has_marker = |text: &str| MARKERS.iter().any(|marker| text.contains(marker));
+    let decode = |text: &str| decode_base64(text).map(Zeroizing::new);
+    let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/');
+    has_marker(text)
+        || (text.len() >= START_CHARS
+            && decode(text).is_some_and(|file| std::str::from_utf8(&file).is_ok_and(has_marker)))
+        || words.any(|word| {
+            let start = word.get(..START_CHARS).and_then(decode);
+            start.is_some_and(|start| starts_private_key(&start))
+        })
+}
+
+/// Returns whether these are the first bytes of a key in PKCS #8, PKCS #1, SEC 1 or OpenSSH format.
+fn starts_private_key(bytes: &[u8]) -> bool {
+    match bytes {
+        // A DER sequence of a version, and then an integer, an octet string or a sequence.
+        [0x30, 0x82, _, _, content @ ..]
+        | [0x30, 0x81, _, content @ ..]
+        | [0x30, ..=0x7f, content @ ..] => matches!(content, [2, 1, 0 | 1, 2 | 4 | 0x30, ..]),
+        _ => bytes.starts_with(b"openssh-key-v1"),
     }
 }
 
 /// Returns whether a URL without its scheme has credentials before the host or in a parameter.
 fn has_password(url: &str) -> bool {
-    const PARAMETERS: [&str; 6] = ["password=", "passwd=", "pwd=", "secret=", "token=", "key="];
-    let url = url.to_ascii_lowercase();
     // A password can contain a slash, so its `@` can come after the first one.
-    let start = url.split('/').next().unwrap_or_default();
-    (url.contains('@') && start.contains([':', '@']))
-        || PARAMETERS.iter().any(|name| url.contains(name))
+    let authority = url.split(['/', '?', '#']).next().unwrap_or_default();
+    let after_ipv6 = authority
+        .rsplit_once(']')
+        .filter(|_| authority.starts_with('['));
+    let is_port = |text: &str| text == "*" || text.parse::<u16>().is_ok();
+    let after_colon = after_ipv6
+        .map_or(authority, |(_, rest)| rest)
+        .split_once(':');
+    authority.contains('@')
+        || (url.contains('@') && after_colon.is_some_and(|(_, rest)| !is_port(rest)))
+        || url.rsplit('=').skip(1).any(ends_with_secret_name)
+}
+
+/// Returns whether `text` ends with the name of a URL parameter that usually holds a secret.
+fn ends_with_secret_name(text: &str) -> bool {
+    const WORDS: &str = "pass sig";
+    const ENDINGS: &str = "password passwd passphrase pwd pw secret token signature key";
+    const HARMLESS: &str = "sortkey orderkey partitionkey cachekey projectkey publickey";
+    let text = text.to_ascii_lowercase();
+    let word = text.rsplit(|c: char| !c.is_ascii_alphanumeric()).next();
+    let joined = text.replace(['-', '_'], "");
+    let ends_with_any = |names: &str| names.split(' ').any(|name| joined.ends_with(name));
+    WORDS.split(' ').any(|name| Some(name) == word)
+        || (ends_with_any(ENDINGS) && !ends_with_any(HARMLESS))
 }
 
 /// Returns PEM text without its private keys. A key without an end line extends to the next block.

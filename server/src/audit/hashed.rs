@@ -236,7 +236,50 @@ mod tests {
     fn private_keys_and_passwords_are_found_in_fields_that_are_not_secret() {
         for (content, value, expected) in [
             (Content::Plain, r#""-----BEGIN EC PRIVATE KEY-----""#, true),
-            (Content::Plain, r#"[{"a":"PRIVATE\u0020KEY"}]"#, true),
+            (Content::Plain, r#"[{"a":"PRIVATE\u0020KEY-----"}]"#, true),
+            (Content::Plain, r#""Denies the PRIVATE KEY export""#, false),
+            // The starts of a PEM file in base64, of a key without its header, and of a certificate.
+            (
+                Content::Plain,
+                r#""LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0t""#,
+                true,
+            ),
+            (
+                Content::Plain,
+                r#""a\nMC4CAQAwBQYDK2VwBCIEIAAAAAAAAAAAAAAA""#,
+                true,
+            ),
+            (
+                Content::Plain,
+                r#""MIIEowIBAAKCAQEAAAAAAAAAAAAAAAAAAAAA""#,
+                true,
+            ),
+            (
+                Content::Plain,
+                r#""b3BlbnNzaC1rZXktdjEAAAAABG5vbmUAAAAE""#,
+                true,
+            ),
+            (
+                Content::Plain,
+                r#""MIIBbzCCARWgAwIBAgIUAAAAAAAAAAAAAAAA""#,
+                false,
+            ),
+            (Content::Plain, r#""https://host:8443/o/r.yml@main""#, false),
+            (Content::Plain, r#""https://[::1]/a@b""#, false),
+            (Content::Plain, r#""See https://wiki\nOwner: a@b""#, false),
+            (Content::Url, r#""https://host/?v=1&sig=a""#, true),
+            (Content::Url, r#""https://host/?pass=a""#, true),
+            (Content::Url, r#""https://host/?api_key=a""#, true),
+            (
+                Content::Url,
+                r#""ldap://host/????bindname=a,x-bindpw=b""#,
+                true,
+            ),
+            (
+                Content::Url,
+                r#""https://host/?sortkey=1&bypass=key""#,
+                false,
+            ),
             (Content::Plain, r#""https:\/\/ann:a/b@host""#, true),
             (Content::Plain, r#""https://host/?Password=a""#, true),
             (Content::Url, r#""https://host/jwk/ann@example.com""#, false),
@@ -254,7 +297,7 @@ mod tests {
 
     fn visibility_of(name: &str) -> AuditVisibility {
         match name {
-            "clear" => AuditVisibility::InClear,
+            "clear" => AuditVisibility::Screened(Content::Plain),
             "secret" => AuditVisibility::AllHashed,
             _ => AuditVisibility::StringsHashed,
         }

@@ -10,7 +10,8 @@ fn misplaced_secrets_stay_out_of_the_audit_log_and_exports() {
          openssl req -x509 -newkey ed25519 -nodes -subj /CN=ca -keyout key.pem -out ca.pem
          cat ca.pem key.pem >both.pem
          tenure auth enable ldap; tenure secrets enable ssh; tenure secrets enable pki
-         tenure write auth/ldap/config certificate=@both.pem url=ldaps://directory.test
+         tenure write auth/ldap/config certificate=@both.pem url=ldaps://directory.test binddn=@key.pem bindpass=p
+         tenure secrets tune -audit-non-hmac-request-keys=public_key ssh
          tenure write pki/config/urls ocsp_servers='http://ocsp.test/?token=url-canary' >/dev/null
          ! tenure write ssh/sign/r public_key=$(sed -n 2p key.pem) key_id=@key.pem valid_principals=ann
          tenure export exported 2>&1
@@ -26,6 +27,7 @@ fn misplaced_secrets_stay_out_of_the_audit_log_and_exports() {
         r#""valid_principals":"ann""#,
         "left out a private key in certificate",
         "left out ocsp_servers",
+        "left out binddn",
     ] {
         assert!(output.contains(kept), "{kept}: {output}");
     }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use serde_json::value::RawValue;
-use tenure_backends::{AuditVisibility, AuditedFields};
+use tenure_backends::{AuditVisibility, AuditedFields, Content};
 use tenure_core::{barrier::AuditKey, types::TokenId};
 
 use crate::audit::hashed::hash_json;
@@ -31,15 +31,22 @@ impl DeviceHasher {
     }
 
     /// Hashes the values in a JSON object, except in fields that the mount exempts from hashing.
+    /// Those are hashed only if they contain a private key or a password.
     pub(super) fn hash_data(
         &self,
         (text, is_response): (&str, bool),
         fields: Option<AuditedFields>,
         non_hmac_keys: &[String],
     ) -> Option<Box<RawValue>> {
-        let visibility = |name: &str| match non_hmac_keys.iter().any(|key| key == name) {
-            true => AuditVisibility::InClear,
-            false => fields.map_or(AuditVisibility::AllHashed, |fields| fields.visibility(name)),
+        let visibility = |name: &str| match fields
+            .map_or(AuditVisibility::AllHashed, |fields| fields.visibility(name))
+        {
+            AuditVisibility::StringsHashed | AuditVisibility::AllHashed
+                if non_hmac_keys.iter().any(|key| key == name) =>
+            {
+                AuditVisibility::Screened(Content::Plain)
+            }
+            declared => declared,
         };
         RawValue::from_string(hash_json(text, (&self.key, is_response), visibility)?).ok()
     }
