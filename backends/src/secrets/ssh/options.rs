@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use ssh_key::certificate::CertType;
 use tenure_core::{policy::Identity, request_error::RequestError};
 
 use super::{entries, role::Role};
@@ -63,25 +64,31 @@ fn check(field: &Field, options: &Options) -> Result<(), RequestError> {
     }
 }
 
+/// Splits text at the characters with which a user may try to separate options.
+fn parts(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| c.is_whitespace() || c == ',' || c == ';')
+}
+
+/// Returns the option of OpenSSH that `text` starts with, in any case.
+fn known(text: &str) -> Option<&'static str> {
+    let name = text.split(['=', ':']).next()?;
+    let mut all = KNOWN_CRITICAL.into_iter().chain(KNOWN_EXTENSIONS);
+    all.find(|known| known.eq_ignore_ascii_case(name))
+}
+
 fn problem(is_critical: bool, name: &str, value: &str) -> Option<String> {
-    let known = |name: &str| {
-        KNOWN_CRITICAL
-            .into_iter()
-            .chain(KNOWN_EXTENSIONS)
-            .find(|known| known.eq_ignore_ascii_case(name.trim()))
-    };
-    let is_option = |part: &str| match part.split_once('=') {
-        Some((next, _)) => {
-            known(next).is_some() || (!is_critical && next.contains('@') && !next.contains('"'))
-        }
-        None => known(part).is_some(),
+    let is_option = |part: &str| {
+        let is_custom = |(next, _): (&str, &str)| next.contains('@') && !next.contains('"');
+        known(part).is_some() || (!is_critical && part.split_once('=').is_some_and(is_custom))
     };
     if name.trim().is_empty() || name.contains('\0') || value.contains('\0') {
         return Some("must not have a blank name or a NUL character".to_owned());
     }
-    if name.contains(',') || value.split([',', '\n']).skip(1).any(is_option) {
+    if parts(name).count() > 1 || name.contains('=') || parts(value).skip(1).any(is_option) {
         return Some(
-            "has several options in one entry; send them as a JSON object or a list".to_owned(),
+            "has several options in one entry, or a value in a name; send them as a JSON object \
+             or a list"
+                .to_owned(),
         );
     }
     let known = known(name)?;
@@ -134,7 +141,26 @@ fn not_allowed(field: &Field) -> RequestError {
 }
 
 /// Returns the critical options to sign.
-pub(super) fn critical(request: &Request<'_>, role: &Role) -> Result<Options, RequestError> {
+pub(super) fn critical(
+    request: &Request<'_>,
+    role: &Role,
+    cert_type: CertType,
+) -> Result<Options, RequestError> {
+    let options = choose_critical(request, role)?;
+    match options.keys().find_map(|name| known(name)) {
+        // OpenSSH would refuse the certificate.
+        Some(name) if cert_type == CertType::Host => Err(RequestError::argument(
+            CRITICAL_OPTIONS.name,
+            format!(
+                "a host certificate cannot have {name}; remove it from the request and from the \
+                 role's default_critical_options"
+            ),
+        )),
+        _ => Ok(options),
+    }
+}
+
+fn choose_critical(request: &Request<'_>, role: &Role) -> Result<Options, RequestError> {
     // An earlier release may have stored defaults that hide a restriction.
     check(
         &Role::FIELD.default_critical_options,
@@ -155,6 +181,26 @@ pub(super) fn critical(request: &Request<'_>, role: &Role) -> Result<Options, Re
     Ok(options)
 }
 
+/// Checks default extensions that an earlier release may have stored. One that hides a critical
+/// option is an error. Any other mistake grants nothing, and only adds a warning.
+fn check_stored_extensions(
+    options: &Options,
+    warnings: &mut Vec<String>,
+) -> Result<(), RequestError> {
+    let Err(error) = check(&Role::FIELD.default_extensions, options) else {
+        return Ok(());
+    };
+    let all = (options.iter()).flat_map(|(name, value)| parts(name).chain(parts(value)));
+    if all
+        .filter_map(known)
+        .any(|name| KNOWN_CRITICAL.contains(&name))
+    {
+        return Err(error);
+    }
+    warnings.push(error.to_string());
+    Ok(())
+}
+
 /// Returns the extensions to sign.
 pub(super) fn extensions(
     request: &Request<'_>,
@@ -170,7 +216,7 @@ pub(super) fn extensions(
             false => Err(not_allowed(&EXTENSIONS)),
         };
     }
-    check(&Role::FIELD.default_extensions, &role.default_extensions)?;
+    check_stored_extensions(&role.default_extensions, warnings)?;
     for (name, value) in &role.default_extensions {
         let value = match identity {
             _ if !role.default_extensions_template || !value.contains("{{") => value.clone(),
@@ -213,6 +259,10 @@ fn options_that_openssh_would_misread_are_rejected() {
         (true, "force-command=", false),
         (true, "force-command=ls, source-address=::1", false),
         (true, "force-command=ls,verify-required", false),
+        (true, "force-command=ls source-address=::1", false),
+        (true, "force-command=ls;source-address:::1", false),
+        (true, "force-command=cd /srv; env A=b ls", true),
+        (false, "permit-pty permit-user-rc=", false),
         (true, "source-address=", false),
         (true, "source-address=10.1.0.0/8", false),
         (true, "source-address=::1, ::2", false),
@@ -223,5 +273,21 @@ fn options_that_openssh_would_misread_are_rejected() {
             is_valid,
             "{option}"
         );
+    }
+    assert!(problem(false, "source-address=10.0.0.0/8", "").is_some());
+}
+
+#[test]
+fn a_stored_extension_fails_only_if_it_hides_a_restriction() {
+    for (name, value, is_signed) in [
+        ("permit-x11-forwarding", "", true),
+        ("permit-pty,permit-user-rc", "", true),
+        ("source-address", "::1", false),
+        ("permit-pty", ",force-command=ls", false),
+    ] {
+        let (options, mut warnings) = ([(name.into(), value.into())].into(), Vec::new());
+        let checked = check_stored_extensions(&options, &mut warnings);
+        assert_eq!(checked.is_ok(), is_signed, "{name}");
+        assert_eq!(warnings.len(), usize::from(is_signed), "{name}");
     }
 }

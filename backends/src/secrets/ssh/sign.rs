@@ -146,7 +146,7 @@ impl Draft {
         Ok(Self {
             principals: principals::choose(&role, cert_type, requested, identity)?,
             ttl: ttl(request, &role)?,
-            critical_options: options::critical(request, &role)?,
+            critical_options: options::critical(request, &role, cert_type)?,
             extensions: options::extensions(request, &role, identity, &mut warnings)?,
             hash: hash(&role, ca.key.public_key()?.kind)?,
             role,

@@ -214,6 +214,15 @@ fn a_request_cannot_remove_an_option_that_it_cannot_set() {
 }
 
 #[test]
+fn a_host_certificate_cannot_have_the_critical_options_of_users() {
+    let mut engine = Engine::new(json!({
+        "allowed_domains": "*", "default_critical_options": {"force-command": "ls"},
+    }));
+    let error = engine.sign(json!({"cert_type": "host", "valid_principals": "a"}));
+    assert!(error.unwrap_err().contains("cannot have force-command"));
+}
+
+#[test]
 fn extensions_are_the_defaults_or_allowed_ones() {
     let mut engine = Engine::new(json!({
         "allowed_users": "ann", "default_user": "ann", "allowed_extensions": "permit-user-rc",
