@@ -32,8 +32,10 @@ pub enum Comparison {
     LikeNameInPath,
     /// The field sets the same setting as the field of this name.
     AliasOf(&'static str),
-    /// Rules can also use these names, although requests to this endpoint cannot.
+    /// The field has these names at other endpoints. Rules on them restrict it, but never admit it.
     AlsoNamed(&'static [&'static str]),
+    /// The handler reads this word as 0.
+    ZeroNamed(&'static str),
     /// The value can also be given in this variable of the path.
     InPath(&'static str),
 }
@@ -43,10 +45,14 @@ impl Comparison {
     pub const ANY_CASE: Self = Self::Converted(str::to_lowercase);
     /// A value whose surrounding whitespace is removed.
     pub const TRIMMED: Self = Self::Converted(|value| text::trim(value).to_owned());
+    /// Base64, in which whitespace is ignored.
+    pub const BASE64: Self = Self::Converted(|value| text::join_lines(value).to_string());
     /// A string of comma-separated entries.
     pub const COMMA_LIST: Self = Self::Kind(FieldKind::StringList);
     /// A string that holds an integer.
     pub const INTEGER: Self = Self::Kind(FieldKind::SignedNumber);
+    /// An OID in dotted form.
+    pub const OID: Self = Self::Converted(crate::x509::asn1::canonical_oid);
     /// A path, whose leading and trailing slashes are ignored.
     pub const PATH: Self = Self::Converted(|path| path.trim_matches('/').to_owned());
     /// A document that may be base64-encoded.
@@ -56,12 +62,24 @@ impl Comparison {
 
 impl Field {
     /// Returns the canonical entries of a JSON value, or `None` if it is invalid or is stored verbatim.
-    /// A scalar has one entry, a map has `name=value` entries, and an empty string has none.
+    /// A scalar has one entry, a map has `name=value` entries, and an empty string has none unless
+    /// it selects a default.
     pub(super) fn canonical(&self, value: &str) -> Option<Vec<String>> {
-        let value = if value == "null" { EMPTY } else { value };
         let kind = match self.compared_as {
             Some(Comparison::Kind(kind)) => kind,
             _ => self.kind,
+        };
+        let value = match (value, kind, self.compared_as) {
+            ("null" | EMPTY, FieldKind::Text | FieldKind::Choice(_), _) => {
+                self.default.unwrap_or(EMPTY)
+            }
+            ("null", ..) => EMPTY,
+            (.., Some(Comparison::ZeroNamed(word)))
+                if json::scalar(value).is_some_and(|text| text == word) =>
+            {
+                "0"
+            }
+            _ => value,
         };
         let typed = Self { kind, ..*self };
         let mut entries = match kind {
@@ -119,6 +137,7 @@ impl Field {
             (FieldKind::Networks, _) | (_, Some(Comparison::Network)) => EntryKind::Network,
             (FieldKind::Statements, _) if self.name.ends_with("statements") => EntryKind::Statement,
             _ if self.empty_values == EmptyValues::GrantNothing => EntryKind::Grant,
+            (_, Some(Comparison::Expanded(_))) => EntryKind::Extracted,
             _ => EntryKind::Plain,
         }
     }
@@ -135,9 +154,6 @@ impl Field {
         let spellings = same.chain([self]).flat_map(Field::spellings);
         let mut names = vec![setting(self)];
         names.extend(spellings.map(|field| field.name));
-        if let Some(Comparison::AlsoNamed(others)) = self.compared_as {
-            names.extend(others);
-        }
         names.dedup();
         names
     }

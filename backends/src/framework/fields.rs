@@ -36,6 +36,7 @@ pub struct Field {
     pub(super) blanks: BlankEntries,
     pub(super) empty_values: EmptyValues,
     pub(super) splits_entries: bool,
+    pub(super) is_shown_joined: bool,
     pub(crate) merges_objects: bool,
     pub(crate) compared_as: Option<Comparison>,
 }
@@ -115,6 +116,7 @@ impl Field {
             members: &[],
             empty_values: EmptyValues::ByType,
             splits_entries: false,
+            is_shown_joined: false,
             merges_objects: false,
             compared_as: None,
             blanks: match kind {
@@ -253,6 +255,15 @@ impl Field {
     pub const fn split_entries(self) -> Self {
         Self {
             splits_entries: true,
+            ..self
+        }
+    }
+
+    /// Marks a list that a read returns as one comma-separated string. Writing that string back
+    /// splits an entry that contains a comma, so policies check its parts too.
+    pub const fn shown_joined(self) -> Self {
+        Self {
+            is_shown_joined: true,
             ..self
         }
     }

@@ -76,8 +76,12 @@ impl<'d> ParameterReader<'d> {
                 } else {
                     Origin::Indirect
                 };
+                let field = match capture.normalized {
+                    Some(_) => field.compared_as(Comparison::ANY_CASE),
+                    None => *field,
+                };
                 self.add(
-                    field,
+                    &field,
                     (&json, Value::Text(text.clone().into())),
                     origin,
                     &mut parameters,
@@ -137,6 +141,10 @@ impl<'d> ParameterReader<'d> {
         let is_omitted = origin == Origin::Omitted;
         let parameter = |field: Field, sent, origin| Parameter {
             names: names.iter().map(|name| (*name).into()).collect(),
+            foreign_names: match field.compared_as {
+                Some(Comparison::AlsoNamed(names)) => names,
+                _ => &[],
+            },
             sent,
             canonical: field
                 .canonical(json)
@@ -162,6 +170,10 @@ impl<'d> ParameterReader<'d> {
                 field = field.compared_as(Comparison::ANY_CASE);
             }
             _ => {}
+        }
+        if field.is_shown_joined && !is_omitted {
+            let parts = parameter(field.split_entries(), sent.clone(), Origin::Implied);
+            parameters.list.push(parts);
         }
         parameters.list.push(parameter(field, sent, origin));
     }

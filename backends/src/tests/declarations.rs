@@ -118,7 +118,7 @@ pub(super) struct Example<'a> {
 impl Example<'_> {
     /// Sends the write and undoes it. Returns `None` if it is rejected, and otherwise what a read
     /// returned, which is `null` if the path cannot be read.
-    fn attempt(&mut self, body: Value) -> Option<Value> {
+    pub(super) fn attempt(&mut self, body: Value) -> Option<Value> {
         let before = self.cluster.store.clone();
         let written = self.cluster.write(&self.path, body);
         let read = written.map(|_| self.cluster.read(&self.path).unwrap_or_default());
@@ -298,13 +298,14 @@ fn null_clears_a_list_only_if_that_grants_nothing() {
             let (before, mut body) = (example.cluster.store.clone(), example.body.clone());
             body[name] = json!("granted");
             if grants && example.cluster.write(&example.path, body).is_ok() {
-                let read = example.attempt_with(name, &Value::Null).unwrap_or_default();
-                assert!(
-                    !read[name].to_string().contains("granted"),
-                    "{}: {name}",
-                    example.path
-                );
-                compared += 1;
+                // A list that must not be empty rejects both.
+                let [after_null, after_empty] = [Value::Null, json!([])]
+                    .map(|value| Some(example.attempt_with(name, &value)?[name].to_string()));
+                assert_eq!(after_null, after_empty, "{}: {name}", example.path);
+                if let Some(read) = after_null {
+                    assert!(!read.contains("granted"), "{}: {name}", example.path);
+                    compared += 1;
+                }
             }
             (example.cluster.store, example.cluster.cache) = (before, Cache::default());
         }

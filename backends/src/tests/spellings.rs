@@ -2,9 +2,10 @@
 //! declarations, and the handlers' behavior shows whether a declaration is missing.
 
 use tenure_core::{
-    policy::{self, Acl, Operation, ShowCapabilities},
+    policy::{self, Acl, Operation, Origin, ShowCapabilities},
+    quota,
     token::{Plan, TokenError, TokenTarget, authorize, identify},
-    types::{TokenId, UnixMillis},
+    types::{Path, TokenId, UnixMillis},
 };
 
 use super::{cluster_with, declarations::for_each_example, is_denied, path, send, takes_data};
@@ -197,6 +198,9 @@ fn spellings(field: &Field) -> Option<(Value, Value)> {
         _ => field.kind,
     };
     Some(match kind {
+        FieldKind::Text if field.help.starts_with("Base64") => {
+            (json!(["YQ==", " Y\nQ==\n"]), json!("Yg=="))
+        }
         FieldKind::Text => (json!(["7", 7]), json!("8")),
         FieldKind::Choice(texts) => (json!([texts[0]]), json!("other")),
         FieldKind::Number | FieldKind::SignedNumber => (json!([7, "7", " +7.0 "]), json!(8)),
@@ -217,6 +221,7 @@ fn spellings(field: &Field) -> Option<(Value, Value)> {
 #[test]
 fn every_spelling_of_a_field_gets_the_same_decision() {
     let endpoints = ALL.iter().flat_map(|backend| backend.endpoints);
+    let endpoints = endpoints.filter(|endpoint| endpoint.caller != EndpointAuth::Unauthenticated);
     for endpoint in endpoints.filter(|endpoint| takes_data(endpoint.verb)) {
         for field in endpoint.fields {
             let Some((Value::Array(same), other)) = spellings(field) else {
@@ -319,6 +324,91 @@ fn a_value_that_is_stored_like_a_denied_one_is_denied() {
     );
 }
 
+#[test]
+fn null_counts_as_omitted_only_if_the_handler_ignores_it() {
+    let (mut compared, mut faults) = (0, Vec::new());
+    for_each_example(|example, read| {
+        for field in example.endpoint.fields {
+            let (name, endpoint) = (field.name, example.endpoint);
+            let null = json!({ name: null }).to_string();
+            let sent = ParameterReader::for_endpoint(endpoint, &[]).read(null.as_bytes());
+            let is_omitted = (sent.unwrap().list.iter()).any(|one| one.origin == Origin::Omitted);
+            if read.get(name).is_none() || !is_omitted {
+                continue;
+            }
+            let before = example.cluster.store.clone();
+            for value in ["60", "a=b", "https://a.test", "10.0.0.0/8"] {
+                let mut body = example.body.clone();
+                body[name] = json!(value);
+                if example.cluster.write(&example.path, body).is_ok() {
+                    break;
+                }
+            }
+            let mut without = example.body.clone();
+            without.as_object_mut().unwrap().remove(name);
+            if let Some(after_null) = example.attempt_with(name, &Value::Null) {
+                compared += 1;
+                // A generated value, such as an ID, differs between any two attempts.
+                let [one, other] = [without.clone(), without]
+                    .map(|body| example.attempt(body).map(|mut read| read[name].take()));
+                if one == other && one.as_ref() != Some(&after_null[name]) {
+                    faults.push(format!("{} {name}", example.path));
+                }
+            }
+            (example.cluster.store, example.cluster.cache) = (before, Default::default());
+        }
+    });
+    assert!(compared > 100, "{compared}");
+    assert!(
+        faults.is_empty(),
+        "declare `cleared_by_null` for:\n{}",
+        faults.join("\n")
+    );
+}
+
+#[test]
+fn a_denied_key_version_is_denied_in_every_spelling() {
+    let (mut cluster, mount) = cluster_with(&secrets::transit::BACKEND);
+    let (token, key) = (cluster.child(), format!("{mount}/export/hmac-key/k"));
+    (cluster.write(&format!("{mount}/keys/k"), json!({ "exportable": true }))).unwrap();
+    for (denied, expected) in [(1, true), (2, false)] {
+        deny(&mut cluster, &format!("{key}/{denied}"));
+        for version in ["1", "01", "+1"] {
+            let path = format!("{key}/{version}");
+            let reply = send(&mut cluster, &token, &path, Verb::Read, &json!({}));
+            assert_eq!(is_denied(&reply), expected, "{path}");
+        }
+    }
+}
+
+#[test]
+fn a_lease_count_quota_covers_a_userpass_name_in_any_case() {
+    let (mut cluster, _) = cluster_with(&auth::userpass::BACKEND);
+    let login = json!({ "password": "p" });
+    cluster.write("auth/m/users/ann", login.clone()).unwrap();
+    cluster.log_in("auth/m/login/Ann", login.clone()).unwrap();
+    let root = cluster.root.clone();
+    let written = cluster.commit(|context, random| {
+        let action = quota::WriteLeaseCount {
+            name: Path::parse("q").unwrap(),
+            path: "auth/m/login/Ann".to_owned(),
+            max: 1,
+        };
+        quota::write_lease_count(
+            &authorize(context, &identify(context, &root)?, action)?,
+            random,
+        )
+    });
+    written.unwrap();
+    // The test cluster does not update the counters, so the quota's initial scan finds the token.
+    while cluster
+        .commit(|context, random| quota::count_existing(context.view, 100, random))
+        .unwrap()
+    {}
+    let error = cluster.log_in("auth/m/login/Ann", login).err().unwrap();
+    assert!(error.to_string().contains("is exhausted"), "{error}");
+}
+
 /// Each row has the decision, a constraint, a path and a body.
 const CASES: &str = r#"
     - denied_parameters = { valid_principals = ["root"] } | ssh/sign/r | {"valid_principals":"a, root"}
@@ -353,6 +443,34 @@ const CASES: &str = r#"
     - denied_parameters = { metadata = ["env=prod"] } | auth/m/role/r/secret-id | {"metadata":"a=b, env = prod"}
     - denied_parameters = { other_sans = ["1.2.3;UTF8:a"] } | pki/issue/r | {"other_sans":"1.2.3;utf-8:a"}
     - denied_parameters = { salt_length = ["hash"] } | transit/sign/k | {"salt_length":-1}
+    - denied_parameters = { ciphertext = ["vault:v1:YQ=="] } | transit/decrypt/k | {"ciphertext":" vault:v01:Y\nQ=="}
+    - denied_parameters = { hmac = ["vault:v1:*"] } | transit/verify/k | {"hmac":"vault:v0:YQ=="}
+    - allowed_parameters = { ttl = [] } | auth/m/role/r/token-ttl | {"token_ttl":1}
+    - required_parameters = ["ttl"] | auth/m/role/r/token-ttl | {"token_ttl":1}
+    - allowed_parameters = { ttl = [2] "*" = [] } | auth/m/role/r/token-ttl | {"token_ttl":1}
+    - allowed_parameters = { ttl = [1] token_ttl = [2] } | auth/m/role/r/token-ttl | {"token_ttl":1}
+    + allowed_parameters = { ttl = [1] token_ttl = [2] } | auth/m/role/r/token-ttl | {"token_ttl":2}
+    - allowed_parameters = { secret_id_bound_cidrs = [] } | auth/m/role/r/bound-cidr-list | {"bound_cidr_list":"::1"}
+    - denied_parameters = { secret_id_bound_cidrs = [] } | auth/m/role/r/bound-cidr-list | {"bound_cidr_list":"::1"}
+    - allowed_parameters = { metadata = ["env=dev*"] } | auth/m/role/r/secret-id | {"metadata":"env=dev,env=prod"}
+    + allowed_parameters = { metadata = ["env=dev*"] } | auth/m/role/r/secret-id | {"metadata":"env=dev1"}
+    + allowed_parameters = { token_policies = ["a"] policies = ["b"] } | auth/m/role/r | {"policies":"b"}
+    + allowed_parameters = { token_policies = [] policies = ["b"] } | auth/m/role/r | {"token_policies":"c"}
+    - denied_parameters = { value = ["admin"] } | auth/github/map/teams/t | {"value":["x,admin"]}
+    - denied_parameters = { groups = ["admin"] } | auth/ldap/users/u | {"groups":["x,admin"]}
+    - allowed_parameters = { groups = ["x*"] } | auth/ldap/users/u | {"groups":["x,admin"]}
+    + allowed_parameters = { groups = [["cn=a,dc=b"]] } | auth/ldap/users/u | {"groups":["cn=a,dc=b"]}
+    - allowed_parameters = { groups = [["cn=a,dc=b"]] } | auth/ldap/users/u | {"groups":"cn=a,dc=b"}
+    - denied_parameters = { ip_sans = ["10.0.0.1"] } | pki/issue/r | {"ip_sans":"::ffff:10.0.0.1"}
+    - denied_parameters = { ext_key_usage_oids = ["1.2.3"] } | pki/roles/r | {"ext_key_usage_oids":"1.2.03"}
+    - denied_parameters = { ext_key_usage_oids = ["1.2.3"] } | pki/sign-verbatim | {"ext_key_usage_oids":"1.2.03"}
+    - denied_parameters = { policy_identifiers = ["1.2.3"] } | pki/roles/r | {"policy_identifiers":"{\"oid\":\"1.02.3\"}"}
+    - denied_parameters = { required_extensions = ["1.2.3:*"] } | auth/cert/certs/c | {"required_extensions":"1.2.03:a"}
+    - denied_parameters = { issuer_ref = ["default"] } | pki/roles/r | {"issuer_ref":""}
+    - denied_parameters = { issuer_ref = ["default"] } | pki/root/sign-intermediate | {"issuer_ref":""}
+    - denied_parameters = { cert_type = ["user"] } | ssh/sign/r | {"cert_type":""}
+    - denied_parameters = { name = ["admin"] } | auth/cert/certs/ADMIN | {}
+    - denied_parameters = { name = ["Admin"] } | auth/cert/certs/admin | {}
 "#;
 
 #[test]
@@ -365,6 +483,13 @@ fn constraints_follow_what_the_handler_does() {
         &secrets::transit::BACKEND,
     ] {
         cluster.mount(backend.name, backend);
+    }
+    for backend in [
+        &auth::cert::BACKEND,
+        &auth::github::BACKEND,
+        &auth::ldap::BACKEND,
+    ] {
+        cluster.mount(&format!("auth/{}", backend.name), backend);
     }
     for row in CASES.trim().lines().map(str::trim) {
         let parts: Vec<_> = row[2..].split(" | ").collect();
@@ -391,6 +516,23 @@ fn detailed_metadata_shows_only_what_metadata_permits() {
     };
     deny(&mut cluster, "kv/metadata/hr/*");
     assert_eq!(reason(list(&mut cluster)), "PERMISSION_DENIED");
+    for (name, is_denied) in [("hr", true), ("other", false)] {
+        let rule = r#"path "kv/*" { capabilities = ["list"] } path "kv/metadata/hr/*" { policy = "deny" }"#;
+        cluster.write_policy("maker", rule);
+        let path = format!("kv/detailed-metadata/{name}/");
+        assert_eq!(reports_denial(&mut cluster, &token, &path), is_denied);
+    }
+    let acl = compile(
+        r#"path "kv/*" { policy = "read" } path "kv/metadata/*" { policy = "read" pagination_limit = 1 }"#,
+    );
+    let rows = cluster.commit(|context, _| {
+        let rules = acl.list_rules(context, "kv/detailed-metadata/hr")?;
+        Ok::<_, TokenError>(Plan {
+            txn: Default::default(),
+            response: rules.and_then(|rules| rules.page_rows()),
+        })
+    });
+    assert_eq!(rows.unwrap().map(u32::from), Some(1));
     deny(&mut cluster, "kv/metadata/hr/closed");
     let details = list(&mut cluster).unwrap().key_info;
     assert!(

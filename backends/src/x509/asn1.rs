@@ -239,3 +239,12 @@ pub(crate) fn parse_oid(text: &str) -> Option<Vec<u8>> {
     }
     Some(element(OID, &[content]))
 }
+
+/// Returns a dotted OID, or a pattern for one, without leading zeros.
+pub(crate) fn canonical_oid(text: &str) -> String {
+    let arcs = text.split('.').map(|arc| {
+        let number = arc.parse::<u128>();
+        number.map_or_else(|_| arc.to_owned(), |number| number.to_string())
+    });
+    arcs.collect::<Vec<_>>().join(".")
+}

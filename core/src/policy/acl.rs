@@ -12,6 +12,7 @@ use super::requirements::Requirements;
 use super::rule::{Grant, Policy};
 use super::rule_set::{MergedRule, RuleSet};
 use super::template::Identity;
+use super::underlying_list::underlying_list;
 use crate::state::ReadError;
 use crate::token::Context;
 use crate::types::UnixMillis;
@@ -165,16 +166,24 @@ impl Acl {
     ) -> Result<Option<ListRules<'a>>, ReadError> {
         let prefix = [prefix.trim_end_matches('/'), "/"].concat();
         let normalized = self.normalize(context, &prefix)?;
-        let requirements = match normalized.acl.grant(&normalized.path, true) {
-            Some(grant) if !self.root => &grant.requirements,
+        let mut requirements = match normalized.acl.grant(&normalized.path, true) {
+            Some(grant) if !self.root => grant.requirements.clone(),
             _ => return Ok(None),
         };
+        if let Some(grant) =
+            underlying_list(context, &prefix)?.and_then(|path| self.grant(&path, true))
+        {
+            requirements.merge(&Requirements {
+                page_rows: grant.requirements.page_rows,
+                ..Requirements::default()
+            });
+        }
         let is_restricted = requirements.page_rows.is_some() || requirements.list_filter.is_some();
         Ok(is_restricted.then(|| ListRules {
             acl: self,
             context,
             prefix: normalized.path.to_string(),
-            requirements: requirements.clone(),
+            requirements,
         }))
     }
 

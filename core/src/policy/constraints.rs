@@ -61,10 +61,9 @@ impl Constraints {
     }
 
     fn is_denied(&self, parameter: &Parameter<'_>) -> bool {
-        let is_sent = matches!(parameter.origin, Origin::Sent | Origin::Omitted);
-        (is_sent && self.denied.contains_key(ANY_NAME))
+        (parameter.origin.is_sent() && self.denied.contains_key(ANY_NAME))
             || listed(&self.denied, parameter).any(|(_, values)| match values.is_empty() {
-                true => parameter.origin != Origin::PathName,
+                true => !matches!(parameter.origin, Origin::PathName | Origin::Derived),
                 false => values.iter().any(|value| denies(value, parameter)),
             })
     }
@@ -74,12 +73,25 @@ impl Constraints {
         if self.allowed.len() == usize::from(any_name) || parameter.origin == Origin::Derived {
             return true;
         }
-        // The values under the current name take precedence over those under an old one.
-        match (listed(&self.allowed, parameter).next(), parameter.origin) {
-            (None, origin) => any_name || !matches!(origin, Origin::Sent | Origin::Omitted),
-            (Some(_), Origin::Omitted) => true,
-            (Some((_, values)), _) => values.is_empty() || allow(values, parameter),
+        let find = |name: &str| self.allowed.get(lowercase_name(name).as_ref());
+        let mut lists: Vec<_> = parameter
+            .names
+            .iter()
+            .filter_map(|name| find(name))
+            .collect();
+        if lists.is_empty() {
+            if !any_name && parameter.origin.is_sent() {
+                return false;
+            }
+            lists.extend(parameter.foreign_names.iter().filter_map(|name| find(name)));
         }
+        // The values under all names add up. An empty list under an old name does not lift them.
+        let values: Vec<_> = lists.into_iter().flatten().collect();
+        let current = parameter.names.first().and_then(|name| find(name));
+        parameter.origin == Origin::Omitted
+            || values.is_empty()
+            || current.is_some_and(Vec::is_empty)
+            || allow(&values, parameter)
     }
 
     /// Merges the constraints of another rule on the same path. Names and values are combined, an
@@ -122,9 +134,9 @@ fn listed<'r>(
     rule: &'r ValuesByName,
     parameter: &Parameter<'_>,
 ) -> impl Iterator<Item = (&'r String, &'r Vec<Value<'static>>)> {
-    parameter
-        .names
-        .iter()
+    let names = parameter.names.iter().map(AsRef::as_ref);
+    names
+        .chain(parameter.foreign_names.iter().copied())
         .filter_map(|name| rule.get_key_value(lowercase_name(name).as_ref()))
 }
 
@@ -217,7 +229,7 @@ fn denies(value: &Value<'_>, parameter: &Parameter<'_>) -> bool {
 }
 
 /// Returns whether the values in `allowed_parameters` match the parameter or all of its entries.
-fn allow(values: &[Value<'_>], parameter: &Parameter<'_>) -> bool {
+fn allow(values: &[&Value<'_>], parameter: &Parameter<'_>) -> bool {
     let is_listed = |sent: &Value<'_>| values.iter().any(|value| matches(value, sent));
     let (sent, sent_items) = (&parameter.sent, items(&parameter.sent));
     let Some(canonical) = &parameter.canonical else {
@@ -232,6 +244,11 @@ fn allow(values: &[Value<'_>], parameter: &Parameter<'_>) -> bool {
         (RuleValue::Whole { entries, .. }, EntryKind::Statement) => *entries == canonical.entries,
         _ => rule.matches_whole(&canonical.entries),
     };
+    let can_text_mislead = match canonical.kind {
+        EntryKind::Network => true,
+        EntryKind::Extracted => matches!(sent, Value::Text(text) if text.contains(',')),
+        _ => false,
+    };
     rules.iter().any(is_whole)
         || match canonical.entries.as_slice() {
             // Clearing any other list can remove a restriction.
@@ -239,7 +256,7 @@ fn allow(values: &[Value<'_>], parameter: &Parameter<'_>) -> bool {
                 rules.iter().any(|rule| matches!(rule, RuleValue::Entry(_)))
             }
             [] => *sent == Value::Null && is_listed(sent),
-            [_] if canonical.kind != EntryKind::Network && is_listed(sent) => true,
+            [_] if !can_text_mislead && is_listed(sent) => true,
             entries => entries.iter().all(is_allowed),
         }
 }

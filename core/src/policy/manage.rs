@@ -2,9 +2,10 @@
 //! existing tokens immediately, because each request reads the policies from its own view.
 
 use super::{
-    Acl, DecidingRule, EffectiveRule, Normalized, Operation, Policy, PolicyError,
+    Acl, Capability, DecidingRule, EffectiveRule, Normalized, Operation, Policy, PolicyError,
     acl_cache::{policy_key, record},
     decode_base64, parse,
+    underlying_list::underlying_list,
 };
 use crate::{
     barrier::{BarrierError, NameHash},
@@ -361,8 +362,19 @@ pub(super) fn reports(
 ) -> Result<Vec<CapabilityReport>, ReadError> {
     let results = paths.iter().map(|path| {
         let Normalized { acl, path } = acl.normalize(context, path.trim_start_matches('/'))?;
+        let mut capabilities = acl.capabilities(&path);
+        let list = Capability::List.as_str();
+        if capabilities.contains(&list)
+            && underlying_list(context, &path)?
+                .is_some_and(|other| !acl.capabilities(&other).contains(&list))
+        {
+            capabilities.retain(|name| *name != list);
+            if capabilities.is_empty() {
+                capabilities.push(Capability::Deny.as_str());
+            }
+        }
         Ok(CapabilityReport {
-            capabilities: acl.capabilities(&path),
+            capabilities,
             rule: explain.then(|| acl.deciding_rule(&path)),
         })
     });

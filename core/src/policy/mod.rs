@@ -45,6 +45,7 @@ mod rule;
 mod rule_set;
 mod subscriptions;
 mod template;
+mod underlying_list;
 mod wrapping;
 
 #[cfg(test)]

@@ -101,6 +101,9 @@ pub enum EntryKind {
     Statement,
     /// CIDR blocks, whose text can mislead a pattern: `10.0.0.1/0` is every address.
     Network,
+    /// Entries that the handler extracts from one string, and of which a later one can replace an
+    /// earlier one: `env=dev,env=prod` is `env=prod`.
+    Extracted,
 }
 
 /// How a parameter came into a request, which determines the constraints that apply to it.
@@ -110,6 +113,8 @@ pub enum Origin {
     Sent,
     /// The caller sent a value that counts as omitted, which does not satisfy `required_parameters`.
     Omitted,
+    /// The caller sent it, but it has no effect, so it does not satisfy `required_parameters`.
+    Ineffective,
     /// It is an option in the path, or a member of an object. `allowed_parameters` need not name it.
     Indirect,
     /// It identifies an object in the path. Only a rule's lists of values apply.
@@ -117,14 +122,23 @@ pub enum Origin {
     /// It is in one item of a batch, or the server filled it in. `allowed_parameters` need not name
     /// it, and it does not satisfy `required_parameters`.
     Implied,
-    /// It is another reading of what the caller sent. Only `denied_parameters` applies.
+    /// It is another reading of what the caller sent. Only the values in `denied_parameters` apply.
     Derived,
+}
+
+impl Origin {
+    /// Returns whether the parameter is a top-level field that the caller sent.
+    pub(super) fn is_sent(self) -> bool {
+        matches!(self, Self::Sent | Self::Omitted | Self::Ineffective)
+    }
 }
 
 /// One occurrence of a parameter.
 pub struct Parameter<'a> {
     /// The names that rules can use for it, the current name first.
     pub names: Vec<Cow<'a, str>>,
+    /// Names that the field has at other endpoints. Rules on them restrict it, but never admit it.
+    pub foreign_names: &'static [&'static str],
     /// The value as it was sent.
     pub sent: Value<'a>,
     /// The canonical value, unless the field is undeclared or stored verbatim, or the value is invalid.
@@ -160,6 +174,7 @@ impl<'a> Parameters<'a> {
     pub fn push(&mut self, name: impl Into<Cow<'a, str>>, sent: Value<'a>) {
         self.list.push(Parameter {
             names: vec![name.into()],
+            foreign_names: &[],
             sent,
             canonical: None,
             origin: Origin::Sent,

@@ -6,12 +6,15 @@ use super::{
     rate_limit::{check_name, paginate},
 };
 use crate::{
+    barrier::NameChain,
+    mount::mount_for_path,
+    policy::NameInPath,
     random::Random,
     state::{
         LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord, LeaseQuotaRemovals,
         LeaseQuotas, LeaseQuotasRecord, Leases, QuotaScan, ReadError, Row, Txn, View, range_of,
     },
-    token::{Permit, Plan},
+    token::{Context, Permit, Plan},
     types::{Path, limits::LEASE_QUOTAS_MAX},
 };
 
@@ -56,6 +59,19 @@ pub(super) fn store_quotas(
     Ok(())
 }
 
+/// Returns the chain of the lease IDs that a quota covers. They have a userpass name in lower case.
+/// An LDAP name keeps the spelling of its alias.
+fn covered_chain(context: Context<'_>, path: &QuotaPath) -> Result<NameChain, ReadError> {
+    let (barrier, text) = (context.view.barrier(), path.normalized());
+    if let Ok(parsed) = Path::parse(text)
+        && mount_for_path(context, &parsed)?.is_some_and(|mount| mount.backend == "userpass")
+        && let Some(name) = NameInPath::find(context, text)?
+    {
+        return Ok(barrier.name_chain(name.normalize(text).split('/')));
+    }
+    Ok(barrier.name_chain(path.segments()))
+}
+
 /// Creates or updates a quota. The response is whether existing records still have to be counted.
 /// Changing the path restarts the count; changing only the maximum does not.
 ///
@@ -73,14 +89,14 @@ pub fn write_lease_count(
     let path =
         QuotaPath::parse(&action.path).map_err(|problem| QuotaError::argument("path", problem))?;
     let view = permit.context().view;
-    let barrier = view.barrier();
+    let (barrier, chain) = (view.barrier(), covered_chain(permit.context(), &path)?);
     let (mut row, mut txn) = (load_quotas(view)?, Txn::default());
     let record = &mut row.value;
     let others = record
         .quotas
         .iter()
         .filter(|quota| quota.name != action.name);
-    if others.clone().any(|quota| quota.path.is_same(&path)) {
+    if others.clone().any(|quota| quota.chain == chain) {
         return Err(QuotaError::argument(
             "path",
             "another lease count quota already has this path",
@@ -96,7 +112,7 @@ pub fn write_lease_count(
         .iter_mut()
         .find(|quota| quota.name == action.name);
     let counting = match existing {
-        Some(quota) if quota.path.is_same(&path) => {
+        Some(quota) if quota.chain == chain => {
             (quota.max, quota.path) = (action.max, path);
             quota.counting
         }
@@ -107,7 +123,7 @@ pub fn write_lease_count(
             record.quotas.retain(|quota| quota.name != action.name);
             let quota = LeaseQuotaRecord {
                 name: action.name.clone(),
-                chain: barrier.name_chain(path.segments()),
+                chain,
                 path,
                 max: action.max,
                 id: record.next_id,

@@ -15,7 +15,7 @@ use tenure_backends::{
     ParameterReader,
     fields::{Field, FieldKind},
 };
-use tenure_core::policy::{self, Origin, Parameters, Value};
+use tenure_core::policy::{self, Origin, Parameter, Parameters, Value};
 
 use super::AnyCall;
 use crate::operations::requested_backend;
@@ -68,6 +68,11 @@ impl<'a> CallParameters<'a> {
         };
         let mut parameters = ParameterReader::new(&declared).read(raw)?;
         let sent = parameters.list.len();
+        for parameter in &mut parameters.list {
+            if parameter.origin == Origin::Sent && message.ignores(parameter) {
+                parameter.origin = Origin::Ineffective;
+            }
+        }
         for mut parameter in message.parameters.list {
             // A lease ID can come from the URL, which is not part of the path that policies see.
             let is_named = |name| parameter.names.iter().any(|one| one == name);
@@ -105,6 +110,17 @@ struct MessageReader<'d> {
 }
 
 impl MessageReader<'_> {
+    /// Returns whether a field of the HTTP request left no trace in the message, because it is empty
+    /// or belongs in an object.
+    fn ignores(&self, sent: &Parameter<'_>) -> bool {
+        let is_named = |field: &Field| sent.names.iter().any(|name| name == field.name);
+        if !self.declared.iter().any(is_named) {
+            return (self.declared.iter().flat_map(|field| field.members)).any(is_named);
+        }
+        let is_empty = (sent.canonical.as_ref()).is_some_and(|value| value.entries.is_empty());
+        is_empty && !(self.parameters.list.iter()).any(|one| one.names == sent.names)
+    }
+
     fn add_call(&mut self, call: &dyn AnyCall) -> Option<()> {
         static POOL: LazyLock<Option<DescriptorPool>> =
             LazyLock::new(|| DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).ok());
@@ -125,7 +141,7 @@ impl MessageReader<'_> {
             match (to_json(&field.kind(), value), value) {
                 (Some((json, _)), _) if name == "no_wait" => {
                     self.add("sync", &json!(false), FieldKind::Bool, Origin::Sent);
-                    self.add(&name, &json, FieldKind::Bool, Origin::Derived);
+                    self.add(&name, &json, FieldKind::Bool, Origin::Implied);
                 }
                 (Some((json, field_kind)), _) => {
                     self.add(&name, &json, field_kind, Origin::Sent);
@@ -154,10 +170,19 @@ impl MessageReader<'_> {
                 add("type", &backend);
                 if backend == "kv" {
                     add("type", &format!("kv-v{version}"));
+                    add("options", &format!("version={version}"));
+                    if version == "1" {
+                        add("type", "generic");
+                    }
                 }
             }
-            // In a rule, `a/*` is a pattern. In a quota, it is the same as `a`.
-            (_, "path" | "rate_limit_exempt_paths") => {
+            // A star is a wildcard in a rule, but a token stores it as a dash.
+            ("CreateTokenRequest", "display_name") => {
+                add(name, &json.as_str().unwrap_or_default().replace('*', "-"));
+            }
+            // In a rule, `a/*` is a pattern. It covers the mount `a`, and in a quota it is the same
+            // as `a`.
+            (_, "path" | "rate_limit_exempt_paths") | ("RemountRequest", "from" | "to") => {
                 let paths = json
                     .as_array()
                     .map_or(std::slice::from_ref(json), Vec::as_slice);

@@ -15,7 +15,8 @@ use crate::{
     values::Body,
 };
 
-/// Returns a field that requests cannot send under its legacy name, although rules on that name apply.
+/// Returns a field that requests cannot send under its legacy name, although rules on that name
+/// restrict it.
 const fn current_name_only(field: Field) -> Field {
     field
         .legacy(&[])
@@ -25,7 +26,7 @@ const fn current_name_only(field: Field) -> Field {
 const BOUND_CIDRS: Field = current_name_only(Role::FIELD.secret_id_bound_cidrs);
 const BOUND_CIDR_LIST: Field = BOUND_CIDRS
     .named("bound_cidr_list")
-    .compared_as(Comparison::AliasOf(BOUND_CIDRS.name));
+    .compared_as(Comparison::AlsoNamed(&[BOUND_CIDRS.name]));
 /// Unlike the role's path, `role-id` returns the role ID.
 const ROLE_ID: Field = {
     let mut field = Role::FIELD.role_id;

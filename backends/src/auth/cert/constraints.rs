@@ -3,7 +3,7 @@
 use tenure_core::{request_error::RequestError, token::matches_glob};
 
 use super::certificate::{Certificate, ORGANIZATION, ORGANIZATIONAL_UNIT, extension_text};
-use crate::{declare::record, fields::Field, request::Request, x509::asn1};
+use crate::{Comparison, declare::record, fields::Field, request::Request, x509::asn1};
 
 record! {
     /// A role's constraints, as lists of patterns.
@@ -34,7 +34,8 @@ record! {
         /// Extensions that the certificate must all have: <oid>:<pattern> for an ASN.1 string, or
         /// hex:<oid>:<pattern> for the DER value in hexadecimal.
         #[prost(string, repeated, tag = 8)]
-        required_extensions: Vec<String> = StringList.each_entry_restricts();
+        required_extensions: Vec<String> =
+            StringList.compared_as(Comparison::Converted(canonical_extension)).each_entry_restricts();
     }
     check = Self::check;
 }
@@ -130,6 +131,14 @@ impl<'a> RequiredExtension<'a> {
             (false, Some(text)) => matches_glob(self.pattern, &text),
             (false, None) => self.pattern == "*",
         }
+    }
+}
+
+/// Returns an entry of `required_extensions` without leading zeros in its OID.
+fn canonical_extension(text: &str) -> String {
+    match RequiredExtension::parse(text) {
+        Some(entry) => text.replacen(entry.oid, &asn1::canonical_oid(entry.oid), 1),
+        None => text.to_owned(),
     }
 }
 

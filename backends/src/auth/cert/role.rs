@@ -33,7 +33,8 @@ record! {
         /// OIDs of extensions to copy to the token's metadata. The key is the OID with dashes for
         /// dots.
         #[prost(string, repeated, tag = 4)]
-        pub allowed_metadata_extensions: Vec<String> = StringList.grants().restricts();
+        pub allowed_metadata_extensions: Vec<String> =
+            StringList.compared_as(Comparison::OID).grants().restricts();
     }
     inputs {
         /// Role name, which some clients repeat here. The name in the path takes precedence.

@@ -19,6 +19,7 @@ pub(super) const VALUE: Field = Field::new(
     "Comma-separated list of policies.",
 )
 .compared_as(Comparison::ANY_CASE)
+.shown_joined()
 .grants()
 .required();
 

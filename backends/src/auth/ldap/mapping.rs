@@ -36,7 +36,7 @@ record! {
         /// Groups of the user, in addition to those in the directory.
         #[prost(string, repeated, tag = 2)]
         pub groups: Vec<String> =
-            StringList.compared_as(Comparison::LikeNameInPath).grants(),
+            StringList.compared_as(Comparison::LikeNameInPath).shown_joined().grants(),
             show(|groups, _| json!(groups.join(",")));
     }
     check = Self::check;

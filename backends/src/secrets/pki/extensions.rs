@@ -65,7 +65,8 @@ const EXT_KEY_USAGE_OIDS: Field = Field::new(
     "ext_key_usage_oids",
     FieldKind::StringList,
     "Extended key usages, as OIDs.",
-);
+)
+.compared_as(Comparison::OID);
 pub(super) const USAGE_FIELDS: &[Field] = &[KEY_USAGE, EXT_KEY_USAGE, EXT_KEY_USAGE_OIDS];
 
 /// Key usages and extended key usages.

@@ -31,8 +31,9 @@ use crate::{
 const KEY_REF: Field = Field::new(
     "key_ref",
     FieldKind::Text,
-    "The name or ID of the key, for the type `existing`. Defaults to `default`.",
-);
+    "The name or ID of the key, for the type `existing`.",
+)
+.default(r#""default""#);
 const ADD_BASIC_CONSTRAINTS: Field = Field::new(
     "add_basic_constraints",
     FieldKind::Bool,

@@ -20,11 +20,8 @@ use crate::{
     unsupported::Unsupported,
 };
 
-pub(super) const ISSUER_REF: Field = Field::new(
-    "issuer_ref",
-    FieldKind::Text,
-    "The issuer's name or ID. Defaults to `default`.",
-);
+pub(super) const ISSUER_REF: Field =
+    Field::new("issuer_ref", FieldKind::Text, "The issuer's name or ID.").default(r#""default""#);
 pub(super) const ISSUER_NAME: Field = Issuer::FIELD.issuer_name;
 const USAGE: Field = Issuer::FIELD.usage;
 const TEMPLATING: Field = Issuer::FIELD.enable_aia_url_templating;

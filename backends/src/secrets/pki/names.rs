@@ -35,8 +35,8 @@ const ALT_NAMES: Field = Field::new(
 .compared_as(super::syntax::DNS_NAME);
 const IP_SANS: Field = Field::new("ip_sans", FieldKind::StringList, "IP address SANs.")
     .compared_as(Comparison::Converted(|text| {
-        text.parse::<std::net::IpAddr>()
-            .map_or_else(|_| text.to_owned(), |address| address.to_string())
+        text.parse::<IpAddr>()
+            .map_or_else(|_| text.to_owned(), |ip| ip.to_canonical().to_string())
     }));
 const URI_SANS: Field = Field::new(
     "uri_sans",
@@ -83,12 +83,7 @@ impl OtherName {
         let (Some(name), Some((id, _))) = (Self::parse(text), text.split_once(';')) else {
             return text.to_owned();
         };
-        let arcs = id.split('.').map(|arc| {
-            arc.trim()
-                .parse::<u128>()
-                .map_or_else(|_| arc.to_owned(), |arc| arc.to_string())
-        });
-        format!("{};UTF8:{}", arcs.collect::<Vec<_>>().join("."), name.value)
+        format!("{};UTF8:{}", asn1::canonical_oid(id), name.value)
     }
 
     /// Parses `OID;UTF8:value`.

@@ -20,7 +20,30 @@ pub(super) fn normalize(given: &[String]) -> Result<Vec<String>, RequestError> {
     Ok(entries)
 }
 
-pub(super) fn split(text: &str) -> Vec<String> {
+/// Returns the policies in `text` as parameter constraints compare them. One without qualifiers is
+/// only its OID.
+pub(super) fn canonical(text: &str) -> Vec<String> {
+    let entries = split(text).into_iter().map(|entry| {
+        let Ok(Value::Object(mut policy)) = serde_json::from_str(&entry) else {
+            return asn1::canonical_oid(&entry);
+        };
+        match policy
+            .get("oid")
+            .and_then(Value::as_str)
+            .map(asn1::canonical_oid)
+        {
+            Some(oid) if policy.len() == 1 => oid,
+            Some(oid) => {
+                policy.insert("oid".to_owned(), oid.into());
+                to_entry(&policy.into())
+            }
+            None => entry,
+        }
+    });
+    entries.collect()
+}
+
+fn split(text: &str) -> Vec<String> {
     match serde_json::from_str(text) {
         Ok(Value::Array(policies)) => policies.iter().map(to_entry).collect(),
         Ok(policy @ Value::Object(_)) => vec![to_entry(&policy)],

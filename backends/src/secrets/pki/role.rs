@@ -97,18 +97,18 @@ record! {
         /// The key usages.
         #[prost(string, repeated, tag = 37)]
         pub key_usage: Vec<String> =
-            StringList.compared_as(Comparison::ANY_CASE)
+            StringList.compared_as(Comparison::ANY_CASE).cleared_by_null()
                 .default(r#"["DigitalSignature","KeyAgreement","KeyEncipherment"]"#);
         /// Additional extended key usages, such as `TimeStamping`.
         #[prost(string, repeated, tag = 38)]
         pub ext_key_usage: Vec<String> = StringList.compared_as(Comparison::ANY_CASE);
         /// Additional extended key usages, as OIDs.
         #[prost(string, repeated, tag = 39)]
-        pub ext_key_usage_oids: Vec<String> = StringList;
+        pub ext_key_usage_oids: Vec<String> = StringList.compared_as(Comparison::OID);
         /// Certificate policies: OIDs, or a JSON list of objects with `oid`, `cps` and `notice`.
         #[prost(string, repeated, tag = 40)]
         pub policy_identifiers: Vec<String> =
-            Statements.compared_as(Comparison::Expanded(policies::split));
+            Statements.compared_as(Comparison::Expanded(policies::canonical));
         /// The subject's countries (C).
         #[prost(string, repeated, tag = 41)]
         pub country: Vec<String> = StringList;
@@ -204,7 +204,7 @@ record! {
         pub max_ttl: u64 = Duration.restricts();
         /// How far to backdate certificates.
         #[prost(uint64, tag = 72)]
-        pub not_before_duration: u64 = Duration.default("30");
+        pub not_before_duration: u64 = Duration.cleared_by_null().default("30");
         /// The issuer's name or ID.
         #[prost(string, tag = 60)]
         pub issuer_ref: String = Text.default(r#""default""#);

@@ -93,16 +93,20 @@ record! {
     pub(super) struct Urls {
         /// URLs of the issuer's certificate.
         #[prost(string, repeated, tag = 1)]
-        pub issuing_certificates: Vec<String> = StringList.holds(Content::Url);
+        pub issuing_certificates: Vec<String> =
+            StringList.holds(Content::Url).cleared_by_null();
         /// URLs of the CRL.
         #[prost(string, repeated, tag = 2)]
-        pub crl_distribution_points: Vec<String> = StringList.holds(Content::Url);
+        pub crl_distribution_points: Vec<String> =
+            StringList.holds(Content::Url).cleared_by_null();
         /// URLs of the OCSP responder.
         #[prost(string, repeated, tag = 3)]
-        pub ocsp_servers: Vec<String> = StringList.holds(Content::Url);
+        pub ocsp_servers: Vec<String> =
+            StringList.holds(Content::Url).cleared_by_null();
         /// URLs of the delta CRL.
         #[prost(string, repeated, tag = 4)]
-        pub delta_crl_distribution_points: Vec<String> = StringList.holds(Content::Url);
+        pub delta_crl_distribution_points: Vec<String> =
+            StringList.holds(Content::Url).cleared_by_null();
     }
     internal {
         /// The mount and its issuers have different request fields for this.

@@ -19,6 +19,7 @@ use super::{
     key::{Key, LoadedKey},
 };
 use crate::{
+    Comparison,
     backend::Reply,
     errors::NOT_FOUND,
     external_call::Computation,
@@ -32,6 +33,7 @@ pub(super) const BACKUP: Field = Field::new(
     FieldKind::Text,
     "Backup to restore, as returned by the backup endpoint.",
 )
+.compared_as(Comparison::BASE64)
 .secret();
 pub(super) const NAME: Field = Field::new(
     "name",

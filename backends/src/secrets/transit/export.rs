@@ -8,7 +8,13 @@ use aws_lc_rs::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use prost::Message;
 use serde_json::{Map, Value, json};
-use tenure_core::request_error::RequestError;
+use tenure_core::{
+    mount::UseSecrets,
+    policy::Operation,
+    request_error::RequestError,
+    token::{TokenError, authorize},
+    types::Path,
+};
 use zeroize::Zeroizing;
 
 use super::{
@@ -65,7 +71,26 @@ fn format_keys(versions: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(Zeroizing::new(serde_json::to_vec(&texts).ok()?))
 }
 
+/// Applies the rules for version `1` to its other spellings, such as `01`.
+fn authorize_canonical_version(request: &Request<'_>) -> Result<(), RequestError> {
+    let [part, name, sent] = ["part", "name", "version"].map(|name| request.segment(name));
+    let version = sent.parse::<u32>().ok().map(|number| number.to_string());
+    let Some(version) = version.filter(|version| version != sent) else {
+        return Ok(());
+    };
+    let path = [request.mount.path.as_str(), "export", part, name, &version].join("/");
+    let action = UseSecrets {
+        operation: Operation::Read,
+        path: Path::parse_logical(&path).map_err(|error| RequestError::argument("path", error))?,
+        root_protected: false,
+    };
+    let caller = request.caller.ok_or(TokenError::InvalidToken)?;
+    authorize(request.context, caller, action)?;
+    Ok(())
+}
+
 pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    authorize_canonical_version(request)?;
     let part = match request.segment("part") {
         "encryption-key" => ExportType::Encryption,
         "signing-key" => ExportType::Signing,

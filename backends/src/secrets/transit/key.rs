@@ -8,7 +8,10 @@ use tenure_core::{
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
     token::ErrorKind,
-    types::UnixMillis,
+    types::{
+        UnixMillis,
+        text::{join_lines, trim},
+    },
 };
 
 use super::{
@@ -16,6 +19,7 @@ use super::{
     material::Material,
 };
 use crate::{
+    Comparison,
     declare::record,
     fields::Field,
     limits::TRANSIT_VERSION_COUNT_MAX,
@@ -86,6 +90,22 @@ fn check_period(field: &Field, seconds: u64) -> Result<u64, RequestError> {
         return Err(RequestError::argument(field.name, problem));
     }
     Ok(seconds)
+}
+
+/// How policies compare a ciphertext, a signature or an HMAC.
+pub(super) const VERSIONED: Comparison = Comparison::Converted(|text| match split_prefix(text) {
+    Ok((version, rest)) => format!("vault:v{version}:{}", *join_lines(rest)),
+    Err(_) => text.to_owned(),
+});
+
+/// Splits `vault:v1:…` into the key version and the base64 text.
+fn split_prefix(text: &str) -> Result<(u32, &str), &'static str> {
+    let rest = trim(text).strip_prefix("vault:v").ok_or("no prefix")?;
+    let (version, rest) = rest.split_once(':').ok_or("no version")?;
+    let version = version.parse::<u32>();
+    let version = version.map_err(|_| "version number could not be decoded")?;
+    // The earliest ciphertexts numbered versions from 0.
+    Ok((version.max(1), rest))
 }
 
 impl Record for Key {
@@ -168,14 +188,7 @@ impl Key {
     ) -> Result<(u32, &'t str), RequestError> {
         let invalid =
             |problem: &str| RequestError::invalid(format!("invalid {input_kind}: {problem}"));
-        let rest = tenure_core::types::text::trim(text).strip_prefix("vault:v");
-        let rest = rest.ok_or_else(|| invalid("no prefix"))?;
-        let (version, rest) = rest.split_once(':').ok_or_else(|| invalid("no version"))?;
-        let version = version.parse::<u32>();
-        // The earliest ciphertexts numbered versions from 0.
-        let version = version
-            .map_err(|_| invalid("version number could not be decoded"))?
-            .max(1);
+        let (version, rest) = split_prefix(text).map_err(invalid)?;
         if version > self.latest {
             return Err(invalid("version is too new"));
         }

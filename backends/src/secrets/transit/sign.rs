@@ -72,12 +72,14 @@ pub(super) const SIGNATURE: Field = Field::new(
     FieldKind::Text,
     "Signature returned by the sign endpoint.",
 )
+.compared_as(super::key::VERSIONED)
 .secret();
 pub(super) const HMAC: Field = Field::new(
     "hmac",
     FieldKind::Text,
     "HMAC returned by the hmac endpoint.",
 )
+.compared_as(super::key::VERSIONED)
 .secret();
 
 /// The signature options of a request, which apply to all of its items.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use tenure_backends::matches_any_event_type;
 use tenure_core::{
-    policy::{self, Acl, DEFAULT_POLICY_TEXT, Policy},
+    policy::{self, Acl, DEFAULT_POLICY_TEXT, NameInPath, Policy},
     state::TemplateOptions,
     types::{PolicyName, UnixMillis},
 };
@@ -203,6 +203,12 @@ fn rule_difference(path: &str, capabilities: &[&str]) -> Option<(&'static str, &
             "Without sudo, rules for sys/leases cover only the token's own leases.",
             "Add sudo if the token manages the leases of other tokens.",
         ))
+    } else if NameInPath::is_possible(path) && path.contains(char::is_uppercase) {
+        Some((
+            "Rules ignore the case of role, user, entity, group and policy names, so a rule with \
+             capitals also applies to the other spellings.",
+            "Write these names in lower case, and review the rules that then have the same path.",
+        ))
     } else {
         None
     }
@@ -237,6 +243,8 @@ mod tests {
             ("sys/leases/revoke-prefix/database/*", "sudo", false),
             ("sys/leases/*", "update", true),
             ("sys/leases/*", "deny", false),
+            ("auth/approle/role/Prod/*", "deny", true),
+            ("secret/Prod/*", "deny", false),
         ] {
             assert_eq!(
                 rule_difference(path, &[capability]).is_some(),

@@ -1,11 +1,14 @@
 //! The fields that carry key shares and PGP keys, which init, unseal, rekey and root token
 //! generation have in common.
 
-use tenure_backends::fields::{
-    Field,
-    FieldKind::{Number, Statements, Text},
+use tenure_backends::{
+    Comparison,
+    fields::{
+        Field,
+        FieldKind::{Number, Statements, Text},
+    },
 };
-use tenure_core::types::text::decode_base64;
+use tenure_core::types::text::{decode_base64, join_lines};
 
 use super::{
     body::Input,
@@ -39,6 +42,7 @@ pub const PGP_KEYS: Field = Field::new(
     Statements,
     "OpenPGP public keys, ASCII-armored or in base64, one to encrypt each share.",
 )
+.compared_as(Comparison::DeniedAs(|key| join_lines(key).to_string()))
 .restricts();
 
 /// The fields that submit a key share to an attempt.

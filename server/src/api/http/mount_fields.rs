@@ -1,8 +1,11 @@
 //! The fields that enable and tune a mount. In a tune request, omitted fields keep their values.
 
-use tenure_backends::fields::{
-    Field,
-    FieldKind::{Bool, Choice, Duration, Map, Number, StringList, Text},
+use tenure_backends::{
+    Comparison,
+    fields::{
+        Field,
+        FieldKind::{Bool, Choice, Duration, Map, Number, StringList, Text},
+    },
 };
 use tenure_core::types::ClusterVersion;
 
@@ -11,6 +14,9 @@ use super::{
     token_fields::{TOKEN_TYPE_NAME, TOKEN_TYPES},
 };
 use crate::error::Error;
+
+/// The value of a TTL that selects the system's.
+const SYSTEM_TTL: &str = "system";
 
 /// Declares a list of field or header names. Terraform sends `[""]` for an empty list.
 const fn names(name: &'static str, help: &'static str) -> Field {
@@ -52,12 +58,14 @@ pub const DEFAULT_LEASE_TTL: Field = Field::new(
     Duration,
     "Default TTL of leases and tokens. 0 or `system` means the system default.",
 )
+.compared_as(Comparison::ZeroNamed(SYSTEM_TTL))
 .ignored_if_empty();
 pub const MAX_LEASE_TTL: Field = Field::new(
     "max_lease_ttl",
     Duration,
     "Maximum TTL of leases and tokens. 0 or `system` means the system maximum.",
 )
+.compared_as(Comparison::ZeroNamed(SYSTEM_TTL))
 .ignored_if_empty()
 .restricts();
 pub const TOKEN_TYPE: Field = Field::new(
@@ -191,7 +199,7 @@ pub const TUNING: &[Field] = &[
 
 /// Returns a mount's default or maximum TTL. As in Vault and OpenBao, `system` means 0.
 pub fn lease_ttl(fields: &Fields, field: &Field) -> Result<Option<prost_types::Duration>, Error> {
-    match fields.text(field).is_ok_and(|text| text == "system") {
+    match fields.text(field).is_ok_and(|text| text == SYSTEM_TTL) {
         true => Ok(Some(prost_types::Duration::default())),
         false => fields.duration(field),
     }

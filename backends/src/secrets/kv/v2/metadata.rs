@@ -69,8 +69,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut secret = VersionedSecret::load_or_new(request)?;
     check_cas(request, &secret)?;
     apply_settings(request, &mut secret)?;
-    if request.is_given(&CUSTOM_METADATA) {
-        let entries = request.map(&CUSTOM_METADATA)?.unwrap_or_default();
+    if let Some(entries) = request.map(&CUSTOM_METADATA)? {
         let entry = |(key, value): (_, Option<String>)| Some((key, value?));
         let entries: Option<Vec<_>> = entries.into_iter().map(entry).collect();
         let entries = entries.ok_or_else(|| {

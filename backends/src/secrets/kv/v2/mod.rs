@@ -258,7 +258,8 @@ const CUSTOM_METADATA: Field = Field::new(
     "custom_metadata",
     Map,
     "Custom key-value metadata for the secret. Anyone who can read the metadata can see it.",
-);
+)
+.cleared_by_null();
 
 /// The writable metadata fields.
 const METADATA: &[Field] = &[

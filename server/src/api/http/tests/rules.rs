@@ -76,6 +76,11 @@ const CREATE: &str = r#"
     --  required_parameters = ["ttl"] | {"ttl":null}
     ++  required_parameters = ["ttl"] | {"lease":"8h"}
     ++  required_parameters = ["ttl"] | {"ttl":"8h"}
+    --  required_parameters = ["policies"] | {"policies":[]}
+    --  required_parameters = ["policies"] | {"policies":""}
+    ++  required_parameters = ["policies"] | {"policies":"ops"}
+    --  denied_parameters = { display_name = ["admin"] } | {"display_name":"admin*"}
+    ++  allowed_parameters = { display_name = ["ci-*"] } | {"display_name":"ci-1"}
     ++  allowed_parameters = { policies = ["ops"] } | {"policies":"ops"}
     ++  allowed_parameters = { policies = ["ops"] } | {"policies":["ops"]}
     ++  allowed_parameters = { policies = [["ops"]] } | {"policies":["ops"]}
@@ -114,6 +119,8 @@ const ROLE: &str = r#"
 const REMOUNT: &str = r#"
     --  denied_parameters = { from = ["a"] } | {"from":"a/","to":"b"}
     --  denied_parameters = { to = ["b/"] } | {"from":"a","to":"/b"}
+    --  denied_parameters = { from = ["a/*"] } | {"from":"a","to":"b"}
+    ++  denied_parameters = { from = ["a/*"] } | {"from":"ab","to":"b"}
 "#;
 
 const QUOTA: &str = r#"
@@ -140,6 +147,14 @@ const MOUNT: &str = r#"
     --  denied_parameters = { type = ["kv"] } | {"type":"generic"}
     --  denied_parameters = { type = ["kv-v2"] } | {"type":"kv","options":{"version":"2"}}
     ++  denied_parameters = { type = ["kv-v2"] } | {"type":"kv"}
+    --  denied_parameters = { options = ["version=1"] } | {"type":"kv-v1"}
+    ++  denied_parameters = { options = ["version=1"] } | {"type":"kv-v2"}
+    ++  denied_parameters = { options = [] } | {"type":"kv"}
+    --  denied_parameters = { type = ["generic"] } | {"type":"kv"}
+    ++  denied_parameters = { type = ["generic"] } | {"type":"kv-v2"}
+    --  denied_parameters = { max_lease_ttl = ["system"] } | {"type":"kv","config":{"max_lease_ttl":0}}
+    --  required_parameters = ["max_lease_ttl"] | {"type":"kv","max_lease_ttl":"1h"}
+    ++  required_parameters = ["max_lease_ttl"] | {"type":"kv","config":{"max_lease_ttl":"1h"}}
 "#;
 
 const REVOKE_LEASE: &str = r#"
