@@ -23,7 +23,8 @@ pub const BACKLOG_BYTES_MAX: usize = 4 << 20;
 pub const BACKLOG_RESERVED_BYTES_MAX: usize = 2 << 20;
 /// The limit on the number of transactions that are not applied yet, in each lane.
 pub const BACKLOG_TRANSACTIONS_MAX: usize = 8_192;
-/// The sequencer accepts no ordinary write while an earlier one has waited this long to be proposed.
+/// The sequencer accepts no ordinary write while an earlier one has waited this long to be proposed,
+/// or if it would itself, at the pace of the last entry.
 pub const BACKLOG_AGE_MS_MAX: u64 = 2_000;
 /// How long a write waits for the sequencer to accept it, before it is rejected.
 pub const BACKLOG_WAIT_MS_MAX: u64 = 5_000;

@@ -90,6 +90,7 @@ struct InFlight {
     last_revision: Revision,
     load: Load,
     started: Instant,
+    proposed: Instant,
 }
 
 /// What the sequencer's task does next.
@@ -113,6 +114,8 @@ pub(super) struct Queue {
     in_flight: VecDeque<InFlight>,
     /// The most transactions in a recent entry. It shrinks by a quarter with each smaller one.
     recent_size: usize,
+    /// How long the last entry took from its proposal until it was applied.
+    entry_time: Duration,
     /// The batches that have not been proposed, oldest first.
     batches: VecDeque<Batch>,
     /// The number of transactions in `batches`.
@@ -137,6 +140,7 @@ impl Queue {
             load: Load::default(),
             in_flight: VecDeque::new(),
             recent_size: 0,
+            entry_time: Duration::ZERO,
             batches: VecDeque::new(),
             queued: 0,
             rows: VecDeque::new(),
@@ -164,9 +168,17 @@ impl Queue {
         let is_overdue = |batch: &Batch| now >= batch.started + BACKLOG_AGE_MAX;
         let is_held_back = || {
             self.batches.front().is_some_and(is_overdue)
+                || self.expected_wait() >= BACKLOG_AGE_MAX
                 || self.is_throttled && self.load.transactions(lane) >= ENTRY_TRANSACTIONS_MAX
         };
         self.load.is_full(lane) || lane == Lane::Ordinary && is_held_back()
+    }
+
+    /// Returns how long a new transaction would wait to be proposed. A burst can fill the queue with
+    /// many seconds of work before its first batch is overdue.
+    fn expected_wait(&self) -> Duration {
+        let full_entries = self.queued / ENTRY_TRANSACTIONS_MAX;
+        (self.entry_time).saturating_mul(u32::try_from(full_entries).unwrap_or(u32::MAX))
     }
 
     /// Returns whether ordinary writes have to wait to enter, or are slow to commit.
@@ -310,6 +322,7 @@ impl Queue {
             last_revision: batch.first_revision + size as u64 - 1,
             load: batch.load,
             started: batch.started,
+            proposed: now,
         });
         self.recent_size = size.max(self.recent_size * 3 / 4);
         Step::Propose(batch)
@@ -320,6 +333,7 @@ impl Queue {
     pub fn mark_applied(&mut self) -> Option<Arc<EntryRows>> {
         let entry = self.in_flight.pop_front()?;
         self.applied = entry.last_revision;
+        self.entry_time = entry.proposed.elapsed();
         self.load.remove(&entry.load);
         self.rows.pop_front()
     }

@@ -258,6 +258,23 @@ fn throttling_limits_only_the_number_of_ordinary_writes() {
 }
 
 #[test]
+fn a_burst_is_accepted_only_as_far_as_a_slow_disk_commits_it_in_time() {
+    let mut queue = Queue::new(0, APPLIED);
+    push(&mut queue, blind_write(Lane::Ordinary, 1)).unwrap();
+    let entry_time = BACKLOG_AGE_MAX / 4;
+    queue.next_step(Instant::now() - entry_time);
+    queue.mark_applied();
+    assert!(queue.entry_time >= entry_time);
+    queue.entry_time = entry_time;
+    let accepts = |_: &usize| push(&mut queue, blind_write(Lane::Ordinary, 1)).is_ok();
+    assert_eq!(
+        (0..).take_while(accepts).count(),
+        4 * ENTRY_TRANSACTIONS_MAX
+    );
+    push(&mut queue, blind_write(Lane::Revocation, 1)).unwrap();
+}
+
+#[test]
 fn an_old_batch_holds_back_only_ordinary_writes() {
     let mut queue = Queue::new(0, APPLIED);
     push_increment(&mut queue, COUNTER);
