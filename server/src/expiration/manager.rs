@@ -105,9 +105,9 @@ impl Manager {
             let started = Instant::now();
             let outcome = self.step(&state).await;
             // Throttling would not help a manager that cannot commit.
-            let is_overdue = matches!(outcome, Ok(StepOutcome::Progress(_)))
-                && self.jobs.0.values().any(|job| job.is_overdue());
-            state.node.throttle_writes(is_overdue);
+            state
+                .node
+                .throttle_writes(outcome.is_ok() && self.is_overdue());
             match outcome {
                 Ok(StepOutcome::Progress(kind)) => {
                     self.reporter.record_progress();
@@ -136,6 +136,12 @@ impl Manager {
                 }
             }
         }
+    }
+
+    /// Returns whether a job that can run has fallen behind.
+    fn is_overdue(&self) -> bool {
+        let is_deferred = |name| self.shared.retry_queue.contains_job(name);
+        (self.jobs.0.iter()).any(|(name, job)| job.is_overdue() && !is_deferred(name))
     }
 
     /// Runs one bounded step of the next job that has work, or returns how long to sleep.

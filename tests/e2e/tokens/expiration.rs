@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use tenure_client::proto::{CreateTokenRequest, GrantLeaseRequest, TokenType, WriteRequest};
 use tenure_client::{Client, Secret};
 use tenure_tests::server_cluster::{
@@ -10,6 +11,7 @@ use tenure_tests::server_cluster::{
 };
 
 use crate::cluster::readiness::metric_value;
+use crate::operations::monitoring::metric;
 use crate::{TestResult, create_token, run, seconds, start, token_request};
 
 /// More tokens than one cleanup transaction removes.
@@ -101,6 +103,35 @@ async fn wait_for_cleanup(root: &Client) -> TestResult {
     })
     .await?;
     Ok(())
+}
+
+/// On a slow disk, a commit for each token would fall behind the revocations.
+#[test]
+fn the_leases_of_many_orphaning_revocations_are_deleted_together() {
+    run(async |scenario| {
+        let options = ServerOptions::new(1)?.with_stable_leader();
+        let cluster = start(scenario, ServerOptions { slow_hardware: true, ..options }).await?;
+        let root = cluster.client()?;
+        root.write_lease_count("all", "jobs", 100).await?;
+        let mut tokens = Vec::new();
+        for _ in 0..WORKERS {
+            let (token, _) = create_token(&root, token_request("job")).await?;
+            let request = GrantLeaseRequest { path: "jobs/a".to_owned(), ..Default::default() };
+            root.with_token(token.clone())?.grant_lease(request).await?;
+            tokens.push(token);
+        }
+        let transactions = async || {
+            let count = metric(cluster.node(0)?, "tenure_raft_proposed_transactions_total").await?;
+            TestResult::Ok(count.ok_or("the metric is missing")?)
+        };
+        let before = transactions().await?;
+        cluster.hardware(0)?.set_sync_delay(Duration::from_millis(100));
+        try_join_all(tokens.iter().map(|token| root.revoke_orphan(token))).await?;
+        wait_for_cleanup(&root).await?;
+        let steps = usize::try_from(transactions().await? - before)? - WORKERS;
+        ensure!(steps < WORKERS, "{steps} cleanup steps");
+        Ok(())
+    });
 }
 
 /// One team's many `revoke-prefix` calls do not prevent other callers from revoking by prefix. The

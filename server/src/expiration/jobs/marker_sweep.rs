@@ -4,7 +4,7 @@
 
 use tenure_core::{
     barrier::TokenHash,
-    state::{OrphanMarkers, key_of},
+    state::{OrphanMarkers, Txn, key_of},
     token::{self, Context, Revocations},
 };
 
@@ -18,9 +18,9 @@ use crate::{
 
 pub(super) const JOB: JobKind = JobKind::new::<MarkerSweep>("MarkerSweep", RunCondition::Always);
 
-/// The number of orphan markers to check before giving up for this step. A marker stays as long as
-/// a child token is valid, which may be forever.
-const MARKERS_PER_STEP: usize = 8;
+/// The number of orphan markers without work at which a step stops searching. A marker stays as long
+/// as a child token is valid, which may be forever.
+const IDLE_MARKERS_PER_STEP: usize = 8;
 
 #[derive(Default)]
 struct MarkerSweep {
@@ -51,18 +51,20 @@ impl Job for MarkerSweep {
         shared: &Shared,
         rows: usize,
     ) -> Result<Option<Step<'_>>, Error> {
-        for _ in 0..MARKERS_PER_STEP {
-            let Some(marker) = self.next_marker(context.revocations, &shared.retry_queue) else {
+        let (mut txn, mut first, mut idle_markers) = (Txn::default(), None, 0);
+        while idle_markers < IDLE_MARKERS_PER_STEP && txn.ops().len() < rows {
+            let next = self.next_marker(context.revocations, &shared.retry_queue);
+            let Some(marker) = next.filter(|marker| first != Some(*marker)) else {
                 break;
             };
-            let plan = token::sweep_marker(context, &marker, rows)?;
+            first.get_or_insert(marker);
+            let plan = token::sweep_marker(context, &marker, rows - txn.ops().len())?;
             self.last_marker = Some(marker);
             // The response is whether there was anything to delete.
-            if plan.response {
-                return Ok(Some(Step::new(plan.txn, |_| {})));
-            }
+            idle_markers += usize::from(!plan.response);
+            txn.append(plan.txn);
         }
-        Ok(None)
+        Ok((!txn.is_empty()).then(|| Step::new(txn, |_| {})))
     }
 
     fn first_row(&self, context: Context<'_>, shared: &Shared) -> Result<Option<FirstRow>, Error> {
