@@ -148,16 +148,12 @@ impl Sealer {
         &self,
         submission: impl Future<Output = Result<(), Error>>,
     ) -> Result<(), Error> {
-        let Err(mut error) = submission.await else {
-            return Ok(());
-        };
-        if matches!(error.reason, "WRONG_SHARES" | "INVALID_SHARE") && !self.catch_up().await {
-            error.message.push_str(
-                ". This node has no quorum, so it may have missed a rekey: if the shares are \
-                 current, start the other nodes and submit them again",
-            );
+        match submission.await {
+            Err(error) if error.reason == "WRONG_SHARES" && !self.catch_up().await => {
+                Err(with_rekey_hint(error))
+            }
+            result => result,
         }
-        Err(error)
     }
 
     /// Waits briefly for a current state, and returns false if it may still be stale.
@@ -174,8 +170,15 @@ impl Sealer {
     ) -> Result<Option<(Vec<Share>, ShareValidity)>, Error> {
         // A rekey that this node has not applied yet may have changed the length of the shares.
         if attempts::check_length(&share, self.threshold()?).is_err() {
-            self.catch_up().await;
-            attempts::check_length(&share, self.threshold()?)?;
+            let is_current = self.catch_up().await;
+            let checked = attempts::check_length(&share, self.threshold()?);
+            checked.map_err(|error| {
+                if is_current {
+                    error
+                } else {
+                    with_rekey_hint(error)
+                }
+            })?;
         }
         let validity = self.check_share(&share).await?;
         let mut attempt = self.submitted_shares.lock().await;
@@ -223,6 +226,15 @@ impl Sealer {
             )
         })
     }
+}
+
+/// Adds another possible cause to the rejection of shares on a state that may be stale.
+fn with_rekey_hint(mut error: Error) -> Error {
+    error.message.push_str(
+        ". This node has not caught up with a quorum, so it may have missed a rekey: if the shares \
+         are current, make sure that the other nodes are running and submit the shares again",
+    );
+    error
 }
 
 #[cfg(test)]
