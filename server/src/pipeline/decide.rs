@@ -45,6 +45,20 @@ pub(super) enum Decision {
     Forward,
 }
 
+impl Decision {
+    /// Returns whether the call is expected to commit. A read can too, for example by spending a use
+    /// of its token or by issuing a credential.
+    pub(super) fn leads_to_a_commit(&self) -> bool {
+        match self {
+            Self::Commit(_) | Self::Forward => true,
+            Self::CallExternal(call) => call.is_for_active_node(),
+            Self::Respond(_) | Self::AwaitExpiry(_) | Self::AwaitOriginal | Self::Discarded => {
+                false
+            }
+        }
+    }
+}
+
 /// A planned transaction, and the result to return once it has committed.
 pub(super) struct Commit {
     pub reads: ViewReadSet,

@@ -40,9 +40,8 @@ impl Pipeline {
         let outcome = loop {
             // Authenticate, route, authorize and plan.
             let (attempt, decision) = running.plan().await?;
-            // A read can turn out to write, for example by spending a use of its token.
-            if matches!(decision, Decision::Commit(_) | Decision::Forward) {
-                self.admit_write(call, context)?;
+            if decision.leads_to_a_commit() {
+                self.admit_write(call, context, Some(&decision))?;
             }
             if self.must_forward(&decision, access) {
                 return Ok(Execution::Forward);

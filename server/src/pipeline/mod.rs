@@ -186,7 +186,7 @@ impl Pipeline {
         // Wrapping a response is a write.
         let writes = access == Access::Write || access == Access::Read && context.wrap.is_some();
         if writes {
-            self.admit_write(call, context)?;
+            self.admit_write(call, context, None)?;
             if !self.state.node.is_active() {
                 return Ok(Execution::Forward);
             }

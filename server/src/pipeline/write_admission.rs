@@ -12,12 +12,20 @@ use crate::error::Error;
 
 impl Pipeline {
     /// Counts a call that is about to wait for a commit, on this node or on the active one.
+    /// `decision` is the result of its plan, if it has been planned.
     ///
     /// # Errors
     /// OVERLOADED, if too many of the listener's requests are writes.
-    pub(super) fn admit_write(&self, call: &dyn AnyCall, context: &Context) -> Result<(), Error> {
+    pub(super) fn admit_write(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+        decision: Option<&Decision>,
+    ) -> Result<(), Error> {
         let ticket = &context.write_ticket;
-        if ticket.admit(WriteShare::Ordinary) || ticket.admit(self.write_share(call, context)) {
+        if ticket.admit(WriteShare::Ordinary)
+            || ticket.admit(self.write_share(call, context, decision))
+        {
             return Ok(());
         }
         tenure_platform::reached("write rejected for lack of request slots");
@@ -26,42 +34,43 @@ impl Pipeline {
         Err(SubmitError::Overloaded.into())
     }
 
-    fn write_share(&self, call: &dyn AnyCall, context: &Context) -> WriteShare {
-        if (self.identify_locally(context)).is_some_and(|caller| caller.is_root()) {
-            return WriteShare::Unlimited;
-        }
-        match call.kind().urgency {
-            Urgency::Ordinary => self.planned_share(call, context),
-            declared => share_for(declared),
+    fn write_share(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+        decision: Option<&Decision>,
+    ) -> WriteShare {
+        let (caller, declared) = (self.identify_locally(context), call.kind().urgency);
+        match (caller, decision) {
+            (Some(caller), _) if caller.is_root() => WriteShare::Operator,
+            _ if declared != Urgency::Ordinary => share_for(declared),
+            // A rejection is not audited, so it must not depend on a login's credentials.
+            (None, _) => WriteShare::Ordinary,
+            (Some(_), Some(decision)) => planned_share(decision),
+            // Only its plan shows that a policy change or a backend's endpoint withdraws access.
+            (Some(_), None) => (self.plan_locally(call, context).as_ref())
+                .map_or(WriteShare::Ordinary, planned_share),
         }
     }
 
-    /// Plans the call on this node's state, because only the plan shows that a policy change, or a
-    /// backend's endpoint, withdraws access.
-    fn planned_share(&self, call: &dyn AnyCall, context: &Context) -> WriteShare {
-        let Some((pinned, keys)) = self.state.try_pin_local() else {
-            return WriteShare::Ordinary;
-        };
+    fn plan_locally(&self, call: &dyn AnyCall, context: &Context) -> Option<Decision> {
+        let (pinned, keys) = self.state.try_pin_local()?;
         let mut external_results = self.external_work.new_results();
-        match self.decide(call, context, (&pinned, &keys), &mut external_results) {
-            Ok(Decision::Commit(commit)) => share_for(commit.txn.urgency()),
-            // The call will not wait for a commit. A failed login must be audited and counted, or
-            // overload would let a client guess credentials unnoticed.
-            Ok(Decision::Respond(_) | Decision::AwaitExpiry(_)) | Err(_) => WriteShare::Preferred,
-            Ok(
-                Decision::CallExternal(_)
-                | Decision::AwaitOriginal
-                | Decision::Discarded
-                | Decision::Forward,
-            ) => WriteShare::Ordinary,
-        }
+        (self.decide(call, context, (&pinned, &keys), &mut external_results)).ok()
+    }
+}
+
+fn planned_share(decision: &Decision) -> WriteShare {
+    match decision {
+        Decision::Commit(commit) => share_for(commit.txn.urgency()),
+        _ => WriteShare::Ordinary,
     }
 }
 
 fn share_for(urgency: Urgency) -> WriteShare {
     match urgency {
         Urgency::Ordinary => WriteShare::Ordinary,
-        Urgency::Renewal => WriteShare::Preferred,
-        Urgency::Revocation => WriteShare::Unlimited,
+        Urgency::Renewal => WriteShare::Renewal,
+        Urgency::Revocation => WriteShare::Revocation,
     }
 }

@@ -113,8 +113,9 @@ fn a_token_is_not_called_expired_while_its_renewal_may_commit() {
 
         // The renewal is the last commit, so only that can wake this request.
         let lookup = ("GET", "auth/token/lookup-self");
-        let waiting = setup.send((setup.leader, &token), lookup, String::new()).await?;
-        setup.root.request("GET", "auth/token/lookup-self", "").await?.must_be(200)?;
+        let mut waiting = setup.send((setup.leader, &token), lookup, String::new()).await?;
+        let early = timeout(Duration::from_millis(200), &mut waiting).await;
+        ensure!(early.is_err(), "the lookup did not wait: {early:?}");
         setup.hold_commits(false)?;
         renewal.await??.must_be(200)?;
         waiting.await??.must_be(200).map(drop)

@@ -14,10 +14,12 @@ use std::sync::{
 pub enum WriteShare {
     /// Three quarters.
     Ordinary,
-    /// Seven eighths. Part of the rest is reserved for operators.
-    Preferred,
+    /// Seven eighths.
+    Renewal,
+    /// 29/32. That leaves 1/32 for reads, beside the operators' reserve.
+    Revocation,
     /// All of it.
-    Unlimited,
+    Operator,
 }
 
 /// Counts the writes among one listener's in-flight requests.
@@ -45,10 +47,12 @@ impl WriteSlots {
     }
 
     fn try_add(&self, share: WriteShare) -> bool {
+        let total = self.in_flight_max;
         let writes_max = match share {
-            WriteShare::Ordinary => self.in_flight_max - self.in_flight_max / 4,
-            WriteShare::Preferred => self.in_flight_max - self.in_flight_max / 8,
-            WriteShare::Unlimited => usize::MAX,
+            WriteShare::Ordinary => total - total / 4,
+            WriteShare::Renewal => total - total / 8,
+            WriteShare::Revocation => total - total / 16 - total / 32,
+            WriteShare::Operator => usize::MAX,
         };
         let add = |writes| (writes < writes_max).then_some(writes + 1);
         self.writes.fetch_update(Relaxed, Relaxed, add).is_ok()
@@ -108,11 +112,15 @@ mod tests {
     #[test]
     fn each_share_leaves_room_for_the_next() {
         let slots = WriteSlots::new(64);
-        let (ordinary, preferred) = (fill(&slots, Ordinary), fill(&slots, Preferred));
-        assert_eq!((ordinary.len(), preferred.len()), (48, 8));
-        assert_eq!(fill(&slots, Unlimited).len(), 100);
+        let [ordinary, urgent @ ..] =
+            [Ordinary, Renewal, Revocation].map(|share| fill(&slots, share));
+        assert_eq!(
+            (ordinary.len(), urgent[0].len(), urgent[1].len()),
+            (48, 8, 2)
+        );
+        assert_eq!(fill(&slots, Operator).len(), 100);
         drop(ordinary);
-        assert_eq!(fill(&slots, Ordinary).len(), 40);
+        assert_eq!(fill(&slots, Ordinary).len(), 38);
         assert_eq!(fill(&WriteSlots::new(1), Ordinary).len(), 1);
     }
 
