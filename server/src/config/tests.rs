@@ -127,7 +127,7 @@ fn full_configuration_is_parsed() {
         "127.0.0.1:9102"
     );
     assert_eq!(config.warnings.len(), 1, "{:?}", config.warnings);
-    assert!(config.warnings[0].contains("tenure.hcl:40:1: disable_mlock: ignored"));
+    assert!(config.warnings[0].contains("tenure.hcl:41:1: disable_mlock: ignored"));
 }
 
 #[test]
