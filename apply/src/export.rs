@@ -144,6 +144,7 @@ fn write_fields(
 ) {
     let (address, mut lines) = (&stored.address, Vec::new());
     let needs_history = fields_that_need_history(stored, rehearser);
+    let mut withheld = Vec::new();
     for field in &address.r#type.fields {
         let value = stored.values.get(field.name);
         if is_referenced(stored, field) {
@@ -169,9 +170,12 @@ fn write_fields(
             // A read has already redacted a connection URL, but kept its `{{password}}`.
             let is_redacted = address.r#type.resource.redacted.contains(&name);
             match !is_redacted && field.content.has_secret(&value) {
-                true => warn(format!(
-                    "left out {name} of {address}, which appears to contain a secret; set it before you apply the files"
-                )),
+                true => {
+                    warn(format!(
+                        "left out {name} of {address}, which appears to contain a secret; set it before you apply the files"
+                    ));
+                    withheld.push(name);
+                }
                 false => lines.push((name, format_value(field, &value))),
             }
         }
@@ -182,6 +186,10 @@ fn write_fields(
             .iter()
             .map(|(name, value)| format!("{indent}{name:width$} = {value}\n")),
     );
+    // Applying the block would reset an omitted field, which may restrict access. An unknown field
+    // prevents that.
+    let reminder = |name| format!("{indent}set_{name}_before_applying = true\n");
+    block.extend(withheld.into_iter().map(reminder));
 }
 
 /// Removes the PEM private keys from all strings in a value, and returns whether there were any.

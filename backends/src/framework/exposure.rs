@@ -35,7 +35,7 @@ impl Content {
         let mut urls = text.split("://").skip(usize::from(self != Self::Url));
         has_private_key(text)
             || urls.any(|url| match self {
-                Self::Url => has_password(url),
+                Self::Url => has_userinfo(url) || has_password(url),
                 // In other text, such as a policy, a URL ends with its word.
                 _ => url
                     .split([' ', '\t', '\n', '"'])
@@ -78,8 +78,16 @@ fn starts_private_key(bytes: &[u8]) -> bool {
     }
 }
 
-/// Returns whether a URL without its scheme has credentials before the host or in a parameter.
+/// Returns whether a URL without its scheme may have a user name or a password before its host.
+fn has_userinfo(url: &str) -> bool {
+    let before_path = url.split('/').next().unwrap_or_default();
+    before_path.contains('@') || (before_path.contains(':') && url.contains('@'))
+}
+
+/// Returns whether a URL without its scheme clearly has a secret before the host or in a parameter.
 fn has_password(url: &str) -> bool {
+    /// A shorter user name, such as `git`, is not an access token.
+    const TOKEN_CHARS_MIN: usize = 16;
     // A password can contain a slash, so its `@` can come after the first one.
     let authority = url.split(['/', '?', '#']).next().unwrap_or_default();
     let after_ipv6 = authority
@@ -89,8 +97,11 @@ fn has_password(url: &str) -> bool {
     let after_colon = after_ipv6
         .map_or(authority, |(_, rest)| rest)
         .split_once(':');
-    authority.contains('@')
-        || (url.contains('@') && after_colon.is_some_and(|(_, rest)| !is_port(rest)))
+    let userinfo = authority.rsplit_once('@').map(|(userinfo, _)| userinfo);
+    userinfo.is_some_and(|userinfo| userinfo.contains(':') || userinfo.len() >= TOKEN_CHARS_MIN)
+        || (userinfo.is_none()
+            && url.contains('@')
+            && after_colon.is_some_and(|(_, rest)| !is_port(rest)))
         || url.rsplit('=').skip(1).any(ends_with_secret_name)
 }
 

@@ -84,7 +84,16 @@ fn problem(is_critical: bool, name: &str, value: &str) -> Option<String> {
     if name.trim().is_empty() || name.contains('\0') || value.contains('\0') {
         return Some("must not have a blank name or a NUL character".to_owned());
     }
-    if parts(name).count() > 1 || name.contains('=') || parts(value).skip(1).any(is_option) {
+    let has_option = match name {
+        // A command's argument can be any word, so after a space only an assignment counts.
+        "force-command" => {
+            let mut pieces = value.split([',', ';']).skip(1);
+            pieces.any(|piece| piece.split_whitespace().next().is_some_and(is_option))
+                || (parts(value).skip(1)).any(|part| part.contains(['=', ':']) && is_option(part))
+        }
+        _ => parts(value).skip(1).any(is_option),
+    };
+    if parts(name).count() > 1 || name.contains('=') || has_option {
         return Some(
             "has several options in one entry, or a value in a name; send them as a JSON object \
              or a list"
@@ -261,6 +270,7 @@ fn options_that_openssh_would_misread_are_rejected() {
         (true, "force-command=ls,verify-required", false),
         (true, "force-command=ls source-address=::1", false),
         (true, "force-command=ls;source-address:::1", false),
+        (true, "force-command=gate --mode verify-required", true),
         (true, "force-command=cd /srv; env A=b ls", true),
         (false, "permit-pty permit-user-rc=", false),
         (true, "source-address=", false),

@@ -31,4 +31,6 @@ fn misplaced_secrets_stay_out_of_the_audit_log_and_exports() {
     ] {
         assert!(output.contains(kept), "{kept}: {output}");
     }
+    let plan = server.run("! tenure plan exported 2>&1");
+    assert!(plan.contains("_before_applying"), "{plan}");
 }
