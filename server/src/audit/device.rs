@@ -7,10 +7,13 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering},
         mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel},
     },
-    thread::{self, Thread},
     time::{Duration, Instant},
 };
 
+use tenure_platform::{
+    parking::{Parker, Unparker, spawn_parking_worker},
+    pause_point,
+};
 use tokio::{sync::oneshot, task::yield_now, time::timeout};
 
 use super::{record::test_line, sink::Sink};
@@ -33,11 +36,11 @@ pub struct Device {
 
 /// Wakes a device's thread, if it has started. Queuing a job does not.
 #[derive(Clone)]
-struct WakeOnDrop(Option<Thread>);
+struct WakeOnDrop(Option<Unparker>);
 
 impl Drop for WakeOnDrop {
     fn drop(&mut self) {
-        self.0.iter().for_each(Thread::unpark);
+        self.0.iter().for_each(Unparker::unpark);
     }
 }
 
@@ -76,16 +79,15 @@ impl Device {
         let health = Arc::new(DeviceHealth::default());
         health.lock_status().error = problem;
         let (sink, thread_health) = (Sink::new(config.file.clone()), Arc::clone(&health));
-        let started = thread::Builder::new()
-            .name("audit".into())
-            .spawn(move || run(sink, &receiver, &thread_health));
+        let started =
+            spawn_parking_worker("audit", |parker| run(sink, receiver, thread_health, parker));
         if let Err(error) = &started {
             health.lock_status().error = Some(error.to_string());
         }
         Self {
             config,
             jobs,
-            writer: WakeOnDrop(started.ok().map(|handle| handle.thread().clone())),
+            writer: WakeOnDrop(started.ok()),
             health,
         }
     }
@@ -162,8 +164,9 @@ impl DeviceHealth {
 }
 
 /// Returns the next job. While there is none, sleeps until a [`WakeOnDrop`] or the deadline.
-fn wait_for_job(
-    jobs: &Receiver<WriteJob>,
+async fn wait_for_job(
+    jobs: &mut Receiver<WriteJob>,
+    parker: &Parker,
     deadline: Option<Instant>,
 ) -> Result<WriteJob, RecvTimeoutError> {
     loop {
@@ -173,19 +176,25 @@ fn wait_for_job(
             Err(TryRecvError::Empty) => {}
         }
         match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
-            None => thread::park(),
             Some(Duration::ZERO) => return Err(RecvTimeoutError::Timeout),
-            Some(remaining) => thread::park_timeout(remaining),
+            remaining => parker.park(remaining).await,
         }
+        pause_point("audit device woken").await;
     }
 }
 
-fn run(mut sink: Sink, jobs: &Receiver<WriteJob>, health: &DeviceHealth) {
+/// Writes the queued records. It is `async` only so that the simulator can run it as a task.
+async fn run(
+    mut sink: Sink,
+    mut jobs: Receiver<WriteJob>,
+    health: Arc<DeviceHealth>,
+    parker: Parker,
+) {
     let mut is_working = health.track_io(|| sink.open());
     loop {
         let retry_at =
             (!is_working).then(|| Instant::now() + Duration::from_millis(AUDIT_RETRY_MS));
-        let mut next = match wait_for_job(jobs, retry_at) {
+        let mut next = match wait_for_job(&mut jobs, &parker, retry_at).await {
             Ok(job) => Some(job),
             // A node whose audit devices all fail reports itself as not ready and receives no
             // requests, so the device must detect its own recovery by writing a test record.

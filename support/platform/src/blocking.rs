@@ -88,10 +88,13 @@ pub fn spawn_worker(
         tokio::spawn(worker);
         return Ok(Thread(None));
     }
-    spawn_thread(name, move || {
-        let polled = pin!(worker).poll(&mut Context::from_waker(Waker::noop()));
-        assert!(polled.is_ready(), "a worker thread awaited a task");
-    })
+    spawn_thread(name, move || run_to_completion(worker))
+}
+
+/// Runs a worker loop that blocks its thread instead of suspending.
+pub(crate) fn run_to_completion(worker: impl Future<Output = ()>) {
+    let polled = pin!(worker).poll(&mut Context::from_waker(Waker::noop()));
+    assert!(polled.is_ready(), "a worker thread awaited a task");
 }
 
 /// Creates the unbounded queue of a [`spawn_worker`] loop.

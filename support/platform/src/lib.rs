@@ -11,6 +11,7 @@
 pub mod blocking;
 pub mod clock;
 pub mod net;
+pub mod parking;
 #[cfg(feature = "simulator")]
 pub mod simulation;
 
