@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use tenure_platform::{limit, reached};
 
 use crate::{
     txn::{Op, ReadSet},
@@ -108,7 +109,7 @@ pub struct Resolver {
 impl Resolver {
     /// Creates an empty window that starts after `applied`.
     pub fn new(applied: Revision) -> Self {
-        Self::with_window(applied, WINDOW_WRITES_MAX, SEGMENT_KEYS)
+        Self::with_window(applied, limit!(WINDOW_WRITES_MAX), limit!(SEGMENT_KEYS))
     }
 
     fn with_window(applied: Revision, window_max: usize, segment_keys: usize) -> Self {
@@ -207,6 +208,7 @@ impl Resolver {
         while self.older_keys > self.window_max
             && let Some(segment) = self.older.pop_front()
         {
+            reached("write evicted from the conflict window");
             self.older_keys -= segment.keys.len();
             self.floor = self.floor.max(segment.newest.any);
         }

@@ -342,6 +342,20 @@ impl View {
         Ok(self.0.snapshot.get(key)?)
     }
 
+    /// Passes each key from `start` on, with its raw bytes, to `visit`, until that returns false.
+    pub(crate) fn for_each_raw(
+        &self,
+        start: &[u8],
+        mut visit: impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), ViewError> {
+        let mut rows = self.0.snapshot.raw_iterator_opt(uncached_read_options());
+        rows.seek(start);
+        while rows.item().is_some_and(|(key, value)| visit(key, value)) {
+            rows.next();
+        }
+        Ok(rows.status()?)
+    }
+
     fn count_rows_read(&self, rows: usize) {
         self.0.generation.rows_read().add(rows);
     }

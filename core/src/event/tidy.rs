@@ -58,7 +58,7 @@ impl Default for EventTidy {
 
 impl EventTidy {
     /// Creates an instance with custom size limits.
-    pub(super) fn with_limits(bytes_max: u64, segment_bytes: u64) -> Self {
+    pub fn with_limits(bytes_max: u64, segment_bytes: u64) -> Self {
         Self {
             bytes_max,
             segment_bytes,

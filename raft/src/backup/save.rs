@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
-use tenure_platform::blocking::{self, BlockingSender, spawn_blocking};
+use tenure_platform::{
+    blocking::{self, BlockingSender, spawn_blocking},
+    limit,
+};
 use tenure_proto::internal::{BackupHeader, BackupRecord};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -108,7 +111,7 @@ fn send_all(
             create_revision: record.create_revision,
             mod_revision: record.mod_revision,
         });
-        if bytes >= BACKUP_FRAME_BYTES {
+        if bytes >= limit!(BACKUP_FRAME_BYTES) {
             bytes = 0;
             send(encoder.records(std::mem::take(&mut records)))?;
         }

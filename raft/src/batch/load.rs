@@ -1,5 +1,7 @@
 //! Counts the transactions that the sequencer has accepted but not applied, by lane.
 
+use tenure_platform::limit;
+
 use crate::{
     limits::{BACKLOG_BYTES_MAX, BACKLOG_RESERVED_BYTES_MAX, BACKLOG_TRANSACTIONS_MAX},
     txn::Lane,
@@ -48,6 +50,6 @@ impl Load {
             Lane::Renewal | Lane::Revocation => BACKLOG_RESERVED_BYTES_MAX,
         };
         let load = self.0[lane as usize];
-        load.bytes >= bytes_max || load.transactions >= BACKLOG_TRANSACTIONS_MAX
+        load.bytes >= bytes_max || load.transactions >= limit!(BACKLOG_TRANSACTIONS_MAX)
     }
 }

@@ -11,7 +11,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use tenure_platform::{reached, report_queue_size};
+use tenure_platform::{limit, reached, report_queue_size};
 use tenure_proto::internal as wire;
 use tokio::{sync::oneshot, time::Instant};
 
@@ -80,7 +80,7 @@ pub(super) struct Batch {
 
 impl Batch {
     fn has_room_for(&self, bytes: usize) -> bool {
-        self.transactions.len() < ENTRY_TRANSACTIONS_MAX
+        self.transactions.len() < limit!(ENTRY_TRANSACTIONS_MAX)
             && self.load.bytes() + bytes <= ENTRY_BYTES_MAX
     }
 }

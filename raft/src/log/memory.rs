@@ -102,7 +102,9 @@ impl LogCache {
         self.sizes.add(entry.log_id.index(), bytes as u64);
         self.recent_bytes += bytes;
         self.recent_entries.push_back(CachedEntry { entry, bytes });
-        while self.recent_bytes > LOG_CACHE_BYTES_MAX && self.recent_entries.len() > 1 {
+        while self.recent_bytes > tenure_platform::limit!(LOG_CACHE_BYTES_MAX)
+            && self.recent_entries.len() > 1
+        {
             self.drop_oldest();
         }
     }

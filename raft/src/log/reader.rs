@@ -16,7 +16,7 @@ use openraft::{
     storage::{LeaderBoundedStreamError, RaftLogReader},
     type_config::alias::LeaderIdOf,
 };
-use tenure_platform::blocking::spawn_blocking;
+use tenure_platform::{blocking::spawn_blocking, limit};
 
 use super::{Inner, keys};
 use crate::{
@@ -65,7 +65,7 @@ impl LogReader {
             if range.is_empty() {
                 return Ok(None);
             }
-            let chunk = reader.read(range.clone(), APPEND_BYTES_MAX).await?;
+            let chunk = reader.read(range.clone(), limit!(APPEND_BYTES_MAX)).await?;
             match chunk.last() {
                 Some(last) => {
                     let remaining = last.log_id.index() + 1..range.end;
@@ -91,7 +91,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start..end, APPEND_BYTES_MAX).await
+        self.read(start..end, limit!(APPEND_BYTES_MAX)).await
     }
 
     async fn entries_stream<RB>(

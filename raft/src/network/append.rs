@@ -24,6 +24,7 @@ use openraft::{
     network::RPCOption,
     raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
 };
+use tenure_platform::limit;
 use tenure_proto::internal;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::PollSender;
@@ -72,7 +73,7 @@ where
     };
     let mut client = network.client(network.append_class)?;
     let (sent, watch_sent) = watch::channel(0);
-    let (record_send_time, send_times) = mpsc::channel(APPEND_WINDOW_REQUESTS);
+    let (record_send_time, send_times) = mpsc::channel(limit!(APPEND_WINDOW_REQUESTS));
     let source = Arc::new(Mutex::new(Some(Source {
         input,
         sent,

@@ -5,7 +5,7 @@
 use std::{sync::atomic::Ordering, time::Duration};
 
 use openraft::{ServerState, async_runtime::watch::WatchReceiver};
-use tenure_platform::pause_point;
+use tenure_platform::{pause_point, replica::report_leader};
 use tenure_proto::internal as wire;
 use tokio::{
     sync::broadcast::error::RecvError,
@@ -86,6 +86,9 @@ impl Node {
                         && now.current_leader == Some(core.identity.node_id),
                 }
             };
+            if leadership.is_leader {
+                report_leader(leadership.term);
+            }
             let active_term = self.shared.active.load().as_ref().map(|active| active.term);
             if active_term.is_some_and(|term| !leadership.is_leader || term != leadership.term) {
                 self.deactivate();

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tenure_platform::blocking::spawn_blocking;
+use tenure_platform::{blocking::spawn_blocking, limit};
 use tenure_proto::internal as wire;
 use tokio::{
     sync::OwnedMutexGuard,
@@ -195,11 +195,11 @@ impl Restore {
         }
         let mut bytes = bytes;
         while !bytes.is_empty() {
-            let remaining = RESTORE_CHUNK_BYTES - self.buffer.len();
+            let remaining = limit!(RESTORE_CHUNK_BYTES) - self.buffer.len();
             let (head, tail) = bytes.split_at(remaining.min(bytes.len()));
             self.buffer.extend_from_slice(head);
             bytes = tail;
-            if self.buffer.len() >= RESTORE_CHUNK_BYTES {
+            if self.buffer.len() >= limit!(RESTORE_CHUNK_BYTES) {
                 self.stage().await?;
             }
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use prost::Message;
 use rocksdb::{ErrorKind, WriteBatch};
-use tenure_platform::{blocking::spawn_blocking, pause_point, reached};
+use tenure_platform::{blocking::spawn_blocking, pause_point, reached, replica};
 use tenure_proto::internal;
 
 use super::{AppliedBatch, AppliedRecord, Change, Inner, StateError, keys, restore};
@@ -39,6 +39,9 @@ struct EntryEffect {
 
 /// Applies entries in order, one write per group. A restore entry is applied on its own.
 pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<()> {
+    for entry in entries {
+        replica::report_entry(entry.log_id.index(), || codec::encode_entry(entry));
+    }
     let mut remaining = entries;
     while !remaining.is_empty() {
         let before = *inner.current.load().applied_record();
@@ -126,6 +129,7 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
             "the state was modified outside of apply",
         ));
     }
+    replica::report_state(&view);
     let mut derived = current.clone_derived();
     for effect in &effects {
         let applied = AppliedBatch {

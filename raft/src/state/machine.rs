@@ -8,7 +8,7 @@ use openraft::{
     storage::{EntryResponder, RaftStateMachine, Snapshot},
     type_config::alias::SnapshotOf,
 };
-use tenure_platform::{blocking::spawn_blocking, reached};
+use tenure_platform::{blocking::spawn_blocking, limit, reached};
 
 use super::{Inner, State, apply, install};
 use crate::{
@@ -48,7 +48,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut group = vec![entry];
             let mut responders = vec![responder];
             // Batch the entries that are already available, without waiting for more.
-            while group.len() < APPLY_ENTRIES_MAX && bytes < APPLY_BYTES_MAX {
+            while group.len() < limit!(APPLY_ENTRIES_MAX) && bytes < APPLY_BYTES_MAX {
                 let Some(Some(next)) = entries.next().now_or_never() else {
                     break;
                 };

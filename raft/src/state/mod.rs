@@ -15,6 +15,7 @@ mod install;
 pub(crate) mod keys;
 mod machine;
 mod open;
+mod replica;
 mod restore;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ use std::{
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use rocksdb::Cache;
+use tenure_platform::replica::report_state;
 use tokio::sync::watch;
 
 use self::closer::Closer;
@@ -150,6 +152,7 @@ struct Inner {
 impl Inner {
     /// Lets the observer load the state of a new generation, before `view` is published.
     fn reset_observer(self: &Arc<Self>, view: &View) {
+        report_state(view);
         view.set_derived(self.observer.reset(&State {
             inner: Arc::clone(self),
             unpublished_view: Some(view.clone()),

@@ -7,6 +7,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use tenure_core::types::limits::CLEANUP_ROWS_MAX;
+use tenure_platform::limit;
 
 use super::{job::JobKind, jobs::JOB_ORDER};
 use crate::limits::{CLEANUP_LARGE_STEP_ROWS_MAX, CREDENTIAL_REVOCATION_BATCH};
@@ -46,7 +47,10 @@ impl Scheduler {
     pub(super) fn rows_max(&self, kind: JobKind, is_paced: bool) -> usize {
         let limit = match is_paced {
             true => CREDENTIAL_REVOCATION_BATCH,
-            false => (self.rows_needed).clamp(CLEANUP_ROWS_MAX, CLEANUP_LARGE_STEP_ROWS_MAX),
+            false => (self.rows_needed).clamp(
+                limit!(CLEANUP_ROWS_MAX),
+                limit!(CLEANUP_LARGE_STEP_ROWS_MAX),
+            ),
         };
         let shrunk = self.rows_max.get(kind.name);
         shrunk.map_or(limit, |rows| limit.min(*rows))

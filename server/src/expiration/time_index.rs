@@ -51,11 +51,12 @@ impl TimeIndexCursors {
     /// Returns the time up to which the index should be trimmed, if a trim is due.
     pub(super) fn trim_to(&self) -> Option<UnixMillis> {
         self.latest_deleted_expiry
-            .filter(|_| self.deleted_since_trim >= TRIM_AFTER_ROWS)
+            .filter(|_| self.deleted_since_trim >= tenure_platform::limit!(TRIM_AFTER_ROWS))
     }
 
     /// Records that the index was trimmed up to `end`.
     pub(super) fn record_trimmed(&mut self, end: UnixMillis) {
+        tenure_platform::reached("time index trimmed");
         self.trimmed = DueCursor::at(end);
         self.deleted_since_trim = 0;
     }

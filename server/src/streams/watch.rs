@@ -294,7 +294,7 @@ impl WatchTask {
                         visible.push(event);
                     }
                 }
-                if bytes >= WATCH_MESSAGE_BYTES {
+                if bytes >= tenure_platform::limit!(WATCH_MESSAGE_BYTES) {
                     return Ok((visible, revision));
                 }
             }

@@ -12,6 +12,7 @@ pub mod blocking;
 pub mod clock;
 pub mod net;
 pub mod parking;
+pub mod replica;
 #[cfg(feature = "simulator")]
 pub mod simulation;
 
@@ -72,6 +73,27 @@ pub fn report_queue_size(name: &'static str, size: impl FnOnce() -> usize) {
         return simulation.queue_size(name, size());
     }
     let _ = (name, size);
+}
+
+/// Evaluates to the value of a constant limit, unless the simulator shrinks it for a run, so that a
+/// light load reaches it. The simulator identifies the limit by the constant's name.
+#[macro_export]
+macro_rules! limit {
+    ($constant:ident) => {
+        $crate::shrinkable(stringify!($constant), $constant)
+    };
+}
+
+/// Implements [`limit!`].
+#[doc(hidden)]
+#[inline]
+pub fn shrinkable<T: TryFrom<u64>>(name: &'static str, value: T) -> T {
+    #[cfg(feature = "simulator")]
+    if let Some(small) = simulation::current().and_then(|simulation| simulation.limit(name)) {
+        return T::try_from(small).unwrap_or(value);
+    }
+    let _ = name;
+    value
 }
 
 #[cfg(test)]

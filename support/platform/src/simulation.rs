@@ -4,6 +4,8 @@ use std::{cell::Cell, io, net::SocketAddr, pin::Pin, time::Duration};
 
 use tokio::{io::DuplexStream, sync::mpsc};
 
+use crate::replica::Replica;
+
 /// A future that the simulation completes.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -34,6 +36,14 @@ pub trait Simulation {
     fn reached(&self, name: &'static str);
     /// Records the size of a queue.
     fn queue_size(&self, name: &'static str, size: usize);
+    /// Returns the value that replaces a limit in this run, if there is one.
+    fn limit(&self, name: &'static str) -> Option<u64>;
+    /// Records the node's newest state.
+    fn state_reached(&self, state: Box<dyn Replica>);
+    /// Records a log entry that the node applies.
+    fn entry_applied(&self, index: u64, content: &[u8]);
+    /// Records that the node is the leader in `term`.
+    fn elected(&self, term: u64);
     /// Listens on a port until the receiver is dropped.
     fn listen(&self, port: u16) -> mpsc::UnboundedReceiver<Connection>;
     /// Connects to `host:port`.

@@ -18,6 +18,12 @@ fn random_bytes_differ() {
 }
 
 #[test]
+fn a_limit_keeps_its_value() {
+    const ROWS_MAX: usize = 256;
+    assert_eq!(crate::limit!(ROWS_MAX), 256);
+}
+
+#[test]
 fn a_worker_runs_every_job_on_its_own_thread() {
     let (jobs, mut queue) = blocking::job_queue();
     let (results, received) = std::sync::mpsc::channel();

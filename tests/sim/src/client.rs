@@ -18,6 +18,7 @@ use tonic::{ConnectError, Request, Status, Streaming, body::Body, client::Grpc};
 
 use crate::{
     failure::{Failure, Target},
+    liveness::CALL_TIME_MAX,
     machine::{self, API_PORT},
     model::{Effect, Span},
     world::{random, world},
@@ -96,6 +97,7 @@ impl Client {
     /// Calls a node. Some calls have a short deadline, and some give up without telling the server.
     pub async fn send_to<R: Rpc>(&self, node: usize, token: &str, request: &R) -> Reply<R::Answer> {
         let (limit, is_announced) = match random().between(1..=20) {
+            _ if world().plan.liveness.is_some() => (DEADLINE, true),
             1 => (random().millis(5..=300), true),
             2 => (random().millis(5..=300), false),
             _ => (DEADLINE, true),
@@ -112,13 +114,16 @@ impl Client {
         limit: Duration,
         is_announced: bool,
     ) -> Reply<R::Answer> {
-        let call = Call {
+        let mut call = Call {
             node,
             method: R::METHOD,
             token,
             deadline: is_announced.then_some(limit),
         };
-        let limit = limit + if is_announced { GRACE } else { Duration::ZERO };
+        let mut limit = limit + if is_announced { GRACE } else { Duration::ZERO };
+        if world().promise.covers(call.target()) {
+            (call.deadline, limit) = (Some(CALL_TIME_MAX * 2), CALL_TIME_MAX);
+        }
         let Reply { span, result } = self.unary(call, encode([request.clone()]), limit).await;
         let result = result.map(decode);
         Reply { span, result }
@@ -175,12 +180,17 @@ impl Client {
         });
         let result = match response.await {
             Ok(response) => response.map_err(|status| call.target().failure(&status)),
+            Err(_) if limit >= CALL_TIME_MAX && world.promise.covers(call.target()) => {
+                world.fail(format_args!("{call} took over {limit:?} in a liveness run"))
+            }
             Err(_) => Err(Failure::gave_up()),
         };
         let span = Span::new(start, world.now());
         match &result {
             Ok(response) => {
                 world.count("result", "success");
+                let mut successes = world.successes.borrow_mut();
+                *successes.entry(call.target().method).or_default() += 1;
                 world.trace_bytes(response);
                 world.trace(format_args!("{call} {span}: ok"));
             }

@@ -55,6 +55,16 @@ pub struct Target {
 impl Target {
     /// Classifies an error, and ends the run if it is unexpected.
     pub fn failure(self, status: &Status) -> Failure {
+        let failure = self.classify(status);
+        let is_transient = TRANSIENT.contains(&&*failure.reason);
+        let is_local = failure.reason.starts_with(char::is_lowercase);
+        if (is_transient || is_local) && world().promise.covers(self) {
+            self.fail(&format!("{} in a liveness run", failure.reason), status);
+        }
+        failure
+    }
+
+    fn classify(self, status: &Status) -> Failure {
         let Some(info) = status.get_details_error_info() else {
             let mut causes = std::iter::successors(status.source(), |error| (*error).source());
             return match status.source() {
@@ -67,11 +77,12 @@ impl Target {
             };
         };
         let reason = info.reason;
-        let is_bug = matches!(
-            status.code(),
-            Code::Internal | Code::DataLoss | Code::InvalidArgument | Code::Unimplemented
-        );
-        if is_bug || !(TRANSIENT.contains(&&*reason) || self.expects(&reason)) {
+        let is_expected = match status.code() {
+            Code::Internal | Code::DataLoss | Code::Unimplemented => false,
+            Code::InvalidArgument => self.may_be_invalid(&reason),
+            _ => TRANSIENT.contains(&&*reason) || self.expects(&reason),
+        };
+        if !is_expected {
             self.fail(&reason, status);
         }
         if matches!(&*reason, "SEALED" | "NOT_INITIALIZED") {
@@ -97,6 +108,8 @@ impl Target {
             | ("LookupLease" | "RenewLease" | "RevokeLease", "LEASE_NOT_FOUND")
             | ("Watch", "COMPACTED" | "SLOW_CONSUMER")
             | ("Unseal", "NOT_REPLICATED" | "NO_MEMBER_REACHED" | "TOO_MANY_SHARES")
+            | ("StartRekey" | "UpdateRekey" | "VerifyRekey", "NO_ATTEMPT" | "ATTEMPT_UNDER_WAY")
+            | ("CancelRekey" | "UpdateRekey" | "VerifyRekey", "BEING_JUDGED")
             | ("StepDown", "NO_TARGET" | "HAND_OVER_UNDER_WAY" | "HAND_OVER_FAILED")
             | ("RemovePeer", "LEADER" | "NO_SUCH_MEMBER" | "NOT_REMOVED")
             | ("SaveSnapshot", "SNAPSHOT_BROKEN_OFF")
@@ -104,6 +117,16 @@ impl Target {
             | ("ResumeExpiration", "NOT_HELD") => true,
             _ => false,
         }
+    }
+
+    /// Returns whether the method's credentials can be outdated in this way.
+    fn may_be_invalid(self, reason: &str) -> bool {
+        matches!(
+            (self.method, reason),
+            ("LoginAppRole", "WRONG_CREDENTIALS")
+                | ("Unseal" | "UpdateRekey", "WRONG_SHARES" | "INVALID_SHARE")
+                | ("UpdateRekey" | "VerifyRekey", "WRONG_NONCE")
+        )
     }
 
     fn fail(self, error: &str, status: &Status) -> ! {

@@ -1,16 +1,17 @@
-//! Replaces two functions of the C library for the simulation's thread. Dependencies call them
-//! directly: h2 reads the clock, and hash maps, tokio's `select!` and openraft's election timeouts
-//! take random seeds. Other threads, such as RocksDB's, get the real functions.
+//! Replaces the functions of the C library that dependencies call directly: h2 reads the clock,
+//! RocksDB syncs files, and hash maps, tokio's `select!` and openraft's election timeouts take random
+//! seeds. Other threads than the simulation's, such as RocksDB's, get the real clock and randomness.
 
 #![allow(unsafe_code)]
 
 use std::{
     cell::Cell,
     hash::{BuildHasher, RandomState},
+    os::fd::BorrowedFd,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use crate::random::Random;
+use crate::{machine::record_sync, random::Random};
 
 thread_local! {
     /// The monotonic clock and the wall clock of the machine that is running.
@@ -72,4 +73,22 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, length: usize, flags: u32) -> is
         unsafe { buffer.add(offset).write(random.next() as u8) };
     }
     length.cast_signed()
+}
+
+/// Records the sync for a simulated power loss. The real disk is not involved.
+///
+/// # Safety
+/// `file` must be an open file descriptor.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn fsync(file: i32) -> i32 {
+    // SAFETY: guaranteed by the caller.
+    record_sync(unsafe { BorrowedFd::borrow_raw(file) }).map_or(-1, |()| 0)
+}
+
+/// # Safety
+/// As for [`fsync`].
+#[unsafe(no_mangle)]
+unsafe extern "C" fn fdatasync(file: i32) -> i32 {
+    // SAFETY: guaranteed by the caller.
+    unsafe { fsync(file) }
 }

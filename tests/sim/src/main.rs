@@ -5,15 +5,19 @@
 //! - [`runner`] and [`report`] run each seed in a fresh process and add up the results.
 //! - [`simulation`] steps one run, on the [`machine`]s and their [`network`].
 //! - [`scenario`] is the script of a run, with its [`faults`], [`operator`] and [`workloads`].
-//! - [`model`] checks what the clients saw.
+//! - [`plan`] holds what the seed chooses, such as small [`limits`] or a [`liveness`] run.
+//! - [`model`] checks what the clients saw, [`replicas`] the nodes' states, and [`audit`] their logs.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 #![allow(clippy::disallowed_methods, reason = "its processes open no sockets")]
 
+mod audit;
 mod client;
 mod failure;
 mod faults;
 mod libc_overrides;
+mod limits;
+mod liveness;
 mod logs;
 mod machine;
 mod model;
@@ -21,9 +25,11 @@ mod network;
 mod operator;
 mod plan;
 mod random;
+mod replicas;
 mod report;
 mod runner;
 mod scenario;
+mod shares;
 mod simulation;
 mod workloads;
 mod world;

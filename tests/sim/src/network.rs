@@ -142,9 +142,14 @@ async fn accept_all(listener: TcpListener, accepted: mpsc::UnboundedSender<Conne
 
 /// Starts copying between a connection and a pipe, and returns the pipe's other end.
 fn attach(tcp: TcpStream) -> io::Result<Connection> {
-    let (local, remote) = (tcp.local_addr()?, tcp.peer_addr()?);
+    let (local, mut remote) = (tcp.local_addr()?, tcp.peer_addr()?);
     let ends = machine::index_of(local).zip(machine::index_of(remote));
     let (from, to) = ends.ok_or(io::ErrorKind::HostUnreachable)?;
+    // Each client connection has its own source address, because the server limits each address.
+    if to == world().clients() {
+        let [high, low] = remote.port().to_be_bytes();
+        remote.set_ip([10, 1, high, low].into());
+    }
     let (stream, pipe) = tokio::io::duplex(SOCKET_BUFFER_BYTES);
     spawn_local(async move {
         tokio::select! {

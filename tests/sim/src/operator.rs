@@ -30,28 +30,29 @@ pub async fn start_cluster(client: &'static Client) {
         }
     };
     world().root_token.replace(keys.root_token);
-    let unseal = v1::UnsealRequest {
-        share: keys.shares.concat(),
-        ..Default::default()
-    };
+    world().shares.set_initial(keys.shares.concat());
     for node in 0..world().plan.nodes {
-        spawn_local(keep_unsealed(client, node, unseal.clone()));
+        spawn_local(keep_unsealed(client, node));
     }
     wait_until_serving(client, 0).await;
     (1..world().plan.nodes).for_each(|node| world().request(Action::Start(node)));
     wait_for_all_voters(client).await;
 }
 
-async fn keep_unsealed(client: &Client, node: usize, unseal: v1::UnsealRequest) {
-    let machine = &world().machines[node];
+async fn keep_unsealed(client: &Client, node: usize) {
+    let (machine, shares) = (&world().machines[node], &world().shares);
+    // The last process that may have received a share.
+    let mut reached_start = 0;
     loop {
         sleep(random().millis(20..=400)).await;
         if machine.is_up.get() && machine.may_be_sealed.take() {
-            let reply = client.call(node, "", &unseal, DEADLINE, true).await;
-            let status = reply.result.ok().and_then(|response| response.status);
-            if status.is_none_or(|status| status.sealed) {
+            if machine.starts.get() > reached_start {
+                shares.submit_replaced(client, node).await;
+            }
+            if !shares.unseal(client, node).await {
                 machine.may_be_sealed.set(true);
             }
+            reached_start = machine.starts.get();
         }
     }
 }

@@ -3,7 +3,16 @@
 
 use std::time::Duration;
 
-use crate::{faults::Fault, random::Random, workloads::Workload};
+use crate::{
+    faults::Fault,
+    limits::SmallLimits,
+    liveness::{Liveness, Traffic},
+    random::Random,
+    workloads::Workload,
+};
+
+/// One seed in this many is a liveness run.
+const LIVENESS_PERIOD: u64 = 7;
 
 /// The settings of one run.
 #[derive(Debug)]
@@ -35,25 +44,50 @@ pub struct Plan {
     pub workloads: Vec<Workload>,
     /// Whether the run ends by restoring a snapshot.
     pub restores: bool,
+    /// How long all nodes are down at the end, if they are. It outlasts the retention times.
+    pub outage: Option<Duration>,
+    pub is_audited: bool,
+    pub confirms_reads_by_quorum: bool,
+    pub limits: SmallLimits,
+    /// Set in a liveness run, which injects none of the `faults`.
+    pub liveness: Option<Liveness>,
 }
 
 impl Plan {
     /// Chooses the settings. Consecutive seeds take turns through all faults and workloads, so that
     /// a short range of seeds covers every one.
     pub fn new(seed: u64, random: &Random, length: Duration) -> Self {
-        let mut faults = vec![Fault::ALL[seed as usize % Fault::ALL.len()]];
+        let liveness_runs = seed / LIVENESS_PERIOD;
+        let plan = Self::with_faults(seed - liveness_runs, random, length);
+        if seed % LIVENESS_PERIOD == LIVENESS_PERIOD - 1 {
+            plan.with_liveness(Liveness::new(liveness_runs, random), random)
+        } else if random.chance(30) {
+            plan.with_degraded_standby()
+        } else {
+            plan
+        }
+    }
+
+    /// Returns the load of a liveness run.
+    pub fn traffic(&self) -> Option<Traffic> {
+        self.liveness.map(|liveness| liveness.traffic)
+    }
+
+    fn with_faults(turn: u64, random: &Random, length: Duration) -> Self {
+        let mut faults = vec![Fault::ALL[turn as usize % Fault::ALL.len()]];
         let repeatable: Vec<_> = Fault::ALL.iter().filter(|one| !one.is_costly()).collect();
         faults.extend((0..random.between(2..=5)).map(|_| *random.pick(&repeatable)));
 
-        let mut workloads = vec![Workload::ALL[seed as usize % Workload::ALL.len()]];
+        let mut workloads = vec![Workload::ALL[turn as usize % Workload::ALL.len()]];
         for _ in 0..2 {
             let workload = random.pick(Workload::ALL);
             if !workloads.contains(&workload) {
                 workloads.push(workload);
             }
         }
+        // A snapshot from before a rekey would bring the old share back.
+        let restores = turn % 6 == 1 && !faults.contains(&Fault::Rekey);
         // A restore is checked by the secrets that it brings back.
-        let restores = seed % 6 == 1;
         if restores && !workloads.contains(&Workload::Secrets) {
             workloads.push(Workload::Secrets);
         }
@@ -61,8 +95,9 @@ impl Plan {
             true => (random.between(4_000..=24_000), random.between(1..=5)),
             false => (64 << 20, 10_000),
         };
-        let plan = Self {
-            nodes: if seed % 5 == 4 { 5 } else { 3 },
+        let outage = Duration::from_secs(3_600 * random.pick(&[2, 48]));
+        Self {
+            nodes: if turn % 5 == 4 { 5 } else { 3 },
             tick: Duration::from_millis(random.pick(&[2, 5, 5, 5, 5, 10])),
             heartbeat_ms: random.pick(&[50, 100, 200, 200, 200, 200]),
             snapshot_threshold_bytes,
@@ -75,13 +110,49 @@ impl Plan {
             has_degraded_standby: false,
             length,
             fault_gap_ms_max: random.pick(&[1_000, 2_500, 6_000]),
+            outage: (!restores && random.chance(15)).then_some(outage),
+            is_audited: random.chance(40),
+            // A read lease relies on a clock that keeps running.
+            confirms_reads_by_quorum: faults.contains(&Fault::Freeze) || random.chance(5),
+            limits: match random.chance(40) {
+                true => SmallLimits::choose(random),
+                false => SmallLimits::default(),
+            },
+            liveness: None,
             faults,
             workloads,
             restores,
+        }
+    }
+
+    /// A liveness run has the default limits, and nothing slows it but its one condition.
+    fn with_liveness(self, liveness: Liveness, random: &Random) -> Self {
+        let (workloads, length) = match liveness.traffic {
+            Traffic::Quiet => {
+                let workload =
+                    random.pick(&[Workload::Expiry, Workload::Expiry, self.workloads[0]]);
+                (vec![workload], self.length * 4)
+            }
+            Traffic::Steady(_) => (self.workloads[..1].to_vec(), self.length * 2),
+            Traffic::Heavy(_) => (Vec::new(), self.length * 3),
         };
-        match random.chance(30) {
-            true => plan.with_degraded_standby(),
-            false => plan,
+        Self {
+            liveness: Some(liveness),
+            tick: Duration::from_millis(5),
+            snapshot_threshold_bytes: 64 << 20,
+            trailing_logs: 10_000,
+            latency_max: Duration::from_millis(1),
+            disk_ms_max: 2,
+            stalls_per_thousand: 0,
+            pause_points_percent: 0,
+            wakeup_ms_max: 0,
+            limits: SmallLimits::default(),
+            faults: Vec::new(),
+            restores: false,
+            outage: None,
+            workloads,
+            length,
+            ..self
         }
     }
 

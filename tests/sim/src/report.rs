@@ -5,10 +5,16 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 use crate::faults::Fault;
 
 /// The faults that are not a [`Fault`].
-const OTHER_FAULTS: &[&str] = &["Restore", "connection stalls", "slow stream reader"];
+const OTHER_FAULTS: &[&str] = &[
+    "Restore",
+    "connection stalls",
+    "long outage",
+    "slow stream reader",
+];
 /// The rare paths of the server and the clients.
 const PATHS: &[&str] = &[
     "abandoned transaction dropped",
+    "audit log checked",
     "graceful shutdown completed",
     "log purged",
     "log truncated",
@@ -17,14 +23,19 @@ const PATHS: &[&str] = &[
     "proposed entry failed",
     "read confirmed by an outdated response",
     "read waits for apply",
+    "replaced key share submitted",
+    "request raced its own retry",
     "request repeated with its request ID",
     "request waits until an expiry is final",
     "restore applied",
     "several entries applied in one write",
     "snapshot built",
     "snapshot installed",
+    "time index trimmed",
     "transaction conflicted",
     "transaction sequenced after an expiry that it depends on",
+    "write evicted from the conflict window",
+    "write rejected for lack of request slots",
     "write waits for the backlog",
 ];
 

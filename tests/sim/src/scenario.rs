@@ -8,6 +8,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    audit,
     client::{Client, DEADLINE},
     faults::{Fault, Injector},
     operator,
@@ -17,7 +18,7 @@ use crate::{
 
 /// The time within which a healthy majority must serve, and each other step must complete.
 const STEP_TIME_MAX: Duration = Duration::from_secs(30);
-/// The workloads of every run complete at least this many successful calls.
+/// The workloads of every run with faults complete at least this many successful calls.
 const SUCCESSES_MIN: u64 = 50;
 
 pub async fn run() {
@@ -31,14 +32,21 @@ pub async fn run() {
         .then(|| restore::save_during(client, plan.length));
 
     let (injector, heal) = (Injector::new(client), CancellationToken::new());
-    if plan.has_degraded_standby {
-        injector.degrade_standby(plan.length, &heal);
+    if let Some(liveness) = plan.liveness {
+        let traffic = load.start_traffic(liveness.traffic, &heal);
+        step("start the traffic", traffic).await;
+        liveness.run(&injector, &heal).await;
+    } else {
+        if plan.has_degraded_standby {
+            injector.degrade_standby(plan.length, &heal);
+        }
+        injector.inject_for(plan.length, &plan.faults, &heal).await;
     }
-    injector.inject_for(plan.length, &plan.faults, &heal).await;
     repair(client, &injector, &heal).await;
 
     step("complete enough calls", async {
-        while world.counted("result", "success") < successes_before + SUCCESSES_MIN {
+        let is_enough = || world.counted("result", "success") >= successes_before + SUCCESSES_MIN;
+        while plan.liveness.is_none() && !is_enough() {
             sleep(Duration::from_millis(100)).await;
         }
     })
@@ -53,7 +61,15 @@ pub async fn run() {
     }
     step("finish the workloads", load.finish()).await;
     check_model();
+    if plan.is_audited {
+        audit::check();
+    }
+    check_states().await;
 
+    if let Some(outage) = plan.outage {
+        step("serve after a long outage", long_outage(client, outage)).await;
+        check_states().await;
+    }
     if let Some(saved) = saved {
         let Ok(saved) = step("save a snapshot", saved).await else {
             world.fail("the task that saves a snapshot failed");
@@ -61,17 +77,50 @@ pub async fn run() {
         step("restore a snapshot", restore_under_faults(client, &saved)).await;
         step("read the restored state", saved.read_back(client)).await;
         check_model();
+        step("reach the same state", world.replicas.compare_all()).await;
     }
+}
+
+async fn check_states() {
+    let replicas = &world().replicas;
+    step(
+        "delete expired and revoked records",
+        replicas.wait_for_cleanup(),
+    )
+    .await;
+    step("reach the same state", replicas.compare_all()).await;
+}
+
+/// Keeps all nodes down for `outage`, as far as their wall clocks show. Cluster time must follow.
+async fn long_outage(client: &'static Client, outage: Duration) {
+    let (world, injector) = (world(), Injector::new(client));
+    let (before_ms, outage_ms) = (world.replicas.cluster_time_ms(), outage.as_millis() as u64);
+    injector.start(
+        Fault::PowerLossEverywhere,
+        Duration::from_millis(200),
+        &CancellationToken::new(),
+    );
+    sleep(Duration::from_millis(100)).await;
+    for machine in &world.machines {
+        machine.clock.wall_offset_ms.set(outage_ms.cast_signed());
+    }
+    injector.repaired().await;
+    write_through(client, 0..world.plan.nodes).await;
+    let passed_ms = world.replicas.cluster_time_ms().saturating_sub(before_ms);
+    if passed_ms.abs_diff(outage_ms) > 2 * STEP_TIME_MAX.as_millis() as u64 {
+        world.fail(format_args!(
+            "an outage of {outage:?} advanced cluster time by {passed_ms} ms"
+        ));
+    }
+    world.count("fault", "long outage");
 }
 
 /// Repairs all faults. In half of the runs, one node is first disabled until the others have served.
 async fn repair(client: &Client, injector: &Injector, heal: &CancellationToken) {
     // While a member is being replaced, the cluster may need all the others.
-    let can_spare_node = !world()
-        .plan
-        .faults
-        .iter()
-        .any(|one| one.changes_membership());
+    let plan = &world().plan;
+    let can_spare_node =
+        plan.liveness.is_none() && !plan.faults.iter().any(|one| one.changes_membership());
     let (fault, heal_last) = (random().pick(Fault::DISABLING), CancellationToken::new());
     let disabled = (can_spare_node && random().chance(50))
         .then(|| injector.start(fault, STEP_TIME_MAX * 2, &heal_last))

@@ -14,7 +14,7 @@ use crate::{
     libc_overrides, logs,
     machine::{self, Platform, Process},
     network, scenario,
-    world::{World, try_world},
+    world::{World, random, try_world},
 };
 
 /// Unoptimized futures are large.
@@ -47,8 +47,10 @@ pub enum Action {
     Start(usize),
     /// Asks a node to shut down, as SIGTERM does.
     Terminate(usize),
-    /// Ends a node's process, and discards whatever it has not synced.
+    /// Ends a node's process. The page cache survives.
     Kill(usize),
+    /// Ends a node's process, and discards the page cache or a part of it.
+    PowerOff(usize),
     /// Empties the data directory of a node that is down.
     Wipe(usize),
     /// Sets the latency between two machines, or resets it.
@@ -124,7 +126,8 @@ fn step_until_done(world: &'static World) -> turmoil::Result {
             match action {
                 Action::Start(node) => processes[node].start()?,
                 Action::Terminate(node) => processes[node].terminate(),
-                Action::Kill(node) => processes[node].kill()?,
+                Action::Kill(node) => processes[node].kill(100)?,
+                Action::PowerOff(node) => processes[node].kill(random().pick(&[0, 0, 50]))?,
                 Action::Wipe(node) => processes[node].wipe()?,
                 Action::SetLatency(one, other, latency) => {
                     let (one, other) = (machine::address(one), machine::address(other));

@@ -11,12 +11,15 @@ use std::{
 
 use crate::{
     libc_overrides,
+    liveness::Promise,
     machine::Machine,
     model::{Model, Moment},
     network::Network,
     plan::Plan,
     random::Random,
+    replicas::Replicas,
     report::Summary,
+    shares::Shares,
     simulation::{self, Action, Options},
 };
 
@@ -53,6 +56,11 @@ pub struct World {
     /// The nodes' machines, followed by that of the clients.
     pub machines: Vec<Machine>,
     pub network: Network,
+    pub replicas: Replicas,
+    pub promise: Promise,
+    pub shares: Shares,
+    /// The number of successful calls of each method.
+    pub successes: RefCell<BTreeMap<&'static str, usize>>,
     /// The index of the machine whose code is running.
     pub running: Cell<usize>,
     /// The node that became active last.
@@ -80,6 +88,10 @@ impl World {
             directory: simulation::directory(std::process::id()),
             machines: (0..=plan.nodes).map(Machine::new).collect(),
             network: Network::new(plan.nodes + 1),
+            replicas: Replicas::default(),
+            promise: Promise::default(),
+            shares: Shares::default(),
+            successes: RefCell::default(),
             running: Cell::new(plan.nodes),
             last_active: Cell::default(),
             is_repairing: Cell::default(),
@@ -102,8 +114,19 @@ impl World {
         self.plan.nodes
     }
 
+    /// Returns a random node. The clients of a liveness run avoid the one that has been disabled.
     pub fn any_node(&self) -> usize {
-        self.random.index(self.plan.nodes)
+        loop {
+            let node = self.random.index(self.plan.nodes);
+            if !self.promise.excludes(node) {
+                return node;
+            }
+        }
+    }
+
+    /// Returns a node other than the one that became active last.
+    pub fn any_standby(&self) -> usize {
+        (self.last_active.get() + 1 + self.random.index(self.plan.nodes - 1)) % self.plan.nodes
     }
 
     /// Returns a number that is larger than all earlier ones.

@@ -21,13 +21,17 @@ const RAREST_PATHS: &[&str] = &[
     "graceful shutdown completed",
     "log truncated",
     "proposed entry failed",
+    "replaced key share submitted",
     "snapshot installed",
+    "time index trimmed",
     "transaction sequenced after an expiry that it depends on",
+    "write evicted from the conflict window",
+    "write rejected for lack of request slots",
 ];
 
 #[test]
 fn fixed_seeds_pass_and_reach_every_fault() {
-    let report = simulate("run --first-seed 0 --seeds 22");
+    let report = simulate("run --first-seed 0 --seeds 29");
     let unreached = |line: &&str| {
         line.trim_start().starts_with("0 ") && !RAREST_PATHS.iter().any(|path| line.ends_with(path))
     };
@@ -36,7 +40,7 @@ fn fixed_seeds_pass_and_reach_every_fault() {
 
 #[test]
 fn seeds_replay_exactly() {
-    simulate("run --first-seed 24 --seeds 2 --twice");
+    simulate("run --first-seed 28 --seeds 2 --twice");
 }
 
 #[test]
@@ -47,7 +51,7 @@ fn injected_bugs_still_apply() {
     let patches: Vec<_> = files
         .filter(|path| path.extension() == Some("patch".as_ref()))
         .collect();
-    assert!(patches.len() >= 8, "{patches:?}");
+    assert!(patches.len() >= 10, "{patches:?}");
     for patch in patches {
         let mut git = Command::new("git");
         git.current_dir(package.join("../.."))

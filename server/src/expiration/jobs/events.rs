@@ -1,6 +1,11 @@
 //! Deletes the oldest events from the event log that watches read.
 
-use tenure_core::{event::EventTidy, token::Context};
+use tenure_core::{
+    event::EventTidy,
+    token::Context,
+    types::limits::{EVENT_BYTES_MAX, EVENT_SEGMENT_BYTES},
+};
+use tenure_platform::limit;
 
 use crate::{
     error::Error,
@@ -10,8 +15,14 @@ use crate::{
 
 pub(super) const JOB: JobKind = JobKind::new::<Events>("Events", RunCondition::Always);
 
-#[derive(Default)]
 struct Events(EventTidy);
+
+impl Default for Events {
+    fn default() -> Self {
+        let (bytes_max, segment_bytes) = (limit!(EVENT_BYTES_MAX), limit!(EVENT_SEGMENT_BYTES));
+        Self(EventTidy::with_limits(bytes_max, segment_bytes))
+    }
+}
 
 impl Job for Events {
     fn plan(

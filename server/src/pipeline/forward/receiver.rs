@@ -13,6 +13,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use prost::Message;
+use tenure_platform::limit;
 use tenure_proto::internal::{
     ForwardBatchCall, ForwardBatchRequest, ForwardBatchResponse, ForwardBatchResult, ForwardError,
     ForwardRequest, ForwardResponse, forward_batch_result::Outcome,
@@ -105,7 +106,7 @@ where
         }
         for ForwardBatchCall { id, request } in message.calls {
             let held = self.running.len() + self.short_results.len() + self.long_responses.len();
-            if held >= FORWARD_CALLS_MAX {
+            if held >= limit!(FORWARD_CALLS_MAX) {
                 let message = "the active node is at its limit of forwarded requests; retry later";
                 let error = Error::new(Code::ResourceExhausted, "OVERLOADED", message);
                 self.queue(id, Err(error.into()));
@@ -136,7 +137,7 @@ where
 
     fn queue(&mut self, id: u64, result: CallResult) {
         let outcome = Some(match result {
-            Ok(response) if response.body.len() > FORWARD_PART_BYTES => {
+            Ok(response) if response.body.len() > limit!(FORWARD_PART_BYTES) => {
                 return self.long_responses.push_back((id, response));
             }
             Ok(response) => Outcome::Response(response),
@@ -153,16 +154,16 @@ where
     /// hold up the other.
     fn take_results(&mut self) -> Vec<ForwardBatchResult> {
         let (mut results, mut bytes) = (Vec::new(), 0);
-        while bytes < FORWARD_BATCH_BYTES
+        while bytes < limit!(FORWARD_BATCH_BYTES)
             && let Some(result) = self.short_results.pop_front()
         {
             bytes += result.encoded_len();
             results.push(result);
         }
         if let Some((id, mut rest)) = self.long_responses.pop_front() {
-            let outcome = Some(if rest.body.len() > FORWARD_PART_BYTES {
+            let outcome = Some(if rest.body.len() > limit!(FORWARD_PART_BYTES) {
                 let part = ForwardResponse {
-                    body: rest.body.split_to(FORWARD_PART_BYTES),
+                    body: rest.body.split_to(limit!(FORWARD_PART_BYTES)),
                     ..ForwardResponse::default()
                 };
                 self.long_responses.push_back((id, rest));

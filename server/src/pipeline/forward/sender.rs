@@ -14,6 +14,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use prost::Message;
+use tenure_platform::limit;
 use tenure_proto::internal::{
     ForwardBatchCall, ForwardBatchRequest, ForwardBatchResponse, ForwardBatchResult,
     ForwardRequest, ForwardResponse, forward_batch_result::Outcome,
@@ -66,12 +67,12 @@ impl BatchSender {
         request: &mut ForwardRequest,
         deadline: Instant,
     ) -> Option<PendingCall<'_>> {
-        if request.encoded_len() > FORWARD_PART_BYTES {
+        if request.encoded_len() > limit!(FORWARD_PART_BYTES) {
             return None;
         }
         let (sender, result) = oneshot::channel();
         let mut queue = self.lock();
-        if !queue.is_open || queue.calls.len() >= FORWARD_CALLS_MAX {
+        if !queue.is_open || queue.calls.len() >= limit!(FORWARD_CALLS_MAX) {
             return None;
         }
         queue.last_id += 1;
@@ -217,7 +218,7 @@ impl Queue {
             bytes += request.encoded_len();
             let request = Some(request);
             calls.push(ForwardBatchCall { id, request });
-            if bytes >= FORWARD_BATCH_BYTES {
+            if bytes >= limit!(FORWARD_BATCH_BYTES) {
                 self.sent_to = id;
                 break;
             }

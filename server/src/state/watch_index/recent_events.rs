@@ -9,6 +9,7 @@ use tenure_core::{
     state::{Event, ReadError, View},
     types::limits::EVENT_ROWS_READ_MAX,
 };
+use tenure_platform::limit;
 
 use super::Subscription;
 use crate::limits::WATCH_EVENTS_SHARED_MAX;
@@ -53,7 +54,7 @@ impl RecentEvents {
         self.count += events.len();
         let events = events.into();
         (self.revisions).push_back(RevisionEvents { revision, events });
-        while self.count > WATCH_EVENTS_SHARED_MAX
+        while self.count > limit!(WATCH_EVENTS_SHARED_MAX)
             && let Some(oldest) = self.revisions.pop_front()
         {
             self.count -= oldest.events.len();
@@ -64,7 +65,7 @@ impl RecentEvents {
     /// Adds all events after `after` and up to `last`, if they directly precede the others and fit.
     fn prepend(&mut self, older: &[RevisionEvents], (after, last): (u64, u64)) {
         let count = self.count + older.iter().map(|row| row.events.len()).sum::<usize>();
-        if last == self.from && count <= WATCH_EVENTS_SHARED_MAX {
+        if last == self.from && count <= limit!(WATCH_EVENTS_SHARED_MAX) {
             (older.iter().rev()).for_each(|row| self.revisions.push_front(row.clone()));
             (self.from, self.count) = (after, count);
         }
@@ -74,9 +75,9 @@ impl RecentEvents {
         let first = (self.revisions).partition_point(|row| row.revision <= after);
         let rows = self.revisions.range(first..);
         let rows = rows.take_while(|row| row.revision <= last);
-        let rows: Vec<RevisionEvents> = rows.take(EVENT_ROWS_READ_MAX).cloned().collect();
+        let rows: Vec<RevisionEvents> = rows.take(limit!(EVENT_ROWS_READ_MAX)).cloned().collect();
         let to = match rows.last() {
-            Some(newest) if rows.len() == EVENT_ROWS_READ_MAX => newest.revision,
+            Some(newest) if rows.len() == limit!(EVENT_ROWS_READ_MAX) => newest.revision,
             _ => last,
         };
         EventPage::Events(rows, to)
@@ -106,7 +107,7 @@ impl Subscription {
             Some(recent) => last = last.min(recent.from),
             None => {}
         }
-        let rows = event::page_between(view, (after, last), EVENT_ROWS_READ_MAX)?;
+        let rows = event::page_between(view, (after, last), limit!(EVENT_ROWS_READ_MAX))?;
         // A page can be short because its rows are large.
         if let Some(&(newest, _)) = rows.last()
             && !event::page_between(view, (newest, last), 1)?.is_empty()

@@ -73,7 +73,7 @@ impl Batch {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes >= WATCH_MESSAGE_BYTES
+        self.bytes >= tenure_platform::limit!(WATCH_MESSAGE_BYTES)
     }
 
     /// Records each value as a read, and then returns the events.

@@ -14,6 +14,8 @@ const UPTIME: Duration = Duration::from_secs(3_600);
 pub struct Clock {
     monotonic: Cell<Duration>,
     suspended: Cell<Duration>,
+    /// How far the wall clock is behind because it was stopped.
+    wall_lag: Cell<Duration>,
     /// How much faster than true time the monotonic clock runs.
     pub drift_per_thousand: Cell<i32>,
     /// How far the wall clock is ahead of true time.
@@ -32,6 +34,16 @@ impl Clock {
         self.suspended.update(|total| total + elapsed);
     }
 
+    /// Lets true time pass while all clocks are stopped.
+    pub fn freeze(&self, elapsed: Duration) {
+        self.wall_lag.update(|total| total + elapsed);
+    }
+
+    /// Corrects the wall clock after it was stopped, as NTP does.
+    pub fn catch_up(&self) {
+        self.wall_lag.take();
+    }
+
     pub fn monotonic(&self) -> Duration {
         UPTIME + self.monotonic.get()
     }
@@ -41,7 +53,7 @@ impl Clock {
     }
 
     pub fn wall(&self) -> Duration {
-        let true_ms = (START + world().elapsed.get()).as_millis() as u64;
+        let true_ms = (START + world().elapsed.get() - self.wall_lag.get()).as_millis() as u64;
         Duration::from_millis(true_ms.saturating_add_signed(self.wall_offset_ms.get()))
     }
 }

@@ -1,6 +1,7 @@
 //! A simulated machine: its clocks, its disk, and the state of its process.
 
 mod clock;
+mod files;
 mod platform;
 mod process;
 
@@ -11,7 +12,7 @@ use std::{
 
 use tokio::sync::watch;
 
-pub use self::{clock::Clock, platform::Platform, process::Process};
+pub use self::{clock::Clock, files::record_sync, platform::Platform, process::Process};
 use crate::{libc_overrides, world::world};
 
 pub const API_PORT: u16 = 8200;
@@ -36,8 +37,8 @@ pub fn name(node: usize) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disk {
     Healthy,
-    /// Each operation takes up to this many milliseconds.
-    Slow(u64),
+    /// Each operation takes between these numbers of milliseconds.
+    Slow(u64, u64),
     /// No operation completes.
     Hung,
 }
@@ -48,8 +49,10 @@ pub enum Scheduling {
     Running,
     /// Stopped as by SIGSTOP, while its clocks continue.
     Paused,
-    /// Stopped together with its monotonic clock, as in a suspended virtual machine.
+    /// Stopped together with its monotonic clock, as in a suspended machine.
     Suspended,
+    /// Stopped together with all its clocks, as in a virtual machine that the hypervisor pauses.
+    Frozen,
 }
 
 /// The parts of a machine that faults change.
@@ -62,6 +65,8 @@ pub struct Machine {
     pub starvation_ms_max: Cell<Option<u64>>,
     /// Whether its process exists.
     pub is_up: Cell<bool>,
+    /// How many processes it has started.
+    pub starts: Cell<u64>,
     pub has_restarted: Cell<bool>,
     /// Whether the operator has reason to unseal it.
     pub may_be_sealed: Cell<bool>,
@@ -76,6 +81,7 @@ impl Machine {
             scheduling: Cell::new(Scheduling::Running),
             starvation_ms_max: Cell::new(None),
             is_up: Cell::new(false),
+            starts: Cell::new(0),
             has_restarted: Cell::new(false),
             may_be_sealed: Cell::new(false),
         }

@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use tenure_platform::simulation::{Connection, Pending, Simulation};
+use tenure_platform::{
+    replica::Replica,
+    simulation::{Connection, Pending, Simulation},
+};
 use tokio::{sync::mpsc, task::yield_now, time::sleep};
 
 use super::{Disk, Machine};
@@ -117,7 +120,7 @@ impl Simulation for Platform {
     fn disk_operation(&self) -> Pending<()> {
         let mut disk = machine().disk.subscribe();
         let delay = self.random.millis(match *disk.borrow() {
-            Disk::Slow(ms_max) => ms_max / 2..=ms_max,
+            Disk::Slow(ms_min, ms_max) => ms_min..=ms_max,
             Disk::Healthy | Disk::Hung => 0..=world().plan.disk_ms_max,
         });
         Box::pin(async move {
@@ -163,6 +166,22 @@ impl Simulation for Platform {
         if let Err(problem) = model::check_queue(name, size) {
             world().fail(problem);
         }
+    }
+
+    fn limit(&self, name: &'static str) -> Option<u64> {
+        world().plan.limits.get(name)
+    }
+
+    fn state_reached(&self, state: Box<dyn Replica>) {
+        (world().replicas).state_reached(world().running.get(), state);
+    }
+
+    fn entry_applied(&self, index: u64, content: &[u8]) {
+        (world().replicas).entry_applied(world().running.get(), index, content);
+    }
+
+    fn elected(&self, term: u64) {
+        world().replicas.elected(world().running.get(), term);
     }
 
     fn listen(&self, port: u16) -> mpsc::UnboundedReceiver<Connection> {

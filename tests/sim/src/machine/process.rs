@@ -10,7 +10,7 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures_util::FutureExt as _;
-use tenure_edge::config::Environment;
+use tenure_edge::{config::Environment, limits::INFLIGHT_REQUESTS_MAX};
 use tenure_server::{RunError, config::Config};
 use tokio::{
     runtime::{Builder, Runtime},
@@ -19,9 +19,9 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{API_PORT, Machine, PEER_PORT, Scheduling, address, name};
+use super::{API_PORT, Machine, PEER_PORT, Scheduling, address, files, name};
 use crate::{
-    libc_overrides,
+    audit, libc_overrides,
     world::{random, world},
 };
 
@@ -81,6 +81,7 @@ impl Process {
             stop,
         });
         machine.is_up.set(true);
+        machine.starts.update(|count| count + 1);
         machine.may_be_sealed.set(true);
         Ok(())
     }
@@ -89,24 +90,26 @@ impl Process {
         self.server.iter().for_each(|server| server.stop.cancel());
     }
 
-    /// Ends the process. The next one gets a copy of the files as they are now. Writes that have not
-    /// been synced are still in RocksDB's buffers, which closing the databases would flush.
-    pub fn kill(&mut self) -> io::Result<()> {
+    /// Ends the process. The next one gets a copy of the files, with this share of their unsynced
+    /// bytes. The copy lacks the writes in RocksDB's buffers, which closing the databases flushes.
+    pub fn kill(&mut self, unsynced_percent: u64) -> io::Result<()> {
         let (Some(server), Some(old)) = (self.server.take(), self.data.clone()) else {
             return Ok(());
         };
         self.machine().enter();
         self.machine().is_up.set(false);
-        copy_directory(&old, self.data.insert(new_path()))?;
+        files::copy_surviving(&old, self.data.insert(new_path()), unsynced_percent)?;
         {
             let _context = server.runtime.enter();
             drop((server.main, server.tasks));
         }
         drop(server.runtime);
+        world().replicas.forget(self.node);
         fs::remove_dir_all(old)
     }
 
     pub fn wipe(&mut self) -> io::Result<()> {
+        world().shares.forget(self.node);
         self.data.take().map_or(Ok(()), fs::remove_dir_all)
     }
 
@@ -117,6 +120,7 @@ impl Process {
         machine.enter();
         match machine.scheduling.get() {
             Scheduling::Suspended => machine.clock.suspend(tick),
+            Scheduling::Frozen => machine.clock.freeze(tick),
             Scheduling::Running | Scheduling::Paused => machine.clock.advance(tick),
         }
         let (Some(server), Scheduling::Running) = (&mut self.server, machine.scheduling.get())
@@ -143,7 +147,7 @@ impl Process {
         match (&mut server.main).now_or_never() {
             Some(Ok(Ok(()))) => {
                 world().count("path", "graceful shutdown completed");
-                Ok(self.kill()?)
+                Ok(self.kill(100)?)
             }
             result => Err(format!("{} exited: {result:?}", name(self.node)).into()),
         }
@@ -173,29 +177,10 @@ fn create_data_directory() -> io::Result<PathBuf> {
     fs::create_dir_all(&data)?;
     let mut options = fs::File::options();
     let options = options.write(true).create_new(true).mode(0o600);
-    io::Write::write_all(
-        &mut options.open(data.join("identity.key"))?,
-        pem.as_bytes(),
-    )?;
+    let mut file = options.open(data.join("identity.key"))?;
+    io::Write::write_all(&mut file, pem.as_bytes())?;
+    file.sync_all()?;
     Ok(data)
-}
-
-fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        let copied = match from.is_dir() {
-            true => copy_directory(&from, &to),
-            false => fs::copy(&from, &to).map(drop),
-        };
-        match copied {
-            // RocksDB deletes obsolete files in the background.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            copied => copied?,
-        }
-    }
-    Ok(())
 }
 
 fn config(node: usize, data: &Path) -> Result<Config, Box<dyn Error>> {
@@ -205,22 +190,34 @@ fn config(node: usize, data: &Path) -> Result<Config, Box<dyn Error>> {
         .map(|ip| format!("retry_join {{ leader_peer_addr = \"{ip}:{PEER_PORT}\" }}\n"))
         .collect();
     let (ip, name, data) = (address(node), name(node), data.display());
-    let text = format!(
+    let requests_max = plan.limits.get("INFLIGHT_REQUESTS_MAX");
+    let requests_max = requests_max.unwrap_or(INFLIGHT_REQUESTS_MAX as u64);
+    let read_confirmation = match plan.confirms_reads_by_quorum {
+        true => "quorum",
+        false => "lease",
+    };
+    let mut text = format!(
         r#"
         listener "tcp" {{
           address = "{ip}:{API_PORT}"
           cluster_address = "{ip}:{PEER_PORT}"
           tls_disable = true
+          max_inflight_requests = {requests_max}
         }}
         storage "raft" {{
           path = "{data}"
           node_id = "{name}"
+          read_confirmation = "{read_confirmation}"
           {joins}
         }}
         api_addr = "http://{ip}:{API_PORT}"
         cluster_addr = "https://{ip}:{PEER_PORT}"
         "#
     );
+    if plan.is_audited {
+        let path = audit::log_path();
+        text += &format!("audit \"file\" \"file\" {{\n options {{ file_path = {path:?} }}\n}}");
+    }
     let path = world().directory.join("config.hcl");
     fs::write(&path, text)?;
     let mut config = Config::load(&[path], &Environment::default())?;

@@ -27,6 +27,8 @@ struct Log {
     /// The events are complete up to this revision.
     revision: u64,
     events: Vec<Event>,
+    /// Whether the watcher has stopped, because the next events were deleted.
+    is_compacted: bool,
 }
 
 struct Lease {
@@ -94,12 +96,17 @@ impl Events {
         Ok(())
     }
 
+    /// Records that a watcher was told that its next events have been deleted.
+    pub fn compacted(&mut self, watcher: usize) {
+        self.logs.entry(watcher).or_default().is_compacted = true;
+    }
+
     /// Returns whether every watcher has received this event of a lease.
     pub fn is_delivered(&self, path: &str, kind: EventKind) -> bool {
         let is_match = |event: &Event| event.path == path && event.kind == kind;
         self.logs
             .values()
-            .all(|log| log.events.iter().any(is_match))
+            .all(|log| log.is_compacted || log.events.iter().any(is_match))
     }
 
     /// Checks the logs, which must include every acknowledged write.
@@ -107,7 +114,9 @@ impl Events {
         let complete = self.logs.values().map(|log| log.revision).min();
         let mut common = None;
         for log in self.logs.values() {
-            self.check_log(log)?;
+            if !log.is_compacted {
+                self.check_log(log)?;
+            }
             let events = log.events.iter();
             let events: Vec<_> = events
                 .filter(|event| Some(event.revision) <= complete)

@@ -34,6 +34,9 @@ pub struct Lifetimes {
     /// Whether a majority of the nodes has restarted. Only then can a leader resume cluster time from
     /// the wall clocks, so that one that was set back extends TTLs.
     pub has_majority_restarted: bool,
+    /// How long nodes have had all their clocks stopped. A leader's cluster time stops with them, and
+    /// the next leader's may be that far ahead.
+    pub frozen_ms: u64,
 }
 
 impl Lifetimes {
@@ -101,7 +104,9 @@ impl Lifetimes {
                             "{name} was valid in {valid}, after {other} was invalid in {invalid}"
                         ));
                     }
-                    if !may_expire_late && valid.start.ms > other.latest_expiry_ms() {
+                    if !may_expire_late
+                        && valid.start.ms.saturating_sub(self.frozen_ms) > other.latest_expiry_ms()
+                    {
                         let other = &other.name;
                         return Err(format!(
                             "{name} was valid in {valid}, after {other} expired"
@@ -110,7 +115,7 @@ impl Lifetimes {
                 }
             }
             for &invalid in &lifetime.invalid {
-                if !lineage().any(|other| other.may_have_ended_in(invalid)) {
+                if !lineage().any(|other| other.may_have_ended_in(invalid, self.frozen_ms)) {
                     return Err(format!(
                         "{name} was invalid in {invalid}, but had not expired or been revoked"
                     ));
@@ -127,11 +132,12 @@ impl Lifetime {
         matching.map(|one| one.0)
     }
 
-    fn may_have_ended_in(&self, span: Span) -> bool {
+    fn may_have_ended_in(&self, span: Span, frozen_ms: u64) -> bool {
         let may_be_revoked = |&(revocation, effect): &(Span, Effect)| {
             effect != Effect::NotApplied && !span.precedes(revocation)
         };
-        self.revocations.iter().any(may_be_revoked) || self.earliest_expiry_ms() <= span.end.ms
+        self.revocations.iter().any(may_be_revoked)
+            || self.earliest_expiry_ms() <= span.end.ms + frozen_ms
     }
 
     fn earliest_expiry_ms(&self) -> u64 {

@@ -35,6 +35,7 @@ impl Quota {
             releasing: None,
             released: None,
         });
+        slot.requested = slot.requested.min(span.start);
         if effect == Effect::Applied {
             slot.granted.get_or_insert(span.end);
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tenure_proto::{Rpc, v1};
+use tenure_proto::v1;
 use tokio::time::sleep;
 
 use super::{Load, POLICY};
@@ -17,7 +17,6 @@ use crate::{
 pub const LEASE_PREFIX: &str = "sim";
 /// A TTL that no run reaches.
 const LONG_TTL_MS: u64 = 86_400_000;
-const ATTEMPTS_MAX: usize = 4;
 /// The server puts this before a token's display name.
 const DISPLAY_NAME_PREFIX: &str = "token-";
 
@@ -77,33 +76,6 @@ pub fn record_renewal(lease: &Lease, span: Span, effect: Effect) {
 }
 
 impl Load {
-    /// Sends a request. If it has a request ID, sends it again while its outcome is unknown. Returns
-    /// the response, and a span that covers all attempts.
-    pub(super) async fn send_with_retries<R: Rpc>(
-        &self,
-        token: &str,
-        request: &R,
-        has_request_id: bool,
-        mut record: impl FnMut(&Reply<R::Answer>),
-    ) -> Option<(R::Answer, Span)> {
-        let start = world().now();
-        for attempt in 0..ATTEMPTS_MAX {
-            let reply = self.client.send(token, request).await;
-            record(&reply);
-            match reply.result {
-                Ok(response) => {
-                    if attempt > 0 {
-                        world().count("path", "request repeated with its request ID");
-                    }
-                    return Some((response, Span::new(start, reply.span.end)));
-                }
-                Err(failure) if failure.effect == Effect::NotApplied || !has_request_id => break,
-                Err(_) => {}
-            }
-        }
-        None
-    }
-
     /// Asks `parent`, or the root token, to create a token. Its display name identifies the request.
     pub(super) async fn send_creation(
         &self,
@@ -200,6 +172,13 @@ impl Load {
             token: token.id.clone(),
         };
         let reply = self.client.send(&self.client.root(), &request).await;
+        (model().lifetimes).revoked(token.subject, reply.span, reply.effect());
+        reply.effect()
+    }
+
+    pub(super) async fn revoke_self(&self, token: &Token) -> Effect {
+        let reply = self.client.send(&token.id, &v1::RevokeSelfRequest {}).await;
+        record_caller(token, &reply);
         (model().lifetimes).revoked(token.subject, reply.span, reply.effect());
         reply.effect()
     }

@@ -10,6 +10,7 @@ use super::{
     calls::{Lease, Token},
 };
 use crate::{
+    liveness::Traffic,
     model::Effect,
     world::{model, random, world},
 };
@@ -24,7 +25,11 @@ pub fn start(load: &'static Load) {
 }
 
 async fn race_with_expiry(load: &Load) -> Option<()> {
-    let ttl_ms = random().pick(&[1_000, 1_000, 2_000]);
+    let ttl_ms = match world().plan.traffic() {
+        // The next expiry is a write too, and would soon end the quiet.
+        Some(Traffic::Quiet) => random().pick(&[2_000, 4_000, 4_000]),
+        _ => random().pick(&[1_000, 1_000, 2_000]),
+    };
     let mut extended_at = Instant::now();
     let target = if random().chance(60) {
         Target::Token(load.create_token(None, Some(ttl_ms)).await?)

@@ -23,14 +23,15 @@ impl Load {
         self.client.insist(&list).await.revision
     }
 
-    /// Watches from after `revision`, until a restore. `request` gets the first revision to watch,
-    /// and `receive` returns the revision of a message. Some watches read slowly.
+    /// Watches from after `revision`, until the next events have been deleted. `request` gets the
+    /// first revision to watch, and `receive` returns the revision of a message. Some watches read
+    /// slowly. Returns whether the run's limits explain the deletion.
     pub(super) async fn follow<R: Rpc>(
         &self,
         mut revision: u64,
         request: impl Fn(u64) -> R,
         receive: impl Fn(R::Answer) -> u64,
-    ) {
+    ) -> bool {
         let delay_ms_max = random().pick(&[0, 0, 0, 1_000, 15_000]);
         let slow_reader = Client::with_stream_window(SMALL_WINDOW_BYTES);
         let root = self.client.root();
@@ -38,21 +39,25 @@ impl Load {
             let is_slow = delay_ms_max > 0 && !self.stop.is_cancelled();
             let client = if is_slow { &slow_reader } else { self.client };
             let request = encode([request(revision + 1)]);
-            match client.open::<R>(world().any_node(), &root, request).await {
-                Ok(mut messages) => {
-                    while let Ok(message) = messages.next(random().millis(500..=4_000)).await {
-                        let last = std::mem::replace(&mut revision, receive(message));
-                        if revision < last {
-                            world().fail(format_args!("a watch went back from {last}"));
-                        }
-                        if is_slow {
-                            world().count("fault", "slow stream reader");
-                            self.wait(0..=delay_ms_max).await;
-                        }
+            let failure = match client.open::<R>(world().any_node(), &root, request).await {
+                Ok(mut messages) => loop {
+                    let message = match messages.next(random().millis(500..=4_000)).await {
+                        Ok(message) => message,
+                        Err(failure) => break failure,
+                    };
+                    let last = std::mem::replace(&mut revision, receive(message));
+                    if revision < last {
+                        world().fail(format_args!("a watch went back from {last}"));
                     }
-                }
-                Err(failure) if failure.reason == "COMPACTED" => return,
-                Err(_) => {}
+                    if is_slow {
+                        world().count("fault", "slow stream reader");
+                        self.wait(0..=delay_ms_max).await;
+                    }
+                },
+                Err(failure) => failure,
+            };
+            if failure.reason == "COMPACTED" {
+                return world().plan.limits.shortens_event_retention();
             }
             sleep(random().millis(0..=500)).await;
         }

@@ -43,10 +43,11 @@ pub async fn start(load: &'static Load) {
         start_revision: Some(start),
         ..Default::default()
     };
-    spawn_local(load.follow(load.revision().await, request, |message| {
+    let follow = load.follow(load.revision().await, request, |message| {
         (message.events.iter()).for_each(|event| record_event(load, event));
         message.revision
-    }));
+    });
+    spawn_local(async { load.is_watch_compacted.set(follow.await) });
     load.every(Workload::Secrets, 0..=600, write_and_read);
 }
 
@@ -147,7 +148,10 @@ pub async fn finish(load: &Load) {
 pub async fn wait_for_watch(load: &Load) {
     for key in KEYS {
         let last = model().sequences.reached(key);
-        let has_arrived = || load.watched_versions.borrow().get(key).unwrap_or(&0) >= &last;
+        let has_arrived = || {
+            load.is_watch_compacted.get()
+                || load.watched_versions.borrow().get(key).unwrap_or(&0) >= &last
+        };
         expect_from_watch(format_args!("version {last} of {key}"), has_arrived).await;
     }
 }

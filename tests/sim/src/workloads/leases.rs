@@ -49,10 +49,15 @@ pub async fn start_watchers(load: &'static Load) {
     };
     for watcher in 0..WATCHERS {
         record_message(load, watcher, revision, &[]);
-        spawn_local(load.follow(revision, request, move |message| {
+        let follow = load.follow(revision, request, move |message| {
             record_message(load, watcher, message.revision, &message.events);
             message.revision
-        }));
+        });
+        spawn_local(async move {
+            if follow.await {
+                model().events.compacted(watcher);
+            }
+        });
     }
 }
 

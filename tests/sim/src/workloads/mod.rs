@@ -7,13 +7,21 @@ mod expiry;
 mod follow;
 mod kv;
 mod leases;
+mod logins;
 mod quota;
 pub mod restore;
+mod retries;
 mod sessions;
+mod traffic;
 mod trees;
 mod uses;
 
-use std::{cell::RefCell, collections::BTreeMap, ops::RangeInclusive, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    ops::RangeInclusive,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use tenure_proto::v1;
@@ -24,6 +32,7 @@ use self::calls::{LEASE_PREFIX, Lease, Token};
 pub use self::kv::put_request;
 use crate::{
     client::Client,
+    liveness::Traffic,
     world::{model, random, world},
 };
 
@@ -49,6 +58,8 @@ pub enum Workload {
     Sessions,
     /// Leases that are granted, renewed and revoked.
     Leases,
+    /// Logins with use-limited secret IDs.
+    Logins,
 }
 
 impl Workload {
@@ -61,6 +72,7 @@ impl Workload {
         Self::Access,
         Self::Sessions,
         Self::Leases,
+        Self::Logins,
     ];
 
     /// Returns how many of its rounds have succeeded. A round is one pass through its calls.
@@ -84,6 +96,7 @@ impl Workload {
             Self::Access => access::start(load).await,
             Self::Sessions => sessions::start(load),
             Self::Leases => leases::start(load),
+            Self::Logins => logins::start(load).await,
         }
     }
 }
@@ -99,6 +112,8 @@ pub struct Load {
     leases: RefCell<Vec<Lease>>,
     /// The last version of each secret that the watch has received.
     watched_versions: RefCell<BTreeMap<String, u64>>,
+    /// Whether that watch has stopped, because the next events were deleted.
+    is_watch_compacted: Cell<bool>,
 }
 
 impl Load {
@@ -111,6 +126,7 @@ impl Load {
             tokens: RefCell::default(),
             leases: RefCell::default(),
             watched_versions: RefCell::default(),
+            is_watch_compacted: Cell::default(),
         }));
         let mount = v1::MountRequest {
             path: "secret".to_owned(),
@@ -162,8 +178,8 @@ impl Load {
         self.tasks.spawn_local(task);
     }
 
-    /// Starts a workload's round again and again, whether or not earlier ones have finished. A round
-    /// returns `None` unless it has succeeded.
+    /// Starts a workload's round again and again, and only in a quiet run waits for the previous one.
+    /// A round returns `None` unless it has succeeded.
     fn every<F: Future<Output = Option<()>> + 'static>(
         &'static self,
         workload: Workload,
@@ -173,11 +189,15 @@ impl Load {
         self.spawn(async move {
             while self.wait(interval_ms.clone()).await {
                 let round = round(self);
-                self.spawn(async move {
+                let round = async move {
                     if round.await.is_some() {
                         workload.count_round();
                     }
-                });
+                };
+                match world().plan.traffic() {
+                    Some(Traffic::Quiet) => round.await,
+                    _ => self.spawn(round),
+                }
             }
         });
     }

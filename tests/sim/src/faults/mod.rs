@@ -1,6 +1,8 @@
 //! The faults, and the loop that injects them. Each is a task that starts its fault, waits, and
 //! repairs it. Faults overlap, so a majority is often unavailable.
 
+mod kind;
+
 use std::{cell::RefCell, collections::BTreeSet, rc::Rc, time::Duration};
 
 use futures_util::FutureExt as _;
@@ -8,6 +10,8 @@ use tenure_proto::{Rpc, v1};
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+pub use self::kind::Fault;
+use self::kind::Part;
 use crate::{
     client::Client,
     machine::{Disk, Scheduling},
@@ -19,129 +23,6 @@ use crate::{
 
 /// Long enough for the main loop to have taken an action, and for a dead process's ports to close.
 const SETTLE_TIME: Duration = Duration::from_millis(20);
-
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// A process dies, and its connections close.
-    Crash,
-    /// A machine dies without closing its connections.
-    PowerLoss,
-    /// All machines die at once.
-    PowerLossEverywhere,
-    /// A process gets SIGTERM, and is killed if it takes too long.
-    Restart,
-    Pause,
-    Suspend,
-    /// A node is short of CPU time, so its tasks wait at the pause points.
-    CpuStarvation,
-    /// A node reaches no other node. Clients still reach it.
-    Isolate,
-    /// Random links between nodes fail.
-    Partition,
-    /// Data from or to a node stalls.
-    OneWayStall,
-    /// A node's responses stall, and then its connections are reset.
-    LostResponses,
-    /// Single connections to a node break, again and again.
-    ConnectionResets,
-    Delay,
-    NarrowLinks,
-    SlowDisk,
-    SlowDisksEverywhere,
-    HungDisk,
-    ClockDrift,
-    /// The first node's wall clock is set forward or back.
-    ClockJump,
-    StepDown,
-    Seal,
-    /// A node is removed, wiped, and joins again.
-    ReplaceMember,
-    /// A node loses its disk, and joins again without having been removed.
-    LoseDisk,
-    /// Clients send large writes to slow disks, and give up on them.
-    Flood,
-}
-
-/// A part of a machine that one fault at a time may change.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Part {
-    Process,
-    Cpu,
-    Connections,
-    Disk,
-    Clock,
-    /// Claimed on node 0 for the whole cluster, which survives the loss of one disk at a time.
-    Membership,
-}
-
-impl Fault {
-    pub const ALL: &[Self] = &[
-        Self::Crash,
-        Self::PowerLoss,
-        Self::PowerLossEverywhere,
-        Self::Restart,
-        Self::Pause,
-        Self::Suspend,
-        Self::Isolate,
-        Self::Partition,
-        Self::OneWayStall,
-        Self::LostResponses,
-        Self::Delay,
-        Self::NarrowLinks,
-        Self::SlowDisk,
-        Self::SlowDisksEverywhere,
-        Self::HungDisk,
-        Self::ClockDrift,
-        Self::ClockJump,
-        Self::StepDown,
-        Self::Seal,
-        Self::ReplaceMember,
-        Self::LoseDisk,
-        Self::Flood,
-        // Runs with a degraded standby have these two, so the fixed seeds can end before them.
-        Self::CpuStarvation,
-        Self::ConnectionResets,
-    ];
-
-    /// The faults that can disable a node for as long as they last.
-    pub const DISABLING: &[Self] = &[
-        Self::Crash,
-        Self::PowerLoss,
-        Self::Pause,
-        Self::Isolate,
-        Self::OneWayStall,
-        Self::HungDisk,
-    ];
-
-    /// Returns whether the fault takes so much CPU time that a run injects it at most once.
-    pub fn is_costly(self) -> bool {
-        self == Self::Flood
-    }
-
-    pub fn changes_membership(self) -> bool {
-        matches!(self, Self::ReplaceMember | Self::LoseDisk)
-    }
-
-    fn parts(self, node: usize) -> Vec<(usize, Part)> {
-        let everywhere = |part| (0..world().plan.nodes).map(|node| (node, part)).collect();
-        match self {
-            Self::Crash | Self::PowerLoss | Self::Restart | Self::Pause | Self::Suspend => {
-                vec![(node, Part::Process)]
-            }
-            Self::ReplaceMember | Self::LoseDisk => {
-                vec![(node, Part::Process), (0, Part::Membership)]
-            }
-            Self::PowerLossEverywhere => everywhere(Part::Process),
-            Self::SlowDisk | Self::HungDisk => vec![(node, Part::Disk)],
-            Self::SlowDisksEverywhere | Self::Flood => everywhere(Part::Disk),
-            Self::CpuStarvation => vec![(node, Part::Cpu)],
-            Self::ConnectionResets => vec![(node, Part::Connections)],
-            Self::ClockDrift => vec![(node, Part::Clock)],
-            _ => Vec::new(),
-        }
-    }
-}
 
 /// Injects faults.
 #[derive(Clone)]
@@ -169,7 +50,12 @@ impl Injector {
             sleep(gap().min(length * 2 / 3)).await;
             loop {
                 let longest_ms = random().pick(&[300, 1_500, 4_000, 4_000]);
-                self.start(fault, random().millis(50..=longest_ms), heal);
+                let duration = match fault.is_pause() && random().chance(60) {
+                    // Long enough for another leader to be elected and to commit writes.
+                    true => random().millis(2_000..=4_000),
+                    false => random().millis(50..=longest_ms),
+                };
+                self.start(fault, duration, heal);
                 fault = *random().pick(&repeatable);
                 sleep(gap()).await;
             }
@@ -197,14 +83,14 @@ impl Injector {
 
     /// Makes a standby fall behind and catch up in bursts, for `duration`.
     pub fn degrade_standby(&self, duration: Duration, heal: &CancellationToken) {
-        let nodes = world().plan.nodes;
-        let node = (world().last_active.get() + 1 + random().index(nodes - 1)) % nodes;
+        let node = world().any_standby();
         for fault in [Fault::CpuStarvation, Fault::ConnectionResets] {
             self.start_at(node, fault, duration, heal);
         }
     }
 
-    fn start_at(
+    /// Like [`Self::start`], at a given node.
+    pub fn start_at(
         &self,
         node: usize,
         fault: Fault,
@@ -225,11 +111,21 @@ impl Injector {
             let wait = heal.run_until_cancelled(sleep(duration)).map(drop);
             if injector.inject(fault, node, wait).await {
                 world().count("fault", &format!("{fault:?}"));
+                if fault.is_operation() && !heal.is_cancelled() && random().chance(50) {
+                    injector.cut_power(&heal);
+                }
             }
             world().trace(format_args!("FAULT {fault:?} at n{node} ends"));
             injector.release(&parts);
         });
         Some(node)
+    }
+
+    /// Tests that an operation was durable when it was acknowledged, before a later write syncs it.
+    fn cut_power(&self, heal: &CancellationToken) {
+        let fault = random().pick(&[Fault::PowerLoss, Fault::PowerLossEverywhere]);
+        let (node, duration) = (world().last_active.get(), random().millis(50..=1_000));
+        self.start_at(node, fault, duration, heal);
     }
 
     /// Waits until all faults are repaired.
@@ -255,24 +151,25 @@ impl Injector {
         let peers: Vec<_> = with_all(nodes.len()).collect();
         let peers_and_clients: Vec<_> = with_all(nodes.len() + 1).collect();
         match fault {
-            Fault::Crash => while_down(&[node], wait).await,
-            Fault::PowerLoss => partition(&peers_and_clients, while_down(&[node], wait)).await,
-            Fault::PowerLossEverywhere => while_down(&nodes, wait).await,
+            Fault::Crash => while_down(&[node], Action::Kill, wait).await,
+            Fault::PowerLoss => {
+                partition(
+                    &peers_and_clients,
+                    while_down(&[node], Action::PowerOff, wait),
+                )
+                .await
+            }
+            Fault::PowerLossEverywhere => while_down(&nodes, Action::PowerOff, wait).await,
             Fault::Restart => {
                 world.request(Action::Terminate(node));
                 for _ in (0..150).take_while(|_| machine.is_up.get()) {
                     sleep(SETTLE_TIME).await;
                 }
-                while_down(&[node], wait).await;
+                while_down(&[node], Action::Kill, wait).await;
             }
-            Fault::Pause | Fault::Suspend => {
-                machine.scheduling.set(match fault {
-                    Fault::Pause => Scheduling::Paused,
-                    _ => Scheduling::Suspended,
-                });
-                wait.await;
-                machine.scheduling.set(Scheduling::Running);
-            }
+            Fault::Pause => stop_running(node, Scheduling::Paused, &peers, wait).await,
+            Fault::Suspend => stop_running(node, Scheduling::Suspended, &peers, wait).await,
+            Fault::Freeze => stop_running(node, Scheduling::Frozen, &peers, wait).await,
             Fault::CpuStarvation => {
                 let ms_max = random().pick(&[100, 150, 250]);
                 machine.starvation_ms_max.set(Some(ms_max));
@@ -333,6 +230,8 @@ impl Injector {
                 offset.set(0);
             }
             Fault::StepDown => return try_call(client, node, &v1::StepDownRequest {}).await,
+            Fault::RotateKey => return try_call(client, node, &v1::RotateRequest {}).await,
+            Fault::Rekey => return retry(async || world.shares.rekey(client, node).await).await,
             Fault::Seal => {
                 let has_sealed = try_call(client, node, &v1::SealRequest {}).await;
                 machine.may_be_sealed.set(true);
@@ -342,14 +241,16 @@ impl Injector {
                 if fault == Fault::ReplaceMember {
                     operator::remove(client, node).await;
                 }
-                while_down(&[node], async {
+                while_down(&[node], Action::Kill, async {
                     world.request(Action::Wipe(node));
                     wait.await;
                 })
                 .await;
                 operator::wait_for_all_voters(client).await;
             }
-            Fault::Flood => with_disks(&nodes, Disk::Slow(250), workloads::flood(client)).await,
+            Fault::Flood => {
+                with_disks(&nodes, Disk::Slow(125, 250), workloads::flood(client)).await
+            }
         }
         true
     }
@@ -357,13 +258,14 @@ impl Injector {
 
 /// Calls a node as root, a few times if necessary. Returns whether a call succeeded.
 async fn try_call(client: &Client, node: usize, request: &impl Rpc) -> bool {
+    let root = client.root();
+    retry(async || client.send_to(node, &root, request).await.result.ok()).await
+}
+
+/// Makes up to three attempts. Returns whether one succeeded.
+async fn retry<T>(attempt: impl AsyncFn() -> Option<T>) -> bool {
     for _ in 0..3 {
-        if client
-            .send_to(node, &client.root(), request)
-            .await
-            .result
-            .is_ok()
-        {
+        if attempt().await.is_some() {
             return true;
         }
         sleep(random().millis(0..=500)).await;
@@ -372,17 +274,18 @@ async fn try_call(client: &Client, node: usize, request: &impl Rpc) -> bool {
 }
 
 fn slow_disk() -> Disk {
-    Disk::Slow(random().pick(&[60, 250, 600]))
+    let ms_max = random().pick(&[60, 250, 600]);
+    Disk::Slow(ms_max / 2, ms_max)
 }
 
 fn reversed(links: &[(usize, usize)]) -> Vec<(usize, usize)> {
     links.iter().map(|&(from, to)| (to, from)).collect()
 }
 
-async fn while_down(nodes: &[usize], wait: impl Future<Output = ()>) {
+async fn while_down(nodes: &[usize], stop: fn(usize) -> Action, wait: impl Future<Output = ()>) {
     let machines = &world().machines;
     for node in nodes {
-        world().request(Action::Kill(*node));
+        world().request(stop(*node));
         machines[*node].has_restarted.set(true);
     }
     let restarted = machines.iter().filter(|one| one.has_restarted.get());
@@ -391,6 +294,32 @@ async fn while_down(nodes: &[usize], wait: impl Future<Output = ()>) {
     wait.await;
     (nodes.iter()).for_each(|node| world().request(Action::Start(*node)));
     sleep(SETTLE_TIME).await;
+}
+
+/// Stops a node's process. Its peers' retransmissions often back off meanwhile, so that it resumes
+/// with their earliest messages, and gets the rest later.
+async fn stop_running(
+    node: usize,
+    state: Scheduling,
+    peers: &[(usize, usize)],
+    wait: impl Future<Output = ()>,
+) {
+    let (machine, start) = (&world().machines[node], world().now());
+    machine.scheduling.set(state);
+    let resume = async {
+        wait.await;
+        machine.scheduling.set(Scheduling::Running);
+        if state == Scheduling::Frozen {
+            model().lifetimes.frozen_ms += world().now().ms - start.ms;
+        }
+        sleep(random().millis(0..=500)).await;
+        machine.clock.catch_up();
+    };
+    if random().chance(25) {
+        return resume.await;
+    }
+    sleep(random().millis(0..=200)).await;
+    stall(&reversed(peers), resume).await;
 }
 
 async fn partition(pairs: &[(usize, usize)], wait: impl Future<Output = ()>) {

@@ -1,0 +1,67 @@
+//! The server's limits that a run may shrink, so that a light load reaches the paths behind them.
+//! The server marks each one with `tenure_platform::limit!`, unless it is a setting.
+
+use std::{collections::BTreeMap, ops::RangeInclusive};
+
+use crate::{random::Random, world::world};
+
+/// The name of a constant, and the range of its small values.
+type Limit = (&'static str, RangeInclusive<u64>);
+
+/// The limits of a group shrink together, because one has no effect without the others.
+const GROUPS: &[&[Limit]] = &[
+    &[("ENTRY_TRANSACTIONS_MAX", 2..=4)],
+    &[("BACKLOG_TRANSACTIONS_MAX", 2..=8)],
+    &[("WINDOW_WRITES_MAX", 1..=32), ("SEGMENT_KEYS", 1..=8)],
+    &[("APPLY_ENTRIES_MAX", 1..=3)],
+    &[("APPEND_BYTES_MAX", 1_000..=8_000)],
+    &[("APPEND_WINDOW_REQUESTS", 2..=4)],
+    &[("LOG_CACHE_BYTES_MAX", 1..=8_000)],
+    &[("BACKUP_FRAME_BYTES", 1..=2_000)],
+    &[("RESTORE_CHUNK_BYTES", 4_000..=16_000)],
+    &[("FORWARD_CALLS_MAX", 1..=4)],
+    &[
+        ("FORWARD_PART_BYTES", 50..=200),
+        ("FORWARD_BATCH_BYTES", 1..=400),
+    ],
+    &[
+        ("CLEANUP_ROWS_MAX", 1..=3),
+        ("CLEANUP_LARGE_STEP_ROWS_MAX", 3..=8),
+    ],
+    &[("INFLIGHT_REQUESTS_MAX", 16..=32)],
+    &[("TRIM_AFTER_ROWS", 1..=3)],
+    &[
+        ("EVENT_BYTES_MAX", 500..=4_000),
+        ("EVENT_SEGMENT_BYTES", 100..=500),
+    ],
+    &[("EVENT_ROWS_READ_MAX", 1..=3)],
+    &[("WATCH_EVENTS_SHARED_MAX", 1..=4)],
+    &[("WATCH_MESSAGE_BYTES", 1..=300)],
+];
+
+/// The limits that a run shrinks.
+#[derive(Debug, Default)]
+pub struct SmallLimits(BTreeMap<&'static str, u64>);
+
+impl SmallLimits {
+    /// Shrinks about half of the limits.
+    pub fn choose(random: &Random) -> Self {
+        let groups = GROUPS.iter().filter(|_| random.chance(50));
+        let limits = groups.flat_map(|group| group.iter().cloned());
+        let values = limits.map(|(name, range)| (name, random.between(range)));
+        Self(values.collect())
+    }
+
+    /// Returns a limit's small value, if it has one. Ends the run if the limit is unknown.
+    pub fn get(&self, name: &str) -> Option<u64> {
+        if !(GROUPS.iter().copied().flatten()).any(|(known, _)| *known == name) {
+            world().fail(format_args!("add {name} to tests/sim/src/limits.rs"));
+        }
+        self.0.get(name).copied()
+    }
+
+    /// Returns whether events may be deleted before a watch has received them.
+    pub fn shortens_event_retention(&self) -> bool {
+        self.get("EVENT_BYTES_MAX").is_some()
+    }
+}
