@@ -246,7 +246,7 @@ fn throttling_limits_only_the_number_of_ordinary_writes() {
     let mut queue = Queue::new(0, APPLIED);
     queue.is_throttled = true;
     let accepted = |queue: &mut Queue, lane| {
-        let accepts = |_: &usize| push(queue, blind_write(lane, 1)).is_ok();
+        let accepts = |_: &usize| push(queue, blind_write(lane, 16)).is_ok();
         (0..2 * ENTRY_TRANSACTIONS_MAX).take_while(accepts).count()
     };
     assert_eq!(accepted(&mut queue, Lane::Ordinary), ENTRY_TRANSACTIONS_MAX);
@@ -260,18 +260,18 @@ fn throttling_limits_only_the_number_of_ordinary_writes() {
 #[test]
 fn a_burst_is_accepted_only_as_far_as_a_slow_disk_commits_it_in_time() {
     let mut queue = Queue::new(0, APPLIED);
-    push(&mut queue, blind_write(Lane::Ordinary, 1)).unwrap();
+    push(&mut queue, blind_write(Lane::Ordinary, 16)).unwrap();
     let entry_time = BACKLOG_AGE_MAX / 4;
     queue.next_step(Instant::now() - entry_time);
     queue.mark_applied();
     assert!(queue.entry_time >= entry_time);
     queue.entry_time = entry_time;
-    let accepts = |_: &usize| push(&mut queue, blind_write(Lane::Ordinary, 1)).is_ok();
+    let accepts = |_: &usize| push(&mut queue, blind_write(Lane::Ordinary, 16)).is_ok();
     assert_eq!(
         (0..).take_while(accepts).count(),
         4 * ENTRY_TRANSACTIONS_MAX
     );
-    push(&mut queue, blind_write(Lane::Revocation, 1)).unwrap();
+    push(&mut queue, blind_write(Lane::Revocation, 16)).unwrap();
 }
 
 #[test]

@@ -63,6 +63,17 @@ async fn expect_sealed_with(cluster: &mut ServerCluster, message: &str) -> TestR
     Ok(())
 }
 
+/// Waits for the decryptions that end with a new active node's check of the stored key.
+async fn wait_for_decryptions(mock: &MockCloud, expected: u64) -> TestResult {
+    wait_until("the active node has checked the stored key", WAIT_TIMEOUT, async || {
+        let decryptions = mock.count("decryptions").await?;
+        ensure!(decryptions == expected, "{decryptions} decryptions");
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}
+
 async fn check_lifecycle(
     scenario: &Scenario,
     mock: &MockCloud,
@@ -72,12 +83,7 @@ async fn check_lifecycle(
     let mut cluster = start_with_seal(scenario, cloud, 1, stanza).await?;
     // Initializing decrypts twice, and the new active node's check once. A request of that check
     // could be in flight when the mock starts to throttle, and would count as early.
-    wait_until("the active node has checked the stored key", WAIT_TIMEOUT, async || {
-        let decryptions = mock.count("decryptions").await?;
-        ensure!(decryptions == 3, "{decryptions} decryptions");
-        Ok(())
-    })
-    .await?;
+    wait_for_decryptions(mock, 3).await?;
     replace_root_key(&cluster).await?;
     ensure!(mock.count("tokens").await? == 1, "the token was not cached");
 
@@ -98,8 +104,11 @@ async fn check_lifecycle(
     cluster.node(0)?.ensure_accepts(&cluster.root()).await?;
     restart_with(&mut cluster, 0, stanza).await?;
     expect_sealed_with(&mut cluster, "responded 503").await?;
+    let before = mock.count("decryptions").await?;
     mock.set(json!({"status": null})).await?;
     expect_seal(&cluster, 0, seal_type(stanza)).await?;
+    // The mock throttles only one request, which must come from the next process.
+    wait_for_decryptions(mock, before + 2).await?;
 
     scenario.log("a long Retry-After holds back later requests too");
     mock.set(json!({"throttle": 200})).await?;
