@@ -24,7 +24,11 @@ pub fn check() {
     let log = log.unwrap_or_else(|error| world().fail(format_args!("no audit log: {error}")));
     for (method, text) in METHODS {
         let successes = world().successes.borrow().get(method).map_or(0, |n| *n);
-        let records: Vec<_> = log.lines().filter(|line| line.contains(text)).collect();
+        // Reads of a secret have the same path as its writes.
+        let is_other =
+            |line: &str| *method == "PutSecret" && line.contains(r#""operation":"read""#);
+        let is_match = |line: &&str| line.contains(text) && !is_other(line);
+        let records: Vec<_> = log.lines().filter(is_match).collect();
         for kind in [r#""type":"request""#, r#""type":"response""#] {
             let count = records.iter().filter(|line| line.contains(kind)).count();
             if count < successes {

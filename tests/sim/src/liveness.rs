@@ -102,7 +102,7 @@ impl Liveness {
         world.promise.is_active.set(true);
         let lose_standby = async {
             if self.loses_standby {
-                sleep(random().millis(0..=length.as_millis() as u64 / 2)).await;
+                sleep(random().millis(0..=length.as_millis() as u64 / 4)).await;
                 let (node, fault) = (world.any_standby(), random().pick(Fault::DISABLING));
                 world.promise.disabled_node.set(Some(node));
                 injector.start_at(node, fault, length, heal);

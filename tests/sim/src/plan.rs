@@ -127,13 +127,14 @@ impl Plan {
 
     /// A liveness run has the default limits, and nothing slows it but its one condition.
     fn with_liveness(self, liveness: Liveness, random: &Random) -> Self {
+        // These seeds' turns are evenly spaced, and would select only some of the workloads.
+        let any = random.pick(Workload::ALL);
         let (workloads, length) = match liveness.traffic {
             Traffic::Quiet => {
-                let workload =
-                    random.pick(&[Workload::Expiry, Workload::Expiry, self.workloads[0]]);
+                let workload = random.pick(&[Workload::Expiry, Workload::Expiry, any]);
                 (vec![workload], self.length * 4)
             }
-            Traffic::Steady(_) => (self.workloads[..1].to_vec(), self.length * 2),
+            Traffic::Steady(_) => (vec![any], self.length * 2),
             Traffic::Heavy(_) => (Vec::new(), self.length * 3),
         };
         Self {

@@ -38,6 +38,12 @@ fn fixed_seeds_pass_and_reach_every_fault() {
     assert_eq!(report.lines().find(unreached), None, "{report}");
 }
 
+/// The first liveness run with heavy traffic.
+#[test]
+fn an_overloaded_cluster_keeps_serving() {
+    simulate("run --first-seed 55 --seeds 1");
+}
+
 #[test]
 fn seeds_replay_exactly() {
     simulate("run --first-seed 28 --seeds 2 --twice");

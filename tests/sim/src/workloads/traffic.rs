@@ -153,7 +153,8 @@ impl Writer {
     }
 
     async fn send(&self, request: &impl tenure_proto::Rpc) -> bool {
-        let node = self.node.unwrap_or_else(|| world().any_node());
+        let node = self.node.filter(|node| !world().promise.excludes(*node));
+        let node = node.unwrap_or_else(|| world().any_node());
         let call = (self.client).call(node, &self.token.id, request, DEADLINE * 3, true);
         call.await.result.is_ok()
     }
