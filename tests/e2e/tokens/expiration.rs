@@ -11,7 +11,6 @@ use tenure_tests::server_cluster::{
 };
 
 use crate::cluster::readiness::metric_value;
-use crate::operations::monitoring::metric;
 use crate::{TestResult, create_token, run, seconds, start, token_request};
 
 /// More tokens than one cleanup transaction removes.
@@ -120,16 +119,17 @@ fn the_leases_of_many_orphaning_revocations_are_deleted_together() {
             root.with_token(token.clone())?.grant_lease(request).await?;
             tokens.push(token);
         }
-        let transactions = async || {
-            let count = metric(cluster.node(0)?, "tenure_raft_proposed_transactions_total").await?;
-            TestResult::Ok(count.ok_or("the metric is missing")?)
+        let applied = async || {
+            let status = cluster.members().await?;
+            let node = status.members.first().and_then(|member| member.state.as_ref());
+            TestResult::Ok(node.ok_or("the applied index is unknown")?.applied_index)
         };
-        let before = transactions().await?;
+        let before = applied().await?;
         cluster.hardware(0)?.set_sync_delay(Duration::from_millis(100));
         try_join_all(tokens.iter().map(|token| root.revoke_orphan(token))).await?;
         wait_for_cleanup(&root).await?;
-        let steps = usize::try_from(transactions().await? - before)? - WORKERS;
-        ensure!(steps < WORKERS, "{steps} cleanup steps");
+        let commits = usize::try_from(applied().await? - before)?;
+        ensure!(commits < WORKERS, "{commits} commits");
         Ok(())
     });
 }
