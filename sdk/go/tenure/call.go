@@ -4,9 +4,12 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -14,6 +17,10 @@ import (
 
 	"tenure.example/sdk/go/tenurev1"
 )
+
+// neverEmpty matches the methods whose response always has content.
+var neverEmpty = regexp.MustCompile(`^/tenure\.v1\.\w+/(Login\w+|CreateToken|(Lookup|Renew)(Self|Lease)|` +
+	`GetSecret(Metadata)?|(Issue\w+|GetStatic)Credential|Encrypt|RewrapCiphertext|Sign|Generate(Hmac|DataKey)|Batch\w+)$`)
 
 // call is a unary call, and whether it can be resent.
 type call struct {
@@ -48,6 +55,25 @@ func newCall(method string, request proto.Message, reply any, options []grpc.Cal
 		c.request.ProtoReflect().Set(id, protoreflect.ValueOfString(hex.EncodeToString(random[:])))
 	}
 	return c, nil
+}
+
+// checkResult returns an error if a successful response lacks the call's result.
+func (c *call) checkResult(header metadata.MD, address string) *Error {
+	// A rewrap has both a result and the metadata of a wrapped response.
+	if reply, ok := c.reply.(proto.Message); !ok || proto.Size(reply) > 0 {
+		return nil
+	}
+	isWrapped := len(header.Get(wrapInfoKey)) > 0
+	var problem string
+	switch {
+	case isWrapped && !readsHeader(c.options):
+		problem = "is wrapped; check whether a proxy adds " + wrapTTLKey
+	case !isWrapped && neverEmpty.MatchString(c.method):
+		problem = "is empty; check the proxies between this client and the server"
+	default:
+		return nil
+	}
+	return &Error{Code: codes.Internal, Message: "the response of " + c.method + " " + problem, MaybeApplied: true, Address: address}
 }
 
 // isIdempotent reports whether a method, such as /tenure.v1.KvService/GetSecret, is marked as such.

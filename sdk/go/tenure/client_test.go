@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -96,13 +95,6 @@ func TestARateLimitIsReportedWithoutARetry(t *testing.T) {
 	expectError(t, err, ErrRateLimited)
 	expect(t, errors.As(err, &e), true)
 	expect(t, []any{e.RetryAfter, e.Address, IsTransient(err)}, []any{2 * time.Second, f.address, true})
-}
-
-func TestCredentialsForAnotherServiceAreNotSent(t *testing.T) {
-	f := newFake(t).on("KvService/GetSecret", secretVersion(1))
-	foreign := metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer other", "x-vault-token", "other")
-	must(newClient(t, f.address, WithToken("own")).KV("").Get(foreign, "a"))
-	expect(t, f.received("KvService/GetSecret")[0].token, "own")
 }
 
 func TestAStubCanOpenAStream(t *testing.T) {

@@ -59,8 +59,8 @@ func failure(code codes.Code, reason, applied string) error {
 	return must(status.New(code, "scripted").WithDetails(info)).Err()
 }
 
-// script is what a fake does for one call. A step is a message to send, an error to return, a
-// channel of further steps, or a function that returns a step for the request.
+// script is what a fake does for one call. A step is a message to send, an error to return,
+// header metadata, a channel of further steps, or a function that returns a step for the request.
 type script []any
 
 // hang is a step that waits until the client cancels the call.
@@ -69,6 +69,7 @@ var hang = make(chan any)
 type received struct {
 	request proto.Message
 	token   string
+	header  metadata.MD
 }
 
 // fake is a server that plays the next script of a method for each call. The last script repeats.
@@ -117,7 +118,7 @@ func (f *fake) serve(_ any, stream grpc.ServerStream) error {
 	token := strings.TrimPrefix(strings.Join(append(md.Get("authorization"), md.Get("x-vault-token")...), ","), "Bearer ")
 
 	f.mu.Lock()
-	f.calls[method] = append(f.calls[method], received{request, token})
+	f.calls[method] = append(f.calls[method], received{request, token, md})
 	scripts := f.scripts[method]
 	if len(scripts) > 1 {
 		f.scripts[method] = scripts[1:]
@@ -138,6 +139,8 @@ func play(stream grpc.ServerStream, request proto.Message, step any) error {
 	switch step := step.(type) {
 	case error:
 		return step
+	case metadata.MD:
+		return stream.SetHeader(step)
 	case func(proto.Message) any:
 		return play(stream, request, step(request))
 	case chan any:

@@ -86,26 +86,6 @@ func (t *transport) bound(ctx context.Context) (context.Context, context.CancelF
 	return context.WithTimeout(ctx, t.timeout)
 }
 
-// outgoing adds Tenure's metadata, and replaces credentials that were meant for another service.
-func (t *transport) outgoing(ctx context.Context, token Secret) context.Context {
-	md, _ := metadata.FromOutgoingContext(ctx)
-	md = md.Copy()
-	delete(md, "x-vault-token")
-	delete(md, "authorization")
-	if token.Expose() != "" {
-		md.Set("authorization", "Bearer "+token.Expose())
-	}
-	md.Set("x-vault-request", "true")
-	// A partitioned node would wait for an active node in vain, so it must fail fast if the client
-	// has another address.
-	wait := "election"
-	if len(t.nodes) > 1 {
-		wait = "false"
-	}
-	md.Set("x-tenure-wait-for-ready", wait)
-	return metadata.NewOutgoingContext(ctx, md)
-}
-
 func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 	ctx = t.outgoing(ctx, token)
 	return t.retry(ctx, c.repeatable, func(attempt context.Context, n *node, conn *grpc.ClientConn) *Error {
@@ -117,10 +97,13 @@ func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 			attempt = ctx
 		}
 		var server peer.Peer
-		var trailer metadata.MD
-		options := append([]grpc.CallOption{grpc.Peer(&server), grpc.Trailer(&trailer)}, c.options...)
+		var header, trailer metadata.MD
+		options := append([]grpc.CallOption{grpc.Peer(&server), grpc.Header(&header), grpc.Trailer(&trailer)}, c.options...)
 		failure := conn.Invoke(attempt, c.method, c.request, c.reply, options...)
 		err := n.convert(failure, server.Addr != nil)
+		if err == nil {
+			err = c.checkResult(header, n.address)
+		}
 		if ids := trailer.Get("x-request-id"); err != nil && len(ids) > 0 {
 			err.RequestID = ids[0]
 		}

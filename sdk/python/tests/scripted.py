@@ -11,6 +11,7 @@ from contextlib import AbstractContextManager
 from typing import Any, TypeVar
 
 import grpc
+from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 from google.rpc import error_details_pb2, status_pb2
 from grpc import StatusCode
@@ -23,11 +24,13 @@ T = TypeVar("T")
 
 # A status code, a reason, and whether the call was applied.
 Failure = tuple[StatusCode, str, str]
-Step = Message | Failure | threading.Event
+# A dictionary is sent as the response's metadata.
+Step = Message | Failure | threading.Event | dict[str, bytes]
 
 LOST: Failure = (StatusCode.UNAVAILABLE, "ACTIVE_NODE_LOST", "maybe")
 SEALED: Failure = (StatusCode.UNAVAILABLE, "SEALED", "no")
 INVALID: Failure = (StatusCode.UNAUTHENTICATED, "INVALID_TOKEN", "no")
+WRAPPED: list[Step] = [{"tenure-wrap-info-bin": b"canary"}, Empty()]
 LOGIN = auth_pb2.LoginUserpassResponse(auth=token_pb2.Auth(client_token="token"))
 USER = tenure.Userpass("ann", "canary")
 
@@ -66,6 +69,8 @@ class ScriptedServer:
                     yield step.SerializeToString()
                 elif isinstance(step, threading.Event):
                     step.wait()
+                elif isinstance(step, dict):
+                    context.send_initial_metadata(tuple(step.items()))
                 else:
                     fail(context, *step)
 

@@ -10,7 +10,17 @@ from typing import Any
 from unittest import IsolatedAsyncioTestCase, mock
 
 from grpc import StatusCode
-from scripted import INVALID, LOST, USER, ScriptedServer, ScriptedTest, changes, login, secret
+from scripted import (
+    INVALID,
+    LOST,
+    USER,
+    WRAPPED,
+    ScriptedServer,
+    ScriptedTest,
+    changes,
+    login,
+    secret,
+)
 from support import TIMEOUT_S, eventually
 
 import tenure
@@ -68,6 +78,11 @@ class AioTest(ScriptedTest, IsolatedAsyncioTestCase):
         client = self.connect(self.dead_address(), lost.address, other.address)
         self.assertEqual(await client.kv.put("a", {"k": "v"}), 1)
         self.assertEqual(lost.requests, other.requests)
+
+    async def test_a_wrapped_response_is_an_error(self) -> None:
+        server = ScriptedServer(self, Write=[WRAPPED])
+        with self.assertRaisesRegex(tenure.TenureError, "is wrapped"):
+            await self.connect(server.address).write("auth/approle/role/a/secret-id")
 
     async def test_a_waiting_call_blocks_no_other_and_can_be_cancelled(self) -> None:
         server = ScriptedServer(self, GetSecret=[[self.hang()], [self.hang()], [secret(1)]])

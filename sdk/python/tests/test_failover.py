@@ -7,8 +7,20 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
+from google.protobuf.empty_pb2 import Empty
 from grpc import StatusCode
-from scripted import LOGIN, LOST, SEALED, USER, ScriptedServer, ScriptedTest, Step, changes, secret
+from scripted import (
+    LOGIN,
+    LOST,
+    SEALED,
+    USER,
+    WRAPPED,
+    ScriptedServer,
+    ScriptedTest,
+    Step,
+    changes,
+    secret,
+)
 from support import TIMEOUT_S, eventually
 
 import tenure
@@ -49,6 +61,21 @@ class FailoverTest(ScriptedTest):
             self.client(self.dead_address()).with_timeout(0.2).kv.put("a", {"k": "v"})
         self.assertTrue(raised.exception.is_transient)
         self.assertFalse(raised.exception.maybe_applied)
+
+    def test_a_response_without_its_result_is_an_error(self) -> None:
+        empty: list[list[Step]] = [[Empty()]]
+        names = ("Encrypt", "BatchVerify", "GetSecret", "LoginUserpass")
+        server = ScriptedServer(self, 0, Decrypt=[WRAPPED, *empty], **dict.fromkeys(names, empty))
+        client = self.client(server.address)
+        with self.assertRaisesRegex(tenure.TenureError, "is wrapped") as raised:
+            client.transit.decrypt("key", "ciphertext")
+        self.assertTrue(raised.exception.maybe_applied and not raised.exception.is_transient)
+        self.assertEqual(client.transit.decrypt("key", "of an empty plaintext"), b"")
+        self.assertRaisesRegex(tenure.TenureError, "is empty", client.transit.encrypt, "key", b"a")
+        with self.assertRaisesRegex(tenure.TenureError, "is empty"):
+            client.transit.batch_verify("key", [(b"a", "signature")])
+        self.assertRaisesRegex(tenure.TenureError, "is empty", client.kv.get, "a")
+        self.assertRaisesRegex(tenure.TenureError, "is empty", client.login, USER)
 
     def test_a_timeout_reports_the_limit_of_the_call(self) -> None:
         server = ScriptedServer(self, GetSecret=[[self.hang()]])

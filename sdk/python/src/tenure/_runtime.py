@@ -23,6 +23,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 Metadata = tuple[tuple[str, str], ...]
+# A response's message, and the finished call.
+Reply = tuple[bytes, grpc.Call]
 
 
 class Signal(set[Callable[[], None]]):
@@ -36,7 +38,7 @@ class Signal(set[Callable[[], None]]):
 class Runtime(Protocol):
     async def send(
         self, channel: grpc.Channel, path: str, message: bytes, metadata: Metadata, timeout: float
-    ) -> bytes:
+    ) -> Reply:
         """Makes one attempt of a unary call."""
 
     async def wait_for(
@@ -48,9 +50,9 @@ class Runtime(Protocol):
 class _Blocking:
     async def send(
         self, channel: grpc.Channel, path: str, message: bytes, metadata: Metadata, timeout: float
-    ) -> bytes:
+    ) -> Reply:
         method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(path)
-        return method(message, timeout, metadata)
+        return method.with_call(message, timeout, metadata)
 
     async def wait_for(
         self, attempt: Callable[[], T | None], timeout: float, *signals: Signal
@@ -68,7 +70,7 @@ class _Asyncio:
 
     async def send(
         self, channel: grpc.Channel, path: str, message: bytes, metadata: Metadata, timeout: float
-    ) -> bytes:
+    ) -> Reply:
         method: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(path)
         call = method.future(message, timeout, metadata)
         try:
@@ -76,8 +78,7 @@ class _Asyncio:
         except asyncio.CancelledError:
             call.cancel()
             raise
-        response: bytes = call.result()
-        return response
+        return call.result(), call
 
     async def wait_for(
         self, attempt: Callable[[], T | None], timeout: float, *signals: Signal

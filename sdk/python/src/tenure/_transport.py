@@ -9,6 +9,7 @@ import contextlib
 import math
 import os
 import random
+import re
 import threading
 import time
 import uuid
@@ -32,7 +33,7 @@ from ._errors import (
     from_rpc_error,
 )
 from ._node import Node, TlsSettings
-from ._runtime import Metadata, Runtime, Signal
+from ._runtime import Metadata, Reply, Runtime, Signal
 from ._secret import Secret
 
 M = TypeVar("M", bound=Message)
@@ -44,6 +45,11 @@ _BACKOFF_MAX_S = 1.0
 _HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 # Generic calls accept no request ID under these paths.
 _SYSTEM = ("sys/", "auth/")
+# The methods whose response always has content.
+_NEVER_EMPTY = re.compile(
+    r"Login\w+|CreateToken|(Lookup|Renew)(Self|Lease)|GetSecret(Metadata)?|Encrypt|Sign|Batch\w+"
+    r"|(Issue\w+|GetStatic)Credential|RewrapCiphertext|Generate(Hmac|DataKey)"
+)
 
 
 class Backoff:
@@ -147,7 +153,7 @@ class Transport:
                 if not (call.is_repeatable and node.is_responsive):
                     await self._connect(runtime, node, call.deadline)
                 limit = min(call.deadline - time.monotonic(), attempt_timeout)
-                response = await self._send(runtime, node, call.path, call.message, metadata, limit)
+                reply = await self._send(runtime, node, call.path, call.message, metadata, limit)
             except TenureError as error:
                 can_resend = call.is_repeatable or not error.maybe_applied
                 # A rejected retry does not undo an earlier attempt.
@@ -171,7 +177,7 @@ class Transport:
             else:
                 node.is_responsive = True
                 self._preferred = (first + attempts) % len(self.nodes)
-                return response
+                return call.result(reply, node.address)
 
     async def _connect(self, runtime: Runtime, node: Node, deadline: float) -> None:
         """Raises an error that is safe to retry unless the node responds to a health check."""
@@ -193,7 +199,7 @@ class Transport:
         message: bytes,
         metadata: Metadata,
         timeout: float,
-    ) -> bytes:
+    ) -> Reply:
         self.check_open()
         try:
             return await runtime.send(node.channel, path, message, metadata, timeout)
@@ -230,6 +236,22 @@ class Call:
         self.is_repeatable = self.is_idempotent or bool(getattr(request, "request_id", None))
         self.path, self.message = f"/{service.full_name}/{method.name}", request.SerializeToString()
         self.timeout, self.deadline = timeout, time.monotonic() + timeout
+
+    def result(self, reply: Reply, address: str) -> bytes:
+        """Returns the message of a successful response. Raises if it lacks the call's result."""
+        message, finished = reply
+        # A rewrap has both a result and the metadata of a wrapped response.
+        if message:
+            return message
+        if "tenure-wrap-info-bin" in dict(finished.initial_metadata() or ()):
+            problem = "is wrapped; check whether a proxy adds x-vault-wrap-ttl"
+        elif _NEVER_EMPTY.fullmatch(self.path.rpartition("/")[2]):
+            problem = "is empty; check the proxies between this client and the server"
+        else:
+            return message
+        error = TenureError(f"the response of {self.path} {problem}", StatusCode.INTERNAL)
+        error.address = address
+        raise error
 
 
 class TrustCheck:

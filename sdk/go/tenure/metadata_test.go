@@ -1,0 +1,88 @@
+package tenure
+
+import (
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"tenure.example/sdk/go/tenurev1"
+)
+
+func TestForwardedMetadataCannotControlACall(t *testing.T) {
+	f := newFake(t).on("KvService/GetSecret", secretVersion(1))
+	forwarded := metadata.Pairs("traceparent", "kept")
+	for _, key := range []string{"authorization", "x-vault-token", "X-Vault-Namespace", "x-tenure-wait-for-ready",
+		"x-forwarded-for", "forwarded", "origin", "sec-fetch-site", "grpc-accept-encoding"} {
+		forwarded[key] = []string{"foreign"}
+	}
+	must(newClient(t, f.address, WithToken("own")).KV("").Get(metadata.NewOutgoingContext(ctx, forwarded), "a"))
+	call := f.received("KvService/GetSecret")[0]
+	expect(t, []any{call.token, call.header["traceparent"]}, "[own [kept]]")
+	for key, values := range call.header {
+		if values[0] == "foreign" {
+			t.Errorf("%s was forwarded", key)
+		}
+	}
+}
+
+func TestACallThatCannotReturnAWrappingTokenIsNotSent(t *testing.T) {
+	f := newFake(t)
+	client := newClient(t, f.address)
+	for _, key := range []string{"x-vault-wrap-ttl", "X-Vault-Wrap-TTL"} {
+		wrapping := metadata.NewOutgoingContext(ctx, metadata.MD{key: {"60"}})
+		watch := client.KV("").Watch(wrapping, "a")
+		defer watch.Close()
+		for _, err := range []error{
+			errorOf(client.Transit("").Decrypt(wrapping, "key", "ciphertext")),
+			errorOf(client.Write(wrapping, "auth/approle/role/a/secret-id", nil)),
+			errorOf(client.NewSession(wrapping, AppRole("role", "secret"))),
+			errorOf(tenurev1.NewTokenServiceClient(client).CreateToken(wrapping, &tenurev1.CreateTokenRequest{})),
+			errorOf(tenurev1.NewLeaseServiceClient(client).KeepAlive(wrapping)),
+			errorOf(watch.Next()),
+		} {
+			expectMessage(t, err, "cannot return a wrapping token")
+		}
+	}
+	expect(t, len(f.received("SecretsService/Write")), 0)
+}
+
+func TestAResponseWithoutItsResultIsAnError(t *testing.T) {
+	empty := &emptypb.Empty{}
+	f := newFake(t).on("TransitService/Decrypt", script{metadata.Pairs(wrapInfoKey, "canary"), empty}, script{empty})
+	for _, method := range []string{"TransitService/Encrypt", "TransitService/GenerateHmac", "KvService/GetSecret",
+		"AuthService/LoginAppRole", "CredentialService/IssueDatabaseCredential"} {
+		f.on(method, script{empty})
+	}
+	client := newClient(t, f.address)
+	transit := client.Transit("")
+	wrapped := errorOf(transit.Decrypt(ctx, "key", "ciphertext"))
+	expectMessage(t, wrapped, "is wrapped")
+	expect(t, []bool{maybeApplied(wrapped), IsTransient(wrapped)}, []bool{true, false})
+	// A plaintext can be empty.
+	must(transit.Decrypt(ctx, "key", "ciphertext"))
+	for _, err := range []error{
+		errorOf(transit.Encrypt(ctx, "key", nil)), errorOf(transit.HMAC(ctx, "key", nil)), errorOf(client.KV("").Get(ctx, "a")),
+		errorOf(client.Login(ctx, AppRole("role", "secret"))), errorOf(client.IssueDatabaseCredential(ctx, "", "role")),
+	} {
+		expectMessage(t, err, "is empty")
+	}
+}
+
+func testWrapping(t *testing.T, root *Client) {
+	wrapping := metadata.AppendToOutgoingContext(ctx, "x-vault-wrap-ttl", "60")
+	expectMessage(t, errorOf(root.KV("").Get(wrapping, "ready")), "x-vault-wrap-ttl")
+
+	var header metadata.MD
+	var info tenurev1.WrapInfo
+	must(tenurev1.NewKvServiceClient(root).GetSecret(wrapping, &tenurev1.GetSecretRequest{Path: "ready"}, grpc.Header(&header)))
+	expect(t, proto.Unmarshal([]byte(header.Get(wrapInfoKey)[0]), &info), nil)
+	expect(t, must(root.Write(ctx, "sys/wrapping/unwrap", Data{"token": info.Token})).Data["data"], "map[a:b]")
+
+	// This path issues a wrapping token by itself.
+	must(tenurev1.NewKvServiceClient(root).GetSecret(wrapping, &tenurev1.GetSecretRequest{Path: "ready"}, grpc.Header(&header)))
+	expect(t, proto.Unmarshal([]byte(header.Get(wrapInfoKey)[0]), &info), nil)
+	expect(t, must(root.Write(ctx, "sys/wrapping/rewrap", Data{"token": info.Token})).Wrap.TTL, "1m0s")
+}
