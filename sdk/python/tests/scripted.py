@@ -39,7 +39,12 @@ class ScriptedServer:
     """Plays the next script of a method for each call. The last script repeats."""
 
     def __init__(
-        self, test: unittest.TestCase, port: int = 0, /, **scripts: list[list[Step]]
+        self,
+        test: unittest.TestCase,
+        port: int = 0,
+        tls: grpc.ServerCredentials | None = None,
+        /,
+        **scripts: list[list[Step]],
     ) -> None:
         self.scripts = scripts
         self.requests: dict[str, list[bytes]] = {name: [] for name in scripts}
@@ -47,8 +52,9 @@ class ScriptedServer:
         self.calls: list[grpc.ServicerContext] = []
         handlers: list[Any] = [self]
         server = grpc.server(ThreadPoolExecutor(4), handlers)
-        port = server.add_insecure_port(f"127.0.0.1:{port}")
-        self.address = f"http://127.0.0.1:{port}"
+        listen = f"127.0.0.1:{port}"
+        port = server.add_secure_port(listen, tls) if tls else server.add_insecure_port(listen)
+        self.address = f"{'https' if tls else 'http'}://127.0.0.1:{port}"
         server.start()
         test.addCleanup(server.stop, 0)
 

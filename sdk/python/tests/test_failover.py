@@ -65,7 +65,7 @@ class FailoverTest(ScriptedTest):
     def test_a_response_without_its_result_is_an_error(self) -> None:
         empty: list[list[Step]] = [[Empty()]]
         names = ("Encrypt", "BatchVerify", "GetSecret", "LoginUserpass")
-        server = ScriptedServer(self, 0, Decrypt=[WRAPPED, *empty], **dict.fromkeys(names, empty))
+        server = ScriptedServer(self, Decrypt=[WRAPPED, *empty], **dict.fromkeys(names, empty))
         client = self.client(server.address)
         with self.assertRaisesRegex(tenure.TenureError, "is wrapped") as raised:
             client.transit.decrypt("key", "ciphertext")

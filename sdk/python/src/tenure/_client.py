@@ -15,11 +15,11 @@ from ._calls import Calls
 from ._errors import ConfigError
 from ._files import StrPath, read_text
 from ._kv import Kv
-from ._node import TlsSettings
 from ._pki import Pki
 from ._runtime import BLOCKING, Runtime, blocking
 from ._secret import Secret
 from ._session import Session
+from ._tls_files import TlsSettings
 from ._transit import Transit
 from ._transport import Transport
 from ._worker import check_not_forked

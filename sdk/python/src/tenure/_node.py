@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import ssl
-from dataclasses import dataclass, field
+from collections.abc import Callable
 from urllib.parse import urlsplit
 
 import grpc
 
 from ._errors import ConfigError
-from ._files import StrPath, as_file, load_identity, read_pem
+from ._tls_files import TlsContent
 from ._version import __version__
 
 CONNECT_TIMEOUT_S = 2
@@ -35,66 +34,31 @@ _CHANNEL_OPTIONS: dict[str, str | int] = {
 }
 
 
-@dataclass(frozen=True)
-class TlsSettings:
-    """The TLS settings of all `https` addresses."""
-
-    ca_cert: StrPath | None
-    client_cert: StrPath | None
-    client_key: StrPath | None
-    server_name: str | None
-
-    def credentials(self) -> grpc.ChannelCredentials:
-        if (self.client_cert is None) != (self.client_key is None):
-            raise ConfigError("client_cert and client_key must be set together")
-        certificate, key = (None, None) if self.client_cert is None else self.read_identity()
-        return grpc.ssl_channel_credentials(self._read_roots(), key, certificate)
-
-    def read_identity(self) -> tuple[bytes, bytes]:
-        """Returns the client's certificate and key. With bad ones, gRPC only fails to connect."""
-        if self.client_cert is None or self.client_key is None:
-            raise ConfigError("a cert login needs the client's client_cert and client_key")
-        key = read_pem(self.client_key, "PRIVATE KEY")
-        certificate = read_pem(self.client_cert, "CERTIFICATE")
-        try:
-            load_identity(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
-        except OSError as error:
-            raise ConfigError(
-                f"{self.client_key} is unreadable or does not match {self.client_cert}: {error}"
-            ) from None
-        return certificate, key
-
-    def _read_roots(self) -> bytes | None:
-        if self.ca_cert is None:
-            # Without a file, gRPC would trust its own bundled roots instead of the system's.
-            system = ssl.get_default_verify_paths().cafile
-            return read_pem(system, "CERTIFICATE") if system else None
-        roots = read_pem(self.ca_cert, "CERTIFICATE")
-        try:
-            with as_file(roots) as path:
-                ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
-        except ssl.SSLError as error:
-            raise ConfigError(f"{self.ca_cert} is not a valid CA certificate: {error}") from None
-        return roots
-
-
-@dataclass
 class Node:
-    address: str
-    channel: grpc.Channel = field(repr=False)
-    # Whether the last attempt at this node succeeded.
-    is_responsive: bool = False
+    """A node that connects on first use. `tls` is called only for an `https` address."""
 
-    @classmethod
-    def create(cls, address: str, tls: TlsSettings) -> Node:
-        """Creates a node that connects on first use."""
-        uses_tls, target = _parse_address(address)
+    def __init__(
+        self, address: str, server_name: str | None, tls: Callable[[], TlsContent]
+    ) -> None:
+        self.address = address
+        uses_tls, self._target = _parse_address(address)
+        self._server_name = server_name
+        self.create_channel(tls() if uses_tls else None)
+
+    def create_channel(self, tls: TlsContent | None) -> None:
+        """Makes later calls use a new channel. gRPC cannot change the credentials of one."""
         options = dict(_CHANNEL_OPTIONS)
-        if not uses_tls:
-            return cls(address, grpc.insecure_channel(target, list(options.items())))
-        if tls.server_name:
-            options["grpc.ssl_target_name_override"] = tls.server_name
-        return cls(address, grpc.secure_channel(target, tls.credentials(), list(options.items())))
+        if tls is None:
+            self.channel = grpc.insecure_channel(self._target, list(options.items()))
+        else:
+            if self._server_name:
+                options["grpc.ssl_target_name_override"] = self._server_name
+            self.channel = grpc.secure_channel(
+                self._target, tls.credentials(), list(options.items())
+            )
+        self.tls = tls
+        # Whether the last attempt at this node succeeded.
+        self.is_responsive = False
 
 
 def _parse_address(address: str) -> tuple[bool, str]:

@@ -114,6 +114,7 @@ class ResumingStream(Generic[M]):
         transport = self._caller.transport
         token = self._login.info.token if self._login else self._caller.token
         self._node = transport.preferred()
+        transport.update_channel(self._node)
         channel = self._channel = self._node.channel
         method: grpc.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(self._path)
         self._call = method(request.SerializeToString(), metadata=transport.metadata(token))

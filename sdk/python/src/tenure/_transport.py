@@ -6,6 +6,7 @@ A call that may have been applied is resent only if it is idempotent or has a re
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 import os
 import random
@@ -32,9 +33,10 @@ from ._errors import (
     UntrustedServerError,
     from_rpc_error,
 )
-from ._node import Node, TlsSettings
+from ._node import Node
 from ._runtime import Metadata, Reply, Runtime, Signal
 from ._secret import Secret
+from ._tls_files import TlsContent, TlsFiles, TlsSettings
 
 M = TypeVar("M", bound=Message)
 
@@ -68,17 +70,23 @@ class Transport:
     """The connections to a cluster, which a client shares with its copies and sessions."""
 
     def __init__(self, addresses: Sequence[str], tls: TlsSettings) -> None:
-        self.nodes = [Node.create(address, tls) for address in addresses]
         self._tls = tls
-        # The client certificate of the last cert login.
-        self._certificate: bytes | None = None
+        self.nodes = [
+            Node(address, tls.server_name, lambda: self._files.current()) for address in addresses
+        ]
         # Replaced channels, for as long as a stream uses them.
         self._replaced: WeakSet[grpc.Channel] = WeakSet()
-        self._channels_lock = threading.Lock()
+        # Reentrant, because a signal handler may close the client.
+        self._channels_lock = threading.RLock()
         self.closed = threading.Event()
         self.on_close = Signal()
         self._preferred = 0
         self._pid = os.getpid()
+
+    @functools.cached_property
+    def _files(self) -> TlsFiles:
+        """The TLS files, which are ignored if all addresses are `http`."""
+        return TlsFiles(self._tls)
 
     def close(self) -> None:
         self.closed.set()
@@ -89,16 +97,32 @@ class Transport:
 
     def reload_client_certificate(self) -> None:
         """Makes later calls use new connections, if the client certificate has changed."""
+        self.check_open()
+        if not self._files.reload_identity():
+            raise ConfigError("a cert login needs the client's client_cert and client_key")
+        for node in self.nodes:
+            self.update_channel(node, is_login=True)
+
+    def update_channel(self, node: Node, is_login: bool = False) -> None:
+        """Replaces a node's channel if the TLS files have changed.
+
+        A working connection keeps its client certificate, which the renewal of a cert login needs.
+        """
+
+        def is_outdated(tls: TlsContent) -> bool:
+            keeps_identity = node.is_responsive and not is_login
+            has_other_roots = node.tls is not None and tls.roots != node.tls.roots
+            return has_other_roots or (tls != node.tls and not keeps_identity)
+
+        # In a forked child, a lock may be held forever.
+        self.check_open()
+        if node.tls is None or not is_outdated(self._files.current()):
+            return
         with self._channels_lock:
             self.check_open()
-            certificate, _ = self._tls.read_identity()
-            if certificate == self._certificate:
-                return
-            channels = [Node.create(node.address, self._tls).channel for node in self.nodes]
-            for node, channel in zip(self.nodes, channels, strict=True):
+            if is_outdated(tls := self._files.current()):
                 self._replaced.add(node.channel)
-                node.channel, node.is_responsive = channel, False
-            self._certificate = certificate
+                node.create_channel(tls)
 
     def check_open(self) -> None:
         if self.closed.is_set():
@@ -149,6 +173,7 @@ class Transport:
         while True:
             node = self.nodes[(first + attempts) % len(self.nodes)]
             try:
+                self.update_channel(node)
                 # gRPC does not report whether a failed call was ever sent.
                 if not (call.is_repeatable and node.is_responsive):
                     await self._connect(runtime, node, call.deadline)
