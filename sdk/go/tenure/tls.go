@@ -10,7 +10,8 @@ import (
 )
 
 // TLSSource provides TLS configurations whose certificate is issued and renewed by a pki mount, and
-// that trust the certificates of that mount. It runs until it, its session or its client is closed.
+// that trust only certificates signed directly by that mount's current issuers. It runs until it,
+// its session or its client is closed.
 //
 // It follows the rotation of the mount's CAs. It does not check revocation lists.
 type TLSSource struct {
@@ -98,7 +99,7 @@ func (s *TLSSource) verifier(usage x509.ExtKeyUsage, names []string) func(tls.Co
 		if len(names) > 0 && !hasName(state.PeerCertificates[0], names) {
 			return fmt.Errorf("tenure: the peer's certificate has none of the names %q", names)
 		}
-		return s.trust.verify(state.PeerCertificates, usage)
+		return s.trust.verify(state.PeerCertificates[0], usage)
 	}
 }
 

@@ -32,13 +32,19 @@ type identity struct {
 	certPEM, keyPEM string
 }
 
-// newIdentity creates a certificate for the name "service", which can also act as a CA.
+func newCA(issuer *identity, name string) *identity { return certify(issuer, name, time.Hour, true) }
+
 func newIdentity(issuer *identity, name string, ttl time.Duration) *identity {
+	return certify(issuer, name, ttl, false)
+}
+
+// certify creates a certificate for the name "service". Without an issuer, it is self-signed.
+func certify(issuer *identity, name string, ttl time.Duration, isCA bool) *identity {
 	id := &identity{key: must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))}
 	id.certificate = &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(ttl),
-		IsCA: true, BasicConstraintsValid: true,
+		IsCA: isCA, BasicConstraintsValid: true,
 		DNSNames: []string{"service"}, URIs: []*url.URL{{Scheme: "spiffe", Host: "test", Path: "/service"}},
 	}
 	if issuer == nil {
@@ -51,8 +57,11 @@ func newIdentity(issuer *identity, name string, ttl time.Duration) *identity {
 	return id
 }
 
-func (id *identity) config() *tls.Config {
+func (id *identity) config(chain ...*identity) *tls.Config {
 	pair := must(tls.X509KeyPair([]byte(id.certPEM), []byte(id.keyPEM)))
+	for _, ca := range chain {
+		pair.Certificate = append(pair.Certificate, ca.certificate.Raw)
+	}
 	return &tls.Config{Certificates: []tls.Certificate{pair}, InsecureSkipVerify: true}
 }
 
@@ -94,7 +103,7 @@ func handshake(client, server *tls.Config) (error, error) {
 
 func TestGRPCPeersFollowANewCA(t *testing.T) {
 	t.Parallel()
-	f, first, second := newFake(t), newIdentity(nil, "first", time.Hour), newIdentity(nil, "second", time.Hour)
+	f, first, second := newFake(t), newCA(nil, "first"), newCA(nil, "second")
 	session := newSession(t, f)
 	mountPKI(f, time.Hour, first)
 	before := must(session.NewTLSSource(ctx, CertificateRequest{Role: "role"}))
@@ -111,8 +120,8 @@ func TestGRPCPeersFollowANewCA(t *testing.T) {
 
 func TestPeersNeedAValidCertificateOfTheMountAndTheRightName(t *testing.T) {
 	t.Parallel()
-	f, root := newFake(t), newIdentity(nil, "imported", time.Hour)
-	ca := newIdentity(root, "own", time.Hour)
+	f, root := newFake(t), newCA(nil, "imported")
+	ca := newCA(root, "own")
 	mountPKI(f, time.Hour, ca, root)
 	source := must(newSession(t, f).NewTLSSource(ctx, CertificateRequest{Role: "role"}))
 
@@ -135,16 +144,43 @@ func TestPeersNeedAValidCertificateOfTheMountAndTheRightName(t *testing.T) {
 
 	// A refresh drops a deleted issuer.
 	peer := newIdentity(ca, "leaf", time.Hour)
-	mountPKI(f, time.Hour, newIdentity(nil, "next", time.Hour))
+	mountPKI(f, time.Hour, newCA(nil, "next"))
 	expect(t, source.trust.load(ctx), nil)
 	_, serverErr = handshake(peer.config(), source.ServerConfig())
 	expectMessage(t, serverErr, "failed to verify")
 }
 
+func TestACAThatTheMountOnlySignedIsNotTrusted(t *testing.T) {
+	t.Parallel()
+	f, root := newFake(t), newCA(nil, "root")
+	current, deleted := newCA(root, "current"), newCA(root, "deleted")
+	below, namesake := newCA(current, "below"), newCA(root, "root")
+	mountPKI(f, time.Hour, current, root)
+	source := must(newSession(t, f).NewTLSSource(ctx, CertificateRequest{Role: "role"}))
+	leafOf := func(ca *identity) *tls.Config { return newIdentity(ca, "leaf", time.Hour).config(ca, current, root) }
+	for name, c := range map[string]struct {
+		peer      *tls.Config
+		isTrusted bool
+	}{
+		"a leaf of the intermediate":          {leafOf(current), true},
+		"a leaf of the root":                  {leafOf(root), true},
+		"a leaf of a deleted intermediate":    {leafOf(deleted), false},
+		"a leaf of a subordinate CA":          {leafOf(below), false},
+		"a leaf of a CA with the root's name": {leafOf(namesake), false},
+		"a deleted intermediate itself":       {deleted.config(root), false},
+	} {
+		clientErr, _ := handshake(source.ClientConfig("service"), c.peer)
+		_, serverErr := handshake(c.peer, source.ServerConfig())
+		if (clientErr == nil) != c.isTrusted || (serverErr == nil) != c.isTrusted {
+			t.Errorf("%s: the client got %v, and the server %v", name, clientErr, serverErr)
+		}
+	}
+}
+
 func TestACertificateIsReplacedBeforeItExpires(t *testing.T) {
 	t.Parallel()
 	f := newFake(t)
-	mountPKI(f, 7*time.Second, newIdentity(nil, "own", time.Hour))
+	mountPKI(f, 7*time.Second, newCA(nil, "own"))
 	request := CertificateRequest{Role: "web", CommonName: "a", IPs: []string{"::1"}, TTL: time.Minute}
 	updates := must(newSession(t, f).MaintainCertificate(ctx, request)).Updates(ctx)
 	first, second := <-updates, <-updates
@@ -155,7 +191,7 @@ func TestACertificateIsReplacedBeforeItExpires(t *testing.T) {
 
 func TestTLSFilesAreReadForEachConnection(t *testing.T) {
 	t.Parallel()
-	directory, ca := t.TempDir(), newIdentity(nil, "ca", time.Hour)
+	directory, ca := t.TempDir(), newCA(nil, "ca")
 	write := func(name, text string) string {
 		expect(t, os.WriteFile(directory+"/new", []byte(text), 0o600), nil)
 		expect(t, os.Rename(directory+"/new", directory+"/"+name), nil)
@@ -173,7 +209,7 @@ func TestTLSFilesAreReadForEachConnection(t *testing.T) {
 	first, second := newIdentity(ca, "first", time.Hour), newIdentity(ca, "second", time.Hour)
 	pair := write("pair", first.certPEM+first.keyPEM)
 	client := newClient(t, address, WithServerName("service"), WithClientCertificate(pair, pair),
-		WithCAFile(write("ca", newIdentity(nil, "wrong", time.Hour).certPEM)))
+		WithCAFile(write("ca", newCA(nil, "wrong").certPEM)))
 
 	expectError(t, errorOf(client.LookupSelf(ctx)), ErrUntrustedServer)
 	write("ca", ca.certPEM)
@@ -196,9 +232,9 @@ func TestABadCertificateOnOneNodeIsSkipped(t *testing.T) {
 func TestACertificateIsReplacedWhenItsIssuerIsDeleted(t *testing.T) {
 	t.Parallel()
 	f := newFake(t)
-	mountPKI(f, time.Hour, newIdentity(nil, "deleted", time.Hour))
+	mountPKI(f, time.Hour, newCA(nil, "deleted"))
 	source := must(newSession(t, f).NewTLSSource(ctx, CertificateRequest{Role: "role"}))
-	mountPKI(f, time.Hour, newIdentity(nil, "next", time.Hour))
+	mountPKI(f, time.Hour, newCA(nil, "next"))
 	source.trust.wanted <- struct{}{}
 	eventually(t, "the certificate is replaced", func() bool {
 		return must(source.Certificates().Current()).Leaf.Issuer.CommonName == "next"
@@ -210,7 +246,7 @@ func TestACertificateIsReplacedWhenItsIssuerIsDeleted(t *testing.T) {
 func TestACanceledHandshakeStopsWaitingForACertificate(t *testing.T) {
 	t.Parallel()
 	f := newFake(t)
-	mountPKI(f, time.Hour, newIdentity(nil, "own", time.Hour))
+	mountPKI(f, time.Hour, newCA(nil, "own"))
 	source := must(newSession(t, f).NewTLSSource(ctx, CertificateRequest{Role: "role"}))
 	f.on("SecretsService/Write", script{hang})
 	current, _, _ := source.certificates.state()

@@ -16,8 +16,9 @@ const (
 	minTrustRefreshInterval = time.Second
 )
 
-// trustStore holds the CA certificates of a pki mount. It trusts only issuers whose key the mount
-// has: an imported root would also admit the certificates of its other intermediates.
+// trustStore holds the CA certificates of a pki mount. It trusts only certificates that an issuer
+// whose key the mount has signed directly. A peer's chain is ignored: it could hold a deleted
+// intermediate, or any other CA that an issuer has signed.
 type trustStore struct {
 	scope  *scope
 	client *Client
@@ -93,17 +94,18 @@ func (t *trustStore) load(ctx context.Context) error {
 	return nil
 }
 
-// verify verifies a peer's chain. If that fails, the peer may have a certificate from a new issuer,
-// so it refreshes the issuers and tries again.
-func (t *trustStore) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) error {
+// verify verifies a peer's certificate. If that fails, the certificate may be from a new issuer, so
+// it refreshes the issuers and tries again.
+func (t *trustStore) verify(peer *x509.Certificate, usage x509.ExtKeyUsage) error {
 	if t.scope.closed() {
 		return ErrClosed
 	}
-	options := x509.VerifyOptions{Roots: t.roots.Load(), Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{usage}}
-	for _, certificate := range chain[1:] {
-		options.Intermediates.AddCert(certificate)
+	// The root would verify a deleted intermediate's own certificate.
+	if peer.IsCA {
+		return errors.New("tenure: failed to verify the peer's certificate: it is a CA certificate")
 	}
-	if _, err := chain[0].Verify(options); err == nil {
+	options := x509.VerifyOptions{Roots: t.roots.Load(), KeyUsages: []x509.ExtKeyUsage{usage}}
+	if _, err := peer.Verify(options); err == nil {
 		return nil
 	}
 	done := *t.next.Load()
@@ -114,7 +116,7 @@ func (t *trustStore) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) e
 	// The refresh may have to skip a node that hangs.
 	sleep(t.scope.ctx, 2*t.client.transport.attemptTimeout, done)
 	options.Roots = t.roots.Load()
-	if _, err := chain[0].Verify(options); err != nil {
+	if _, err := peer.Verify(options); err != nil {
 		return fmt.Errorf("tenure: failed to verify the peer's certificate with the issuers of %s: %w", t.mount, err)
 	}
 	return nil

@@ -17,7 +17,7 @@ from ._pki import Certificate, Pki, to_names
 
 log = logging.getLogger("tenure")
 
-# Limits the time until a new issuer is trusted, and a deleted one no longer is.
+# Limits the time until a new issuer is trusted, and a deleted one is dropped.
 TRUST_REFRESH_S = 10.0
 
 
@@ -50,9 +50,10 @@ class TrustUpdater(HandleWorker[tuple[str, ...]]):
 
 
 class TlsContexts:
-    """Creates contexts that present a maintained certificate, and trust only its pki mount.
+    """Creates contexts that present a maintained certificate, and trust its pki mount's issuers.
 
-    Revocation lists are not checked. No method blocks or calls the server.
+    Any CA that those have signed is trusted too, even a deleted intermediate. Revocation lists are
+    not checked. No method blocks or calls the server.
     """
 
     def __init__(self, certificates: Handle[Certificate], trust: Handle[tuple[str, ...]]) -> None:
