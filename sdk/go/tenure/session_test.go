@@ -108,7 +108,7 @@ func TestARejectedLDAPPasswordIsSentOnce(t *testing.T) {
 func TestUnusableTokensAreRejected(t *testing.T) {
 	limited := &tenurev1.Auth{ClientToken: "canary", NumUses: proto.Uint32(3)}
 	f := newFake(t).on("AuthService/LoginAppRole",
-		script{&tenurev1.LoginAppRoleResponse{Auth: limited}}, script{&tenurev1.LoginAppRoleResponse{}}, loginAs("canary", time.Hour))
+		script{&tenurev1.LoginAppRoleResponse{Auth: limited}}, loginAs("", time.Hour), loginAs("canary", time.Hour))
 	f.on("LeaseService/Watch", script{invalidToken})
 	client := newClient(t, f.address)
 	for _, part := range []string{"token_num_uses", "returned no token", "token_bound_cidrs"} {
@@ -253,7 +253,7 @@ func TestACustomMethodThatCallsLoginDoesNotResendARejectedSecretID(t *testing.T)
 
 func TestARevocationThatTheWatchMissedIsFound(t *testing.T) {
 	t.Parallel()
-	for _, lookup := range []any{failure(codes.NotFound, "LEASE_NOT_FOUND", "no"), &tenurev1.LookupLeaseResponse{}} {
+	for _, lookup := range []any{failure(codes.NotFound, "LEASE_NOT_FOUND", "no"), &tenurev1.LookupLeaseResponse{Lease: &tenurev1.LeaseInfo{LeaseId: "a"}}} {
 		f, events, opened := newFake(t), make(chan any, 1), &tenurev1.WatchResponse{Revision: 1}
 		f.on("LeaseService/Watch", script{opened, events}, script{opened, hang})
 		f.on("LeaseService/LookupLease", script{lookup})
