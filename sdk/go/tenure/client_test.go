@@ -263,3 +263,11 @@ func TestADecodingErrorHasNoValue(t *testing.T) {
 	expectMessage(t, data.Decode(new(struct{ Key time.Time })), "failed to decode")
 	expect(t, errors.As(err, new(*json.UnmarshalTypeError)), true)
 }
+
+func TestDataDecodesIntoASecret(t *testing.T) {
+	var target struct{ Password Secret }
+	expect(t, Data{"password": "canary"}.Decode(&target), nil)
+	expect(t, target.Password.Expose(), "canary")
+	expectMessage(t, Data{"password": 987654}.Decode(&target), "not a valid tenure.Secret")
+	expectMessage(t, json.Unmarshal(must(json.Marshal(target)), &target), "redacted")
+}

@@ -34,6 +34,16 @@ func (Secret) String() string { return redacted }
 // MarshalText returns a placeholder.
 func (Secret) MarshalText() ([]byte, error) { return []byte(redacted), nil }
 
+// UnmarshalText stores a value, so that [Data.Decode] can fill a field of this type. It rejects the
+// placeholder that MarshalText returns.
+func (s *Secret) UnmarshalText(text []byte) error {
+	if string(text) == redacted {
+		return errors.New("tenure: the value is a redacted Secret; call Expose before you encode one")
+	}
+	*s = NewSecret(string(text))
+	return nil
+}
+
 // Data is a JSON object from the server. Numbers are [json.Number], so none loses precision.
 // Package fmt prints only its keys.
 type Data map[string]any
