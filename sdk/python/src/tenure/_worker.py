@@ -71,13 +71,27 @@ def check_not_forked() -> None:
 @atexit.register
 def _stop_workers() -> None:
     """Gets the threads out of gRPC's native code before the interpreter shuts down."""
-    # A forked child has none of its parent's threads.
-    running = [(worker, thread) for worker, thread in _running.copy().items() if thread.is_alive()]
-    for worker, _ in running:
-        worker.stop()
-    deadline = time.monotonic() + _EXIT_WAIT_S
-    for _, thread in running:
-        thread.join(max(deadline - time.monotonic(), 0))
+    for worker, thread in _running.copy().items():
+        # A forked child has none of its parent's threads.
+        if thread.is_alive():
+            worker.stop()
+    _join_stopped_workers()
+
+
+def _join_stopped_workers() -> None:
+    """Waits briefly for the threads that `close` stopped, which a forked child must not inherit."""
+    deadline, own = time.monotonic() + _EXIT_WAIT_S, threading.current_thread()
+    # A thread can stop further workers as it exits.
+    while (left := deadline - time.monotonic()) > 0:
+        stopped = (thread for worker, thread in _running.copy().items() if worker.is_stopped)
+        thread = next((t for t in stopped if t.is_alive() and t is not own), None)
+        if thread is None:
+            return
+        thread.join(left)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_join_stopped_workers)
 
 
 class Retry:
