@@ -66,19 +66,47 @@ func (h *Handle[T]) Wait(ctx context.Context) (value T, err error) {
 
 // Updates returns a channel with the current value, and then each new one. A slow reader skips to
 // the latest. The channel is closed when ctx ends or the handle is closed.
+//
+// It does not report that a secret was deleted or denied; [Handle.Results] does.
 func (h *Handle[T]) Updates(ctx context.Context) <-chan T {
-	values := make(chan T)
+	return subscribe(ctx, h, func(r Result[T]) (T, bool) { return r.Value, r.Err == nil })
+}
+
+// Result is what [Handle.Current] returned at one time. Value is zero if Err is set.
+type Result[T any] struct {
+	Value T
+	Err   error
+}
+
+// Results is like Updates, but also sends one error whenever the value becomes unavailable. Stop
+// using the previous value then. A credential's expiry is reported when replacing it next fails.
+func (h *Handle[T]) Results(ctx context.Context) <-chan Result[T] {
+	return subscribe(ctx, h, func(r Result[T]) (Result[T], bool) { return r, true })
+}
+
+// subscribe sends each new result of a handle that convert accepts.
+func subscribe[T, M any](ctx context.Context, h *Handle[T], convert func(Result[T]) (M, bool)) <-chan M {
+	messages := make(chan M)
 	if !h.scope.spawn(func(own context.Context) {
-		defer close(values)
+		defer close(messages)
 		var sent *entry[T]
+		// unavailable stands for every error, and holds the zero value.
+		unavailable := &entry[T]{}
 		for {
 			current, changed, err := h.state()
-			receiver := values
-			if err != nil || current == sent {
+			if h.scope.closed() {
+				return
+			}
+			if err != nil {
+				current = unavailable
+			}
+			message, ok := convert(Result[T]{current.value, err})
+			receiver := messages
+			if !ok || current == sent {
 				receiver = nil
 			}
 			select {
-			case receiver <- current.value:
+			case receiver <- message:
 				sent = current
 			case <-changed:
 			case <-ctx.Done():
@@ -88,9 +116,9 @@ func (h *Handle[T]) Updates(ctx context.Context) <-chan T {
 			}
 		}
 	}) {
-		close(values)
+		close(messages)
 	}
-	return values
+	return messages
 }
 
 // LastError returns why the last attempt to update the value failed, or nil if it succeeded.

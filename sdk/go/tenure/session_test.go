@@ -209,6 +209,25 @@ func TestAnUnchangedSecretIsNoUpdate(t *testing.T) {
 }
 
 // This test is not parallel, so no other test has goroutines in the SDK's tasks.
+func TestResultsReportADeletionAndARecovery(t *testing.T) {
+	t.Parallel()
+	f := newFake(t).on("KvService/GetSecret", secretVersion(1))
+	handle := must(newSession(t, f).TrackSecret(ctx, "", "a"))
+	limited, cancel := context.WithTimeout(ctx, testTimeout)
+	defer cancel()
+	results := handle.Results(limited)
+	expect(t, (<-results).Value.Version, 1)
+	f.on("KvService/GetSecret", script{failure(codes.NotFound, "SECRET_NOT_FOUND", "no")})
+	deleted := <-results
+	expectError(t, deleted.Err, ErrNotFound)
+	expect(t, len(deleted.Value.Data), 0)
+	f.on("KvService/GetSecret", script{denied}, secretVersion(1))
+	expect(t, (<-results).Value.Version, 1)
+	_ = handle.Close()
+	_, isOpen := <-results
+	expect(t, isOpen, false)
+}
+
 func TestCloseEndsEveryGoroutine(t *testing.T) {
 	for _, closer := range []string{"client", "session"} {
 		f := newFake(t).on("KvService/GetSecret", secretVersion(1)).on("KvService/Watch", script{changes("a", 1, true), hang})

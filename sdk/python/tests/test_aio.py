@@ -17,6 +17,7 @@ from scripted import (
     WRAPPED,
     ScriptedServer,
     ScriptedTest,
+    Step,
     changes,
     login,
     secret,
@@ -144,6 +145,46 @@ class AioTest(ScriptedTest, IsolatedAsyncioTestCase):
             interrupt(client.session, asyncio.Task.cancel),
         )
         await interrupt(client.session, lambda _: client._caller.transport.close())
+
+    async def test_a_later_login_that_hangs_is_reported_and_repeated(self) -> None:
+        hanging, release = HangingLogin(), self.hang()
+        logins = iter([AsyncUserpass(), hanging])
+
+        class Method:
+            async def login(self, client: aio.Client) -> tenure.TokenInfo:
+                method: Any = next(logins, AsyncUserpass())
+                info: tenure.TokenInfo = await method.login(client.with_timeout(TIMEOUT_S))
+                return info
+
+        server = ScriptedServer(
+            self,
+            LoginUserpass=[[login("a")], [release, login("b")]],
+            GetSecret=[[INVALID], [secret(1)]],
+        )
+        session = await self.connect(server.address).with_timeout(0.25).session(Method())
+        read = asyncio.create_task(session.client.with_timeout(TIMEOUT_S).kv.get("a"))
+        await until(lambda: "auth method timed out" in str(session.last_error))
+        await until(lambda: hanging.task and hanging.task.cancelled())
+        release.set()
+        self.assertEqual((await read).version, 1)
+
+    async def test_results_report_a_deletion_and_a_recovery(self) -> None:
+        server = ScriptedServer(self, LoginUserpass=[[login("a")]], GetSecret=[[secret(1)]])
+        session = await self.connect(server.address).session(USER)
+        handle = await session.track_secret("a")
+        results, blocking = handle.results(), tenure.Handle(handle._worker).results()
+        missing = (StatusCode.NOT_FOUND, "SECRET_NOT_FOUND", "no")
+        steps: list[tuple[Step, type]] = [
+            (secret(1), tenure.KvSecret),
+            (missing, tenure.NotFoundError),
+            (secret(1), tenure.KvSecret),
+        ]
+        for step, kind in steps:
+            server.scripts["GetSecret"] = [[step]]
+            self.assertIsInstance(await asyncio.wait_for(anext(results), TIMEOUT_S), kind)
+            self.assertIsInstance(next(blocking), kind)
+        await handle.close()
+        self.assertEqual([result async for result in results] + list(blocking), [])
 
     async def test_a_handle_waits_for_a_replacement_and_yields_it(self) -> None:
         def user(name: str) -> credential_pb2.IssueDatabaseCredentialResponse:

@@ -44,6 +44,7 @@ class HandleWorker(Worker, Generic[T]):
         """Records a failed update that makes the value unavailable."""
         with self.lock:
             self.value = self.error = error
+        self.changed.notify()
 
     def expires_at(self) -> float:
         return min((lifetime.expires_at for lifetime in self.lifetimes), default=math.inf)
@@ -122,14 +123,24 @@ class BaseHandle(Generic[T]):
 
     async def _next(self, runtime: Runtime, previous: T | None) -> T | None:
         """Waits for another value than `previous`. Returns `None` once the handle is closed."""
+        result: T | TenureError | None = previous
+        while (result := await self._next_result(runtime, result)) is not None:
+            if not isinstance(result, TenureError) and result is not previous:
+                return result
+        return None
 
-        def attempt() -> T | None:
+    async def _next_result(
+        self, runtime: Runtime, previous: T | TenureError | None
+    ) -> T | TenureError | None:
+        """Like `_next`, but also returns the error of `current`, unless `previous` is an error."""
+
+        def attempt() -> T | TenureError | None:
             try:
                 value = self.current()
             except ClosedError:
                 raise
-            except TenureError:
-                return None
+            except TenureError as error:
+                return None if isinstance(previous, TenureError) else error
             return None if value is previous else value
 
         try:
@@ -155,11 +166,22 @@ class Handle(BaseHandle[T]):
     def __iter__(self) -> Iterator[T]:
         """Yields the current value, and then waits for each new one until the handle is closed.
 
-        A slow reader skips to the latest value. Nothing is yielded while `current` would raise.
+        A slow reader skips to the latest value. Nothing is yielded while `current` would raise, so
+        use `results` to learn that a secret was deleted or denied.
         """
         value = None
         while (value := run(self._next(BLOCKING, value))) is not None:
             yield value
+
+    def results(self) -> Iterator[T | TenureError]:
+        """Like iterating, but also yields one error whenever the value becomes unavailable.
+
+        Stop using the previous value then. A credential's expiry is reported at the next attempt to
+        replace it.
+        """
+        result: T | TenureError | None = None
+        while (result := run(self._next_result(BLOCKING, result))) is not None:
+            yield result
 
     def close(self) -> None:
         """Stops updating the value. A credential then expires at the end of its TTL."""

@@ -14,10 +14,12 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from typing import Any, Concatenate, Generic, Protocol, cast
 
+from grpc import StatusCode
+
 from . import _client, _handle, _session, _tls
 from ._auth import AuthMethod, TokenInfo
 from ._calls import Calls
-from ._errors import ConfigError, TenureError
+from ._errors import ConfigError, DeadlineExceededError, TenureError
 from ._kv import AsyncKv as Kv
 from ._pki import AsyncPki as Pki
 from ._pki import Certificate
@@ -105,6 +107,12 @@ class Handle(_handle.BaseHandle[T], Generic[T]):
         value = None
         while (value := await self._next(ASYNCIO, value)) is not None:
             yield value
+
+    async def results(self) -> AsyncIterator[T | TenureError]:
+        """Also yields one error whenever the value becomes unavailable. See `tenure.Handle`."""
+        result: T | TenureError | None = None
+        while (result := await self._next_result(ASYNCIO, result)) is not None:
+            yield result
 
     async def close(self) -> None:
         """Stops updating the value. A credential then expires at the end of its TTL."""
@@ -205,6 +213,7 @@ class _LoopLogin:
         self._login = login
         self._loop = asyncio.get_running_loop()
         self._is_cancelled = False
+        self._is_first = True
         self._changed = Signal()
 
     def cancel(self) -> None:
@@ -224,9 +233,16 @@ class _LoopLogin:
         def is_over() -> bool:
             return future.done() or self._is_cancelled or transport.closed.is_set()
 
-        run(BLOCKING.wait_for(is_over, math.inf, self._changed, transport.on_close))
+        # Only the first login has a caller that can cancel it. The limit of the others lets a
+        # call fail with its own error first.
+        limit = math.inf if self._is_first else 2 * client._caller.timeout
+        self._is_first = False
+        is_in_time = run(BLOCKING.wait_for(is_over, limit, self._changed, transport.on_close))
         if future.cancel():
             transport.check_open()
+            if not is_in_time:
+                message = f"the async auth method timed out after {limit:g} s"
+                raise DeadlineExceededError(message, StatusCode.DEADLINE_EXCEEDED)
             raise ConfigError("the async auth method was cancelled")
         return future.result()
 
