@@ -19,7 +19,7 @@ import (
 )
 
 // neverEmpty matches the methods whose response always has content.
-var neverEmpty = regexp.MustCompile(`^/tenure\.v1\.\w+/(Login\w+|CreateToken|(Lookup|Renew)(Self|Lease)|` +
+var neverEmpty = regexp.MustCompile(`^/tenure\.v1\.\w+/((Login|Lookup|Renew)\w*|CreateToken|` +
 	`GetSecret(Metadata)?|(Issue\w+|GetStatic)Credential|Encrypt|RewrapCiphertext|Sign|Generate(Hmac|DataKey)|Batch\w+)$`)
 
 // call is a unary call, and whether it can be resent.
@@ -28,6 +28,8 @@ type call struct {
 	request proto.Message
 	reply   any
 	options []grpc.CallOption
+	// wrapTTL is set if the caller requested a wrapped response, and can receive its token.
+	wrapTTL string
 	// idempotent is set if resending is harmless with any token.
 	idempotent bool
 	// repeatable is set if resending is harmless with the same token, to which a request ID is scoped.
@@ -66,7 +68,7 @@ func (c *call) checkResult(header metadata.MD, address string) *Error {
 	isWrapped := len(header.Get(wrapInfoKey)) > 0
 	var problem string
 	switch {
-	case isWrapped && !readsHeader(c.options):
+	case isWrapped && c.wrapTTL == "":
 		problem = "is wrapped; check whether a proxy adds " + wrapTTLKey
 	case !isWrapped && neverEmpty.MatchString(c.method):
 		problem = "is empty; check the proxies between this client and the server"

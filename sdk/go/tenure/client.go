@@ -63,13 +63,11 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	if !ok {
 		return fmt.Errorf("tenure: the request of %s is not a protobuf message", method)
 	}
-	if err := checkWrapping(ctx, options); err != nil {
-		return err
-	}
 	call, err := newCall(method, message, reply, options)
 	if err != nil {
 		return err
 	}
+	call.wrapTTL = requestedWrapTTL(ctx, options)
 	ctx, cancel := c.transport.bound(ctx)
 	defer cancel()
 	return c.guard.check(message, func() error {
@@ -82,14 +80,11 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 // NewStream opens a stream on one node, and does not resume it. Use it through a stub, or use
 // [KV.Watch] and [Client.WatchLeases], which do resume.
 func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (stream grpc.ClientStream, err error) {
-	if err := checkWrapping(ctx, nil); err != nil {
-		return nil, err
-	}
 	opening, cancel := c.transport.bound(ctx)
 	defer cancel()
 	err = c.authenticated(opening, true, func(token Secret) error {
 		return c.transport.retry(opening, true, func(attempt context.Context, n *node, conn *grpc.ClientConn) *Error {
-			if err := n.probe(attempt, conn); err != nil {
+			if err := n.probe(c.transport.outgoing(attempt, Secret{}), conn); err != nil {
 				return err
 			}
 			opened, err := conn.NewStream(c.transport.outgoing(ctx, token), desc, method, options...)

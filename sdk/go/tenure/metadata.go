@@ -5,7 +5,6 @@ package tenure
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -43,9 +42,6 @@ func (t *transport) outgoing(ctx context.Context, token Secret) context.Context 
 // isReserved reports whether a key identifies the client, or controls the server or the encoding.
 func isReserved(key string) bool {
 	switch key {
-	case wrapTTLKey:
-		// checkWrapping has accepted it.
-		return false
 	case "authorization", "forwarded", "origin", "grpc-accept-encoding":
 		return true
 	}
@@ -57,25 +53,19 @@ func isReserved(key string) bool {
 	return false
 }
 
-// checkWrapping rejects a request for a wrapped response, unless the caller can receive its token.
-// Dropping the key instead would return a secret that was meant to be wrapped.
-func checkWrapping(ctx context.Context, options []grpc.CallOption) error {
-	md, _ := metadata.FromOutgoingContext(ctx)
-	for key := range md {
-		if strings.EqualFold(key, wrapTTLKey) && !readsHeader(options) {
-			return errors.New("tenure: the context's metadata has " + wrapTTLKey + ", but this call cannot return a " +
-				"wrapping token; remove the key, or call a stub with grpc.Header and read " + wrapInfoKey)
-		}
-	}
-	return nil
-}
-
-// readsHeader reports whether the caller receives the metadata that holds a wrapping token.
-func readsHeader(options []grpc.CallOption) bool {
+// requestedWrapTTL returns the context's wrap TTL if the caller receives the response's metadata,
+// which holds the wrapping token. Any other caller would get only an empty message.
+func requestedWrapTTL(ctx context.Context, options []grpc.CallOption) string {
 	for _, option := range options {
-		if _, ok := option.(grpc.HeaderCallOption); ok {
-			return true
+		if _, ok := option.(grpc.HeaderCallOption); !ok {
+			continue
+		}
+		md, _ := metadata.FromOutgoingContext(ctx)
+		for key, values := range md {
+			if strings.EqualFold(key, wrapTTLKey) && len(values) > 0 {
+				return values[0]
+			}
 		}
 	}
-	return false
+	return ""
 }

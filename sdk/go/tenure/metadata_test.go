@@ -15,7 +15,7 @@ func TestForwardedMetadataCannotControlACall(t *testing.T) {
 	f := newFake(t).on("KvService/GetSecret", secretVersion(1))
 	forwarded := metadata.Pairs("traceparent", "kept")
 	for _, key := range []string{"authorization", "x-vault-token", "X-Vault-Namespace", "x-tenure-wait-for-ready",
-		"x-forwarded-for", "forwarded", "origin", "sec-fetch-site", "grpc-accept-encoding"} {
+		"x-forwarded-for", "forwarded", "origin", "sec-fetch-site", "grpc-accept-encoding", "X-Vault-Wrap-TTL"} {
 		forwarded[key] = []string{"foreign"}
 	}
 	must(newClient(t, f.address, WithToken("own")).KV("").Get(metadata.NewOutgoingContext(ctx, forwarded), "a"))
@@ -28,32 +28,30 @@ func TestForwardedMetadataCannotControlACall(t *testing.T) {
 	}
 }
 
-func TestACallThatCannotReturnAWrappingTokenIsNotSent(t *testing.T) {
-	f := newFake(t)
-	client := newClient(t, f.address)
-	for _, key := range []string{"x-vault-wrap-ttl", "X-Vault-Wrap-TTL"} {
-		wrapping := metadata.NewOutgoingContext(ctx, metadata.MD{key: {"60"}})
-		watch := client.KV("").Watch(wrapping, "a")
-		defer watch.Close()
-		for _, err := range []error{
-			errorOf(client.Transit("").Decrypt(wrapping, "key", "ciphertext")),
-			errorOf(client.Write(wrapping, "auth/approle/role/a/secret-id", nil)),
-			errorOf(client.NewSession(wrapping, AppRole("role", "secret"))),
-			errorOf(tenurev1.NewTokenServiceClient(client).CreateToken(wrapping, &tenurev1.CreateTokenRequest{})),
-			errorOf(tenurev1.NewLeaseServiceClient(client).KeepAlive(wrapping)),
-			errorOf(watch.Next()),
-		} {
-			expectMessage(t, err, "cannot return a wrapping token")
-		}
+func TestAStreamAndItsHealthCheckOmitReservedMetadata(t *testing.T) {
+	headers := make(chan metadata.MD, 2)
+	record := func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
+		header, _ := metadata.FromIncomingContext(stream.Context())
+		headers <- header
+		return serve(server, stream)
 	}
-	expect(t, len(f.received("SecretsService/Write")), 0)
+	f := newFake(t, grpc.StreamInterceptor(record))
+	forwarded := metadata.AppendToOutgoingContext(ctx, "x-vault-token", "foreign")
+	must(tenurev1.NewLeaseServiceClient(newClient(t, f.address)).KeepAlive(forwarded))
+	expect(t, [][]string{(<-headers)["x-vault-token"], (<-headers)["x-vault-token"]}, "[[] []]")
+}
+
+func TestAStubThatReadsHeadersGetsNoUnrequestedWrapping(t *testing.T) {
+	f := newFake(t).on("TransitService/Encrypt", script{metadata.Pairs(wrapInfoKey, "canary"), &emptypb.Empty{}})
+	stub := tenurev1.NewTransitServiceClient(newClient(t, f.address))
+	expectMessage(t, errorOf(stub.Encrypt(ctx, &tenurev1.EncryptRequest{}, grpc.Header(new(metadata.MD)))), "is wrapped")
 }
 
 func TestAResponseWithoutItsResultIsAnError(t *testing.T) {
 	empty := &emptypb.Empty{}
 	f := newFake(t).on("TransitService/Decrypt", script{metadata.Pairs(wrapInfoKey, "canary"), empty}, script{empty})
 	for _, method := range []string{"TransitService/Encrypt", "TransitService/GenerateHmac", "KvService/GetSecret",
-		"AuthService/LoginAppRole", "CredentialService/IssueDatabaseCredential"} {
+		"AuthService/LoginAppRole", "CredentialService/IssueDatabaseCredential", "AuthService/Login", "TokenService/RenewToken"} {
 		f.on(method, script{empty})
 	}
 	client := newClient(t, f.address)
@@ -66,6 +64,8 @@ func TestAResponseWithoutItsResultIsAnError(t *testing.T) {
 	for _, err := range []error{
 		errorOf(transit.Encrypt(ctx, "key", nil)), errorOf(transit.HMAC(ctx, "key", nil)), errorOf(client.KV("").Get(ctx, "a")),
 		errorOf(client.Login(ctx, AppRole("role", "secret"))), errorOf(client.IssueDatabaseCredential(ctx, "", "role")),
+		errorOf(tenurev1.NewAuthServiceClient(client).Login(ctx, &tenurev1.LoginRequest{})),
+		errorOf(tenurev1.NewTokenServiceClient(client).RenewToken(ctx, &tenurev1.RenewTokenRequest{})),
 	} {
 		expectMessage(t, err, "is empty")
 	}
@@ -73,7 +73,11 @@ func TestAResponseWithoutItsResultIsAnError(t *testing.T) {
 
 func testWrapping(t *testing.T, root *Client) {
 	wrapping := metadata.AppendToOutgoingContext(ctx, "x-vault-wrap-ttl", "60")
-	expectMessage(t, errorOf(root.KV("").Get(wrapping, "ready")), "x-vault-wrap-ttl")
+	expect(t, root.KV("").Delete(wrapping, "wrapping"), nil)
+	expect(t, must(root.KV("").Get(wrapping, "ready")).Data["a"], "b")
+	watch := root.KV("").Watch(wrapping, "ready")
+	defer watch.Close()
+	must(watch.Next())
 
 	var header metadata.MD
 	var info tenurev1.WrapInfo

@@ -208,7 +208,6 @@ func TestAnUnchangedSecretIsNoUpdate(t *testing.T) {
 	expect(t, (<-updates).Version, 2)
 }
 
-// This test is not parallel, so no other test has goroutines in the SDK's tasks.
 func TestResultsReportADeletionAndARecovery(t *testing.T) {
 	t.Parallel()
 	f := newFake(t).on("KvService/GetSecret", secretVersion(1))
@@ -228,6 +227,7 @@ func TestResultsReportADeletionAndARecovery(t *testing.T) {
 	expect(t, isOpen, false)
 }
 
+// This test is not parallel, so no other test has goroutines in the SDK's tasks.
 func TestCloseEndsEveryGoroutine(t *testing.T) {
 	for _, closer := range []string{"client", "session"} {
 		f := newFake(t).on("KvService/GetSecret", secretVersion(1)).on("KvService/Watch", script{changes("a", 1, true), hang})

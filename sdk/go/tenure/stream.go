@@ -76,9 +76,6 @@ func (s *resumingStream) receive(request, response proto.Message) (first bool, e
 		}
 		sleep(s.ctx, s.delays.next(maxBackoff), nil)
 	}
-	if err := checkWrapping(s.ctx, nil); err != nil {
-		return false, err
-	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.timeout)
 	defer cancel()
 	return true, s.client.authenticated(ctx, true, func(token Secret) error {

@@ -88,6 +88,9 @@ func (t *transport) bound(ctx context.Context) (context.Context, context.CancelF
 
 func (t *transport) invoke(ctx context.Context, token Secret, c *call) error {
 	ctx = t.outgoing(ctx, token)
+	if c.wrapTTL != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, wrapTTLKey, c.wrapTTL)
+	}
 	return t.retry(ctx, c.repeatable, func(attempt context.Context, n *node, conn *grpc.ClientConn) *Error {
 		if !c.repeatable {
 			// There is only one chance, so check the node first, and then allow all the time.

@@ -24,7 +24,7 @@ from scripted import (
 from support import TIMEOUT_S, eventually
 
 import tenure
-from tenure.v1 import kv_pb2, kv_watch_pb2
+from tenure.v1 import auth_pb2, kv_pb2, kv_watch_pb2, token_pb2
 
 
 class FailoverTest(ScriptedTest):
@@ -64,7 +64,7 @@ class FailoverTest(ScriptedTest):
 
     def test_a_response_without_its_result_is_an_error(self) -> None:
         empty: list[list[Step]] = [[Empty()]]
-        names = ("Encrypt", "BatchVerify", "GetSecret", "LoginUserpass")
+        names = ("Encrypt", "BatchVerify", "GetSecret", "LoginUserpass", "Login", "RenewToken")
         server = ScriptedServer(self, Decrypt=[WRAPPED, *empty], **dict.fromkeys(names, empty))
         client = self.client(server.address)
         with self.assertRaisesRegex(tenure.TenureError, "is wrapped") as raised:
@@ -76,6 +76,10 @@ class FailoverTest(ScriptedTest):
             client.transit.batch_verify("key", [(b"a", "signature")])
         self.assertRaisesRegex(tenure.TenureError, "is empty", client.kv.get, "a")
         self.assertRaisesRegex(tenure.TenureError, "is empty", client.login, USER)
+        with self.assertRaisesRegex(tenure.TenureError, "is empty"):
+            client.call(auth_pb2.LoginRequest(), auth_pb2.LoginResponse)
+        with self.assertRaisesRegex(tenure.TenureError, "is empty"):
+            client.call(token_pb2.RenewTokenRequest(), token_pb2.RenewTokenResponse)
 
     def test_a_timeout_reports_the_limit_of_the_call(self) -> None:
         server = ScriptedServer(self, GetSecret=[[self.hang()]])

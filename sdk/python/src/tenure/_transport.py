@@ -49,7 +49,7 @@ _HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 _SYSTEM = ("sys/", "auth/")
 # The methods whose response always has content.
 _NEVER_EMPTY = re.compile(
-    r"Login\w+|CreateToken|(Lookup|Renew)(Self|Lease)|GetSecret(Metadata)?|Encrypt|Sign|Batch\w+"
+    r"(Login|Lookup|Renew)\w*|CreateToken|GetSecret(Metadata)?|Encrypt|Sign|Batch\w+"
     r"|(Issue\w+|GetStatic)Credential|RewrapCiphertext|Generate(Hmac|DataKey)"
 )
 
