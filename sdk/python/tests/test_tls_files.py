@@ -86,6 +86,11 @@ class TlsFilesTest(ScriptedTest):
         self.assertEqual(len(logs.output), 2, logs.output)
         self.assertEqual(len({call.peer() for call in self.server.calls}), 1)
 
+    def test_content_instead_of_a_path_is_rejected(self) -> None:
+        for content in (self.new, self.new.decode()):
+            with self.assertRaisesRegex(tenure.ConfigError, "not its content"):
+                self.connect(ca_cert=content)
+
     def test_a_rejected_client_certificate_is_replaced_during_a_call(self) -> None:
         self.ca.write_bytes(self.new)
         self.pair.write_bytes(self.old + self.old_key)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import math
+import os
 import ssl
 import stat
 import threading
@@ -87,7 +88,7 @@ class _Watched(Generic[T]):
     def __init__(self, read: Callable[..., T], *paths: StrPath) -> None:
         self._read = read
         # The process may change its working directory.
-        self._paths = [Path(path).absolute() for path in paths]
+        self._paths = [Path(os.fsdecode(path)).absolute() for path in paths]
         self._lock = threading.RLock()
         # The version of the files at the last read, and if that failed, when to repeat it.
         self._version = self._stat()
