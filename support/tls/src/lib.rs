@@ -19,7 +19,7 @@ use rustls::{
 
 /// Verifies a server's certificate chain and name. Like OpenSSL and Go, and unlike rustls, it also
 /// accepts a server that presents one of the trusted CA certificates as its own, which is what
-/// `openssl req -x509` produces.
+/// `openssl req -x509` produces. Like Go, it accepts a trusted certificate whatever its issuer.
 #[derive(Debug)]
 pub struct ServerVerifier {
     standard: Arc<WebPkiServerVerifier>,
@@ -97,6 +97,22 @@ pub fn client_config_builder_with_versions(
         .with_custom_certificate_verifier(Arc::new(verifier)))
 }
 
+/// Returns whether an error is about a certificate's issuer or CA flag. webpki verifies the validity
+/// period first, so these errors imply that the certificate is within it.
+fn concerns_only_the_chain(error: &CertificateError) -> bool {
+    match error {
+        CertificateError::UnknownIssuer
+        | CertificateError::BadSignature
+        | CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => true,
+        CertificateError::Other(cause) => matches!(
+            cause.0.downcast_ref(),
+            Some(webpki::Error::CaUsedAsEndEntity)
+        ),
+        _ => false,
+    }
+}
+
 impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
@@ -107,6 +123,8 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let standard = &self.standard;
+        let is_pinned = self.trusted.iter().any(|trusted| trusted == certificate);
+        let intermediates = if is_pinned { &[] } else { intermediates };
         let verified = standard.verify_server_cert(certificate, intermediates, name, ocsp, now);
         match &verified {
             // webpki verifies the name after the chain, so a name error implies that the chain is
@@ -114,13 +132,8 @@ impl ServerCertVerifier for ServerVerifier {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             )) if !self.verifies_name => Ok(ServerCertVerified::assertion()),
-            // webpki verifies the validity period before the CA flag, so this error implies that
-            // the certificate is within its validity period.
-            Err(Error::InvalidCertificate(CertificateError::Other(cause)))
-                if matches!(
-                    cause.0.downcast_ref(),
-                    Some(webpki::Error::CaUsedAsEndEntity)
-                ) && self.trusted.iter().any(|trusted| trusted == certificate) =>
+            Err(Error::InvalidCertificate(error))
+                if is_pinned && concerns_only_the_chain(error) =>
             {
                 if self.verifies_name {
                     verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
@@ -158,7 +171,10 @@ impl ServerCertVerifier for ServerVerifier {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, KeyPair, date_time_ymd};
+    use rcgen::{
+        BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair,
+        date_time_ymd,
+    };
 
     use super::*;
 
@@ -186,6 +202,26 @@ mod tests {
         assert!(!accepts(&bundle, &valid, "other.test"));
         assert!(!accepts(&bundle, &other, "server.test"));
         assert!(!accepts(&bundle, &expired, "server.test"));
+    }
+
+    #[test]
+    fn a_pinned_certificate_needs_no_issuer_but_must_be_unexpired_and_for_the_name() {
+        // By default, the issuer has the same name as the subject.
+        let mut named = CertificateParams::default();
+        named.distinguished_name.push(DnType::CommonName, "CA");
+        for params in [named, CertificateParams::default()] {
+            let issuer = Issuer::new(params, KeyPair::generate().unwrap());
+            let [valid, other, expired] = [4000, 4000, 2000].map(|expiry_year| {
+                let mut params = CertificateParams::new(["server.test".to_owned()]).unwrap();
+                params.not_after = date_time_ymd(expiry_year, 1, 1);
+                (params.signed_by(&KeyPair::generate().unwrap(), &issuer)).unwrap()
+            });
+            let bundle = expired.pem() + &valid.pem();
+            assert!(accepts(&bundle, &valid, "server.test"));
+            assert!(!accepts(&bundle, &valid, "other.test"));
+            assert!(!accepts(&bundle, &other, "server.test"));
+            assert!(!accepts(&bundle, &expired, "server.test"));
+        }
     }
 
     #[test]
