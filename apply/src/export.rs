@@ -17,7 +17,7 @@ use crate::{
     schema::{self, Kind},
     secrets::Reference,
     snapshot::{Snapshot, Stored},
-    system::MEMBER_ENTITIES,
+    system::{ALIAS_CASE, MEMBER_ENTITIES, ignores_alias_case_by_default},
     value::{self, format_field, is_empty, names, quote, text},
 };
 
@@ -151,6 +151,13 @@ fn write_fields(
             let file = join(&address.path(), field.name);
             lines.push((field.name, Reference::File(file.clone()).to_string()));
             export.secret_files.push(printable(&file));
+        } else if field.write_only && has_evidence(stored, field) {
+            let warning = format!(
+                "left out {} of {address}, which cannot be read; set it before you apply the files",
+                field.name
+            );
+            export.warnings.push(printable(&warning));
+            withheld.push(field.name);
         } else if needs_history.contains(&field.name) {
             let warning = format!(
                 "left out {} of {address}, which a new key cannot have",
@@ -159,7 +166,10 @@ fn write_fields(
             export.warnings.push(printable(&warning));
         } else if address.kind() == Kind::GroupAlias && field.name == "auth" {
             // It is the block's label.
-        } else if value.is_some() || field.required {
+        } else if value.is_some()
+            || field.required
+            || (field.name == ALIAS_CASE && ignores_alias_case_by_default(address, &stored.values))
+        {
             let (name, mut value) = (field.name, value::get(&stored.values, field));
             let mut warn = |text: String| export.warnings.push(printable(&text));
             if field.content == Content::KeyFile && remove_private_keys(&mut value) {
@@ -221,10 +231,16 @@ fn is_referenced(stored: &Stored, field: &Field) -> bool {
                 && stored.values.get(field.name).is_some_and(is_redacted)
         }
         None => true,
-        Some(secrets) => secrets.iter().any(|(name, evidence)| {
-            *name == field.name && (evidence.is_empty() || !is_empty(&stored.data[evidence]))
-        }),
+        Some(_) => has_evidence(stored, field),
     }
+}
+
+/// Returns whether a read shows that a write-only field is set.
+fn has_evidence(stored: &Stored, field: &Field) -> bool {
+    let secrets = stored.address.r#type.resource.secrets.unwrap_or_default();
+    secrets.iter().any(|(name, evidence)| {
+        *name == field.name && (evidence.is_empty() || !is_empty(&stored.data[evidence]))
+    })
 }
 
 /// Returns the fields whose values require earlier versions of a key.

@@ -21,7 +21,7 @@ use crate::{
     schema::{self, Kind, Mounts},
     secrets::{self, SecretSources},
     snapshot::{Snapshot, Stored},
-    system,
+    system::{self, ALIAS_CASE},
     value::text,
     warnings,
 };
@@ -151,6 +151,7 @@ impl Plan {
         options: &Options,
     ) -> Result<Self> {
         let rehearser = Rehearser::new()?;
+        complete_alias_case(&mut objects, &snapshot);
         normalize(&mut objects, &mounts, &snapshot);
         add_initial_objects(&objects, &mut snapshot, &rehearser);
         let dependencies = order::dependencies(&objects, &mounts);
@@ -262,6 +263,20 @@ impl Plan {
     }
 }
 
+/// Where [`ALIAS_CASE`] is the default, a file that omits it leaves an existing mount unchanged,
+/// because the setting decides which entity a login gets.
+fn complete_alias_case(objects: &mut Objects, snapshot: &Snapshot) {
+    for (key, object) in objects {
+        let stored = snapshot.objects.get(key);
+        if system::ignores_alias_case_by_default(&object.address, &object.values)
+            && !object.is_given(ALIAS_CASE)
+            && stored.is_none_or(|stored| stored.values.contains_key(ALIAS_CASE))
+        {
+            object.values.insert(ALIAS_CASE, true.into());
+        }
+    }
+}
+
 /// Rewrites the values that only this cluster can normalize: its accessors and IDs, and user names.
 fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
     let keeps_case: BTreeMap<_, _> = (snapshot
@@ -270,12 +285,7 @@ fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
         .map(|one| (&one.address, &one.values)))
     .chain(objects.values().map(|one| (&one.address, &one.values)))
     .filter(|(address, _)| matches!(address.kind(), Kind::Mount(_)))
-    .map(|(address, values)| {
-        (
-            address.mount.clone(),
-            values.contains_key("case_insensitive_aliases"),
-        )
-    })
+    .map(|(address, values)| (address.mount.clone(), values.contains_key(ALIAS_CASE)))
     .collect();
     for object in objects.values_mut() {
         for value in object

@@ -23,7 +23,7 @@ use tenure_core::{
 use crate::{
     address::Address,
     names::with_sample_ids,
-    schema::{Kind, Type, backend_name},
+    schema::{self, Kind, Type, backend_name},
     value::{Values, names, text},
 };
 
@@ -107,8 +107,16 @@ pub(crate) static SECRETS_MOUNT: LazyLock<Type> = LazyLock::new(|| {
     new_type(kind, mount("sys/mounts/{path}"), &fields)
 });
 
+/// The setting of an auth method whose default depends on the method's type.
+pub(crate) const ALIAS_CASE: &str = "case_insensitive_aliases";
+
+/// Returns whether an object is a mount that gets [`ALIAS_CASE`] unless it is turned off.
+pub(crate) fn ignores_alias_case_by_default(address: &Address, values: &Values) -> bool {
+    schema::backend(address, values).is_some_and(|backend| backend.has_case_insensitive_aliases)
+}
+
 pub(crate) static AUTH_MOUNT: LazyLock<Type> = LazyLock::new(|| {
-    let own: &[Field] = &[TOKEN_TYPE, field("case_insensitive_aliases", Bool)];
+    let own: &[Field] = &[TOKEN_TYPE, field(ALIAS_CASE, Bool)];
     let fields = [MOUNT_ATTRIBUTES, TTLS, MOUNT_CONFIG, own, LOCKOUT];
     let kind = Kind::Mount(MountKind::Auth);
     new_type(kind, mount("sys/auth/{path}"), &fields)

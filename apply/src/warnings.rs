@@ -42,9 +42,13 @@ pub(crate) fn for_changes(
         let (address, resource) = (&change.address, &change.address.r#type.resource);
         let is_mount = matches!(address.kind(), Kind::Mount(_));
         let is_resent = change.is_resent || change.secrets().next().is_some();
-        let is_moved = change
-            .changed_fields()
-            .any(|field| resource.redacted.contains(&field.name));
+        let has_password = change.before.as_ref().is_some_and(|stored| {
+            let mut secrets = resource.secrets.unwrap_or_default().iter();
+            secrets.any(|(_, evidence)| !value::text(&stored.data[evidence]).is_empty())
+        });
+        let is_moved = change.changed_fields().any(|field| {
+            resource.redacted.contains(&field.name) || (field.name == "url" && has_password)
+        });
         let effect = match (&change.before, &change.object) {
             (None, _) => resource.on_create,
             (_, None) if is_mount => {

@@ -65,4 +65,4 @@ use framework::{
     aws_unsupported, errors, expiring, join, name_template, records, request, secret_bytes, values,
     watch,
 };
-pub use registry::{ALL, check_cluster_version, check_mount};
+pub use registry::{ALL, check_cluster_version, check_mount, has_case_insensitive_aliases};

@@ -212,6 +212,8 @@ pub const LDAP_FILTER_DEPTH_MAX: usize = 32;
 /// Maximum number of a user's groups in a directory, and in the user's mapping. Active Directory
 /// allows about 1,000 security groups.
 pub const LDAP_GROUPS_MAX: usize = 5_000;
+/// Maximum number of values in an LDAP entry that could be usernames. Each takes a search.
+pub const LDAP_USERNAMES_MAX: usize = 256;
 /// A login with more LDAP groups than this is planned on a worker.
 pub const LDAP_GROUPS_QUICK_MAX: usize = 250;
 /// Page size of GitHub API requests. Each team includes its whole organization, about 5 KB.

@@ -195,10 +195,24 @@ pub const API_QUERIES_CONCURRENT_MAX: usize = 8;
 /// Maximum total size of the responses to one batch of such queries. A batch stops as soon as it
 /// exceeds the limit of a whole login.
 pub const API_QUERIES_BYTES_MAX: usize = tenure_backends::limits::JWT_DIRECTORY_BYTES_MAX;
-/// Maximum number of LDAP connections. Further logins and renewals wait.
+/// Maximum number of connections to one LDAP directory. Further logins and renewals wait.
 pub const LDAP_CONNECTIONS_MAX: usize = 64;
-/// Maximum number of LDAP logins and renewals that are running or waiting.
+/// Maximum number of logins and renewals that are using or waiting for one LDAP directory.
 pub const LDAP_CALLS_WAITING_MAX: usize = 1_024;
+/// Maximum total size of the responses on one LDAP connection.
+pub const LDAP_RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// Maximum number of BER elements in those responses. Each takes about 100 bytes once it is parsed.
+pub const LDAP_RESPONSE_ELEMENTS_MAX: usize = 200_000;
+/// Maximum nesting of an LDAP response. An entry has five levels.
+pub const LDAP_RESPONSE_DEPTH_MAX: usize = 16;
+/// Maximum length of a directory's error in the log.
+pub const LDAP_LOGGED_CHARS_MAX: usize = 1_000;
+/// Maximum number of password policies that a renewal compares. With more, it uses none.
+pub const LDAP_PASSWORD_POLICIES_MAX: usize = 100;
+/// An LDAP server counts as failed if a client abandons a call that has used it for this long.
+pub const LDAP_STALL_MS: u64 = 500;
+/// How long a user's bind may still take after its client has left.
+pub const LDAP_ABANDONED_BIND_MS: u64 = 5_000;
 /// How long an LDAP server that has failed is tried after the other servers.
 pub const LDAP_OUTAGE_MEMORY_MS: u64 = 5 * 60_000;
 /// How long a cached document, such as an issuer's keys, is used while its server is reachable.

@@ -10,7 +10,7 @@ use tenure_edge::listen::proxy;
 use tenure_raft::codec;
 use tenure_server::{
     backup::{FormatError, Unpacker},
-    effects::fuzz::{mysql_password, postgres_uses_tls},
+    effects::fuzz::{ldap_message_parses, mysql_password, postgres_uses_tls},
 };
 
 /// The targets by name.
@@ -20,6 +20,7 @@ pub const TARGETS: &[super::Target] = &[
     ("proxy", proxy_header),
     ("postgres_url", postgres_url),
     ("mysql_url", mysql_url),
+    ("ldap_message", ldap_message),
 ];
 
 /// A decoded log entry survives re-encoding unchanged.
@@ -104,4 +105,9 @@ fn mysql_url(bytes: &[u8]) {
         mysql_password(&redacted),
         None | Some("***" | "{{password}}")
     ));
+}
+
+/// The LDAP driver's check and `ldap3`'s parser agree on the structure of a message.
+fn ldap_message(bytes: &[u8]) {
+    assert_ne!(ldap_message_parses(bytes), Some(false));
 }

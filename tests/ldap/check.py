@@ -8,12 +8,13 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
 from pathlib import Path
 
+import accounts
+import faults
 from directory import BASE, GROUPS, ODD_NAME, PASSWORD, SERVICE_PASSWORD, Directory, dead_url, directory, user_dn
-from launcher import ROOT_TOKEN, TIMEOUT_SECONDS, DevServer, check, dev_server, running
-from mount import Mount, expect
+from launcher import ROOT_TOKEN, DevServer, check, dev_server, running
+from mount import Mount, expect, wait_for
 
 ROOT = Path(__file__).resolve().parents[2]
 BINARY = sys.argv[1]
@@ -34,6 +35,8 @@ def every_kind_of_bind(server: DevServer, ldap: Directory) -> None:
         expect([mount.status("ann", password) for password in ["wrong", ""]], [400, 400])
         mount.write("config", {"userfilter": "(&({{.UserAttr}}={{.Username}})(employeeType=staff))"})
         expect([mount.status("ann"), mount.status("bob")], [200, 400])
+        mount.write("config", {"userfilter": "(&({{.UserAttr}}={{.Username}})(!employeeType=staff))"})
+        expect([mount.status("ann"), mount.status("bob")], [400, 200])
     expect(Mount(server, ldap.config(upndomain="example.com"), "Dev").policies("ann"), ["dev"])
     expect(Mount(server, ldap.config(userattr="cn")).status("twin"), 400)
 
@@ -55,7 +58,7 @@ def servers_are_verified(server: DevServer, ldap: Directory) -> None:
         expect((mount.status("ann"), ldap.binds(ANN)), (503, binds))
         mount.write("config", {"certificate": ldap.pem("ca.pem")})
         expect(mount.status("ann"), 200)
-        mount.write("config", {"tls_min_version": "tls13", "tls_max_version": "tls13"})
+        mount.write("config", {"tls_min_version": "tls13", "tls_max_version": "tls13", "certificate": ldap.pem("server.pem")})
         expect(mount.status("ann"), 200)
     mount.write("config", {"url": ldap.url.replace("127.0.0.1", "localhost")})
     expect(mount.status("ann"), 503)
@@ -64,6 +67,10 @@ def servers_are_verified(server: DevServer, ldap: Directory) -> None:
         expect(mount.status("ann"), 503)
         mount.write("config", {"client_tls_cert": strict.pem("client.pem"), "client_tls_key": strict.pem("client.key")})
         expect(mount.status("ann"), 200)
+        files, variables = strict.home / "export", environment(server, ldap.home, TENURE_TOKEN=ROOT_TOKEN)
+        subprocess.run([BINARY, "export", files], env=variables, capture_output=True, check=True)
+        exported = (files / f"{mount.path.replace('/', '-')}.hcl").read_text()
+        check("client_tls_cert" in exported and "client_tls_key" in exported, exported)
 
 
 def failover_never_repeats_a_bind(server: DevServer, ldap: Directory) -> None:
@@ -125,13 +132,6 @@ def renewal_follows_the_directory(server: DevServer, ldap: Directory) -> None:
     auth = mount.auth("loner")
     ldap.modify(loner, "changetype: delete")
     expect(mount.renew(auth), 400)
-
-
-def wait_for(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not condition():
-        check(time.monotonic() < deadline, "timed out")
-        time.sleep(0.02)
 
 
 def environment(server: DevServer, home: Path, **variables: str) -> dict[str, str]:
@@ -196,9 +196,35 @@ def apply_and_export_round_trip(server: DevServer, ldap: Directory) -> None:
         expect(mount.policies("Bob"), ["dev", "own", "rdlab"])
 
 
+def apply_keeps_the_case_of_aliases(server: DevServer, ldap: Directory) -> None:
+    variables, files = environment(server, ldap.home, TENURE_TOKEN=ROOT_TOKEN), ldap.home / "cases.hcl"
+
+    def tenure(*arguments: str | Path) -> str:
+        return subprocess.run([BINARY, *arguments], env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
+
+    tenure("auth", "enable", "-path=exact", "-case-insensitive-aliases=false", "ldap")
+    server.call("POST", "sys/auth/http", {"type": "ldap", "config": {"case_insensitive_aliases": False}})
+    expected = {"exact": False, "http": False, "new": True}
+    files.write_text("".join(f'auth "{path}" {{\n type = "ldap"\n description = "changed"\n}}\n' for path in expected))
+    for _ in range(2):
+        output = tenure("apply", files)
+        for path, ignores_case in expected.items():
+            tuned = server.call("GET", f"sys/auth/{path}/tune")["data"]
+            check((tuned["description"], "case_insensitive_aliases" in tuned) == ("changed", ignores_case), output)
+    tenure("export", ldap.home / "cases")
+    check(re.search("case_insensitive_aliases += false", (ldap.home / "cases/auth-exact.hcl").read_text()), "not exported")
+
+    server.call("POST", "auth/new/config", ldap.config())
+    files.write_text('resource "auth/new/config" { url = "ldap://other.test" }')
+    output = tenure("plan", files)
+    check("its password is sent to the new address" in output, output)
+
+
 def main() -> None:
     tests = [
         apply_and_export_round_trip,
+        *faults.TESTS,
+        *accounts.TESTS,
         every_kind_of_bind,
         groups_are_complete_or_the_login_fails,
         servers_are_verified,
@@ -208,6 +234,7 @@ def main() -> None:
         renewal_follows_the_directory,
         the_guide_works,
         the_cli_and_the_agent_log_in,
+        apply_keeps_the_case_of_aliases,
     ]
     with tempfile.TemporaryDirectory() as temporary:
         home = Path(temporary)

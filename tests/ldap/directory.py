@@ -147,8 +147,8 @@ class Directory:
 
 
 @contextlib.contextmanager
-def directory(home: Path, settings: str = "") -> Iterator[Directory]:
-    """Runs the server in the new directory `home`. `settings` are extra global lines of slapd.conf."""
+def directory(home: Path, settings: str = "", overlays: str = "") -> Iterator[Directory]:
+    """Runs the server in the new directory `home`. `settings` are global lines of slapd.conf, and `overlays` end it."""
     (home / "data").mkdir(parents=True)
     certificates(home)
     text = "EQUALITY caseIgnoreMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.15"
@@ -175,6 +175,7 @@ def directory(home: Path, settings: str = "") -> Iterator[Directory]:
         # Anonymous clients cannot see this group.
         f'access to dn.exact="cn=ops,{GROUPS}" by users read',
         "access to * by * read",
+        overlays,
     ]
     config = home / "slapd.conf"
     config.write_text("\n".join(lines) + "\n")

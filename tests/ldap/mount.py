@@ -2,9 +2,11 @@
 
 import itertools
 import json
+import time
 import urllib.error
 import urllib.parse
 import urllib.request
+from collections.abc import Callable
 from typing import Any
 
 from directory import PASSWORD
@@ -15,6 +17,13 @@ NUMBERS = itertools.count()
 
 def expect(actual: object, expected: object) -> None:
     check(actual == expected, f"expected {expected!r}, got {actual!r}")
+
+
+def wait_for(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not condition():
+        check(time.monotonic() < deadline, "timed out")
+        time.sleep(0.02)
 
 
 def log_in(server: DevServer, mount: str, name: str, body: object) -> tuple[int, Any]:

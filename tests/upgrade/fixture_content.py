@@ -509,3 +509,11 @@ def write_version_5(r: Recorder) -> None:
     # This replaces the settings that an earlier check recorded.
     r.checks[:] = [entry for entry in r.checks if entry["path"] != "mysql/config/main"]
     r.store("mysql/config/main", {"max_open_connections": -1, "verify_connection": False})
+
+
+def write_version_6(r: Recorder) -> None:
+    """Writes the records that need cluster version 6."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 6:
+        return
+    r.write("sys/auth/negated", {"type": "ldap"})
+    r.store("auth/negated/config", {"userfilter": "(&(uid={{.Username}})(!employeeType=contractor))"})

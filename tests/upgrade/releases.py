@@ -20,6 +20,8 @@ class Release:
     # The method, path and body of a request that stores a field which the release does not know.
     # None while no later cluster version has such a field.
     gated_request: tuple[str, str, dict[str, Any]] | None
+    # A request that must precede it, and that the release can store.
+    gated_setup: tuple[str, str, dict[str, Any]] | None = None
     grants_read_leases: bool = True
     has_python_sdk: bool = True
     saves_newer_snapshots: bool = True
@@ -39,7 +41,8 @@ RELEASES = [
         version="0.3.0",
         commit="58861560",
         cluster_version=5,
-        gated_request=None,
+        gated_request=("POST", "auth/gated/config", {"userfilter": "(!employeeType=contractor)"}),
+        gated_setup=("POST", "sys/auth/gated", {"type": "ldap"}),
     ),
     Release(
         version="0.2.0",

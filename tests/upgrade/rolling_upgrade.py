@@ -67,6 +67,10 @@ class RollingUpgrade:
         self.verify("a new node joined the old cluster")
         check(self.active().binary == self.old, "the leader should run the old binary")
         check(RAISE_COMMAND in node.cli("status").stdout, "status does not show the pending raise")
+        if self.release.gated_setup:
+            self.active().call(*self.release.gated_setup)
+            # This read makes the new node catch up with the write.
+            node.call("GET", self.release.gated_setup[1])
         self.check_gate(node)
         self.check_raise_fails(node, "older release")
         self.make_active(node)

@@ -57,6 +57,8 @@ pub struct Backend {
     pub logins: Option<LoginSupport>,
     /// Whether users are locked out under their lower-case names, although aliases keep their case.
     pub has_case_insensitive_lockout: bool,
+    /// The default of `case_insensitive_aliases` for a new mount.
+    pub has_case_insensitive_aliases: bool,
     /// A task that the active node runs on each mount about once a minute, without a caller. It is
     /// paginated like a list.
     pub periodic: Option<EndpointHandler>,
@@ -89,6 +91,7 @@ impl Backend {
             no_such_path: NO_SUCH_PATH,
             logins: None,
             has_case_insensitive_lockout: false,
+            has_case_insensitive_aliases: false,
             periodic: None,
             credentials: None,
             min_cluster_version: ClusterVersion::V1,
@@ -124,6 +127,12 @@ impl Backend {
     /// Declares that users are locked out under their lower-case names.
     pub const fn with_case_insensitive_lockout(mut self) -> Self {
         self.has_case_insensitive_lockout = true;
+        self
+    }
+
+    /// Declares that new mounts have `case_insensitive_aliases` by default.
+    pub const fn with_case_insensitive_aliases(mut self) -> Self {
+        self.has_case_insensitive_aliases = true;
         self
     }
 

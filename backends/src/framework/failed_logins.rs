@@ -82,6 +82,7 @@ impl Failures {
 }
 
 /// The user name that a login attempt claims.
+#[derive(Clone)]
 pub struct LoginAttempt {
     pub(crate) mount: MountId,
     /// The auth method's path, for the log.
@@ -160,8 +161,24 @@ impl FailedLogins {
         })
     }
 
+    /// Returns the number of further failures that the name can have until it is locked.
+    pub fn remaining_failures(&self, attempt: &LoginAttempt, now: UnixMillis) -> u32 {
+        let Some(rules) = attempt.rules else {
+            return u32::MAX;
+        };
+        let count = self.with_set(attempt.hash, |set| {
+            let slots = set.iter().filter(|slot| slot.name == Some(attempt.hash));
+            let all = slots
+                .map(|slot| slot.failures)
+                .chain([attempt.stored_failures]);
+            all.map(|failures| failures.current_count(&rules, now))
+                .max()
+        });
+        rules.threshold.saturating_sub(count.unwrap_or(0))
+    }
+
     /// Counts a failure. Returns whether this failure locks the name.
-    pub(crate) fn record_failure(&self, attempt: &LoginAttempt, now: UnixMillis) -> bool {
+    pub fn record_failure(&self, attempt: &LoginAttempt, now: UnixMillis) -> bool {
         let Some(rules) = attempt.rules else {
             return false;
         };

@@ -74,6 +74,11 @@ impl Request<'_> {
         Ok(())
     }
 
+    /// Keeps the request's outcome from being counted, because its credentials are not the cause.
+    pub fn cancel_login_attempt(&mut self) {
+        self.calls.login_attempt.take();
+    }
+
     /// Unlocks a name and resets its failure count, on behalf of an operator.
     pub fn unlock(&mut self, name: &str) {
         let (context, mount) = (self.context, self.mount.id);
@@ -82,6 +87,12 @@ impl Request<'_> {
 }
 
 impl ExternalCalls {
+    /// Returns the request's login attempt, if its mount has lockout enabled.
+    pub fn limited_login_attempt(&self) -> Option<LoginAttempt> {
+        let attempt = self.login_attempt.borrow().clone();
+        attempt.filter(|attempt| attempt.rules.is_some())
+    }
+
     /// Unlocks a name in an auth method. The in-memory count is reset after the commit.
     pub(crate) fn unlock(&self, context: Context<'_>, mount: MountId, name: &str, txn: &mut Txn) {
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);

@@ -378,4 +378,9 @@ impl<'a> Request<'a> {
     pub fn log_warning(&self, message: String) {
         self.calls.log_warnings.borrow_mut().push(message);
     }
+
+    /// Writes a warning to the server's log if this plan fails. It must not contain a secret.
+    pub fn log_failure(&self, message: String) {
+        *self.calls.failure_warning.borrow_mut() = Some(message);
+    }
 }

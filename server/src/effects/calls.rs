@@ -2,6 +2,7 @@
 
 use tenure_backends::external_call::{Computation, ExternalCall, ExternalResult, HttpMode, Output};
 use tokio::{task::spawn_blocking, time::Instant};
+use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 use super::{
@@ -63,7 +64,10 @@ pub async fn execute(
             ExternalResult::Database(drivers.call_database(call, deadline).await)
         }
         ExternalCall::Aws(call) => ExternalResult::Aws(drivers.call_aws(call, deadline).await),
-        ExternalCall::Ldap(call) => ExternalResult::Ldap(drivers.ldap.call(call, deadline).await),
+        ExternalCall::Ldap(call) => {
+            let never = CancellationToken::new();
+            ExternalResult::Ldap(drivers.call_ldap(call, deadline, &never).await)
+        }
         ExternalCall::WriteIntent(intent) => {
             commit(state, &|context, random| Ok(intent.plan(context, random)?)).await?;
             intent.committed_result()

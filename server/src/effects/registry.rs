@@ -6,9 +6,11 @@ use tenure_backends::{
     aws::{AwsCall, AwsOutcome},
     database::{DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer},
     follow_up::CreateCredential,
+    ldap::{LdapCall, LdapOutcome},
 };
 use tenure_core::{barrier::NameChain, lease::credential::ChangeOutcome};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     aws::AwsDriver,
@@ -24,7 +26,7 @@ pub struct Drivers {
     databases: Vec<Box<dyn DatabaseDriver>>,
     aws: AwsDriver,
     /// The client for LDAP logins.
-    pub(super) ldap: LdapDriver,
+    ldap: LdapDriver,
     /// The cache of documents that backends fetch.
     pub(super) documents: DocumentCache,
 }
@@ -89,6 +91,16 @@ impl Drivers {
     /// Executes an AWS call.
     pub async fn call_aws(&self, call: &AwsCall, deadline: Instant) -> AwsOutcome {
         self.aws.call(call, deadline).await
+    }
+
+    /// Executes an LDAP login or renewal. `abandoned` reports that its client has left.
+    pub async fn call_ldap(
+        &self,
+        call: &LdapCall,
+        deadline: Instant,
+        abandoned: &CancellationToken,
+    ) -> LdapOutcome {
+        self.ldap.call(call, deadline, abandoned).await
     }
 
     /// Returns the time limit for sending the request that creates a credential, in milliseconds

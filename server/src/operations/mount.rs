@@ -47,13 +47,21 @@ impl Call for v1::MountRequest {
         let kind = MountKind::for_path(&path);
         let (backend, options) = resolve_backend(kind, self)?;
         tenure_backends::check_cluster_version(permit.context().view, kind, &backend)?;
+        if self.case_insensitive_aliases && self.case_sensitive_aliases {
+            return Err(Error::invalid_argument(
+                "set only one of case_insensitive_aliases and case_sensitive_aliases",
+            ));
+        }
+        let case_insensitive_aliases = self.case_insensitive_aliases
+            || (!self.case_sensitive_aliases
+                && tenure_backends::has_case_insensitive_aliases(&backend));
         let new = NewMount {
             path,
             kind,
             backend,
             options,
             token_type: role_token_type(config.token_type)?.unwrap_or_default(),
-            case_insensitive_aliases: self.case_insensitive_aliases,
+            case_insensitive_aliases,
             description: self.description.clone(),
             default_ttl: mount_ttl("default_lease_ttl", config.default_lease_ttl.as_ref())?,
             max_ttl: mount_ttl("max_lease_ttl", config.max_lease_ttl.as_ref())?,

@@ -278,6 +278,9 @@ impl<'a> RunningCall<'a> {
         let (pipeline, call, context) = (self.pipeline, self.call, self.context);
         let adjust = move |error| outcome.committed.adjust(error);
         pipeline.count_login(&self.external_results, &outcome.response);
+        if let Some(warning) = self.external_results.take_failure_warning() {
+            tracing::warn!("{warning}");
+        }
         let mut response = outcome.response.map_err(adjust)?;
         for warning in self.external_results.take_log_warnings() {
             tracing::warn!("{warning}");

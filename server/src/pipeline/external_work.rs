@@ -10,6 +10,7 @@ use tenure_admission::{
 use tenure_backends::{
     FailedLogins,
     external_call::{Computation, ExternalCall, ExternalCalls, ExternalResult, Output},
+    ldap::{LdapCall, LdapOutcome},
 };
 use tenure_edge::listen::Applied;
 use tokio::{
@@ -20,7 +21,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use zeroize::Zeroizing;
 
-use super::Context;
+use super::{
+    Context,
+    bind_turns::{BindTurn, BindTurns, SharedByKey},
+};
 use crate::{
     effects::{
         calls::{self, compute_blocking},
@@ -41,8 +45,10 @@ pub struct ExternalWork {
     short: Pool,
     /// For plans that are slow themselves, such as those that encode a large CRL.
     plans: Pool,
-    /// Bounds the connections that unauthenticated clients can make the node open to directories.
-    ldap: Pool,
+    /// Bounds the connections that unauthenticated clients can make the node open to each directory.
+    /// The key is its URLs, so that a directory that hangs delays only the mounts that use it.
+    directories: SharedByKey<Vec<String>, Pool>,
+    bind_turns: BindTurns,
     started: Instant,
     /// The failed logins that this node has counted.
     pub(super) failed_logins: Arc<FailedLogins>,
@@ -60,8 +66,12 @@ struct Pool {
 impl Pool {
     fn new(waiting_max: usize) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, |count| count.get());
+        Self::with_workers((processors / 2).max(1), waiting_max)
+    }
+
+    fn with_workers(workers: usize, waiting_max: usize) -> Self {
         Self {
-            workers: Arc::new(Semaphore::new((processors / 2).max(1))),
+            workers: Arc::new(Semaphore::new(workers)),
             waiting: FairLimiter::new(SlotLimits::with_total(waiting_max)),
         }
     }
@@ -72,12 +82,8 @@ impl Pool {
         slot: &PoolSlot,
         deadline: Instant,
     ) -> Result<OwnedSemaphorePermit, Error> {
-        let worker = timeout_at(deadline, Arc::clone(&self.workers).acquire_owned());
-        let worker = tokio::select! {
-            worker = worker => worker.map_err(|_| Error::deadline(Applied::No))?,
-            () = slot.waiter.evicted.cancelled() => return Err(overloaded()),
-        };
-        worker.map_err(|_| Error::stopping())
+        let worker = slot.wait(Arc::clone(&self.workers).acquire_owned(), deadline);
+        worker.await?.map_err(|_| Error::stopping())
     }
 }
 
@@ -88,10 +94,8 @@ impl ExternalWork {
             slow: Pool::new(COMPUTATIONS_WAITING_MAX),
             short: Pool::new(SHORT_COMPUTATIONS_WAITING_MAX),
             plans: Pool::new(SLOW_PLANS_WAITING_MAX),
-            ldap: Pool {
-                workers: Arc::new(Semaphore::new(LDAP_CONNECTIONS_MAX)),
-                ..Pool::new(LDAP_CALLS_WAITING_MAX)
-            },
+            directories: SharedByKey::default(),
+            bind_turns: BindTurns::default(),
             started: Instant::now(),
             failed_logins: Arc::default(),
             credentials,
@@ -103,7 +107,8 @@ impl ExternalWork {
         ExternalCalls::new(Arc::clone(&self.failed_logins))
     }
 
-    /// Executes an external call, and adds its result to `results`.
+    /// Executes an external call, and adds its result to `results`. An LDAP login first only waits
+    /// for its turn, so that its next plan sees any lockout that began in the meantime.
     ///
     /// # Errors
     /// Too many computations are waiting, or the deadline has passed. A rejection or timeout from
@@ -132,10 +137,23 @@ impl ExternalWork {
                 let outputs = self.compute(&self.short, *work, inputs.clone(), slot_class, context);
                 ExternalResult::ComputedParts(outputs.await?)
             }
-            ExternalCall::Ldap(_) => {
-                let slot = self.enter(&self.ldap, slot_class, context)?;
-                let _connection = self.ldap.worker(&slot, context.deadline).await?;
-                calls::execute(&call, state, &self.credentials.drivers, context.deadline).await?
+            ExternalCall::Ldap(call) => {
+                let urls = call.server.urls.iter().map(ToString::to_string).collect();
+                let create = || Pool::with_workers(LDAP_CONNECTIONS_MAX, LDAP_CALLS_WAITING_MAX);
+                let pool = self.directories.get(urls, create);
+                let slot = self.enter(&pool, slot_class, context)?;
+                let turn = BindTurn::held_by(results);
+                if call.password.is_some()
+                    && turn.is_none()
+                    && let Some(attempt) = results.limited_login_attempt()
+                {
+                    let turn = self.bind_turns.wait(attempt, &self.failed_logins, state);
+                    results.guard = Some(Arc::new(slot.wait(turn, context.deadline).await?));
+                    return Ok(());
+                }
+                let connection = pool.worker(&slot, context.deadline).await?;
+                let outcome = self.call_ldap(call.clone(), turn, (pool, slot, connection), context);
+                ExternalResult::Ldap(outcome.await?)
             }
             call => {
                 calls::execute(call, state, &self.credentials.drivers, context.deadline).await?
@@ -143,6 +161,32 @@ impl ExternalWork {
         };
         results.add(call, result);
         Ok(())
+    }
+
+    /// Runs an LDAP call in its own task, which keeps `guards`. If the client leaves, the task can
+    /// still record a stalled server or a wrong password.
+    async fn call_ldap(
+        &self,
+        call: Box<LdapCall>,
+        turn: Option<Arc<BindTurn>>,
+        guards: impl Send + 'static,
+        context: &Context,
+    ) -> Result<LdapOutcome, Error> {
+        let (credentials, deadline) = (Arc::clone(&self.credentials), context.deadline);
+        let abandoned = CancellationToken::new();
+        let _cancel_on_drop = abandoned.clone().drop_guard();
+        let task = tokio::spawn(async move {
+            let _guards = guards;
+            let outcome = credentials
+                .drivers
+                .call_ldap(&call, deadline, &abandoned)
+                .await;
+            if let Some(turn) = turn {
+                turn.set_uncounted_failure(matches!(outcome, LdapOutcome::Denied { .. }));
+            }
+            outcome
+        });
+        (task.await).map_err(|_| Error::internal("the LDAP request failed unexpectedly"))
     }
 
     /// Processes the inputs in sequence, releasing the worker to other callers in between.
@@ -211,6 +255,16 @@ pub(super) fn slot_class(results: &ExternalCalls) -> SlotClass {
 pub(super) struct PoolSlot {
     _slot: Box<dyn Send + Sync>,
     waiter: Arc<Waiter>,
+}
+
+impl PoolSlot {
+    /// Waits for `ready`, unless the deadline passes or the slot is evicted first.
+    async fn wait<T>(&self, ready: impl Future<Output = T>, deadline: Instant) -> Result<T, Error> {
+        tokio::select! {
+            ready = timeout_at(deadline, ready) => ready.map_err(|_| Error::deadline(Applied::No)),
+            () = self.waiter.evicted.cancelled() => Err(overloaded()),
+        }
+    }
 }
 
 /// Longer than any node's uptime.

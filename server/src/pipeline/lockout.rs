@@ -7,7 +7,7 @@ use tenure_backends::{FailedLogins, LoginAttempt, external_call::ExternalCalls, 
 use tenure_core::types::UnixMillis;
 use tokio::time::Instant;
 
-use super::{CallResponse, Pipeline};
+use super::{CallResponse, Pipeline, bind_turns::BindTurn};
 use crate::{error::Error, random::SystemRandom, state::State};
 
 /// The timeout for committing a lockout. If the commit fails, the user is still locked, but only on
@@ -24,6 +24,9 @@ impl Pipeline {
     ) {
         let error_reason = outcome.as_ref().err().map(|error| error.reason);
         let now = UnixMillis::new(self.state.node.cluster_time_ms());
+        if let Some(turn) = BindTurn::held_by(external_results) {
+            turn.set_uncounted_failure(false);
+        }
         let Some(attempt) = external_results.record_outcome(error_reason, now) else {
             return;
         };

@@ -27,6 +27,7 @@ mod all_pages;
 mod any_call;
 mod attempt;
 mod audit;
+mod bind_turns;
 mod call;
 mod contention;
 mod context;

@@ -11,7 +11,7 @@ use crate::{
     errors::NOT_CONFIGURED,
     ldap::{
         GroupSource, LdapCall, LdapSearch, LdapServer, dn,
-        filter::{self, USER_ATTRIBUTE, USERNAME},
+        filter::{FilterTemplate, USER_ATTRIBUTE, USERNAME, placeholder},
     },
 };
 
@@ -22,13 +22,16 @@ impl Config {
         username: &str,
         password: Option<Zeroizing<String>>,
     ) -> Result<LdapCall, RequestError> {
-        let (bind_name, user_search) = self.user_lookup(username)?;
+        let user_filter = self.login_filter()?;
+        let (bind_name, user_search) = self.user_lookup(username, &user_filter)?;
         Ok(LdapCall {
             server: self.server()?,
             username: username.to_owned(),
             password,
             bind_name,
             user_search,
+            user_filter,
+            is_lookup: false,
             user_attribute: self.userattr.clone(),
             is_case_sensitive: self.case_sensitive_names,
             groups: self.group_source()?,
@@ -73,21 +76,43 @@ impl Config {
         })
     }
 
-    /// Returns the name for a direct bind, if there is one, and the search for the user's entry.
-    fn user_lookup(&self, username: &str) -> Result<(Option<String>, LdapSearch), RequestError> {
-        let has_domain = !self.upndomain.is_empty();
+    /// Returns the filter for the user's entry, in which only the username is a variable.
+    fn login_filter(&self) -> Result<FilterTemplate, RequestError> {
+        let (username, has_domain) = (placeholder(USERNAME), !self.upndomain.is_empty());
+        // The attribute and the domain were validated, and need no escaping.
         let (attribute, name) = match has_domain {
             true => (
                 "userPrincipalName",
                 format!("{username}@{}", self.upndomain),
             ),
-            false => (self.userattr.as_str(), username.to_owned()),
+            false => (self.userattr.as_str(), username.clone()),
         };
-        let variables = [(USER_ATTRIBUTE, attribute), (USERNAME, name.as_str())];
+        let filter = self.user_filter()?.0.replace(&username, &name);
+        let filter = filter.replace(&placeholder(USER_ATTRIBUTE), attribute);
+        if self.searches_first() || !has_domain {
+            return Ok(FilterTemplate(filter));
+        }
+        let mut by_name = format!("({attribute}={name})");
+        let is_default_filter = filter == by_name;
+        if self.enable_samaccountname_login {
+            by_name = format!("(|{by_name}(sAMAccountName={username}))");
+        }
+        Ok(FilterTemplate(match is_default_filter {
+            true => by_name,
+            false => format!("(&{by_name}{filter})"),
+        }))
+    }
+
+    /// Returns the name for a direct bind, if there is one, and the search for the user's entry.
+    fn user_lookup(
+        &self,
+        username: &str,
+        filter: &FilterTemplate,
+    ) -> Result<(Option<String>, LdapSearch), RequestError> {
         let mut search = LdapSearch {
             base: self.userdn.clone(),
             is_subtree: true,
-            filter: self.user_filter()?.render(&variables),
+            filter: filter.render(&[(USERNAME, username)]),
         };
         if self.searches_first() {
             return Ok((None, search));
@@ -95,21 +120,12 @@ impl Config {
         if self.userdn.is_empty() {
             return Err(NOT_CONFIGURED.with_message("the auth method's config has no userdn"));
         }
-        if !has_domain {
-            search.base = format!("{attribute}={},{}", dn::escape(username), self.userdn);
-            search.is_subtree = false;
-            return Ok((Some(search.base.clone()), search));
+        if !self.upndomain.is_empty() {
+            return Ok((Some(format!("{username}@{}", self.upndomain)), search));
         }
-        let mut by_name = format!("({attribute}={})", filter::escape(&name));
-        let is_default_filter = search.filter == by_name;
-        if self.enable_samaccountname_login {
-            by_name = format!("(|{by_name}(sAMAccountName={}))", filter::escape(username));
-        }
-        search.filter = match is_default_filter {
-            true => by_name,
-            false => format!("(&{by_name}{})", search.filter),
-        };
-        Ok((Some(name), search))
+        search.base = format!("{}={},{}", self.userattr, dn::escape(username), self.userdn);
+        search.is_subtree = false;
+        Ok((Some(search.base.clone()), search))
     }
 
     fn group_source(&self) -> Result<GroupSource, RequestError> {

@@ -1,7 +1,7 @@
 //! The LDAP auth configuration and its validation.
 
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use tenure_core::request_error::RequestError;
+use tenure_core::{cluster_version, request_error::RequestError, types::ClusterVersion};
 
 use crate::{
     Comparison, Content,
@@ -11,7 +11,7 @@ use crate::{
     fields::Field,
     ldap::{
         dn,
-        filter::{FilterTemplate, USER_ATTRIBUTE, USER_DN, USERNAME},
+        filter::{FilterTemplate, USER_ATTRIBUTE, USER_DN, USERNAME, has_bare_negation},
         url::LdapUrl,
     },
     limits::LDAP_URLS_MAX,
@@ -24,6 +24,8 @@ use crate::{
 pub(super) const DEREFERENCE_MODES: &[&str] = &["never", "searching", "finding", "always"];
 pub(super) const TLS12: &str = "tls12";
 pub(super) const TLS13: &str = "tls13";
+/// The key that a read has only if a client certificate is stored.
+pub(super) const CLIENT_CERTIFICATE_SET: &str = "client_tls_cert_set";
 
 record! {
     /// The configuration.
@@ -50,7 +52,7 @@ record! {
         /// Highest TLS version: "tls12" or "tls13".
         #[prost(string, tag = 6)]
         pub tls_max_version: String = Text.default(r#""tls12""#), check(check_tls_version);
-        /// PEM-encoded client certificate.
+        /// PEM-encoded client certificate. If one is stored, a read returns client_tls_cert_set.
         #[prost(string, tag = 7)]
         pub client_tls_cert: String = Text.holds(Content::KeyFile).write_only();
         /// PEM-encoded key of the client certificate.
@@ -240,9 +242,13 @@ impl Config {
         self.discoverdn || !self.binddn.is_empty()
     }
 
-    fn check(&mut self, _: &Request<'_>) -> Result<(), RequestError> {
+    fn check(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         self.user_filter()?;
         self.group_filter()?;
+        if has_bare_negation(&self.userfilter) || has_bare_negation(&self.groupfilter) {
+            let feature = "a filter with (!a=b) instead of (!(a=b))";
+            cluster_version::require(request.context.view, ClusterVersion::V6, feature)?;
+        }
         let (certificate, key) = (&self.client_tls_cert, self.client_tls_key.expose());
         if certificate.is_empty() != key.is_empty() {
             let message = "both client_tls_cert and client_tls_key must be set";
@@ -294,7 +300,12 @@ impl Config {
 }
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    Ok(Config::current(request)?.to_reply())
+    let config = Config::current(request)?;
+    let mut data = config.to_json();
+    if !config.client_tls_cert.is_empty() {
+        data[CLIENT_CERTIFICATE_SET] = true.into();
+    }
+    Ok(Reply::json(data.to_string()))
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {

@@ -15,14 +15,15 @@ use zeroize::Zeroizing;
 use super::{
     account,
     config::Config,
-    mapping::{self, User},
+    mapping,
+    names::{self, lockout_name},
 };
 use crate::{
     backend::{Login, Reply},
     errors::{NOT_CONFIGURED, UNREACHABLE, external_rejection, external_unreachable},
     external_call::{ExternalCall, ExternalResult},
     fields::{Field, FieldKind},
-    ldap::{ACCOUNT_VERSION_ATTRIBUTES, LdapCall, LdapEntry, LdapOutcome, dn},
+    ldap::{ACCOUNT_VERSION_ATTRIBUTES, LdapAccount, LdapCall, LdapEntry, LdapOutcome},
     limits::LDAP_GROUPS_QUICK_MAX,
     request::Request,
 };
@@ -32,6 +33,12 @@ pub(super) const PASSWORD: Field = Field::new("password", FieldKind::Text, "The 
     .secret();
 
 const SEE_LOG: &str = "see the server log for the LDAP error";
+
+const WRONG_ADDRESS: RequestError = RequestError::new(
+    ErrorKind::PermissionDenied,
+    "PERMISSION_DENIED",
+    "permission denied: the client's address is outside token_bound_cidrs",
+);
 
 /// The data stored with a token for renewal. It does not include the password.
 #[derive(prost::Message)]
@@ -57,25 +64,80 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Err(RequestError::argument(PASSWORD.name, "must not be empty"));
     }
     require_same_config(request, &config)?;
-
-    // Only the directory knows whether the user exists, so both kinds of lock are checked first.
-    let lockout_name = username.to_lowercase();
-    for exists in [true, false] {
-        request.begin_login_attempt(&lockout_name, &lockout_name, exists)?;
+    if !(config.token.to_params()?.bound_cidrs).allows(request.context.remote) {
+        return Err(WRONG_ADDRESS);
     }
-    match call_directory(request, config.call(&username, Some(password))?)? {
-        LdapOutcome::Found { user, groups } => Ok(Reply {
-            login: Some(login(request, &config, &username, user, groups)?),
-            ..Reply::default()
-        }),
-        outcome => {
-            let alias = EntityLookup::Alias(&request.mount.accessor, &lockout_name);
-            let exists = matches!(outcome, LdapOutcome::Denied { exists: true })
-                || identity::find(request.context, alias)?.is_some();
-            request.begin_login_attempt(&lockout_name, &lockout_name, exists)?;
-            Err(TokenError::WrongCredentials.into())
+
+    let call = config.call(&username, Some(password))?;
+    let mut name = username.clone();
+    check_lockout(request, &config, &name)?;
+    // An account with several usernames has one lockout count, so find it before the bind.
+    if config.searches_first() && call.user_filter.username_items().len() > 1 {
+        let lookup = LdapCall {
+            password: None,
+            is_lookup: true,
+            ..call.clone()
+        };
+        let LdapOutcome::Found(account) = call_directory(request, lookup)? else {
+            return Err(count_failure(request, &name, false)?);
+        };
+        if let Some(own) = account.user.texts(&config.userattr).next() {
+            own.clone_into(&mut name);
+            check_lockout(request, &config, &name)?;
         }
     }
+    let account = match call_directory(request, call)? {
+        LdapOutcome::Found(account) => account,
+        outcome => {
+            let is_found = matches!(outcome, LdapOutcome::Denied { exists: true });
+            return Err(count_failure(request, &name, is_found)?);
+        }
+    };
+    let alias = names::alias(request, &config, &username, account)?;
+    if alias.is_disabled {
+        // The password was correct.
+        request.cancel_login_attempt();
+        return Err(TokenError::WrongCredentials.into());
+    }
+    Ok(Reply {
+        login: Some(login(request, &config, &username, alias.name, account)?),
+        ..Reply::default()
+    })
+}
+
+/// Fails if the name is locked. Only the directory knows whether the user exists, so this checks
+/// both kinds of lock. It ends with the kind that a rejected bind would count towards.
+fn check_lockout(
+    request: &mut Request<'_>,
+    config: &Config,
+    name: &str,
+) -> Result<(), RequestError> {
+    let exists = config.searches_first() || has_entity(request, name)?;
+    let name = lockout_name(name);
+    request.begin_login_attempt(&name, &name, !exists)?;
+    request.begin_login_attempt(&name, &name, exists)
+}
+
+/// Returns the error that counts a failed login for the name.
+fn count_failure(
+    request: &mut Request<'_>,
+    name: &str,
+    is_found: bool,
+) -> Result<RequestError, RequestError> {
+    let exists = is_found || has_entity(request, name)?;
+    let name = lockout_name(name);
+    request.begin_login_attempt(&name, &name, exists)?;
+    Ok(TokenError::WrongCredentials.into())
+}
+
+fn has_entity(request: &Request<'_>, name: &str) -> Result<bool, RequestError> {
+    for name in [name, &lockout_name(name)] {
+        let alias = EntityLookup::Alias(&request.mount.accessor, name);
+        if identity::find(request.context, alias)?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Searches for the user and the groups again, without binding as the user.
@@ -97,8 +159,12 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
         outcome => outcome?,
     };
     match outcome {
-        LdapOutcome::Found { user, groups } if !account::is_disabled(user, request.context.now) => {
-            let login = login(request, &config, &username, user, groups)?;
+        LdapOutcome::Found(account) if !account::is_disabled(account, request.context.now) => {
+            let alias = names::alias(request, &config, &username, account)?;
+            if alias.is_disabled {
+                return Err(changed());
+            }
+            let login = login(request, &config, &username, alias.name, account)?;
             (login.renewal == renewal)
                 .then_some(login)
                 .ok_or_else(changed)
@@ -134,24 +200,6 @@ fn call_directory<'a>(
     }
 }
 
-/// Returns the name of the user's entity alias, and the name of the user's mapping.
-fn names(
-    config: &Config,
-    username: &str,
-    user: &LdapEntry,
-) -> Result<(String, String), RequestError> {
-    if config.username_as_alias {
-        // As in Vault, a DN that starts with `userattr` supplies the spelling.
-        let first = dn::components(&user.dn).into_iter().flatten().next();
-        let first = first.filter(|(name, _)| name.eq_ignore_ascii_case(&config.userattr));
-        let name = config.mapping_name(first.as_ref().map_or(username, |(_, value)| value));
-        return Ok((name.clone(), name));
-    }
-    let missing = || external_rejection("the user's entry has no readable value for userattr");
-    let alias = user.texts(&config.userattr).next().ok_or_else(missing)?;
-    Ok((alias.to_owned(), config.mapping_name(username)))
-}
-
 /// Returns a digest of the alias, and of the attributes that change with the account's password.
 fn fingerprint(
     config: &Config,
@@ -180,22 +228,21 @@ fn login(
     request: &Request<'_>,
     config: &Config,
     username: &str,
-    user: &LdapEntry,
-    group_entries: &[LdapEntry],
+    alias: String,
+    account: &LdapAccount,
 ) -> Result<Login, RequestError> {
-    let (alias, mapping_name) = names(config, username, user)?;
-    let mut groups = account::group_names(config, group_entries);
+    let mut groups = account::group_names(config, account);
     let renewal = Renewal {
         username: username.to_owned(),
-        fingerprint: fingerprint(config, &alias, user, &groups),
+        fingerprint: fingerprint(config, &alias, &account.user, &groups),
     };
-    let mapping: User = request.get(mapping_name.as_str())?.unwrap_or_default();
-    groups.extend(mapping.groups.iter().cloned());
+    let mappings = names::mappings(request, config, username, account)?;
+    groups.extend(mappings.iter().flat_map(|user| user.groups.iter().cloned()));
     if groups.len() > LDAP_GROUPS_QUICK_MAX {
         request.begin_slow_plan()?;
     }
     let mut params = config.token.to_params()?;
-    let mapped_policies = mapping::policies(request, config, mapping, &groups)?;
+    let mapped_policies = mapping::policies(request, config, mappings, &groups)?;
     params.policies = params.policies.union(&mapped_policies);
     params.group_aliases = Some(groups.into_iter().collect());
     params.display_name = username.to_owned();

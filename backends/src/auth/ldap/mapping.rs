@@ -104,14 +104,14 @@ pub(super) fn delete<M: Record>(request: &mut Request<'_>) -> Result<Reply, Requ
     Ok(Reply::default())
 }
 
-/// Returns the policies of a user's mapping and of the mappings of `groups`.
+/// Returns the policies of a user's mappings and of the mappings of `groups`.
 pub(super) fn policies(
     scope: &Scope<'_>,
     config: &Config,
-    user: User,
+    users: Vec<User>,
     groups: &BTreeSet<String>,
 ) -> Result<PolicySet, RequestError> {
-    let mut names = BTreeSet::from_iter(user.policies);
+    let mut names = BTreeSet::from_iter(users.into_iter().flat_map(|user| user.policies));
     for group in groups {
         let mapping = scope.get::<Group>(config.mapping_name(group).as_str())?;
         names.extend(mapping.unwrap_or_default().policies);

@@ -6,6 +6,7 @@ mod call;
 mod config;
 mod login;
 mod mapping;
+mod names;
 
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ mod tests;
 use tenure_core::types::ClusterVersion;
 
 use self::{
-    config::Config,
+    config::{CLIENT_CERTIFICATE_SET, Config},
     mapping::{Group, User},
 };
 use crate::{
@@ -45,7 +46,8 @@ pub static BACKEND: Backend = Backend::new(
 .with_names(NAMES)
 .with_configuration(CONFIGURATION)
 .with_logins(LOGINS)
-.with_case_insensitive_lockout();
+.with_case_insensitive_lockout()
+.with_case_insensitive_aliases();
 
 const LOGINS: LoginSupport = LoginSupport {
     // An alias keeps the directory's spelling, which templated policies can depend on.
@@ -57,7 +59,11 @@ const LOGINS: LoginSupport = LoginSupport {
 const CONFIGURATION: Configuration = Configuration {
     resources: &[
         Resource {
-            secrets: Some(&[("bindpass", "binddn")]),
+            secrets: Some(&[
+                ("bindpass", "binddn"),
+                ("client_tls_cert", CLIENT_CERTIFICATE_SET),
+                ("client_tls_key", CLIENT_CERTIFICATE_SET),
+            ]),
             ..Resource::new("config")
         },
         Resource {

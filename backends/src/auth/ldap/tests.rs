@@ -11,7 +11,7 @@ use tenure_core::{
 use super::BACKEND;
 use crate::{
     MountKind, check_cluster_version,
-    ldap::{LdapCall, LdapEntry, LdapOutcome},
+    ldap::{LdapAccount, LdapCall, LdapEntry, LdapOutcome},
     limits::{LDAP_GROUPS_MAX, LDAP_URLS_MAX, LOGIN_FAILURES_MAX},
     testing::*,
 };
@@ -23,6 +23,7 @@ const CONFIG: &str = "auth/ldap/config";
 struct Directory {
     attributes: Vec<(&'static str, &'static str)>,
     groups: Vec<&'static str>,
+    password_policies: Vec<Vec<(&'static str, &'static str)>>,
     calls: Vec<LdapCall>,
 }
 
@@ -32,19 +33,26 @@ impl Directory {
         if call.password.as_ref().is_some_and(|sent| **sent != "pw") {
             return LdapOutcome::Denied { exists: true };
         }
-        let attributes = self.attributes.iter().chain(&[("uid", "Ann")]);
-        let attributes = attributes.map(|(name, value)| (name.to_string(), vec![(*value).into()]));
+        let entry = |attributes: &[(&str, &str)]| LdapEntry {
+            dn: "uid=Ann,dc=a".to_owned(),
+            attributes: (attributes.iter())
+                .map(|(name, value)| (name.to_string(), vec![(*value).into()]))
+                .collect(),
+        };
         let group = |name| LdapEntry {
             dn: format!("cn={name},dc=a"),
             attributes: Vec::new(),
         };
-        LdapOutcome::Found {
-            user: LdapEntry {
-                dn: "uid=Ann,dc=a".to_owned(),
-                attributes: attributes.collect(),
-            },
+        LdapOutcome::Found(Box::new(LdapAccount {
+            user: entry(&[&self.attributes[..], &[("uid", "Ann")]].concat()),
             groups: self.groups.iter().map(group).collect(),
-        }
+            password_policies: self
+                .password_policies
+                .iter()
+                .map(|one| entry(one))
+                .collect(),
+            ..LdapAccount::default()
+        }))
     }
 }
 
@@ -106,7 +114,7 @@ fn rejected_logins_do_not_reach_the_directory() {
             "INVALID_ARGUMENT"
         );
     }
-    for name in ["ann", "ANN"]
+    for name in ["ann", "ANN", "\u{ff41}nn"]
         .iter()
         .cycle()
         .take(LOGIN_FAILURES_MAX as usize)
@@ -158,6 +166,14 @@ fn renewal_notices_account_changes_without_the_password() {
         (("accountExpires", "132000000000000000"), false),
         (("nsaccountlock", "TRUE"), false),
         (("pwdAccountLockedTime", "000001010000Z"), false),
+        (("pwdEndTime", "19700101000000Z"), false),
+        (("pwdEndTime", "99990101000000.5+0130"), true),
+        (("pwdEndTime", "9999010100-01"), true),
+        (("pwdEndTime", "never"), false),
+        (("pwdStartTime", "197001010000Z"), true),
+        (("pwdStartTime", "99990101000000Z"), false),
+        (("krbPrincipalExpiration", "19700101000000Z"), false),
+        (("krbPrincipalExpiration", "99990101000000Z"), true),
         (("pwdLastSet", "1"), false),
         (("entryUUID", "another"), false),
         (("uid", "another"), false),
@@ -167,6 +183,44 @@ fn renewal_notices_account_changes_without_the_password() {
     }
     let renewals = &directory.borrow().calls[1..];
     assert!(renewals.iter().all(|call| call.password.is_none()));
+}
+
+#[test]
+fn renewal_applies_the_password_policy() {
+    let locks = |seconds| vec![("pwdLockout", "TRUE"), ("pwdLockoutDuration", seconds)];
+    let locked = ("pwdAccountLockedTime", "19700101000001Z");
+    let changed = ("pwdChangedTime", "19700101000001Z");
+    let (expires, grace) = (("pwdMaxAge", "1"), ("pwdGraceAuthNLimit", "3"));
+    for (attribute, policies, is_renewed) in [
+        (locked, vec![locks("1"), vec![]], true),
+        (locked, vec![], false),
+        (locked, vec![locks("0")], false),
+        (locked, vec![locks("1"), locks("99999999999")], false),
+        ((locked.0, "000001010000Z"), vec![locks("1")], false),
+        (changed, vec![vec![expires]], false),
+        (changed, vec![vec![expires, grace]], true),
+        (changed, vec![vec![expires], vec![]], true),
+    ] {
+        let (mut cluster, directory) = setup(service_account());
+        directory.borrow_mut().attributes = vec![attribute];
+        directory.borrow_mut().password_policies = policies.clone();
+        let token = log_in(&mut cluster, "ann", "pw").unwrap().id;
+        let renewed = cluster.renew(&token);
+        assert_eq!(renewed.is_ok(), is_renewed, "{attribute:?} {policies:?}");
+    }
+}
+
+#[test]
+fn a_bare_negation_needs_cluster_version_6() {
+    for field in ["userfilter", "groupfilter"] {
+        let (mut cluster, _) = setup(json!({}));
+        cluster.store.set_cluster_version(ClusterVersion::V5);
+        cluster.write(CONFIG, json!({field: "(!(a=b))"})).unwrap();
+        let error = cluster.write(CONFIG, json!({field: "(!a=b)"})).unwrap_err();
+        assert!(error.message.contains("cluster version 6"));
+        cluster.store.set_cluster_version(ClusterVersion::V6);
+        cluster.write(CONFIG, json!({field: "(!a=b)"})).unwrap();
+    }
 }
 
 #[test]

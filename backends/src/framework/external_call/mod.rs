@@ -9,6 +9,7 @@
 mod http;
 
 use std::{
+    any::Any,
     cell::{Cell, RefCell},
     sync::Arc,
 };
@@ -214,6 +215,10 @@ pub struct ExternalCalls {
     follow_up: RefCell<Option<FollowUp>>,
     /// The warnings to log if the last plan succeeds.
     pub(crate) log_warnings: RefCell<Vec<String>>,
+    /// The warning to log if the last plan fails.
+    pub(crate) failure_warning: RefCell<Option<String>>,
+    /// What the executor of the calls keeps until the request ends.
+    pub guard: Option<Arc<dyn Any + Send + Sync>>,
     /// The hash of the user name whose lockout the request clears.
     pub(crate) unlocked_name: RefCell<Option<NameHash>>,
     pub(crate) failed_logins: Arc<FailedLogins>,
@@ -235,6 +240,7 @@ impl ExternalCalls {
         *self.pending.get_mut() = None;
         *self.follow_up.get_mut() = None;
         self.log_warnings.get_mut().clear();
+        *self.failure_warning.get_mut() = None;
         let value = plan(self);
         match self.pending.get_mut().take() {
             Some(call) => Planning::Suspended(call),
@@ -297,6 +303,11 @@ impl ExternalCalls {
     /// Removes and returns the warnings that the last plan left for the server's log.
     pub fn take_log_warnings(&self) -> Vec<String> {
         self.log_warnings.take()
+    }
+
+    /// Removes and returns the cause of the last plan's failure, for the server's log.
+    pub fn take_failure_warning(&self) -> Option<String> {
+        self.failure_warning.take()
     }
 
     /// Returns whether the response is incomplete until the credential exists, because the external

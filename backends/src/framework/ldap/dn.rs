@@ -25,6 +25,17 @@ pub fn components(text: &str) -> Option<Vec<(&str, String)>> {
     Some(components)
 }
 
+/// Returns the components of `dn` that precede `base`, if it is `base` or is under it. Ignores case.
+pub fn relative_to<'a>(dn: &'a str, base: &str) -> Option<Vec<(&'a str, String)>> {
+    let (mut own, base) = (components(dn)?, components(base)?);
+    let suffix = own.split_off(own.len().checked_sub(base.len())?);
+    let mut pairs = suffix.iter().zip(&base);
+    let is_under = pairs.all(|(one, other)| {
+        one.0.eq_ignore_ascii_case(other.0) && one.1.to_lowercase() == other.1.to_lowercase()
+    });
+    is_under.then_some(own)
+}
+
 /// Returns whether `text` is an attribute description: a name or an OID, with any options.
 pub fn is_attribute(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())

@@ -12,10 +12,29 @@ pub const USER_ATTRIBUTE: &str = "UserAttr";
 
 /// A valid filter, in which each variable is written as `{{.Name}}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FilterTemplate(String);
+pub struct FilterTemplate(pub(crate) String);
+
+/// A comparison with the username, such as `(proxyAddresses=smtp:{{.Username}}@example.com)`.
+pub struct UsernameItem<'a> {
+    /// The attribute. It is empty in an extensible match on all attributes.
+    pub attribute: &'a str,
+    prefix: &'a str,
+    suffix: &'a str,
+}
+
+impl UsernameItem<'_> {
+    /// Returns the username with which the comparison would match `value`.
+    pub fn username_in<'v>(&self, value: &'v str) -> Option<&'v str> {
+        let folded = value.to_ascii_lowercase();
+        let start = folded.find(&self.prefix.to_ascii_lowercase())? + self.prefix.len();
+        let end = folded.rfind(&self.suffix.to_ascii_lowercase())?;
+        value.get(start..end).filter(|name| !name.is_empty())
+    }
+}
 
 impl FilterTemplate {
-    /// Parses a filter that may use `variables`. Like Vault, accepts redundant parentheses.
+    /// Parses a filter that may use `variables`. Like Vault, accepts redundant parentheses, and
+    /// a negation without inner ones.
     ///
     /// # Errors
     /// Returns why the template is invalid.
@@ -43,6 +62,21 @@ impl FilterTemplate {
         self.0.contains(&placeholder(variable))
     }
 
+    /// Returns the comparisons that contain the username.
+    pub fn username_items(&self) -> Vec<UsernameItem<'_>> {
+        let variable = placeholder(USERNAME);
+        let items = self.0.split(['(', ')']).filter_map(|item| {
+            let (left, value) = item.split_once('=')?;
+            let (prefix, suffix) = value.split_once(&variable)?;
+            Some(UsernameItem {
+                attribute: left.split([':', '<', '>', '~']).next()?,
+                prefix: prefix.rsplit('*').next()?,
+                suffix: suffix.split('*').next()?,
+            })
+        });
+        items.collect()
+    }
+
     /// Returns the filter with each variable replaced by its escaped value.
     pub fn render(&self, values: &[(&str, &str)]) -> String {
         let replace = |filter: String, (name, value): &(&str, &str)| {
@@ -62,7 +96,15 @@ pub fn escape(text: &str) -> String {
     text.chars().map(escape_char).collect()
 }
 
-fn placeholder(variable: &str) -> String {
+/// Returns whether a valid filter has a negation in Active Directory's form, `(!a=b)`.
+pub(crate) fn has_bare_negation(text: &str) -> bool {
+    let mut operands = text.split("(!").skip(1);
+    // The operand is empty here if it is another negation.
+    operands.any(|operand| operand.trim_start().starts_with(|c| c != '('))
+}
+
+/// Returns the template action for a variable.
+pub(crate) fn placeholder(variable: &str) -> String {
     format!("{{{{.{variable}}}}}")
 }
 
@@ -81,12 +123,21 @@ fn normalize_variables(text: &str, variables: &[&str]) -> Option<String> {
 
 /// Appends the filter at the start of `text` to `output`, and returns the remaining text.
 fn copy_filter<'a>(text: &'a str, depth: usize, output: &mut String) -> Option<&'a str> {
-    let (text, depth) = (text.strip_prefix('(')?, depth.checked_sub(1)?);
+    copy_content(text.strip_prefix('(')?, depth, output)?.strip_prefix(')')
+}
+
+/// Like [`copy_filter`], for the text between a filter's parentheses.
+fn copy_content<'a>(text: &'a str, depth: usize, output: &mut String) -> Option<&'a str> {
+    let depth = depth.checked_sub(1)?;
     if text.starts_with('(') {
-        return copy_filter(text, depth, output)?.strip_prefix(')');
+        return copy_filter(text, depth, output);
     }
     output.push('(');
     let rest = match text.split_at_checked(1) {
+        Some(("!", operand)) if !operand.trim_start().starts_with('(') => {
+            output.push('!');
+            copy_content(operand.trim_start(), depth, output)?
+        }
         Some((operator @ ("&" | "|" | "!"), operands)) => {
             output.push_str(operator);
             let mut rest = copy_filter(operands.trim_start(), depth, output)?.trim_start();
@@ -102,7 +153,7 @@ fn copy_filter<'a>(text: &'a str, depth: usize, output: &mut String) -> Option<&
         }
     };
     output.push(')');
-    rest.strip_prefix(')')
+    Some(rest)
 }
 
 /// Returns whether `text` compares an attribute with a value.
@@ -143,8 +194,22 @@ mod tests {
             ("((a=b))\n", "(a=b)"),
             ("(& (a=*) (!(b>=\\2a)) )", "(&(a=*)(!(b>=\\2a)))"),
             ("(|(m:1.2.3:=x)(:dn:1.2:=y))", "(|(m:1.2.3:=x)(:dn:1.2:=y))"),
+            ("(!(! (a=!b)))", "(!(!(a=!b)))"),
         ] {
             assert_eq!(render(template, "").as_deref(), Some(expected));
+            assert!(!has_bare_negation(template), "{template}");
+        }
+    }
+
+    #[test]
+    fn a_negation_needs_no_inner_parentheses() {
+        for (template, expected) in [
+            ("(&(!m:1.2:=2)(a=b))", "(&(!(m:1.2:=2))(a=b))"),
+            ("(!|(a=b)(! c=d))", "(!(|(a=b)(!(c=d))))"),
+            ("(!!(a=b))", "(!(!(a=b)))"),
+        ] {
+            assert_eq!(render(template, "").as_deref(), Some(expected));
+            assert!(has_bare_negation(template), "{template}");
         }
     }
 
@@ -162,6 +227,9 @@ mod tests {
             "((a=b)(c=d))",
             "(!(a=b)(c=d))",
             "(&)",
+            "(!)",
+            "(!a=b))",
+            &format!("({}a=b)", "!".repeat(LDAP_FILTER_DEPTH_MAX)),
             "(é)",
             "({{.Username}}=a)",
             "(a=\\{{.Username}})",

@@ -5,7 +5,7 @@ pub mod dn;
 pub mod filter;
 pub mod url;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use zeroize::Zeroizing;
 
@@ -25,9 +25,13 @@ pub struct LdapCall {
     pub bind_name: Option<String>,
     /// The search that must find exactly the user's entry.
     pub user_search: LdapSearch,
+    /// The filter of `user_search`, with the variable `Username`.
+    pub user_filter: FilterTemplate,
+    /// Whether the call only finds the user's entry.
+    pub is_lookup: bool,
     /// The attribute that names the user.
     pub user_attribute: String,
-    /// Whether `username` keeps its case in a group filter.
+    /// Whether a group filter also gets `username` as it was typed.
     pub is_case_sensitive: bool,
     /// Where the user's groups come from.
     pub groups: GroupSource,
@@ -100,16 +104,26 @@ pub struct LdapEntry {
     pub attributes: Vec<(String, Vec<Vec<u8>>)>,
 }
 
+/// What a directory has about a user.
+#[derive(Clone, Default)]
+pub struct LdapAccount {
+    /// The user's entry, with the attributes of [`LdapCall::user_attributes`].
+    pub user: LdapEntry,
+    /// The usernames in the entry with which the user search finds only this entry.
+    pub usernames: Vec<String>,
+    /// The usernames in the entry with which the user search finds several entries.
+    pub ambiguous_usernames: Vec<String>,
+    /// The entries that the group search found.
+    pub groups: Vec<LdapEntry>,
+    /// The password policies, one of which applies to the user. Only a renewal reads them.
+    pub password_policies: Vec<LdapEntry>,
+}
+
 /// The result of an [`LdapCall`].
 #[derive(Clone)]
 pub enum LdapOutcome {
     /// The user exists, and the password is correct if the call had one.
-    Found {
-        /// The user's entry.
-        user: LdapEntry,
-        /// The entries that the group search found.
-        groups: Vec<LdapEntry>,
-    },
+    Found(Box<LdapAccount>),
     /// There is no such user, or the directory rejected the password.
     Denied {
         /// Whether a search found the user.
@@ -134,11 +148,25 @@ pub const ACCOUNT_VERSION_ATTRIBUTES: &[&str] = &[
     "shadowLastChange",
 ];
 
-/// Operational attributes that mark an account as locked. A search must ask for them by name.
-pub const ACCOUNT_LOCK_ATTRIBUTES: &[&str] = &[
+/// Attributes that show whether an account is disabled, locked or expired.
+const ACCOUNT_STATE_ATTRIBUTES: &[&str] = &[
+    "accountExpires",
+    "krbPrincipalExpiration",
     "msDS-User-Account-Control-Computed",
     "nsAccountLock",
     "pwdAccountLockedTime",
+    "pwdEndTime",
+    "pwdPolicySubentry",
+    "pwdStartTime",
+    "userAccountControl",
+];
+
+/// The attributes of a password policy that decide when locks and passwords expire.
+pub const PASSWORD_POLICY_ATTRIBUTES: &[&str] = &[
+    "pwdGraceAuthNLimit",
+    "pwdLockout",
+    "pwdLockoutDuration",
+    "pwdMaxAge",
 ];
 
 impl LdapEntry {
@@ -161,25 +189,65 @@ impl LdapEntry {
         self.texts(name).find(|value| value.to_lowercase() == text)
     }
 
-    /// Returns whether `username` occurs in one of the entry's values, ignoring case. Directories
-    /// also ignore extra spaces, accents and Unicode variants. Each such spelling would have its own
-    /// lockout count, and would miss the user's policy mapping.
+    /// Returns whether `username` occurs in the DN or in a naming attribute, ignoring case.
+    /// Directories also ignore extra spaces, accents and Unicode variants. Each such spelling could
+    /// have its own lockout count and entity.
     pub fn mentions(&self, username: &str) -> bool {
         let username = username.to_lowercase();
-        let values = self.attributes.iter().flat_map(|(_, values)| values);
-        let texts = values.filter_map(|value| str::from_utf8(value).ok());
-        let mut texts = texts.chain([self.dn.as_str()]);
+        let mut texts = self.naming_values().chain([self.dn.as_str()]);
         texts.any(|text| text.to_lowercase().contains(&username))
+    }
+
+    /// Returns the values of `userattr` and of the attributes that the user filter compares with the
+    /// username. A directory may return those under other names, so this excludes the rest instead.
+    fn naming_values(&self) -> impl Iterator<Item = &str> {
+        let attributes = self.attributes.iter().filter(|(name, _)| {
+            let mut others = (ACCOUNT_VERSION_ATTRIBUTES.iter()).chain(ACCOUNT_STATE_ATTRIBUTES);
+            !others.any(|other| other.eq_ignore_ascii_case(name))
+        });
+        let values = attributes.flat_map(|(_, values)| values);
+        values.filter_map(|value| str::from_utf8(value).ok())
     }
 }
 
 impl LdapCall {
-    /// Renders a group filter for the user's entry. It uses the directory's spelling of the
-    /// username, because attributes such as `memberUid` match case.
-    pub fn group_filter(&self, template: &FilterTemplate, user: &LdapEntry) -> String {
-        let spelling = user.spelling(&self.user_attribute, &self.username);
-        let spelling = spelling.filter(|_| !self.is_case_sensitive);
-        let username = spelling.unwrap_or(&self.username);
-        template.render(&[(filter::USER_DN, &user.dn), (filter::USERNAME, username)])
+    /// Returns the attributes to read from the user's entry. It omits the others, because users can
+    /// often edit them.
+    pub fn user_attributes(&self) -> Vec<&str> {
+        let items = self.user_filter.username_items();
+        let mut names = BTreeSet::from_iter(items.iter().map(|item| item.attribute));
+        names.insert(&self.user_attribute);
+        names.extend(ACCOUNT_VERSION_ATTRIBUTES.iter().copied());
+        names.extend(ACCOUNT_STATE_ATTRIBUTES.iter().copied());
+        names.remove("");
+        names.into_iter().collect()
+    }
+
+    /// Returns the usernames that may match the user's entry. Only a search shows whether one does.
+    pub fn possible_usernames<'e>(&self, user: &'e LdapEntry) -> BTreeSet<&'e str> {
+        let items = self.user_filter.username_items();
+        let mut names = BTreeSet::new();
+        for value in user.naming_values() {
+            names.extend(items.iter().filter_map(|item| item.username_in(value)));
+        }
+        names
+    }
+
+    /// Renders a group filter that finds the groups of each of the account's usernames. They are
+    /// spelled as in the directory, because attributes such as `memberUid` match case.
+    pub fn group_filter(&self, template: &FilterTemplate, account: &LdapAccount) -> String {
+        let mut names = BTreeSet::from_iter(&account.usernames);
+        let typed = self.username.to_lowercase();
+        if self.is_case_sensitive || !names.iter().any(|name| name.to_lowercase() == typed) {
+            names.insert(&self.username);
+        }
+        let dn = account.user.dn.as_str();
+        let render =
+            |name: &String| template.render(&[(filter::USER_DN, dn), (filter::USERNAME, name)]);
+        let filters = Vec::from_iter(BTreeSet::from_iter(names.into_iter().map(render)));
+        match filters.as_slice() {
+            [only] => only.clone(),
+            _ => format!("(|{})", filters.concat()),
+        }
     }
 }

@@ -51,9 +51,9 @@ pub(crate) struct EnableArgs {
     #[arg(long, value_enum, ignore_case = true)]
     pub(super) token_type: Option<TokenKind>,
 
-    /// Match an auth method's entity aliases in any case, as Vault does
-    #[arg(long)]
-    pub(super) case_insensitive_aliases: bool,
+    /// Match an auth method's entity aliases in any case, as Vault does. Default: true only for ldap
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(super) case_insensitive_aliases: Option<bool>,
 
     /// Version of the kv engine: 1 or 2
     #[arg(long, value_name = "NUMBER")]
@@ -124,7 +124,8 @@ pub(super) async fn run(
             request_id: new_request_id(),
             audit_non_hmac_request_keys: args.audit_non_hmac_request_keys,
             audit_non_hmac_response_keys: args.audit_non_hmac_response_keys,
-            case_insensitive_aliases: args.case_insensitive_aliases,
+            case_insensitive_aliases: args.case_insensitive_aliases == Some(true),
+            case_sensitive_aliases: args.case_insensitive_aliases == Some(false),
             seal_wrap: args.seal_wrap,
             local: args.local,
             external_entropy_access: args.external_entropy_access,

@@ -83,7 +83,7 @@ fn translate_enable(kind: Kind, args: EnableArgs) -> Result<HttpRequest, Failure
             "token_type": value_name(token_type),
             "audit_non_hmac_request_keys": audit_non_hmac_request_keys,
             "audit_non_hmac_response_keys": audit_non_hmac_response_keys,
-            "case_insensitive_aliases": case_insensitive_aliases.then_some(true),
+            "case_insensitive_aliases": case_insensitive_aliases,
             "force_no_cache": force_no_cache.then_some(true),
             "listing_visibility": listing_visibility,
             "passthrough_request_headers": passthrough_request_headers,

@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 
+use tenure_core::token::TokenPrecondition;
 use tenure_proto::v1::ErrorReason as Reason;
 
 /// The placeholder for the mount path in a phrase.
@@ -18,8 +19,10 @@ enum Suffix {
     Nothing,
     /// A colon and Tenure's own message.
     TenureMessage,
+    /// The same, unless the token was never renewable, which the phrase already states.
+    RenewalCause,
 }
-use Suffix::{Nothing, TenureMessage};
+use Suffix::{Nothing, RenewalCause, TenureMessage};
 
 /// Rows of error reason, route prefix (empty for all routes), phrase and suffix. The first matching
 /// row applies.
@@ -27,7 +30,12 @@ const PHRASES: &[(Reason, &str, &str, Suffix)] = &[
     (Reason::NotAudited, "", "internal error", TenureMessage),
     (Reason::NoBackup, "", "no backed-up keys found", Nothing),
     // Renewals. Nomad stops renewing a token when it sees these.
-    (Reason::NotRenewable, "", "lease is not renewable", Nothing),
+    (
+        Reason::NotRenewable,
+        "",
+        "lease is not renewable",
+        RenewalCause,
+    ),
     (
         Reason::LeaseNotRenewable,
         "",
@@ -281,7 +289,8 @@ pub fn vault_message<'m>(
     let phrase = phrase.replace(MOUNT, mount);
     match suffix {
         Nothing => phrase.into(),
-        TenureMessage => format!("{phrase}: {message}").into(),
+        RenewalCause if message == TokenPrecondition::NotRenewable.to_string() => phrase.into(),
+        TenureMessage | RenewalCause => format!("{phrase}: {message}").into(),
     }
 }
 
@@ -296,7 +305,7 @@ mod tests {
             (
                 Reason::NotRenewable,
                 "/v1/auth/token/renew-self",
-                "lease is not renewable",
+                "lease is not renewable: ours",
             ),
             (
                 Reason::LeaseNotFound,

@@ -85,7 +85,7 @@ pub const LISTING_VISIBILITY: Field = Field::new(
 pub const CASE_INSENSITIVE_ALIASES: Field = Field::new(
     "case_insensitive_aliases",
     Bool,
-    "Match an auth method's entity aliases in any case.",
+    "Match an auth method's entity aliases in any case. New ldap mounts do so by default.",
 )
 .ignored_if_empty()
 .since(ClusterVersion::V5);

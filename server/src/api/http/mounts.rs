@@ -115,6 +115,7 @@ impl HttpCall for v1::MountRequest {
         let fields = &input.fields;
         let config = fields.object(&field::CONFIG)?.unwrap_or_default();
         let names = |list| config.list(list).map(Option::unwrap_or_default);
+        let ignores_case = config.optional_flag(&field::CASE_INSENSITIVE_ALIASES)?;
         Ok(Self {
             path: path(input),
             r#type: fields.text(&field::TYPE)?,
@@ -132,7 +133,8 @@ impl HttpCall for v1::MountRequest {
             local: fields.flag(&field::LOCAL)?,
             external_entropy_access: fields.flag(&field::EXTERNAL_ENTROPY_ACCESS)?,
             force_no_cache: config.flag(&field::FORCE_NO_CACHE)?,
-            case_insensitive_aliases: config.flag(&field::CASE_INSENSITIVE_ALIASES)?,
+            case_insensitive_aliases: ignores_case == Some(true),
+            case_sensitive_aliases: ignores_case == Some(false),
             listing_visibility: config.text(&field::LISTING_VISIBILITY)?,
             passthrough_request_headers: names(&field::REQUEST_HEADERS)?,
             allowed_response_headers: names(&field::RESPONSE_HEADERS)?,

@@ -1,28 +1,19 @@
 //! A connection to one LDAP server, with binds and searches that have time and size limits.
 
-use std::{fmt::Display, net::SocketAddr, sync::Arc, time::Duration};
+use std::{fmt::Display, time::Duration};
 
-use futures_util::future::select_ok;
+use futures_util::future::join;
 use ldap3::{
     DerefAliases, Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope,
     SearchOptions, StdStream,
     adapters::{Adapter, EntriesOnly, PagedResults},
 };
-use rustls::{
-    ClientConfig,
-    sign::SingleCertAndKey,
-    version::{TLS12, TLS13},
-};
 use tenure_backends::ldap::{LdapEntry, LdapSearch, LdapServer, url::LdapUrl};
-use tenure_tls::{ServerVerifier, client_config_builder_with_versions};
-use tokio::{
-    net::{TcpStream, lookup_host},
-    time::{sleep, timeout},
-};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::entry;
-use crate::effects::{client_certificate, https::is_allowed_address};
+use super::{entry, transport};
+use crate::limits::LDAP_LOGGED_CHARS_MAX;
 
 /// The result code for a base DN that does not exist, or that the client may not see.
 pub(super) const NO_SUCH_OBJECT: u32 = 32;
@@ -30,8 +21,6 @@ pub(super) const NO_SUCH_OBJECT: u32 = 32;
 const SERVER_UNAVAILABLE: [u32; 3] = [3, 51, 52];
 /// Selects no attributes (RFC 4511, section 4.5.1.8).
 pub(super) const NO_ATTRIBUTES: &[&str] = &["1.1"];
-/// The delay between the connection attempts to a host's addresses (RFC 8305).
-const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 /// The time limit for saying goodbye to the server.
 const UNBIND_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -66,8 +55,9 @@ impl Failure {
             8 | 13 => "; use ldaps:// or starttls",
             _ => "",
         };
+        let text = result.to_string();
         Err(Self {
-            problem: format!("{operation} failed: {result}{hint}"),
+            problem: format!("{operation} failed: {text:.LDAP_LOGGED_CHARS_MAX$}{hint}"),
             is_outage: SERVER_UNAVAILABLE.contains(&result.rc),
         })
     }
@@ -77,8 +67,17 @@ impl From<LdapError> for Failure {
     fn from(error: LdapError) -> Self {
         match error {
             LdapError::FilterParsing => Self::permanent("userfilter or groupfilter is invalid"),
+            LdapError::OpSend { .. } | LdapError::ResultRecv { .. } | LdapError::EndOfStream => {
+                Self::outage("the connection was closed")
+            }
             error => Self::outage(error),
         }
+    }
+}
+
+impl From<std::io::Error> for Failure {
+    fn from(error: std::io::Error) -> Self {
+        Self::outage(error)
     }
 }
 
@@ -86,23 +85,21 @@ impl From<LdapError> for Failure {
 pub(super) struct Connection<'a> {
     server: &'a LdapServer,
     ldap: Ldap,
+    relay: AbortOnDropHandle<()>,
     _task: AbortOnDropHandle<Result<(), LdapError>>,
 }
 
 impl<'a> Connection<'a> {
     /// Connects, and completes the TLS handshake if TLS is configured.
     pub async fn open(server: &'a LdapServer, url: &LdapUrl) -> Result<Self, Failure> {
-        let mut settings = LdapConnSettings::new().set_starttls(server.start_tls);
-        if url.is_tls || server.start_tls {
-            let config = tls_config(server).map_err(Failure::permanent)?;
-            settings = settings.set_config(Arc::new(config));
-        }
-        let socket = connect(url).await.map_err(Failure::outage)?;
-        let settings = settings.set_std_stream(StdStream::Tcp(socket));
-        let (connection, ldap) = LdapConnAsync::with_settings(settings, &url.to_string()).await?;
+        let (socket, relay) = transport::open(server, url).await?;
+        let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(socket));
+        // The URL only selects the kind of socket.
+        let (connection, ldap) = LdapConnAsync::with_settings(settings, "ldapi://relay").await?;
         Ok(Self {
             server,
             ldap,
+            relay,
             _task: AbortOnDropHandle::new(tokio::spawn(connection.drive())),
         })
     }
@@ -170,39 +167,6 @@ impl<'a> Connection<'a> {
 
     pub async fn close(mut self) {
         // The result of the call is already known.
-        let _ = timeout(UNBIND_TIMEOUT, self.ldap.unbind()).await;
+        let _ = timeout(UNBIND_TIMEOUT, join(self.ldap.unbind(), &mut self.relay)).await;
     }
-}
-
-/// Connects to whichever of the host's allowed addresses responds first.
-async fn connect(url: &LdapUrl) -> std::io::Result<std::net::TcpStream> {
-    let mut addresses: Vec<SocketAddr> = lookup_host((&*url.host, url.port)).await?.collect();
-    addresses.retain(|address| is_allowed_address(address.ip()));
-    if addresses.is_empty() {
-        let problem = "link-local, unspecified and cloud metadata addresses are blocked";
-        return Err(std::io::Error::other(problem));
-    }
-    let attempts = (0u32..).zip(addresses).map(|(index, address)| {
-        Box::pin(async move {
-            sleep(NEXT_ADDRESS_DELAY * index).await;
-            TcpStream::connect(address).await
-        })
-    });
-    let (socket, _) = select_ok(attempts.collect::<Vec<_>>()).await?;
-    socket.set_nodelay(true)?;
-    socket.into_std()
-}
-
-fn tls_config(server: &LdapServer) -> Result<ClientConfig, String> {
-    let versions = [(server.allows_tls12, &TLS12), (server.allows_tls13, &TLS13)];
-    let versions = versions.map(|(is_allowed, version)| is_allowed.then_some(version));
-    let versions: Vec<_> = versions.into_iter().flatten().collect();
-    let verifier = ServerVerifier::new(server.ca_certificates.as_bytes())?;
-    let builder = client_config_builder_with_versions(verifier, &versions)?;
-    if server.client_identity.is_empty() {
-        return Ok(builder.with_no_client_auth());
-    }
-    let identity = client_certificate::parse(&server.client_identity);
-    let identity = identity.map_err(|problem| format!("client_tls_cert: {problem}"))?;
-    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
 }

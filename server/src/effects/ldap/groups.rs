@@ -2,7 +2,7 @@
 
 use futures_util::future::try_join_all;
 use tenure_backends::{
-    ldap::{GroupSource, LdapCall, LdapEntry, LdapSearch},
+    ldap::{GroupSource, LdapAccount, LdapCall, LdapEntry, LdapSearch},
     limits::LDAP_GROUPS_MAX,
 };
 
@@ -21,11 +21,11 @@ const CONCURRENT_LOOKUPS: usize = 16;
 pub(super) async fn find(
     connection: &Connection<'_>,
     call: &LdapCall,
-    user: &LdapEntry,
+    account: &LdapAccount,
 ) -> Result<Vec<LdapEntry>, Failure> {
     match &call.groups {
         GroupSource::None => Ok(Vec::new()),
-        GroupSource::TokenGroups => token_groups(connection, user).await,
+        GroupSource::TokenGroups => token_groups(connection, &account.user).await,
         GroupSource::Search {
             base,
             filter,
@@ -35,7 +35,7 @@ pub(super) async fn find(
             let search = LdapSearch {
                 base: base.clone(),
                 is_subtree: true,
-                filter: call.group_filter(filter, user),
+                filter: call.group_filter(filter, account),
             };
             let attributes = [attribute.as_str()];
             let found = connection.search(&search, &attributes, *page_size, LDAP_GROUPS_MAX);

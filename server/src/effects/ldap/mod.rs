@@ -1,26 +1,33 @@
 //! Executes the calls of the LDAP auth method. Each call has its own connection. It fails over to
 //! another replica only until the user's password has been sent.
 
+mod account;
 mod connection;
 mod entry;
 mod groups;
+pub(super) mod message;
+mod transport;
 
 use std::{
     collections::HashMap,
     panic::AssertUnwindSafe,
-    sync::{Mutex, MutexGuard, PoisonError},
+    pin::pin,
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use futures_util::FutureExt;
 use tenure_backends::ldap::{
-    ACCOUNT_LOCK_ATTRIBUTES, ACCOUNT_VERSION_ATTRIBUTES, LdapCall, LdapEntry, LdapOutcome,
-    LdapSearch, url::LdapUrl,
+    LdapAccount, LdapCall, LdapEntry, LdapOutcome, LdapSearch, url::LdapUrl,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use self::connection::{Connection, Failure, NO_ATTRIBUTES, NO_SUCH_OBJECT};
-use crate::limits::LDAP_OUTAGE_MEMORY_MS;
+use crate::limits::{LDAP_ABANDONED_BIND_MS, LDAP_OUTAGE_MEMORY_MS, LDAP_STALL_MS};
 
 /// The result codes with which directories reject a user: constraintViolation, noSuchObject,
 /// invalidDNSyntax, inappropriateAuthentication, invalidCredentials, insufficientAccessRights and
@@ -35,39 +42,63 @@ pub(super) struct LdapDriver {
 }
 
 impl LdapDriver {
-    /// Executes a call, and logs the cause of a failure.
-    pub async fn call(&self, call: &LdapCall, deadline: Instant) -> LdapOutcome {
+    /// Executes a call, and logs the cause of a failure. Once `abandoned` is cancelled, it waits only
+    /// for the result of a password that it has sent.
+    pub async fn call(
+        &self,
+        call: &LdapCall,
+        deadline: Instant,
+        abandoned: &CancellationToken,
+    ) -> LdapOutcome {
         // Leave time to report an outage before the request's own deadline.
         let now = Instant::now();
         let deadline = now + deadline.saturating_duration_since(now).mul_f32(0.9);
         let mut urls: Vec<_> = call.server.urls.iter().collect();
         urls.sort_by_cached_key(|url| self.recent_outages().get(&url.to_string()).copied());
         for (index, url) in urls.iter().enumerate() {
-            let mut attempt = Attempt {
-                call,
-                has_sent_password: false,
-                is_bind_pending: false,
-            };
+            let (attempt, started) = (Attempt::new(call), Instant::now());
             // `ldap3` panics on some malformed responses.
             let run = AssertUnwindSafe(attempt.run(url, urls.len() - index, deadline));
-            let failure = match run.catch_unwind().await {
+            let mut run = pin!(run.catch_unwind());
+            let result = tokio::select! {
+                biased;
+                () = abandoned.cancelled() => {
+                    if started.elapsed() >= Duration::from_millis(LDAP_STALL_MS) {
+                        self.record_outage(url, "the client stopped waiting for the server");
+                    }
+                    if !attempt.is_bind_pending() {
+                        return LdapOutcome::Unreachable;
+                    }
+                    match timeout(Duration::from_millis(LDAP_ABANDONED_BIND_MS), run).await {
+                        Ok(result) => result,
+                        Err(_) => Ok(Err(Failure::outage("a bind timed out"))),
+                    }
+                }
+                result = &mut run => result,
+            };
+            let failure = match result {
                 Ok(Ok(outcome)) => return outcome,
                 Ok(Err(failure)) => failure,
                 Err(_) => Failure::outage("the response is malformed"),
             };
-            tracing::warn!(%url, problem = failure.problem, "LDAP request failed");
             if !failure.is_outage {
+                tracing::warn!(%url, problem = failure.problem, "LDAP request failed");
                 return LdapOutcome::Failed;
             }
-            let mut outages = self.recent_outages();
-            outages.insert(url.to_string(), Instant::now());
-            if attempt.is_bind_pending {
+            self.record_outage(url, &failure.problem);
+            if attempt.is_bind_pending() {
                 return LdapOutcome::BindInterrupted;
-            } else if attempt.has_sent_password {
+            } else if attempt.has_sent_password() {
                 break;
             }
         }
         LdapOutcome::Unreachable
+    }
+
+    fn record_outage(&self, url: &LdapUrl, problem: &str) {
+        tracing::warn!(%url, problem, "LDAP request failed");
+        let mut outages = self.recent_outages();
+        outages.insert(url.to_string(), Instant::now());
     }
 
     fn recent_outages(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
@@ -80,15 +111,31 @@ impl LdapDriver {
 /// A call's attempt on one replica.
 struct Attempt<'a> {
     call: &'a LdapCall,
-    has_sent_password: bool,
+    has_sent_password: AtomicBool,
     /// Whether the user's bind has been sent, and has no response yet.
-    is_bind_pending: bool,
+    is_bind_pending: AtomicBool,
 }
 
-impl Attempt<'_> {
+impl<'a> Attempt<'a> {
+    fn new(call: &'a LdapCall) -> Self {
+        Self {
+            call,
+            has_sent_password: AtomicBool::new(false),
+            is_bind_pending: AtomicBool::new(false),
+        }
+    }
+
+    fn has_sent_password(&self) -> bool {
+        self.has_sent_password.load(Ordering::Relaxed)
+    }
+
+    fn is_bind_pending(&self) -> bool {
+        self.is_bind_pending.load(Ordering::Relaxed)
+    }
+
     /// `replicas` is the number of replicas, including this one, that share the remaining time.
     async fn run(
-        &mut self,
+        &self,
         url: &LdapUrl,
         replicas: usize,
         deadline: Instant,
@@ -113,11 +160,15 @@ impl Attempt<'_> {
         outcome.map_err(|_| Failure::outage("the request's deadline has passed"))?
     }
 
-    async fn look_up(&mut self, connection: &mut Connection<'_>) -> Result<LdapOutcome, Failure> {
+    async fn look_up(&self, connection: &mut Connection<'_>) -> Result<LdapOutcome, Failure> {
         let call = self.call;
         if let Some(name) = &call.bind_name
             && !self.bind_as_user(connection, name).await?
         {
+            tracing::info!(
+                "LDAP login denied: the password is wrong, or userattr, userdn and upndomain do \
+                 not name an account"
+            );
             return Ok(LdapOutcome::Denied { exists: false });
         }
         let Some(user) = self.find_user(connection).await? else {
@@ -130,19 +181,30 @@ impl Attempt<'_> {
         if !is_verified && !self.bind_as_user(connection, &user.dn).await? {
             return Ok(LdapOutcome::Denied { exists: true });
         }
+        let mut account = Box::new(LdapAccount {
+            user,
+            ..LdapAccount::default()
+        });
+        if call.is_lookup {
+            return Ok(LdapOutcome::Found(account));
+        } else if self.has_sent_password() {
+            connection.bind_as_service().await?;
+        } else {
+            account.password_policies =
+                account::password_policies(connection, &account.user).await?;
+        }
+        account::add_usernames(connection, call, &mut account).await?;
         if call.is_group_search_anonymous {
             let result = connection.bind("", "").await?;
             Failure::check("the anonymous bind", &result)?;
-        } else if self.has_sent_password {
-            connection.bind_as_service().await?;
         }
-        let groups = groups::find(connection, call, &user).await?;
-        Ok(LdapOutcome::Found { user, groups })
+        account.groups = groups::find(connection, call, &account).await?;
+        Ok(LdapOutcome::Found(account))
     }
 
     /// Returns whether the directory accepts the password. A renewal has none, and does not bind.
     async fn bind_as_user(
-        &mut self,
+        &self,
         connection: &mut Connection<'_>,
         name: &str,
     ) -> Result<bool, Failure> {
@@ -153,9 +215,10 @@ impl Attempt<'_> {
         if name.is_empty() || password.is_empty() {
             return Ok(false);
         }
-        (self.has_sent_password, self.is_bind_pending) = (true, true);
+        self.has_sent_password.store(true, Ordering::Relaxed);
+        self.is_bind_pending.store(true, Ordering::Relaxed);
         let result = connection.bind(name, password).await?;
-        self.is_bind_pending = false;
+        self.is_bind_pending.store(false, Ordering::Relaxed);
         if USER_REJECTED.contains(&result.rc) {
             let (code, message) = (result.rc, result.text);
             tracing::debug!(
@@ -171,8 +234,7 @@ impl Attempt<'_> {
     /// Returns the only entry that matches the user search.
     async fn find_user(&self, connection: &Connection<'_>) -> Result<Option<LdapEntry>, Failure> {
         let (call, search) = (self.call, &self.call.user_search);
-        let own = ["*", call.user_attribute.as_str()];
-        let attributes = [&own, ACCOUNT_VERSION_ATTRIBUTES, ACCOUNT_LOCK_ATTRIBUTES].concat();
+        let attributes = call.user_attributes();
         let (mut entries, result) = connection.search(search, &attributes, 0, 1).await?;
         let is_missing = result.rc == NO_SUCH_OBJECT && !search.is_subtree;
         if entries.len() > 1 {
@@ -182,10 +244,16 @@ impl Attempt<'_> {
             Failure::check("the search under userdn", &result)?;
         }
         let user = entries.pop().filter(|user| user.mentions(&call.username));
-        if user.is_none() && self.has_sent_password {
+        if user.is_none() && self.has_sent_password() {
             tracing::warn!(
                 "LDAP login denied after a successful bind: no entry under userdn matches \
                  userfilter and the username"
+            );
+        } else if user.is_none() {
+            // The username is not logged, because it may be a mistyped password.
+            tracing::info!(
+                userattr = call.user_attribute,
+                "LDAP user not found: no entry under userdn matches userfilter and the username"
             );
         }
         Ok(user)

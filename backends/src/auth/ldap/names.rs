@@ -1,0 +1,105 @@
+//! Finds the entity, the mappings and the lockout count of an account. None of them may depend on
+//! which of the account's usernames was typed.
+
+use std::collections::BTreeSet;
+
+use tenure_core::{
+    identity::{self, EntityLookup},
+    request_error::RequestError,
+};
+use unicode_normalization::UnicodeNormalization;
+
+use super::{config::Config, mapping::User};
+use crate::{
+    errors::external_rejection,
+    ldap::{LdapAccount, dn},
+    request::Request,
+};
+
+/// Returns the name under which failed logins are counted. Directories treat the spellings that
+/// share one as equal (RFC 4518).
+pub(super) fn lockout_name(username: &str) -> String {
+    let folded = username.nfkc().collect::<String>().to_lowercase();
+    Vec::from_iter(folded.split_whitespace()).join(" ")
+}
+
+/// The alias of a login.
+pub(super) struct Alias {
+    pub name: String,
+    /// Whether one of the account's names belongs to a disabled entity.
+    pub is_disabled: bool,
+}
+
+/// Returns the first of the account's names that has an entity, or else its first name.
+pub(super) fn alias(
+    request: &Request<'_>,
+    config: &Config,
+    username: &str,
+    account: &LdapAccount,
+) -> Result<Alias, RequestError> {
+    let names = alias_names(config, username, account);
+    let (mut existing, mut is_disabled) = (None, false);
+    for name in &names {
+        let lookup = EntityLookup::Alias(&request.mount.accessor, name);
+        if let Some(entity) = identity::find(request.context, lookup)? {
+            existing = existing.or(Some(name));
+            is_disabled |= entity.disabled;
+        }
+    }
+    let Some(name) = existing.or(names.first()).cloned() else {
+        let problem = "the user's entry has no readable value for userattr";
+        request.log_failure(format!("LDAP login failed: {problem}"));
+        return Err(external_rejection(problem));
+    };
+    Ok(Alias { name, is_disabled })
+}
+
+/// Returns the names that the account's alias can have, in order of preference.
+fn alias_names(config: &Config, username: &str, account: &LdapAccount) -> Vec<String> {
+    let user = &account.user;
+    let usernames = account.usernames.iter().map(String::as_str);
+    // Only the first value of `userattr` is known to be unique, unless a search has confirmed others.
+    let in_userattr = |name: &&str| user.spelling(&config.userattr, name).is_some();
+    if !config.username_as_alias {
+        let first = user.texts(&config.userattr).take(1);
+        let names = first.chain(usernames.filter(in_userattr));
+        return names.map(str::to_owned).collect();
+    }
+    // As in Vault, a DN that starts with `userattr` supplies the spelling.
+    let first = dn::components(&user.dn).into_iter().flatten().next();
+    let first = first.filter(|(name, _)| name.eq_ignore_ascii_case(&config.userattr));
+    let others = usernames.filter(|name| first.is_none() || in_userattr(name));
+    let names = [first.as_ref().map_or(username, |(_, value)| value)].into_iter();
+    (names.chain(others))
+        .map(|name| config.mapping_name(name))
+        .collect()
+}
+
+/// Returns the mappings of all of the account's usernames, because any of them can deny access.
+pub(super) fn mappings(
+    request: &Request<'_>,
+    config: &Config,
+    username: &str,
+    account: &LdapAccount,
+) -> Result<Vec<User>, RequestError> {
+    let own = match config.username_as_alias {
+        true => alias_names(config, username, account),
+        false => Vec::new(),
+    };
+    let names = (own.iter().chain(&account.usernames)).map(String::as_str);
+    let names = names.chain([username]);
+    let names: BTreeSet<_> = names.map(|name| config.mapping_name(name)).collect();
+    for name in &account.ambiguous_usernames {
+        let name = config.mapping_name(name);
+        if !names.contains(&name) && request.get::<User>(name.as_str())?.is_some() {
+            let problem = format!("userfilter matches several entries for users/{name}");
+            request.log_failure(format!("LDAP login failed: {problem}"));
+            return Err(external_rejection(&problem));
+        }
+    }
+    let mut mappings = Vec::new();
+    for name in names {
+        mappings.extend(request.get::<User>(name.as_str())?);
+    }
+    Ok(mappings)
+}
