@@ -29,32 +29,68 @@ pub(crate) const POLL_FIELDS: &[Field] = &[STATE, CLIENT_NONCE];
 
 const GRANT_TYPE: &str = "urn:ietf:params:oauth:grant-type:device_code";
 /// The ways to authenticate, in the order that they are tried. Some providers offer the device flow
-/// only to public clients, and reject a secret.
-const CLIENT_AUTH: [ClientAuth; 3] = [ClientAuth::Form, ClientAuth::Basic, ClientAuth::Public];
+/// only to public clients, and reject a secret. Some require the client's ID next to a header, and
+/// others forbid it. A login's state holds an index, so only append.
+const CLIENT_AUTH: [ClientAuth; 4] = [
+    ClientAuth::Form,
+    ClientAuth::BasicWithId,
+    ClientAuth::Public,
+    ClientAuth::Basic,
+];
+const UNAUTHORIZED_CLIENT: &str = "unauthorized_client";
 
-/// Posts a form, and tries the methods from index `first` on until the provider accepts the client.
-/// Returns the method's index, the status and the body.
+/// Posts a form, and tries each method until the provider accepts the client. It starts with the
+/// method that was `accepted` when the login began. Returns the method's index, the status and the
+/// body.
 fn post(
     request: &Request<'_>,
     config: &Config,
     endpoint: &str,
     form: &str,
-    first: usize,
+    accepted: Option<usize>,
 ) -> Result<(usize, u16, Value), RequestError> {
+    let first = accepted.unwrap_or(0);
+    let methods = CLIENT_AUTH.into_iter().enumerate().cycle();
     let mut rejection = (first, 401, Value::Null);
-    for (index, method) in CLIENT_AUTH.into_iter().enumerate().skip(first) {
+    for (index, method) in methods.skip(first).take(CLIENT_AUTH.len()) {
         let response = post_as_client(request, config, endpoint, form, method)?;
         let Some((status @ ..500, body)) = response else {
             return Err(external_unreachable(
                 "the provider failed or did not respond",
             ));
         };
-        if body["error"] != "invalid_client" && (status != 401 || body["error"].is_string()) {
+        let rejects_client = match body["error"].as_str() {
+            Some("invalid_client" | "invalid_request" | UNAUTHORIZED_CLIENT) => true,
+            // Once the login has begun, this is the user's decision.
+            Some("access_denied") => accepted.is_none(),
+            Some(_) => false,
+            None => matches!(status, 401 | 403),
+        };
+        if !rejects_client {
             return Ok((index, status, body));
         }
-        rejection = (index, status, body);
+        // A provider may report a disabled grant only to a client that has authenticated.
+        if index == first || body["error"] == UNAUTHORIZED_CLIENT {
+            rejection = (index, status, body);
+        }
     }
     Ok(rejection)
+}
+
+/// Returns the error for a response that only an administrator can resolve, and logs it.
+fn rejection(request: &Request<'_>, action: &str, status: u16, body: &Value) -> RequestError {
+    let error = match body["error"].as_str() {
+        Some(error @ (UNAUTHORIZED_CLIENT | "unsupported_grant_type")) => {
+            RequestError::invalid(format!(
+                "error {action}: {error}: enable the device authorization grant for the client at \
+                 the provider, and check oidc_client_id and oidc_client_secret"
+            ))
+        }
+        _ => exchange_error(action, status, body),
+    };
+    let mount = request.mount.path.as_str();
+    request.log_failure(format!("OIDC login at {mount} failed: {}", error.message));
+    error
 }
 
 /// Requests a device code, and returns what the user and the client need. It writes nothing.
@@ -73,11 +109,18 @@ pub(super) fn start(
     let mut parameters = vec![("scope", scope.as_str())];
     parameters.extend((role.max_age > 0).then_some(("max_age", max_age.as_str())));
     let form = encode_parameters(&parameters);
-    let (client_auth, status, body) = post(request, config, &endpoint, &form, 0)?;
+    let (client_auth, status, body) = post(request, config, &endpoint, &form, None)?;
     match status {
         200 if body["error"].is_null() => {}
         429 => return Err(external_unreachable("the provider is throttling logins")),
-        _ => return Err(exchange_error("starting the device flow", status, &body)),
+        _ => {
+            return Err(rejection(
+                request,
+                "starting the device flow",
+                status,
+                &body,
+            ));
+        }
     }
     // A client prints these values on a terminal, and may open the URL.
     let text = |name: &str| {
@@ -129,7 +172,7 @@ pub(crate) fn poll(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let endpoint = Provider::cached(request, config).endpoint(TOKEN_ENDPOINT)?;
     let parameters = [("grant_type", GRANT_TYPE), ("device_code", &*grant.code)];
     let form = Zeroizing::new(encode_parameters(&parameters));
-    let (_, status, body) = post(request, config, &endpoint, &form, grant.client_auth)?;
+    let (_, status, body) = post(request, config, &endpoint, &form, Some(grant.client_auth))?;
     // Providers report these errors under various statuses. Clients match the first two exactly.
     let tokens = match (body["error"].as_str(), status) {
         (Some("authorization_pending"), _) => Err(RequestError::invalid("authorization_pending")),
@@ -146,7 +189,7 @@ pub(crate) fn poll(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "authorization failed: {error}"
         ))),
         _ => Tokens::from_response(status, &body)
-            .ok_or_else(|| exchange_error("redeeming the device code", status, &body)),
+            .ok_or_else(|| rejection(request, "redeeming the device code", status, &body)),
     };
     let user = login.verify(request, &tokens?)?;
     login.complete(request, user)

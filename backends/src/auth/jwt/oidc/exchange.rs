@@ -42,6 +42,8 @@ impl Tokens {
 pub(super) enum ClientAuth {
     /// In the `Authorization` header.
     Basic,
+    /// In the `Authorization` header. The form also has the client's ID.
+    BasicWithId,
     /// In the form.
     Form,
     /// Nowhere. The form has only the client's ID.
@@ -75,10 +77,10 @@ pub(super) fn post_as_client(
     let form = match method {
         ClientAuth::Basic => form.to_owned(),
         ClientAuth::Form => format!("{form}&client_id={id}&client_secret={}", *secret),
-        ClientAuth::Public => format!("{form}&client_id={id}"),
+        ClientAuth::BasicWithId | ClientAuth::Public => format!("{form}&client_id={id}"),
     };
     let mut outgoing = form::post(endpoint, form, &config.discovery_ca_pem);
-    if let ClientAuth::Basic = method {
+    if let ClientAuth::Basic | ClientAuth::BasicWithId = method {
         let basic = format!("Basic {}", STANDARD.encode(format!("{id}:{}", *secret)));
         outgoing.headers.push(header("authorization", basic));
     }

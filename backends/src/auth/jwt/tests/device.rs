@@ -15,8 +15,10 @@ const USED: &str = "Expired or missing OAuth state";
 
 /// The provider's device and token endpoints.
 struct Device {
-    /// How the client must authenticate: `form`, `basic` or `public`.
+    /// How the client must authenticate: `form`, `basic`, `basic with ID` or `public`.
     client_auth: &'static str,
+    /// The response to another method.
+    rejection: (u16, Value),
     authorization_changes: Value,
     token_response: (u16, Value),
     token_requests: usize,
@@ -33,10 +35,11 @@ impl Device {
         let client_auth = match (authorization_of(request), form.get("client_secret")) {
             ("", Some(_)) => "form",
             ("", None) => "public",
+            _ if form.contains_key("client_id") => "basic with ID",
             _ => "basic",
         };
         if client_auth != self.client_auth {
-            return Some((401, json!({"error": "invalid_client"})));
+            return Some(self.rejection.clone());
         }
         if is_token {
             assert_eq!(form["device_code"], DEVICE_CODE);
@@ -66,6 +69,7 @@ impl Login {
         fixture.provider.borrow_mut().discovery_changes = endpoint;
         let device = Rc::new(RefCell::new(Device {
             client_auth: "form",
+            rejection: (401, json!({"error": "invalid_client"})),
             authorization_changes: json!({}),
             token_response: (400, json!({"error": "authorization_pending"})),
             token_requests: 0,
@@ -190,7 +194,9 @@ fn poll_authenticates_the_client_as_the_provider_accepted_at_the_start() {
     for (at_start, at_poll, requests) in [
         ("basic", "basic", 1),
         ("public", "public", 1),
+        ("basic with ID", "basic with ID", 1),
         ("form", "public", 3),
+        ("public", "form", 3),
     ] {
         let mut login = Login::new();
         login.device.borrow_mut().client_auth = at_start;
@@ -201,6 +207,23 @@ fn poll_authenticates_the_client_as_the_provider_accepted_at_the_start() {
         login.device.borrow_mut().client_auth = "none";
         assert_outcome(login.start(), "invalid_client: check");
     }
+}
+
+#[test]
+fn start_falls_back_after_any_rejection_of_the_client() {
+    let mut login = Login::new();
+    login.device.borrow_mut().client_auth = "public";
+    for (status, error) in [
+        (400, json!("invalid_request")),
+        (401, json!("access_denied")),
+        (403, Value::Null),
+        (403, json!("unauthorized_client")),
+    ] {
+        login.device.borrow_mut().rejection = (status, json!({ "error": error }));
+        login.start().unwrap();
+    }
+    login.device.borrow_mut().client_auth = "none";
+    assert_outcome(login.start(), "enable the device authorization grant");
 }
 
 #[test]
