@@ -1,4 +1,6 @@
-"""Migrates a Vault with LDAP logins, and compares each user's access. Usage: migrate.py VAULT TENURE"""
+"""Migrates Vault and OpenBao with LDAP logins, and compares each user's access.
+
+Usage: migrate.py VAULT OPENBAO TENURE"""
 
 import json
 import os
@@ -12,7 +14,7 @@ from directory import ODD_NAME, SERVICE_PASSWORD, Directory, directory
 from launcher import ROOT_TOKEN, DevServer, check, dev_server
 from mount import Mount, expect
 
-USERS = ["ann", "Bob", "bob", "loner", ODD_NAME]
+USERS = ["ann", "Bob", "loner", ODD_NAME]
 
 
 def populate(vault: DevServer, ldap: Directory) -> list[Mount]:
@@ -56,8 +58,28 @@ def paths(report: Any, words: str) -> set[str]:
     return {path for finding in report["findings"] if words in finding["problem"] for path in finding["paths"]}
 
 
+def from_openbao(bao_binary: str, binary: str) -> None:
+    """OpenBao names an alias after the bind DN, and does not search with an empty groupfilter."""
+    with tempfile.TemporaryDirectory() as temporary:
+        home = Path(temporary)
+        (home / "bao").mkdir()
+        with directory(home / "ldap") as ldap, dev_server(bao_binary, home / "bao") as bao, dev_server(binary, home) as tenure:
+            direct = ldap.config(binddn="", bindpass="")
+            configs = {"direct": direct, "no-filter": direct | {"groupfilter": ""}, "no-attribute": direct | {"groupattr": ""}}
+            mounts = [Mount(bao, config, "Dev", "ops", path=path) for path, config in configs.items()]
+            before = access(mounts)
+            bao.call("POST", f"identity/entity/id/{mounts[0].auth('zoë')['entity_id']}", {"disabled": True})
+            for flags in [["-dry-run"], [], []]:
+                report = migrate(binary, home, bao, tenure, *flags)
+                expect(paths(report, "They are renamed"), {f"{mount.path}/config" for mount in mounts})
+            for mount in mounts:
+                mount.server = tenure
+            expect((access(mounts), mounts[0].status("zoë")), (before, 400))
+
+
 def main() -> None:
-    vault_binary, binary = sys.argv[1:]
+    vault_binary, bao_binary, binary = sys.argv[1:]
+    from_openbao(bao_binary, binary)
     with tempfile.TemporaryDirectory() as temporary:
         home = Path(temporary)
         (home / "vault").mkdir()

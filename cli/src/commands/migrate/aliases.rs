@@ -53,7 +53,19 @@ pub(super) async fn copy_aliases(
                 "Rename each alias to the unique ID of its IAM user or role.",
             );
         }
-        let copy = copy_alias(migration, owner, &name, alias, &new_id);
+        let mut alias = alias.clone();
+        if owner == "entity" {
+            let Some(new_name) = mount.entity_alias_name(text(&alias, "name")) else {
+                migration.not_copied(
+                    &path,
+                    "It has an LDAP alias that is not a bind DN, which no login on the source finds.",
+                    "Add the alias in Tenure if that user should get this entity.",
+                );
+                continue;
+            };
+            alias.insert("name".into(), new_name.into());
+        }
+        let copy = copy_alias(migration, owner, &name, &alias, &new_id);
         migration.copy(Kind::Aliases, &name, copy).await;
     }
 }

@@ -115,7 +115,7 @@ pub(super) async fn connect(
     })?;
     check_cluster_version(&target).await?;
     Ok(Servers {
-        source: Source::new(source, source_status.tenure_version.is_some()),
+        source: Source::new(source, &source_status),
         target,
         pair,
         state_key,
@@ -223,6 +223,7 @@ mod tests {
         let status = |id: &str, is_tenure: bool| Status {
             sealed: false,
             cluster_id: id.to_owned(),
+            version: String::new(),
             tenure_version: is_tenure.then(String::new),
         };
         let (vault, tenure) = (status("../v", false), status("t", true));

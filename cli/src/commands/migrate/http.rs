@@ -68,6 +68,8 @@ pub(super) struct Status {
     pub sealed: bool,
     #[serde(default)]
     pub cluster_id: String,
+    #[serde(default)]
+    pub version: String,
     pub tenure_version: Option<String>,
 }
 

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tenure_backends::has_case_insensitive_aliases;
 use tenure_core::types::limits::MOUNT_DESCRIPTION_BYTES_MAX;
 
 use super::{
     compare::{Fields, is_equivalent, is_set, select, text},
     dependencies,
     error::{Error, Result},
+    ldap::{self, BindDnAliases},
     migration::Migration,
     record::Record,
     report::{Kind, Outcome},
@@ -57,6 +59,8 @@ pub(super) struct Mount {
     pub is_versioned: bool,
     /// Whether Tenure has it or, in a dry run, would have it.
     pub is_ready: bool,
+    /// Set for an LDAP method whose aliases have other names in Tenure.
+    bind_dn_aliases: Option<BindDnAliases>,
     entry: Fields,
 }
 
@@ -75,7 +79,17 @@ impl Mount {
             backend: backend.to_owned(),
             accessor: text(&entry, "accessor").to_owned(),
             is_ready: false,
+            bind_dn_aliases: None,
             entry,
+        }
+    }
+
+    /// Returns the name in Tenure of one of the source's entity aliases, or `None` if no login on the
+    /// source can find that alias.
+    pub fn entity_alias_name(&self, name: &str) -> Option<String> {
+        match &self.bind_dn_aliases {
+            Some(aliases) => aliases.translate(name),
+            None => Some(name.to_owned()),
         }
     }
 
@@ -132,6 +146,11 @@ pub(super) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
         mount.is_ready = outcome.is_some_and(|outcome| outcome != Outcome::Skipped);
         if mount.is_ready {
             tune(migration, mount, outcome == Some(Outcome::Created)).await;
+        }
+        if mount.is_ready && mount.backend == "ldap" {
+            let path = format!("{}config", mount.path);
+            let aliases = migration.step(&path, ldap::bind_dn_aliases(migration, &path));
+            mount.bind_dn_aliases = aliases.await.flatten();
         }
     }
     migration
@@ -214,6 +233,10 @@ async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) 
         let config = mount.entry.get("config").and_then(Value::as_object);
         if config.is_some_and(|config| is_set(config, "force_no_cache")) {
             body.insert("config".into(), json!({ "force_no_cache": true }));
+        }
+        if has_case_insensitive_aliases(&mount.backend) {
+            // The source's setting is copied with the tunable ones.
+            body.entry("config").or_insert(Value::Null)[ALIAS_CASE] = false.into();
         }
         migration
             .target

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use super::{
     compare::Fields,
     error::{Error, Result},
-    http::{Data, Http},
+    http::{Data, Http, Status},
 };
 
 /// A read-only client.
@@ -18,13 +18,17 @@ pub(super) struct Source {
     http: Rc<Http>,
     /// Whether it is Tenure, whose defaults for aliases and templates differ from Vault's.
     pub is_tenure: bool,
+    /// Its major and minor version, if it reports them.
+    pub version: Option<(u32, u32)>,
 }
 
 impl Source {
-    pub fn new(http: Http, is_tenure: bool) -> Self {
+    pub fn new(http: Http, status: &Status) -> Self {
+        let mut numbers = status.version.split('.').map(|number| number.parse().ok());
         Self {
             http: Rc::new(http),
-            is_tenure,
+            is_tenure: status.tenure_version.is_some(),
+            version: numbers.next().flatten().zip(numbers.next().flatten()),
         }
     }
 

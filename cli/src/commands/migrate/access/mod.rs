@@ -86,7 +86,7 @@ impl<'a> Comparison<'a> {
             for alias in aliases(entity) {
                 if let Some(method) = target.method_of(alias) {
                     this.logins
-                        .insert(this.login_key(method, alias), (entity, alias));
+                        .insert(this.login_key(method, text(alias, "name")), (entity, alias));
                 }
             }
         }
@@ -126,7 +126,7 @@ impl<'a> Comparison<'a> {
         for alias in source.entities.values().flat_map(aliases) {
             let key = source
                 .method_of(alias)
-                .map(|method| self.login_key(method, alias));
+                .and_then(|method| self.source_login_key(method, alias));
             if let Some((_, copy)) = key.and_then(|key| self.logins.get(&key)) {
                 self.ids.insert(text(alias, "id"), text(copy, "id"));
             }
@@ -134,16 +134,27 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the key under which Tenure's auth method finds an alias.
-    fn login_key(&self, method: &'a str, alias: &Fields) -> (&'a str, String) {
+    fn login_key(&self, method: &'a str, name: &str) -> (&'a str, String) {
         match self
             .target
             .methods
             .get(method)
             .is_some_and(|method| method.ignores_case)
         {
-            true => (method, text(alias, "name").to_lowercase()),
-            false => (method, text(alias, "name").to_owned()),
+            true => (method, name.to_lowercase()),
+            false => (method, name.to_owned()),
         }
+    }
+
+    /// Like [`Self::login_key`], for an alias of the source. Returns `None` if no login finds it.
+    fn source_login_key(&self, method: &'a str, alias: &Fields) -> Option<(&'a str, String)> {
+        let name = text(alias, "name");
+        Some(
+            match self.mounts.iter().find(|mount| mount.path == method) {
+                Some(mount) => self.login_key(method, &mount.entity_alias_name(name)?),
+                None => self.login_key(method, name),
+            },
+        )
     }
 
     fn is_comparable(&self, name: &str) -> bool {
@@ -234,6 +245,7 @@ impl<'a> Comparison<'a> {
         let logins = aliases(entity).filter_map(|alias| Some((source.method_of(alias)?, alias)));
         let logins: Vec<_> = logins
             .filter(|(method, _)| self.is_copied(method))
+            .filter(|(method, alias)| self.source_login_key(method, alias).is_some())
             .collect();
         for &(method, alias) in &logins {
             let tokens = format!("Its tokens from {method}");
@@ -262,7 +274,8 @@ impl<'a> Comparison<'a> {
     /// method is assumed to report the same metadata and groups as it last did to the source.
     fn log_in(&self, method: &'a str, entity: &Fields, alias: &Fields) -> (Fields, Subject) {
         let (source, target) = (self.source, self.target);
-        let found = self.logins.get(&self.login_key(method, alias));
+        let key = self.source_login_key(method, alias);
+        let found = key.and_then(|key| self.logins.get(&key));
         let copy = found.map(|(copy, _)| (*copy).clone()).unwrap_or_default();
         let kept = strings(&copy, "direct_group_ids")
             .filter(|id| target.method_of_group(id) != Some(method));
