@@ -63,6 +63,11 @@ pub const VARIABLE_BYTES_MAX: usize = (128 << 10) - 2;
 pub const RUN_REVOCATION_MS_MAX: u64 = 20_000;
 /// Time after which a lease that was renewed for one second has expired.
 pub const RUN_LEASE_EXPIRY_MS: u64 = 1_200;
+/// The longest random delay before `tenure run` restarts its program, unless `-splay` is given.
+pub const RUN_SPLAY_MS_DEFAULT: u64 = 5_000;
+/// That delay is at most the shortest lease's TTL divided by this. A lease is replaced while at least
+/// 10% of its TTL remains.
+pub const RUN_SPLAY_TTL_DIVISOR: u32 = 20;
 /// The number of its latest logins that `tenure run` revokes. Older tokens have reached their max TTL.
 pub const RUN_TOKENS_MAX: usize = 4;
 /// Maximum interval between checks for other credentials, after a login was rejected.

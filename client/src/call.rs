@@ -30,7 +30,7 @@ use crate::{
     secret::Secret,
     session::TokenSource,
     wire::{authorization, decode, encode, unary},
-    wrapping::Wrapping,
+    wrapping::{Wrapping, unless_wrapped},
 };
 
 /// A header that a listener may require (`require_request_header`), so that web pages and redirects
@@ -168,8 +168,10 @@ impl Client {
         method: &'static str,
         message: Bytes,
     ) -> ResponseFuture<'_> {
-        let call = move |channel, request| unary(channel, method, request);
-        Box::pin(self.call(scope, idempotency, message, call))
+        let call = move |channel, request| async move {
+            unary(channel, method, request).await.map(unless_wrapped)
+        };
+        Box::pin(async move { self.call(scope, idempotency, message, call).await? })
     }
 
     /// Runs `send` with failover and retries, until it succeeds, fails permanently or times out.

@@ -20,7 +20,7 @@ impl Client {
             name: name.to_owned(),
         };
         let response = self.invoke(Idempotency::Repeatable, request).await?;
-        Ok(response.limit.unwrap_or_default())
+        (response.limit).ok_or_else(|| Error::protocol("the server's response has no rate limit"))
     }
 
     /// Lists all rate limits, sorted by name.
@@ -95,7 +95,7 @@ impl Client {
             name: name.to_owned(),
         };
         let response = self.invoke(Idempotency::Repeatable, request).await?;
-        Ok(response.quota.unwrap_or_default())
+        (response.quota).ok_or_else(|| Error::protocol("the server's response has no quota"))
     }
 
     /// Lists all lease count quotas, sorted by name.

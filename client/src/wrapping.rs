@@ -7,9 +7,9 @@ use std::{
     time::Duration,
 };
 
-use prost::Message;
+use prost::{Message, bytes::Bytes};
 use tenure_proto::v1;
-use tonic::metadata::MetadataMap;
+use tonic::{Response, metadata::MetadataMap};
 
 use crate::{call::Client, error::Error, retry::Idempotency, secret::Secret};
 
@@ -54,6 +54,19 @@ impl Wrapping {
         *self.info.lock().unwrap_or_else(PoisonError::into_inner) = Some(info);
         Ok(true)
     }
+}
+
+/// Replaces the empty message of a wrapped response with an error, so that it cannot pass for a result.
+/// A rewrap has both the metadata and a message.
+pub(crate) fn unless_wrapped(response: Response<Bytes>) -> Response<Result<Bytes, Error>> {
+    let is_wrapped = response.metadata().contains_key(WRAP_INFO);
+    response.map(|message| match is_wrapped && message.is_empty() {
+        true => Err(Error::protocol(format!(
+            "the response is wrapped, but this client did not request wrapping; check whether a \
+             proxy adds the {WRAP_TTL} header"
+        ))),
+        false => Ok(message),
+    })
 }
 
 impl Client {

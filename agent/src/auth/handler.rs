@@ -1,6 +1,8 @@
 //! Keeps the agent logged in. It renews the token, and logs in again before the token expires or as
 //! soon as it is revoked. An unreachable server never causes a valid token to be discarded.
 
+mod single_login;
+
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
@@ -216,7 +218,8 @@ impl AuthHandler {
         }
         tracing::info!("authentication successful, sending token to sinks");
         let auth = login.auth;
-        if auth.num_uses.is_some() {
+        // `tenure run` warns only if it goes on using the token.
+        if auth.num_uses.is_some() && !self.requires_first_login {
             tracing::warn!(
                 "the token has a use limit, and the agent's renewals count against it; set \
                  token_num_uses=0"
@@ -284,19 +287,24 @@ impl AuthHandler {
                 }
                 RenewalExit::ClientChanged(client) => client,
             };
-            // Move the token to the new client. This cannot fail, because the token was usable
-            // before.
-            let client = self.method.method.connect(&client).unwrap_or(client);
-            if let Ok(client) = client.with_token(session.token.clone()) {
-                session = Arc::new(Session {
-                    client,
-                    token: session.token.clone(),
-                    accessor: session.accessor.clone(),
-                    is_use_limited: session.is_use_limited,
-                });
-                self.sessions.send_replace(Some(Arc::clone(&session)));
-            }
+            session = self.move_to_client(session, client);
         }
+    }
+
+    /// Publishes the session with a new client. This cannot fail, because the token was usable before.
+    fn move_to_client(&self, session: Arc<Session>, client: Client) -> Arc<Session> {
+        let client = self.method.method.connect(&client).unwrap_or(client);
+        let Ok(client) = client.with_token(session.token.clone()) else {
+            return session;
+        };
+        let session = Arc::new(Session {
+            client,
+            token: session.token.clone(),
+            accessor: session.accessor.clone(),
+            is_use_limited: session.is_use_limited,
+        });
+        self.sessions.send_replace(Some(Arc::clone(&session)));
+        session
     }
 
     /// Renews a token until one of the [`RenewalExit`] conditions occurs. Sets `expires_at` once

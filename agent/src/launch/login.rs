@@ -41,7 +41,7 @@ const AWS_VARIABLES: [&str; 7] = [
 
 /// The source of the token of `tenure run`.
 pub enum Login {
-    /// An existing token. It is renewed, but never revoked.
+    /// An existing token. It is renewed while needed, but never revoked.
     Token(Secret),
     /// A login with one of the agent's auth methods.
     Method {

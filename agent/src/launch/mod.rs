@@ -15,7 +15,7 @@ use tenure_client::Client;
 use tenure_edge::config::Environment;
 use tenure_edge::process;
 use tenure_edge::telemetry::{Metrics, install_logs};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 pub use self::login::Login;
@@ -23,7 +23,7 @@ use self::revocation::Ledger;
 use crate::auth::AuthHandler;
 use crate::auth::config::MethodConfig;
 use crate::config::{AgentConfig, ClusterConfig, Options};
-use crate::limits::CERTIFICATES_RELOAD_MS;
+use crate::limits::{CERTIFICATES_RELOAD_MS, RUN_SPLAY_MS_DEFAULT};
 use crate::proxy::Proxy;
 use crate::template::{Bindings, EnvironmentError, EnvironmentSource, Exit, Program, supervise};
 
@@ -41,6 +41,8 @@ pub struct Launch {
     pub env_all: Vec<String>,
     /// `-restart`.
     pub restart: bool,
+    /// `-splay`.
+    pub splay: Option<Duration>,
     /// The program and its arguments.
     pub command: Vec<OsString>,
 }
@@ -72,6 +74,11 @@ fn invalid(error: impl ToString) -> LaunchError {
 /// # Errors
 /// See [`LaunchError`].
 pub fn run(launch: Launch) -> Result<u8, LaunchError> {
+    if launch.splay.is_some() && !launch.restart {
+        return Err(invalid("-splay requires -restart"));
+    }
+    let default_splay = Duration::from_millis(RUN_SPLAY_MS_DEFAULT);
+    let splay = watch::Sender::new(launch.splay.unwrap_or(default_splay));
     let hidden_variables = launch.login.credential_variables();
     let inherited = std::env::vars_os()
         .map(|(name, _)| name)
@@ -93,6 +100,7 @@ pub fn run(launch: Launch) -> Result<u8, LaunchError> {
         hidden_variables,
         is_attached: true,
         restart_on_change: launch.restart,
+        splay: splay.subscribe(),
         stop_signal: Signal::TERM,
         stdout: None,
         stderr: None,
@@ -109,7 +117,9 @@ pub fn run(launch: Launch) -> Result<u8, LaunchError> {
     }
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().map_err(invalid)?;
-    let exit = runtime.block_on(run_and_revoke(&config, method, bindings, program, &metrics));
+    let exit = runtime.block_on(run_and_revoke(
+        &config, method, bindings, program, splay, &metrics,
+    ));
     runtime.shutdown_background();
     logs.flush();
     let exit = exit?;
@@ -122,6 +132,7 @@ async fn run_and_revoke(
     method: MethodConfig,
     bindings: Bindings,
     program: Program,
+    splay: watch::Sender<Duration>,
     metrics: &Metrics,
 ) -> Result<Exit, LaunchError> {
     let (publish_client, clients) = watch::channel(config.cluster.client().map_err(invalid)?);
@@ -141,20 +152,29 @@ async fn run_and_revoke(
         // SIGHUP belongs to the program.
         reloads: Arc::default(),
     };
+    let (needs_token, restarts) = (Arc::new(Notify::new()), program.restart_on_change);
+    let authenticating = async {
+        match restarts {
+            true => handler.run().await,
+            false => handler.run_single_login(&needs_token).await,
+        }
+    };
     let environment = EnvironmentSource {
         bindings,
         upstream: ledger.record(proxy.clone()),
         sessions,
         terminations: proxy.lease_terminations(),
-        follows_changes: program.restart_on_change,
+        follows_changes: restarts,
         variables: publish_variables,
+        splay,
+        needs_token: Arc::clone(&needs_token),
     };
     // Signals go to the program, and only its exit ends the other futures.
     let never = CancellationToken::new();
     let result = tokio::select! {
         biased;
         exit = supervise(program, variables, never.clone()) => exit.map_err(LaunchError::NotExecutable),
-        Err(problem) = handler.run() => Err(LaunchError::Request(format!("failed to log in: {problem}"))),
+        Err(problem) = authenticating => Err(LaunchError::Request(format!("failed to log in: {problem}"))),
         Err(error) = environment.run() => Err(match error {
             EnvironmentError::Read(problem) => LaunchError::Request(format!("failed to read {problem}")),
             EnvironmentError::Invalid(problem) => LaunchError::Invalid(problem),

@@ -14,7 +14,8 @@ use crate::limits::VARIABLE_BYTES_MAX;
 /// Variables that make loaders, shells and common runtimes execute code. A trailing `*` matches any
 /// suffix. The writer of a secret must not be able to choose one of these names.
 const CODE_VARIABLES: &str = "BASHOPTS BASH_* BROWSER CLASSPATH CORECLR_* DOTNET_* DYLD_* EDITOR ENV \
-    GCONV_PATH GEM_* GIT_* GLIBC_* HOME IFS JAVA_* JDK_* LD_* LESS* LOCPATH LUA_* NODE_* NPM_CONFIG_* \
+    GCONV_PATH GEM_* GIT_* GLIBC_* HOME IFS JAVA_* JDK_* LD_* LESS LESSCLOSE LESSECHO \
+    LESSEDIT LESSGLOBALTAGS LESSKEY* LESSOPEN LESSSECURE* LESS_* LOCPATH LUA_* NODE_* NPM_CONFIG_* \
     OPENSSL_* PAGER PATH PERL* PHPRC PHP_INI_* PROMPT_COMMAND PS0 PS1 PS2 PS4 PYTHON* RUBY* SHELL \
     SHELLOPTS SSH_ASKPASS VISUAL XDG_* ZDOTDIR _JAVA_*";
 
@@ -217,6 +218,10 @@ mod tests {
         let data = r#"{"MODE": "1", "KEY": "2"}"#;
         assert_eq!(bind(&[], &["APP_=s/a"], data), "APP_KEY=2 ");
         assert_eq!(
+            bind(&[], &["LESSONS_=s/a"], r#"{"A": "1"}"#),
+            "LESSONS_A=1 "
+        );
+        assert_eq!(
             bind(&["APP_KEY=s/a#MODE"], &["APP_=s/a"], data),
             "APP_KEY=1 "
         );
@@ -257,6 +262,7 @@ mod tests {
             (&["A_=s/a"], r#"{"k": "canary\u0000"}"#, "NUL"),
             (&["A_=s/a"], &long, "too long"),
             (&["L=s/a"], r#"{"D_PRELOAD": "canary"}"#, "execute code"),
+            (&["LESS=s/a"], r#"{"OPEN": "canary"}"#, "execute code"),
             (&["NODE_=s/a"], r#"{"OPTIONS": "canary"}"#, "execute code"),
             (
                 &["A_=s/a", "A_=s/b"],

@@ -3,9 +3,10 @@
 use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::Instant;
 
 use super::bindings::Bindings;
@@ -13,13 +14,17 @@ use super::child::Variables;
 use super::config::Settings;
 use super::fetch::Upstream;
 use super::language::FetchedValues;
-use super::response::lease_or_accessor;
+use super::response::{lease_or_accessor, lookup};
 use super::store::{FetchEvent, Store};
 use super::watcher::Watcher;
-use crate::session::Sessions;
+use crate::limits::RUN_SPLAY_TTL_DIVISOR;
+use crate::session::{Session, Sessions};
 use crate::wait::until;
 
 const LOG: &str = "tenure_agent::run";
+
+const USE_LIMIT_HINT: &str = "; the token has a use limit, which may be spent: `tenure run` needs \
+    one use to start, up to two for each secret, and more with -restart. Raise num_uses, or set it to 0";
 
 /// Why the program cannot start.
 pub(crate) enum EnvironmentError {
@@ -39,6 +44,10 @@ pub(crate) struct EnvironmentSource<U> {
     /// Whether to publish changes. Otherwise each secret is read once.
     pub follows_changes: bool,
     pub variables: watch::Sender<Option<Variables>>,
+    /// The longest delay of a restart. It is lowered for short leases.
+    pub splay: watch::Sender<Duration>,
+    /// Notified if variables that will not be replaced depend on the token.
+    pub needs_token: Arc<Notify>,
 }
 
 impl<U: Upstream> EnvironmentSource<U> {
@@ -48,10 +57,11 @@ impl<U: Upstream> EnvironmentSource<U> {
     /// Fails only before the first variables are published. After that, a failure is logged and the
     /// program keeps its variables.
     pub async fn run(mut self) -> Result<Infallible, EnvironmentError> {
-        if self.sessions.wait_for(Option::is_some).await.is_err() {
+        let first = self.sessions.wait_for(Option::is_some).await;
+        let Some(first) = first.ok().and_then(|first| first.clone()) else {
             return pending().await;
-        }
-        let mut session = self.sessions.borrow_and_update().clone();
+        };
+        let mut session = Some(Arc::clone(&first));
         let queries = self.bindings.queries();
         let mut store = Store::new(self.upstream.clone(), Settings::default());
         store.watcher = (self.follows_changes).then(|| Watcher::new(self.sessions.clone()));
@@ -61,13 +71,22 @@ impl<U: Upstream> EnvironmentSource<U> {
             tokio::select! {
                 event = store.next_event() => match event {
                     FetchEvent::Changed(_) if queries.iter().all(|query| store.has_value(query)) => {
+                        let is_first = !self.has_published();
                         self.publish(&store)?;
+                        if is_first {
+                            self.note_first_values(&store.fetched_values(), &first);
+                        }
                     }
                     FetchEvent::Failed(query, _, problem) if self.has_published() => {
                         tracing::warn!(target: LOG, "{query}: {problem}; the program keeps its variables");
                     }
                     FetchEvent::Failed(query, _, problem) => {
-                        return Err(EnvironmentError::Read(format!("{query}: {problem}")));
+                        let hint = match first.is_use_limited && problem.starts_with("403") {
+                            true => USE_LIMIT_HINT,
+                            false => "",
+                        };
+                        let problem = problem.trim_end();
+                        return Err(EnvironmentError::Read(format!("{query}: {problem}{hint}")));
                     }
                     FetchEvent::Changed(_) | FetchEvent::Unchanged => {}
                 },
@@ -87,6 +106,35 @@ impl<U: Upstream> EnvironmentSource<U> {
         }
         self.report_terminations(&store.fetched_values()).await;
         pending().await
+    }
+
+    /// Adapts to the first variables: whether they need the token, and how long their leases last.
+    fn note_first_values(&self, values: &FetchedValues, session: &Session) {
+        let leased = || {
+            values
+                .values()
+                .filter(|value| lease_or_accessor(value).is_some())
+        };
+        let seconds = leased().filter_map(|value| {
+            let ttl = lookup(value, &["LeaseDuration"]).to_string();
+            ttl.parse::<u64>().ok().filter(|seconds| *seconds > 0)
+        });
+        // The old credential must outlast the delay.
+        if let Some(seconds) = seconds.min() {
+            let longest = Duration::from_secs(seconds) / RUN_SPLAY_TTL_DIVISOR;
+            self.splay.send_modify(|splay| *splay = longest.min(*splay));
+        }
+        let variables = self.variables.borrow();
+        let mut passed = variables.iter().flat_map(Variables::values);
+        if self.follows_changes
+            || leased().next().is_some()
+            || passed.any(|value| value == session.token.expose())
+        {
+            self.needs_token.notify_one();
+            if session.is_use_limited {
+                tracing::warn!(target: LOG, "the token has a use limit, and renewals and reads count against it; set num_uses to 0");
+            }
+        }
     }
 
     fn has_published(&self) -> bool {

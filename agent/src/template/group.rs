@@ -5,7 +5,7 @@ use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitOptions, test_kill_process_group, waitpgid};
+use rustix::process::{Pid, Signal, WaitOptions, setpgid, test_kill_process_group, waitpgid};
 use tokio::process::Child;
 use tokio::time::{sleep, timeout};
 
@@ -13,27 +13,42 @@ use super::child::LOG;
 use super::command::signal_group;
 use crate::limits::{EXEC_GROUP_POLL_MS, EXEC_KILL_MS_MAX};
 
-/// Waits until the child and its group have exited, and kills them after `limit`.
+/// Waits until the child and its group have exited, and kills them after `limit`. `helper` is a child
+/// of this process that is a member of the group, but is not waited for.
 pub(super) async fn wait_or_kill(
     child: &mut Child,
     group: Option<Pid>,
+    helper: Option<Pid>,
     limit: Duration,
 ) -> io::Result<ExitStatus> {
-    if timeout(limit, wait(child, group)).await.is_err() {
+    if timeout(limit, wait(child, group, helper)).await.is_err() {
         tracing::warn!(target: LOG, "the child process or its group did not exit within {} s; killing it", limit.as_secs());
         signal_group(group, Signal::KILL);
         // A member that runs as another user survives the signal.
-        let _ = timeout(Duration::from_millis(EXEC_KILL_MS_MAX), wait(child, group)).await;
+        let _ = timeout(
+            Duration::from_millis(EXEC_KILL_MS_MAX),
+            wait(child, group, helper),
+        )
+        .await;
     }
     child.wait().await
 }
 
-async fn wait(child: &mut Child, group: Option<Pid>) {
+async fn wait(child: &mut Child, group: Option<Pid>, helper: Option<Pid>) {
     // The child keeps its status, which `is_running` would otherwise consume.
     let _ = child.wait().await;
-    while group.is_some_and(is_running) {
+    while group.is_some_and(|group| is_running_without(helper, group)) {
         sleep(Duration::from_millis(EXEC_GROUP_POLL_MS)).await;
     }
+}
+
+/// Takes `helper` out of the group for the check. It returns unless the group is gone.
+fn is_running_without(helper: Option<Pid>, group: Pid) -> bool {
+    let move_helper = |group| helper.map(|helper| setpgid(Some(helper), group));
+    move_helper(helper);
+    let is_running = is_running(group);
+    move_helper(Some(group));
+    is_running
 }
 
 fn is_running(group: Pid) -> bool {
@@ -81,7 +96,7 @@ mod tests {
         let (group, mut output) = (process_group_id(&child), child.stdout.take().unwrap());
         output.read_u8().await.unwrap();
         signal_group(group, Signal::TERM);
-        wait_or_kill(&mut child, group, Duration::from_millis(200))
+        wait_or_kill(&mut child, group, None, Duration::from_millis(200))
             .await
             .unwrap();
         // The pipe closes when its last writer exits.

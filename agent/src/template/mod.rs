@@ -20,9 +20,11 @@ pub mod keys;
 pub mod language;
 mod mount;
 mod os;
+mod relay;
 mod response;
 mod run;
 mod store;
+mod supervisor;
 mod terminal;
 #[cfg(test)]
 mod tests;

@@ -43,26 +43,60 @@ pub(super) fn take_terminal(terminal: &File) {
 /// Suspends this process group with `signal`, even if it has a handler. Called on the main thread,
 /// it returns when the job continues, or at once if no shell could continue it.
 pub(super) fn suspend_job(signal: Signal) {
-    // SAFETY: A zeroed `sigaction` selects the default action, and the previous one is restored.
+    signal_job(signal, libc::SIG_DFL);
+}
+
+/// Sends `signal` to the other members of this process group.
+pub(super) fn signal_rest_of_job(signal: Signal) {
+    signal_job(signal, libc::SIG_IGN);
+}
+
+/// Sends `signal` to this process group, while this process has the disposition `own`.
+fn signal_job(signal: Signal, own: libc::sighandler_t) {
+    // SAFETY: Zero is a valid `sigaction`, `own` is not a function, and the previous action is restored.
     unsafe {
-        let (default, mut previous) = (mem::zeroed(), mem::zeroed());
-        libc::sigaction(signal.as_raw(), &raw const default, &raw mut previous);
+        let (mut action, mut previous): (libc::sigaction, _) = (mem::zeroed(), mem::zeroed());
+        action.sa_sigaction = own;
+        libc::sigaction(signal.as_raw(), &raw const action, &raw mut previous);
         let _ = kill_current_process_group(signal);
         libc::sigaction(signal.as_raw(), &raw const previous, ptr::null_mut());
     }
 }
 
-/// Sends `signal` to this process or its whole group, with the default action restored.
-pub(super) fn die_of(signal: Signal, includes_group: bool) {
+/// Sends `signal` to this process, with the default action restored.
+pub(super) fn die_of(signal: Signal) {
     // SAFETY: A zeroed `sigaction` selects the default action.
     unsafe {
         let default = mem::zeroed();
         libc::sigaction(signal.as_raw(), &raw const default, ptr::null_mut());
     }
-    let _ = match includes_group {
-        true => kill_current_process_group(signal),
-        false => kill_process(getpid(), signal),
-    };
+    let _ = kill_process(getpid(), signal);
+}
+
+/// The signals that a process catches or ignores.
+#[derive(Clone, Copy, Default)]
+pub(super) struct HandledSignals(u64);
+
+impl HandledSignals {
+    /// Returns an empty set if `/proc` does not describe the process.
+    pub fn read(process: Option<Pid>) -> Self {
+        let path = process.map(|pid| format!("/proc/{}/status", pid.as_raw_pid()));
+        let status = path.and_then(|path| std::fs::read(path).ok());
+        let status = String::from_utf8_lossy(status.as_deref().unwrap_or_default());
+        let masks = status.lines().filter_map(|line| {
+            let mask = (line.strip_prefix("SigCgt:")).or_else(|| line.strip_prefix("SigIgn:"))?;
+            u64::from_str_radix(mask.trim(), 16).ok()
+        });
+        Self(masks.fold(0, |all, mask| all | mask))
+    }
+
+    pub fn extend(&mut self, other: Self) {
+        self.0 |= other.0;
+    }
+
+    pub fn contains(self, signal: Signal) -> bool {
+        self.0 & (1 << (signal.as_raw() - 1)) != 0
+    }
 }
 
 /// Reaps the children that have exited, up to `program`, whose status its owner collects.

@@ -7,7 +7,10 @@ use std::os::fd::AsFd as _;
 use std::sync::Arc;
 
 use rustix::fs::{FileType, fstat};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, getpgrp, waitid};
+use rustix::io::Errno;
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, getpgrp, test_kill_process_group, waitid,
+};
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
 
 use super::command::signal_group;
@@ -19,6 +22,8 @@ pub(super) struct Terminal {
     /// Whether the child gets the terminal whenever this job is in the foreground.
     is_wanted: bool,
     is_lent: bool,
+    /// The process group of the current child.
+    borrower: Option<Pid>,
 }
 
 impl Terminal {
@@ -33,6 +38,7 @@ impl Terminal {
             // gets it only when it tries to use it.
             is_wanted: stdin().is_terminal() && !is_piped,
             is_lent: false,
+            borrower: None,
         })
     }
 
@@ -42,6 +48,10 @@ impl Terminal {
 
     pub fn is_foreground(&self) -> bool {
         tcgetpgrp(&self.device) == Ok(getpgrp())
+    }
+
+    pub fn set_borrower(&mut self, group: Pid) {
+        self.borrower = Some(group);
     }
 
     /// Returns the device if a child that starts now must take it.
@@ -58,7 +68,11 @@ impl Terminal {
     }
 
     pub fn reclaim(&mut self) {
-        if std::mem::take(&mut self.is_lent) {
+        // If Ctrl-C stopped the calling script, its shell has already taken the terminal back.
+        let is_taken = tcgetpgrp(&self.device).is_ok_and(|group| {
+            Some(group) != self.borrower && test_kill_process_group(group) != Err(Errno::SRCH)
+        });
+        if std::mem::take(&mut self.is_lent) && !is_taken {
             os::take_terminal(&self.device);
         }
     }

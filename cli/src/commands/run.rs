@@ -1,6 +1,6 @@
 //! `tenure run`. All logic is in the agent crate.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, time::Duration};
 
 use clap::Args;
 use tenure_agent::launch::{self, Launch, LaunchError, Login};
@@ -9,6 +9,7 @@ use tenure_edge::config::LogLevel;
 use super::{agent, common::Context};
 use crate::{
     connection::ConnectionArgs,
+    duration,
     failure::{Failure, code},
     token_file,
 };
@@ -48,6 +49,11 @@ pub(crate) struct RunArgs {
     /// Restart the program when a secret changes or a lease is replaced
     #[arg(long)]
     restart: bool,
+
+    /// Delay each restart by a random time up to this long, so that replicas do not stop together.
+    /// Default: 5s
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    splay: Option<Duration>,
 
     /// Auth method to log in with: approle, aws, cert, github, jwt, kubernetes, ldap, token_file
     /// or userpass
@@ -101,6 +107,7 @@ pub(super) fn run(args: RunArgs, context: &mut Context<'_>) -> Result<u8, Failur
         env: args.env,
         env_all: args.env_all,
         restart: args.restart,
+        splay: args.splay,
         command: args.command,
     };
     launch::run(launch).map_err(|error| {

@@ -98,6 +98,8 @@ pub struct State {
     pub last_join: Option<v1::JoinRequest>,
     pub last_increment: Option<tenure_client::proto::Duration>,
     pub removed: Vec<v1::remove_peer_request::Peer>,
+    /// Whether empty responses are marked as wrapped, as if a proxy had requested that.
+    pub wraps_responses: bool,
     pub initialized: bool,
     pub sealed: bool,
     pub progress: u32,
@@ -233,7 +235,13 @@ impl Fake {
     async fn empty_response<R: Rpc + Send>(&self, name: &str, request: Request<R>) -> RpcResult<R> {
         self.begin_call(name).await?;
         self.authenticate(&request)?;
-        Ok(Response::new(R::Answer::default()))
+        let mut response = Response::new(R::Answer::default());
+        if self.state().wraps_responses {
+            let info = tonic::metadata::MetadataValue::from_bytes(b"\n\x01w");
+            let metadata = response.metadata_mut();
+            metadata.insert_bin("tenure-wrap-info-bin", info);
+        }
+        Ok(response)
     }
 
     async fn not_implemented<R: Rpc>(&self, name: &str, _request: Request<R>) -> RpcResult<R> {

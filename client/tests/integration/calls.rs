@@ -46,6 +46,22 @@ async fn refused_connection_fails_over_reads_and_writes() {
 }
 
 #[tokio::test]
+async fn a_wrapped_response_is_never_an_empty_success() {
+    let server = Fake::new().serve().await;
+    let client = client([server.url()]);
+    client.delete_token_role("a").await.unwrap();
+    server.fake.state().wraps_responses = true;
+    let error = client.delete_token_role("a").await.unwrap_err();
+    assert_eq!(
+        (error.kind(), error.applied()),
+        (ErrorKind::Protocol, Applied::Maybe)
+    );
+    let call = async |client: Client| client.delete_token_role("a").await;
+    let info = client.wrap(Duration::from_secs(60), call).await.unwrap();
+    assert_eq!(info.token, "w");
+}
+
+#[tokio::test]
 async fn unavailable_node_fails_over() {
     let sealed = Fake::new().serve().await;
     let unsealed = Fake::new().serve().await;

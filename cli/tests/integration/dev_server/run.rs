@@ -40,6 +40,7 @@ fn the_program_does_not_start_without_all_its_variables() {
         ("-env-all =secret/app", 1, "prefix is required"),
         ("-env-all LD_=secret/app", 1, "execute code"),
         ("-env-all A_=secret/app -login role=a", 1, "require -method"),
+        ("-env-all A_=secret/app -splay=1s", 1, "requires -restart"),
         ("-env-all A_=secret/app -method=other", 1, "is not one of"),
     ] {
         let output = server.shell(&format!("tenure run {flags} -- echo started"));
@@ -132,7 +133,7 @@ fn only_a_usable_change_restarts_the_program() {
            put k=one
            tenure run -env A=secret/app#k -- sh -c 'echo $A >>fixed; exec sleep 600' &
            fixed=$!
-           tenure run -restart -env A=secret/app#k -- sh -c 'echo $A >>seen; exec sleep 600' 2>log &
+           tenure run -restart -splay=0 -env A=secret/app#k -- sh -c 'echo $A >>seen; exec sleep 600' 2>log &
            wait_for grep one fixed; wait_for grep one seen
            put k=two; wait_for grep two seen
            put k=two unused=1
@@ -152,7 +153,7 @@ fn a_restart_and_an_exit_wait_for_the_whole_process_group() {
         r#"tenure kv put secret/app k=one >/dev/null
            echo 'trap "sleep 1; echo stop $A >>seen; exit" TERM; echo start $A >>seen
              for _ in $(seq 600); do sleep 0.1; done' >server
-           tenure run -restart -env A=secret/app#k -- sh -c 'sh server; echo done' &
+           tenure run -restart -splay=1s -env A=secret/app#k -- sh -c 'sh server; echo done' &
            wait_for grep one seen
            tenure kv put secret/app k=two >/dev/null; wait_for grep two seen
            kill $!; wait $! || cat seen"#,
@@ -165,13 +166,100 @@ fn an_interrupted_program_is_not_restarted() {
     let server = DevServer::start();
     let printed = server.run_with_jobs(
         r#"tenure kv put secret/app k=one >/dev/null
-           tenure run -log-level=info -restart -env A=secret/app#k -- sh -c 'trap "touch interrupted" INT
+           tenure run -restart -splay=0 -env A=secret/app#k -- sh -c 'trap "touch interrupted" INT
              echo $A >>seen; until test -e finish; do sleep 0.1; done' 2>log &
            wait_for grep one seen; kill -INT $!; wait_for test -e interrupted
-           tenure kv put secret/app k=two >/dev/null; wait_for grep 'variable changed' log
+           tenure kv put secret/app k=two >/dev/null; wait_for grep 'not restarted' log
            touch finish; wait $!; cat seen"#,
     );
     assert_eq!(printed, "one\n");
+}
+
+#[test]
+fn reload_signals_reach_only_the_program() {
+    let server = DevServer::start();
+    let printed = server.run_with_jobs(
+        r#"tenure kv put secret/app k=v >/dev/null
+           echo 'trap "echo winch" WINCH; touch ready; until test -e finish; do sleep 0.1; done; echo done' >worker
+           tenure run -env A=secret/app#k -- sh -c 'for s in HUP USR1 USR2 WINCH; do trap "touch $s" $s; done
+             sh worker & until wait; do :; done' &
+           wait_for test -e ready
+           for s in HUP USR1 USR2 WINCH; do kill -$s $!; wait_for test -e $s; done
+           touch finish; wait $!"#,
+    );
+    assert_eq!(printed, "done\n");
+}
+
+#[test]
+fn only_a_terminating_signal_cancels_a_restart() {
+    let server = DevServer::start();
+    let printed = server.run_with_jobs(
+        r#"tenure kv put secret/app k=one >/dev/null
+           echo 'await() { until test -e $1; do sleep 0.1; done; }
+             echo $A >>seen; await start-$A
+             trap "touch reloaded-$A" HUP; trap "touch draining-$A; await exit-$A; exit" TERM
+             touch ready-$A; await never' >server
+           touch start-one
+           tenure run -restart -splay=0 -env A=secret/app#k -- sh server 2>log &
+           wait_for test -e ready-one
+           tenure kv put secret/app k=two >/dev/null; wait_for test -e draining-one
+           kill -HUP $!; wait_for test -e reloaded-one
+           touch exit-one; wait_for grep two seen
+           # The new program has no handler yet.
+           kill -HUP $!; wait_for grep 'dropped signal' log
+           touch start-two; wait_for test -e ready-two
+           kill -HUP $!; wait_for test -e reloaded-two
+           tenure kv put secret/app k=three >/dev/null; wait_for test -e draining-two
+           kill $!; touch exit-two; wait $! || echo $?
+           cat seen"#,
+    );
+    assert_eq!(printed, "143\none\ntwo\n");
+}
+
+#[test]
+fn a_token_that_nothing_depends_on_expires_silently() {
+    let server = DevServer::start();
+    server.run(APPROLE);
+    let printed = server.run_with_jobs(
+        r#"tenure write auth/approle/role/app token_ttl=4s token_max_ttl=1h >/dev/null
+           TENURE_ROLE_ID=app TENURE_SECRET_ID=$(cat secret-id) tenure run -env A=secret/app#password \
+             -- sh -c 'touch ready; until test -e finish; do sleep 0.1; done' 2>&1 &
+           wait_for test -e ready
+           is_expired() { test "$(tenure list -format=json auth/token/accessors | grep -c '"')" = 1; }
+           wait_for is_expired; touch finish; wait $!"#,
+    );
+    assert_eq!(printed, "");
+}
+
+#[test]
+fn a_token_that_the_program_gets_is_renewed_but_not_replaced() {
+    let server = DevServer::start();
+    server.run(APPROLE);
+    let printed = server.run_with_jobs(
+        r#"tenure write auth/approle/role/app token_ttl=1h >/dev/null
+           TENURE_ROLE_ID=app TENURE_SECRET_ID=$(cat secret-id) tenure run -log-level=info \
+             -env T=auth/token/lookup-self#id -- sh -c 'echo $T >token; exec sleep 600' 2>log &
+           wait_for test -s token; wait_for grep 'renewed auth token' log
+           tenure token revoke $(cat token) >/dev/null; wait_for grep 'was revoked' log
+           kill $!; wait $! || grep -c authenticating log"#,
+    );
+    assert_eq!(printed, "1\n");
+}
+
+#[test]
+fn a_use_limit_suffices_or_is_reported() {
+    let server = DevServer::start();
+    server.run(APPROLE);
+    let run = |uses: u32, flags: &str| {
+        format!(
+            "TENURE_TOKEN=$(tenure token create -policy=app -use-limit={uses} -field=token) \
+               tenure run {flags} -env A=secret/app#password -- printenv A"
+        )
+    };
+    assert_eq!(server.run(&(run(3, "") + " 2>&1")), "canary\n");
+    for (uses, flags) in [(1, ""), (2, ""), (2, "-restart")] {
+        server.assert_fails(&run(uses, flags), 2, "use limit");
+    }
 }
 
 #[test]

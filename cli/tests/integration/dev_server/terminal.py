@@ -16,7 +16,18 @@ while (line := sys.stdin.readline().strip()) != "quit":
     print("read", line, flush=True)
 sys.exit(5)
 """
-RUN = "tenure run -restart -env A=secret/app#k -- python3 program.py"
+RUN = "tenure run -restart -splay=0 -env A=secret/app#k -- python3 program.py"
+RUN_ONCE = "tenure run -env A=secret/app#k --"
+CALLER = """
+import signal, subprocess, sys
+signal.signal(signal.SIGINT, signal.SIG_DFL)
+subprocess.run(sys.argv[1:])
+"""
+DRAINING = """
+trap 'until test -e finish; do sleep 0.1; done; exit' INT
+echo $PPID >wrapper; echo $A
+while test -e wrapper; do sleep 0.1; done
+"""
 
 
 def expect(keys: str, text: str) -> str:
@@ -53,11 +64,23 @@ try:
     expect("d\n", "read d")
     expect("quit\ne\n", "script e")
     # Ctrl-C that kills the program also stops the calling script, even in a pipeline.
-    sleeper = "tenure run -env A=secret/app#k -- sh -c 'echo $A; exec sleep 600'"
+    sleeper = f"{RUN_ONCE} sh -c 'echo $A; exec sleep 600'"
     for command in (sleeper, sleeper + " | cat"):
         Path("script").write_text(f"{command}\necho survived\n")
         expect("bash script\n", "two")
         assert "survived" not in expect("\x03", "prompt>")
         expect("echo code $?\n", "code 130")
+    # So does Ctrl-C that the program handles. The shell keeps the terminal when the program exits later.
+    Path("caller.py").write_text(CALLER)
+    Path("draining").write_text(DRAINING)
+    expect(f"python3 caller.py {RUN_ONCE} sh draining\n", "two")
+    expect("\x03", "prompt>")
+    wrapper = os.pidfd_open(int(Path("wrapper").read_text()))
+    Path("finish").touch()
+    assert select.select([wrapper], [], [], 60)[0]
+    assert os.tcgetpgrp(terminal) == shell
+    # A signal that the program sends to itself is not the caller's.
+    Path("script").write_text(f"{RUN_ONCE} sh -c 'kill -INT $$'\necho script $?\n")
+    expect("sh script\n", "script 130")
 finally:
     os.kill(shell, signal.SIGHUP)
