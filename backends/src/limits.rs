@@ -46,8 +46,8 @@ pub const TEMPLATE_BYTES_MAX: usize = 2 << 10;
 pub const TEMPLATE_ITERATIONS_MAX: u64 = 64;
 /// Default number of retries of an AWS call.
 pub const AWS_RETRIES_DEFAULT: u32 = 3;
-/// Maximum configurable number of retries. A request does not wait long enough for more.
-pub const AWS_RETRIES_MAX: u32 = 10;
+/// Maximum configurable number of retries. A request's deadline allows far fewer.
+pub const AWS_RETRIES_MAX: u32 = 1_000_000;
 /// Maximum length of a role's policy document. AWS has a lower limit, and measures it differently.
 pub const AWS_POLICY_BYTES_MAX: usize = 64 << 10;
 /// The shortest TTL that STS accepts.

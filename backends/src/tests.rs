@@ -5,6 +5,7 @@ mod declarations;
 mod example_engine;
 mod record;
 mod resources;
+mod rollback;
 mod spellings;
 
 use std::collections::BTreeSet;

@@ -78,11 +78,13 @@ class VaultHelm(unittest.TestCase):
         def expression(key: str, operator: str, *values: str) -> dict[str, Any]:
             return {"matchExpressions": [{"key": key, "operator": operator, "values": values}]}
 
-        for selector, selects in [
+        for selector, is_accepted in [
             ({"matchLabels": {"app.kubernetes.io/name": "vault"}}, False),
             (expression("component", "In", "server", "webhook"), True),
-            (expression("component", "NotIn", "server", "webhook"), False),
-            (expression("app", "Exists"), False),
+            (expression("app.kubernetes.io/instance", "NotIn", "tenure"), False),
+            # Rules about other applications, and labels that Kubernetes adds.
+            ({"matchLabels": {"app": "ci-runner"}}, True),
+            (expression("statefulset.kubernetes.io/pod-name", "Exists"), True),
             (None, False),
         ]:
             term = {"topologyKey": "kubernetes.io/hostname", "labelSelector": selector}
@@ -94,11 +96,22 @@ class VaultHelm(unittest.TestCase):
             ]
             for part, key, value in cases:
                 with self.subTest(f"{part}.{key}: {selector}"):
-                    if selects:
+                    if is_accepted:
                         render_values(**{part: {key: value}})
                         continue
                     with self.assertRaisesRegex(Rejected, f"{part}.{key}"):
                         render_values(**{part: {key: value}})
+
+    def test_a_term_may_miss_the_pods_if_another_rule_spreads_them(self) -> None:
+        def rule(labels: dict[str, str]) -> dict[str, Any]:
+            return {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}}
+
+        vault = rule({"app.kubernetes.io/name": "vault"})
+        pod = rule({"statefulset.kubernetes.io/pod-name": "tenure-1"})
+        spread = {**rule({"component": "server"}), "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}
+        for terms, constraints in [([vault], [spread]), ([vault, pod], [])]:
+            affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+            render_values(server={"affinity": affinity, "topologySpreadConstraints": constraints})
 
     def test_the_default_memory_limit_rises_to_the_request(self) -> None:
         for name, limit in [("vault-helm", "2Gi"), ("one-node", "1Gi")]:

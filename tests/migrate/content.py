@@ -13,7 +13,7 @@ UNUSED_URL = "https://127.0.0.1:1"
 READ_ONLY = """
 path "*" { capabilities = ["read", "list"] }
 path "sys/audit" { capabilities = ["read", "sudo"] }
-path "sys/config/*" { capabilities = ["read", "sudo"] }
+path "sys/config/*" { capabilities = ["read", "list", "sudo"] }
 """
 ODD_NAME = urllib.parse.quote("odd/ü ?#%2F+&")
 ODD_DATA = {"big": 123456789012345678901234567890, "text": f'<{MARKER}>"\n ', "list": [{"a": None}]}

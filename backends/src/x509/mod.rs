@@ -11,5 +11,6 @@ pub(crate) mod name;
 pub(crate) mod name_constraints;
 pub(crate) mod pem;
 pub(crate) mod public_key;
+pub(crate) mod rollback;
 pub(crate) mod serial;
 pub(crate) mod uri;

@@ -144,6 +144,7 @@ pub fn mount(
         case_insensitive_aliases: new.case_insensitive_aliases,
     };
     validate(&record, context)?;
+    check_description_version(&record.description, context)?;
     let response = MountInfo::new(record.clone(), context.ttl);
     table.mounts_mut().push(record);
     table.check_size(context.view)?;
@@ -286,6 +287,9 @@ pub fn tune(
     let (mut is_upgraded, mut alias_case_changes) = (false, false);
     let mut plan = edit(permit, path, random, |_, record| {
         if let Some(description) = change.description {
+            if description != record.description {
+                check_description_version(&description, context)?;
+            }
             record.description = description;
         }
         record.default_ttl = change.default_ttl.unwrap_or(record.default_ttl);
@@ -385,6 +389,15 @@ fn edit(
     let mut txn = Txn::default();
     table.store(context.view, &mut txn, random)?;
     Ok(Plan { txn, response })
+}
+
+/// Rejects a description with which release 0.2.0 could not tune the mount.
+fn check_description_version(text: &str, context: Context<'_>) -> Result<(), MountError> {
+    if text.contains(['\t', '\n', '\x0c', '\r']) {
+        let feature = "a description with a line break or tab";
+        cluster_version::require(context.view, ClusterVersion::V5, feature)?;
+    }
+    Ok(())
 }
 
 /// Validates a mount record.

@@ -90,7 +90,7 @@ pub enum TemplateError {
     Unbalanced,
     /// A rule that restricts access has an unknown directive, so it would never apply.
     #[error(
-        "unknown template variable, so the rule would deny nothing; use identity.entity.id, \
+        "unknown template variable in a rule that restricts access; use identity.entity.id, \
          .name, .metadata.<key>, .aliases.<accessor>.<…>, or \
          identity.groups.names.<name>.<…>"
     )]

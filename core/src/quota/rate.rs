@@ -35,6 +35,12 @@ pub struct RateRule {
     pub block_ms: Option<u64>,
 }
 
+/// Omits an empty string that an earlier release stored, which would exempt every request.
+pub(super) fn effective_exemptions(stored: &[QuotaPath]) -> Vec<QuotaPath> {
+    let paths = stored.iter().filter(|path| !path.as_str().is_empty());
+    paths.cloned().collect()
+}
+
 impl RateRules {
     /// Builds the index from the stored record.
     pub fn new(record: &RateLimitsRecord) -> Self {
@@ -56,7 +62,7 @@ impl RateRules {
         Self {
             has_capitals: paths.any(|path| NameInPath::is_possible(path) && has_capitals(path)),
             rules: rules.collect(),
-            exempt: record.exempt.clone(),
+            exempt: effective_exemptions(&record.exempt),
             headers: record.headers,
         }
     }
@@ -166,5 +172,17 @@ impl RateWindow {
     /// Returns whether the window is equivalent to a new one, and can therefore be discarded.
     pub fn is_expired(&self, now_ms: u64) -> bool {
         now_ms >= self.interval_end_ms && now_ms >= self.blocked_until_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_empty_exemption_has_no_effect() {
+        let exempt = ["", "*", "a"].map(|path| QuotaPath::parse(path).unwrap());
+        let effective = effective_exemptions(&exempt);
+        assert!(effective.iter().map(QuotaPath::as_str).eq(["*", "a"]));
     }
 }

@@ -223,5 +223,8 @@ pub fn read_config(
     permit: &Permit<'_, ReadQuotaConfig>,
 ) -> Result<(Vec<QuotaPath>, bool), QuotaError> {
     let record = load_rate_limits(permit.context().view)?.value;
-    Ok((record.exempt, record.headers))
+    Ok((
+        super::rate::effective_exemptions(&record.exempt),
+        record.headers,
+    ))
 }

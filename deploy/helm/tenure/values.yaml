@@ -253,8 +253,8 @@ server:
   # Of the pods.
   annotations: null
   extraLabels: {}
-  # Default: one pod per machine. Use {} to allow several. A podAntiAffinity must select the pods,
-  # whose labels are app.kubernetes.io/name: FULLNAME, app.kubernetes.io/instance and
+  # Default: one pod per machine. Use {} to allow several. A podAntiAffinity replaces the default.
+  # The pods' labels are app.kubernetes.io/name: FULLNAME, app.kubernetes.io/instance and
   # component: server.
   affinity: null
   # Default: spread over zones if possible.

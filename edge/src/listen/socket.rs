@@ -16,8 +16,7 @@ use tokio_util::either::Either;
 
 use crate::config::{ListenAddress, UnixAddress};
 
-/// Connections that may wait to be accepted. With the library's default of 128, the kernel resets
-/// some connections of a burst that is well within the connection limit.
+/// Connections that may wait to be accepted on a Unix socket.
 const BACKLOG: u32 = 4_096;
 
 /// An accepted connection.
@@ -98,14 +97,7 @@ fn with_ipv4_fallback(address: SocketAddr, open_ipv6: impl FnOnce() -> Result<()
 }
 
 fn bind_tcp(address: SocketAddr) -> Result<tokio::net::TcpListener> {
-    let address = bindable_address(address);
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
+    tenure_platform::net::listen(bindable_address(address))
 }
 
 async fn bind_unix(unix_address: &UnixAddress) -> Result<Socket> {

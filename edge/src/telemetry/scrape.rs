@@ -35,7 +35,7 @@ pub struct MetricsListener {
 impl MetricsListener {
     /// Binds the address.
     pub async fn bind(address: SocketAddr) -> std::io::Result<Self> {
-        let tcp = TcpListener::bind(bindable_address(address)).await?;
+        let tcp = tenure_platform::net::listen(bindable_address(address))?;
         let address = tcp.local_addr()?;
         Ok(Self { tcp, address })
     }

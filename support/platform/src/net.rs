@@ -8,10 +8,35 @@ use std::{
     task::{Context, Poll},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpSocket,
+};
 
 #[cfg(feature = "simulator")]
 use self::simulated::{SimulatedListener, SimulatedStream};
+
+/// Connections that may wait to be accepted. With the library's default of 128, the kernel resets
+/// some connections of a burst that is well within the connection limit.
+const BACKLOG: u32 = 4_096;
+
+/// Listens on a socket of the operating system. As in Vault, `[::]` also accepts IPv4 connections,
+/// whatever `net.ipv6.bindv6only` is.
+pub fn listen(address: SocketAddr) -> io::Result<tokio::net::TcpListener> {
+    match address {
+        SocketAddr::V4(_) => listen_on(TcpSocket::new_v4()?, address),
+        SocketAddr::V6(_) => listen_on(TcpSocket::new_v6()?, address),
+    }
+}
+
+fn listen_on(socket: TcpSocket, address: SocketAddr) -> io::Result<tokio::net::TcpListener> {
+    if address.is_ipv6() {
+        rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+    }
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
 
 /// A listening TCP socket.
 #[derive(Debug)]
@@ -26,10 +51,7 @@ pub enum TcpListener {
 impl TcpListener {
     /// Listens on `address`.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
-        match Self::simulated(address) {
-            Some(listener) => Ok(listener),
-            None => tokio::net::TcpListener::bind(address).await.map(Self::Os),
-        }
+        Self::bind_with(address, listen)
     }
 
     /// Listens on `address`, with a socket that `bind` creates.
@@ -238,5 +260,23 @@ mod simulated {
                 local: connection.local,
             }))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_ipv6_wildcard_accepts_ipv4_whatever_the_default() {
+        // The kernel may lack IPv6.
+        let Ok(socket) = TcpSocket::new_v6() else {
+            return;
+        };
+        rustix::net::sockopt::set_ipv6_v6only(&socket, true).unwrap();
+        let listener = listen_on(socket, "[::]:0".parse().unwrap()).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let connected = tokio::net::TcpStream::connect(("127.0.0.1", port)).await;
+        connected.unwrap();
     }
 }

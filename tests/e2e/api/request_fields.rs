@@ -342,7 +342,7 @@ fn identity_options_apply_over_http_and_grpc() {
         let flag = "-allow-wildcards-in-identity-templates";
         server.cli(&format!("policy write {flag} cli {}", file.display()))?;
         let read = (server.expect(200, "GET", "sys/policy/cli", Value::Null)).await?;
-        ensure_equal(&json!([read[SLASHES], read[WILDCARDS]]), &json!([false, true]))?;
+        ensure_equal(&json!([read[SLASHES], read[WILDCARDS]]), &json!([null, true]))?;
 
         let config = json!({ "case_insensitive_aliases": true });
         let body = json!({ "type": "kv", "config": config });

@@ -66,10 +66,13 @@ async fn responses_have_the_fields_that_typed_clients_require(
         ("LIST", "team/keys/keys/", "", "transit"),
         ("GET", "auth/approle/role/r", "", "approle"),
         ("GET", "identity/entity/name/e", "", "identity"),
+        ("GET", "auth/token/lookup-self", "", "token"),
     ] {
         let expected = json!({ "mount_type": mount_type }).to_string();
         api.check((method, path, body, 200, &expected)).await?;
     }
+    let missing = r#"{"errors":["encryption key not found"]}"#;
+    api.check(("POST", "team/keys/hmac/missing", r#"{"input":"aGk="}"#, 400, missing)).await?;
     let supported = r#"{"data":{"deprecation_status":"supported"}}"#;
     for path in ["sys/mounts/team/keys", "sys/auth/approle"] {
         api.check(("GET", path, "", 200, supported)).await?;

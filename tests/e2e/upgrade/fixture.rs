@@ -173,6 +173,11 @@ fn difference(expected: &Value, actual: &Value, pointer: &str) -> Option<String>
             .iter()
             // This is the version of the running server, which is not stored.
             .filter(|(key, _)| *key != "running_plugin_version")
+            // A policy's options are omitted while they are false.
+            .filter(|(key, value)| {
+                let is_omitted = **value == false && actual[key.as_str()].is_null();
+                !(is_omitted && key.ends_with("_in_identity_templates"))
+            })
             .find_map(|(key, value)| difference(value, &actual[key], &format!("{pointer}/{key}"))),
         (Value::Array(expected), Value::Array(actual)) if expected.len() == actual.len() => {
             let mut pairs = expected.iter().zip(actual);

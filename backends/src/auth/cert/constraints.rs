@@ -3,7 +3,13 @@
 use tenure_core::{request_error::RequestError, token::matches_glob};
 
 use super::certificate::{Certificate, ORGANIZATION, ORGANIZATIONAL_UNIT, extension_text};
-use crate::{Comparison, declare::record, fields::Field, request::Request, x509::asn1};
+use crate::{
+    Comparison,
+    declare::record,
+    fields::Field,
+    request::Request,
+    x509::{asn1, rollback},
+};
 
 record! {
     /// A role's constraints, as lists of patterns.
@@ -41,15 +47,17 @@ record! {
 }
 
 impl Constraints {
-    fn check(&self, _: &Request<'_>) -> Result<(), RequestError> {
-        let mut extensions = self.required_extensions.iter();
-        match extensions.all(|text| RequiredExtension::parse(text).is_some()) {
-            true => Ok(()),
-            false => Err(RequestError::argument(
-                Self::FIELD.required_extensions.name,
-                "each entry must be <oid>:<pattern> or hex:<oid>:<pattern>",
-            )),
+    fn check(&self, request: &Request<'_>) -> Result<(), RequestError> {
+        let field = Self::FIELD.required_extensions;
+        for text in &self.required_extensions {
+            let problem = "each entry must be <oid>:<pattern> or hex:<oid>:<pattern>";
+            let entry = RequiredExtension::parse(text);
+            let entry = entry.ok_or_else(|| RequestError::argument(field.name, problem))?;
+            if request.is_given(&field) {
+                rollback::check_oid(request, entry.oid)?;
+            }
         }
+        Ok(())
     }
 
     /// Returns the name of the first field that does not allow this certificate.

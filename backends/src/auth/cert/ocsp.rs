@@ -35,7 +35,7 @@ record! {
         /// PEM-encoded certificates that may sign OCSP responses or issue their signers, in
         /// addition to the client certificate's issuer.
         #[prost(string, tag = 2)]
-        ca_certificates: String =
+        pub ca_certificates: String =
             Text.named("ocsp_ca_certificates").holds(Content::KeyFile).secret().restricts(),
             check(check_signers), readable();
         /// URLs of the OCSP responders. Defaults to those in the client certificate.

@@ -17,6 +17,7 @@ use crate::{
     limits::{CERT_METADATA_EXTENSIONS_MAX, CERT_TRUSTED_MAX},
     records::Record,
     request::{Request, Scope},
+    x509::rollback,
 };
 
 record! {
@@ -64,7 +65,7 @@ impl Role {
         Bundle::decode(&self.certificate).unwrap_or_default()
     }
 
-    fn check(&self, _: &Request<'_>) -> Result<(), RequestError> {
+    fn check(&self, request: &Request<'_>) -> Result<(), RequestError> {
         check_certificates(&Self::FIELD.certificate, &self.certificate)?;
         if (self.trusted().parse().iter().flatten())
             .take(1)
@@ -88,7 +89,25 @@ impl Role {
                 problem,
             ));
         }
-        Ok(())
+        self.check_rollback(request)
+    }
+
+    /// Rejects the request's values that the cluster version does not allow yet.
+    fn check_rollback(&self, request: &Request<'_>) -> Result<(), RequestError> {
+        for (field, text) in [
+            (Self::FIELD.certificate, &self.certificate),
+            (
+                OcspSettings::FIELD.ca_certificates,
+                &self.ocsp.ca_certificates,
+            ),
+        ] {
+            if request.is_given(&field) {
+                rollback::check_bundle(request, text)?;
+            }
+        }
+        let is_given = request.is_given(&Self::FIELD.allowed_metadata_extensions);
+        let mut oids = self.allowed_metadata_extensions.iter().filter(|_| is_given);
+        oids.try_for_each(|oid| rollback::check_oid(request, oid))
     }
 }
 

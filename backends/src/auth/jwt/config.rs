@@ -22,6 +22,7 @@ use crate::{
     secret_bytes::SecretBytes,
     setting::{Parsed, Setting, trimmed},
     unsupported::Unsupported,
+    x509::rollback,
 };
 
 const CODE: &str = "code";
@@ -365,6 +366,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         config.namespace_in_state = previous.namespace_in_state;
     }
     config.update(request)?;
+    (config.public_keys.iter()).try_for_each(|key| rollback::check_bundle(request, key))?;
     let mut warnings = Vec::new();
     for (field, url) in config.urls() {
         let url = HttpUrl::parse(url).map_err(|problem| RequestError::argument(field, problem))?;

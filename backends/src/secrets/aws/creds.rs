@@ -16,6 +16,7 @@ use super::{
     stored_config::{LeaseConfig, RootConfig},
 };
 use crate::{
+    Comparison,
     aws::{AwsAction, AwsCall, AwsCredentialSteps, AwsOperation, AwsUserRevocation, AwsValues},
     backend::Reply,
     errors::external_unreachable,
@@ -42,8 +43,9 @@ const ROLE_ARN: Field = Field::new(
 const SESSION_NAME: Field = Field::new(
     "role_session_name",
     FieldKind::Text,
-    "Session name for an assumed role. Generated if omitted.",
-);
+    "Session name for an assumed role. Generated if omitted. Characters that AWS rejects become underscores.",
+)
+.compared_as(Comparison::Converted(sanitize_pattern));
 const TTL: Field = Field::new(
     "ttl",
     FieldKind::Duration,
@@ -95,6 +97,11 @@ fn sanitize(text: &str) -> String {
     text.chars()
         .map(|c| if is_allowed(c) { c } else { '_' })
         .collect()
+}
+
+/// Like [`sanitize`], but keeps the wildcards of a policy's pattern.
+fn sanitize_pattern(text: &str) -> String {
+    Vec::from_iter(text.split('*').map(sanitize)).join("*")
 }
 
 /// Generates a user or session name from the template.
@@ -166,6 +173,10 @@ fn issue_user(
     let user = generate_name(root.template(), IAM_USER_NAME_TYPE, role_name, request);
     let user = user.map_err(|problem| RequestError::argument("username_template", problem))?;
     let (ttl, max_ttl) = LeaseConfig::load(request)?;
+    let max_ttl = max_ttl
+        .into_iter()
+        .chain(optional_ttl(role.max_sts_ttl))
+        .min();
     // Record the account ID. By revocation time, the root credentials may belong to another
     // account, which would not find the user.
     let identity = request.call_aws(AwsCall {
@@ -196,6 +207,7 @@ fn issue_user(
                 "access_key": values.get("AccessKeyId")?,
                 "secret_key": values.get("SecretAccessKey")?,
                 "security_token": null,
+                "session_token": null,
             });
             Some(keys.to_string())
         },
@@ -340,11 +352,13 @@ fn session_name(
 ) -> Result<String, RequestError> {
     let requested = request.text(&SESSION_NAME)?.filter(|name| !name.is_empty());
     if let Some(requested) = requested.filter(|_| kind == IAM_USER_NAME_TYPE) {
-        return match (2..=64).contains(&requested.len()) && sanitize(&requested) == requested {
-            true => Ok(requested),
+        // Policies would compare an asterisk, but AWS would get an underscore.
+        let name = sanitize_pattern(&requested);
+        return match (2..=64).contains(&name.len()) && !name.contains('*') {
+            true => Ok(name),
             false => Err(RequestError::argument(
                 SESSION_NAME.name,
-                "must be 2 to 64 characters: letters, digits or any of +=,.@_-",
+                "must be 2 to 64 characters, without *",
             )),
         };
     }

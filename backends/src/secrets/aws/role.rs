@@ -55,10 +55,10 @@ record! {
         /// IAM path for users, which must start and end with a slash. Only for iam_user.
         #[prost(string, tag = 8)]
         pub user_path: String = Text;
-        /// Default TTL of temporary credentials. If 0, it is one hour.
+        /// Default TTL of temporary credentials. If 0, it is one hour. Not for iam_user.
         #[prost(uint64, tag = 9)]
         pub default_sts_ttl: u64 = Duration;
-        /// Maximum TTL of temporary credentials. If 0, the mount's maximum TTL applies.
+        /// Maximum TTL of credentials, also for iam_user. If 0, the mount's maximum TTL applies.
         #[prost(uint64, tag = 10)]
         pub max_sts_ttl: u64 = Duration.restricts();
         /// Session tags, as an object or a list of name=value pairs. Only for assumed_role.
@@ -123,6 +123,25 @@ impl Role {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns warnings about the STS settings of an iam_user role. Stored roles have them, so they
+    /// cannot be rejected.
+    fn warnings(&self) -> Vec<String> {
+        let warnings = [
+            (
+                self.default_sts_ttl,
+                "default_sts_ttl does not apply to iam_user; set lease in config/lease",
+            ),
+            (
+                self.max_sts_ttl,
+                "max_sts_ttl limits the leases of this role's IAM users, whose keys work until they are revoked",
+            ),
+        ];
+        let warnings = warnings
+            .into_iter()
+            .filter(|(seconds, _)| *seconds > 0 && self.credential_type == IAM_USER);
+        warnings.map(|(_, warning)| warning.to_owned()).collect()
     }
 
     /// Rejects a field that belongs to another credential type.
@@ -214,7 +233,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     role.update(request)?;
     role.check()?;
     request.put(name, &role)?;
-    Ok(Reply::default())
+    Ok(Reply {
+        warnings: role.warnings(),
+        ..Reply::default()
+    })
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {

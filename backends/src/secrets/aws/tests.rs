@@ -121,7 +121,7 @@ fn config_read_omits_secret_key() {
         (json!({"region": "eu/west"}), "region"),
         (json!({"iam_endpoint": "ftp://x"}), "iam_endpoint"),
         (json!({"sts_endpoint": "https://a@b/"}), "sts_endpoint"),
-        (json!({"max_retries": 100}), "max_retries"),
+        (json!({"max_retries": -2}), "max_retries"),
         (json!({"username_template": "same"}), "username_template"),
     ] {
         let error = cluster.write("aws/config/root", change).unwrap_err();
@@ -135,7 +135,7 @@ fn config_read_omits_secret_key() {
         ("https://a/", "https://a/"),
         ("", ""),
     ] {
-        let change = json!({"iam_endpoint": given, "max_retries": 1});
+        let change = json!({"iam_endpoint": given, "max_retries": 20});
         cluster.write("aws/config/root", change).unwrap();
         assert_eq!(
             cluster.read("aws/config/root").unwrap()["iam_endpoint"],
@@ -145,7 +145,7 @@ fn config_read_omits_secret_key() {
     let data = cluster.read("aws/config/root").unwrap();
     assert_eq!(
         (&data["access_key"], &data["max_retries"]),
-        (&json!("K0"), &json!(1))
+        (&json!("K0"), &json!(20))
     );
     cluster
         .write(
@@ -204,6 +204,40 @@ fn role_rejects_invalid_field_combinations() {
     assert_eq!(cluster.list("aws/roles").unwrap(), ["r"]);
 }
 
+#[test]
+fn max_sts_ttl_caps_the_lease_of_an_iam_user() {
+    let (mut cluster, _) = aws_cluster();
+    let role =
+        br#"{"credential_type": "iam_user", "default_sts_ttl": "15m", "max_sts_ttl": "30m"}"#;
+    let written = cluster.request("aws/roles/app", TestRequest::from_verb(Verb::Write, role));
+    assert_eq!(written.unwrap().warnings.len(), 2);
+    for (limit, expected) in [("24h", 1_800), ("20m", 1_200)] {
+        let lease = json!({"lease": limit, "lease_max": limit});
+        cluster.write("aws/config/lease", lease).unwrap();
+        let lease = issue_user(&mut cluster).0.lease.unwrap();
+        assert_eq!(lease.ttl.map(Ttl::as_seconds), Some(expected));
+    }
+}
+
+/// Plans a read of `aws/creds/app`.
+fn issue_user(cluster: &mut TestCluster) -> (Reply, Option<FollowUp>) {
+    let (root, follow_up) = (cluster.root.clone(), RefCell::new(None));
+    let reply = cluster.execute(|context, random, calls| {
+        let caller = tenure_core::token::identify(context, &root)?;
+        let target = crate::Target::find(context, &caller, "aws/creds/app", Verb::Read, &[])?;
+        let permit =
+            tenure_core::token::authorize_with(context, &caller, target.action(), &target)?;
+        let planned = target.run(&permit, Default::default(), random, calls)?;
+        assert!(calls.is_completed_later());
+        *follow_up.borrow_mut() = calls.take_follow_up();
+        Ok(Plan {
+            txn: planned.txn,
+            response: planned.reply,
+        })
+    });
+    (reply.unwrap(), follow_up.take())
+}
+
 /// Checks the planned actions: the access key is created last and goes into the response.
 #[test]
 fn iam_user_is_issued_with_lease() {
@@ -224,28 +258,15 @@ fn iam_user_is_issued_with_lease() {
         "permissions_boundary_arn": "arn:b",
     });
     cluster.write("aws/roles/app", role).unwrap();
-    let (root, follow_up) = (cluster.root.clone(), RefCell::new(None));
-    let reply = cluster.execute(|context, random, calls| {
-        let caller = tenure_core::token::identify(context, &root)?;
-        let target = crate::Target::find(context, &caller, "aws/creds/app", Verb::Read, &[])?;
-        let permit =
-            tenure_core::token::authorize_with(context, &caller, target.action(), &target)?;
-        let planned = target.run(&permit, Default::default(), random, calls)?;
-        assert!(calls.is_completed_later());
-        *follow_up.borrow_mut() = calls.take_follow_up();
-        Ok(Plan {
-            txn: planned.txn,
-            response: planned.reply,
-        })
-    });
-    let lease = reply.unwrap().lease.unwrap();
+    let (reply, follow_up) = issue_user(&mut cluster);
+    let lease = reply.lease.unwrap();
     assert!(
         lease.id.text().starts_with("aws/creds/app/"),
         "{}",
         lease.id.text()
     );
     assert_eq!(lease.ttl.map(Ttl::as_seconds), Some(3_600));
-    let Some(FollowUp::Issue(issue)) = follow_up.take() else {
+    let Some(FollowUp::Issue(issue)) = follow_up else {
         panic!("expected a credential follow-up");
     };
     let CreateCredential::Aws(steps) = issue.create else {
@@ -271,7 +292,7 @@ fn iam_user_is_issued_with_lease() {
     let data: Value = serde_json::from_str(&(steps.to_json)(&keys).unwrap()).unwrap();
     assert_eq!(
         data,
-        json!({"access_key": "A", "secret_key": "S", "security_token": null})
+        json!({"access_key": "A", "secret_key": "S", "security_token": null, "session_token": null})
     );
 
     // The root key can be replaced even if the old one no longer works, but not with a key from
@@ -335,11 +356,16 @@ fn temporary_credentials_take_one_sts_call() {
         json!({}),
         json!({"role_arn": "arn:z"}),
         json!({"role_arn": "arn:x", "role_session_name": "ä"}),
+        json!({"role_arn": "arn:x", "role_session_name": "a*b"}),
     ] {
         assert_eq!(reason(read_sts(&mut cluster, invalid)), "INVALID_ARGUMENT");
     }
     assert!(requests.borrow().is_empty());
-    let reply = read_sts(&mut cluster, json!({"role_arn": "arn:x", "ttl": "3h"})).unwrap();
+    let reply = read_sts(
+        &mut cluster,
+        json!({"role_arn": "arn:x", "ttl": "3h", "role_session_name": "acme/shop:main"}),
+    )
+    .unwrap();
     let lease = reply.lease.clone().unwrap();
     assert!(lease.id.text().starts_with("aws/sts/r/") && !lease.renewable);
     assert_eq!(lease.ttl.map(Ttl::as_seconds), Some(7_200));
@@ -352,6 +378,7 @@ fn temporary_credentials_take_one_sts_call() {
     let (name, parameters) = &requests[0];
     assert_eq!((requests.len(), *name), (1, "AssumeRole"));
     assert!(parameters.contains(&("DurationSeconds".to_owned(), "7200".to_owned())));
+    assert!(parameters.iter().all(|(_, value)| !value.contains("acme/")));
     // Temporary credentials need no revocation, so there is no credential record.
     assert_eq!(
         (

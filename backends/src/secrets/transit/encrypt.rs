@@ -9,7 +9,7 @@ use super::{
     config::Settings,
     execute::{Output, run},
     job::{Job, Task},
-    key::{Key, LoadedKey, key_not_found},
+    key::{Key, LoadedKey, key_not_found, no_such_key},
     key_type::{KeyType, TYPES},
     material::SecretBytes,
     unsupported,
@@ -88,7 +88,7 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
         return Ok(loaded);
     }
     if Settings::load(request)?.disable_upsert {
-        return Err(key_not_found());
+        return Err(no_such_key(request));
     }
     let key_type = request.text(&NEW_TYPE)?.unwrap_or_default();
     let key_type = KeyType::parse(&key_type).unwrap_or(KeyType::Aes256Gcm);
@@ -133,7 +133,7 @@ pub(super) fn encrypt(request: &mut Request<'_>) -> Result<Reply, RequestError> 
 pub(super) fn decrypt(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA, PADDING_SCHEME];
     let batch = Batch::from_request(request, &item_fields, unsupported::DECRYPT)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
+    let mut loaded = LoadedKey::require(request)?;
     let plaintexts = decrypt_each(request, &mut loaded, &batch, &PADDING_SCHEME)?;
     let outcomes = plaintexts.into_iter().map(|text| {
         let text = STANDARD.encode(text?.expose());
@@ -151,7 +151,7 @@ pub(super) fn rewrap(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         DECRYPT_PADDING_SCHEME,
     ];
     let batch = Batch::from_request(request, &item_fields, unsupported::ENCRYPT)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
+    let mut loaded = LoadedKey::require(request)?;
     let plaintexts = decrypt_each(request, &mut loaded, &batch, &DECRYPT_PADDING_SCHEME)?;
     let outcomes = encrypt_each(request, &mut loaded, &batch, plaintexts)?;
     batch.reply(outcomes)
@@ -172,7 +172,7 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, RequestError> 
         bits @ (128 | 256 | 512) => bits / 8,
         _ => return Err(RequestError::argument(BITS.name, "must be 128, 256 or 512")),
     };
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
+    let mut loaded = LoadedKey::require(request)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
     let mut key = SecretBytes::new(vec![0; usize::try_from(bytes).unwrap_or_default()]);
     request.random.fill(key.expose_mut());

@@ -139,9 +139,17 @@ fn version_name(key: &str, number: u32) -> String {
     format!("{key}/{number}")
 }
 
-/// Returns the error for a missing key.
+/// Returns the error for missing key material.
 pub(super) fn key_not_found() -> RequestError {
     RequestError::invalid("encryption key not found")
+}
+
+/// Returns the error for a request that names no existing key.
+pub(super) fn no_such_key(scope: &Scope<'_>) -> RequestError {
+    let name = scope.segment("name");
+    RequestError::invalid(format!(
+        "encryption key not found: no key is named {name:?}"
+    ))
 }
 
 impl Key {
@@ -224,6 +232,11 @@ impl LoadedKey {
         let name = scope.segment("name").to_owned();
         let key = scope.get::<Key>(&name)?;
         Ok(key.map(|key| Self::new(name, key)))
+    }
+
+    /// Like [`Self::find`], but a missing key is an error.
+    pub fn require(scope: &Scope<'_>) -> Result<Self, RequestError> {
+        Self::find(scope)?.ok_or_else(|| no_such_key(scope))
     }
 
     pub fn new(name: String, key: Key) -> Self {

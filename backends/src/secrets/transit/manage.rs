@@ -6,7 +6,7 @@ use tenure_core::{request_error::RequestError, types::UnixMillis};
 
 use super::{
     batch::{CONTEXT, Item},
-    key::{AutoRotated, Key, LoadedKey, key_not_found},
+    key::{AutoRotated, Key, LoadedKey},
     key_type::KeyType,
     signature::derived_public_key,
 };
@@ -91,12 +91,8 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     key_reply(request, loaded)
 }
 
-fn require_key(scope: &Scope<'_>) -> Result<LoadedKey, RequestError> {
-    LoadedKey::find(scope)?.ok_or_else(key_not_found)
-}
-
 pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mut loaded = require_key(request)?;
+    let mut loaded = LoadedKey::require(request)?;
     loaded.rotate(request)?;
     key_reply(request, loaded)
 }
@@ -122,7 +118,7 @@ pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, RequestErro
 }
 
 pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mut loaded = require_key(request)?;
+    let mut loaded = LoadedKey::require(request)?;
     let (old, key) = (loaded.key.clone(), &mut loaded.key);
     key.update_only(request, CONFIGURE_FIELDS)?;
     key.exportable |= old.exportable;
@@ -154,7 +150,7 @@ fn check_min_versions(key: &Key) -> Result<(), RequestError> {
 }
 
 pub(super) fn trim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mut loaded = require_key(request)?;
+    let mut loaded = LoadedKey::require(request)?;
     let invalid = |problem| Err(RequestError::argument(MIN_AVAILABLE_VERSION.name, problem));
     let requested = request.number(&MIN_AVAILABLE_VERSION)?.unwrap_or(0);
     let requested = u32::try_from(requested).unwrap_or(u32::MAX);
@@ -175,7 +171,7 @@ pub(super) fn trim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let mut loaded = require_key(request)?;
+    let mut loaded = LoadedKey::require(request)?;
     if !loaded.key.deletion_allowed {
         let message =
             "deletion is not allowed for this key; set deletion_allowed in its config first";

@@ -13,7 +13,7 @@ use super::{
     execute::run,
     hash::{HMAC_HASHES, Hash, SIGNED_HASHES},
     job::{Job, Scheme, Task},
-    key::{LoadedKey, key_not_found},
+    key::LoadedKey,
     key_type::KeyType,
     material::SecretBytes,
     unsupported,
@@ -197,7 +197,7 @@ impl SignatureOptions {
 pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [INPUT, CONTEXT];
     let batch = Batch::from_request(request, &item_fields, unsupported::SIGN)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
+    let mut loaded = LoadedKey::require(request)?;
     let options = SignatureOptions::read(request, &loaded, Task::Sign)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
     let jobs =
@@ -219,7 +219,7 @@ pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [INPUT, CONTEXT, SIGNATURE, HMAC];
     let batch = Batch::from_request(request, &item_fields, unsupported::VERIFY)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
+    let mut loaded = LoadedKey::require(request)?;
     let hmacs = batch.items.iter().filter(|item| item.has(&HMAC)).count();
     let jobs = match hmacs {
         1.. if hmacs < batch.items.len() => {
@@ -245,7 +245,7 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn hmac(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let batch = Batch::from_request(request, &[INPUT], unsupported::HASH)?;
-    let mut loaded = LoadedKey::find(request)?.ok_or_else(key_not_found)?;
+    let mut loaded = LoadedKey::require(request)?;
     let hash = Hash::from_request(request, &[&HMAC_ALGORITHM], HMAC_HASHES)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
     let jobs = batch.map_items(|item| {

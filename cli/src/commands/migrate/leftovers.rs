@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The directories outside mounts whose objects are not copied, with the problem and the remedy.
-const UNSUPPORTED: [(&str, &str, &str); 8] = [
+const UNSUPPORTED: [(&str, &str, &str); 12] = [
     (
         "sys/namespaces/",
         "Tenure has no namespaces.",
@@ -38,6 +38,26 @@ const UNSUPPORTED: [(&str, &str, &str); 8] = [
         "identity/oidc/client/",
         "Tenure is not an OIDC provider.",
         "Keep its clients on the source.",
+    ),
+    (
+        "sys/config/ui/headers/",
+        "Tenure's console has no custom response headers.",
+        "Add them in a proxy in front of Tenure.",
+    ),
+    (
+        "sys/config/ui/custom-messages/",
+        "Tenure's console has no custom messages.",
+        "Inform its users in another way.",
+    ),
+    (
+        "sys/workflows/manage/",
+        "Tenure has no workflows.",
+        "Have clients send the workflow's requests themselves.",
+    ),
+    (
+        "sys/external-keys/configs/",
+        "Tenure's engines cannot use external keys.",
+        "Keep the mounts that use them on the source.",
     ),
 ];
 const HEADERS: &str = "sys/config/auditing/request-headers";
@@ -141,7 +161,11 @@ pub(super) async fn report_each(
 }
 
 /// Tolerates a read that only serves the report, if the source lacks the feature or denies access.
-fn optional<T: Default>(migration: &Migration, path: &str, result: Result<T>) -> Result<T> {
+pub(super) fn optional<T: Default>(
+    migration: &Migration,
+    path: &str,
+    result: Result<T>,
+) -> Result<T> {
     match result.as_ref().err().and_then(|error| error.status) {
         Some(400 | 405 | 501) => Ok(T::default()),
         Some(403) => {

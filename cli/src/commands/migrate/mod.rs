@@ -33,6 +33,7 @@ mod report;
 mod source;
 mod ssh;
 mod state;
+mod system_settings;
 mod target;
 mod transit;
 mod withdrawal;
@@ -114,6 +115,7 @@ pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<
     }
     if let Some(mounts) = copy_all(&migration).await {
         leftovers::report_unsupported(&migration).await;
+        system_settings::report(&migration).await;
         leftovers::handle_deleted(&migration, &mounts).await;
         access::compare(&migration, &mounts).await;
     }

@@ -3,6 +3,7 @@
 mod apply;
 mod dry_run;
 mod exposure;
+mod migrate;
 mod run;
 mod scripting;
 mod sessions;

@@ -298,16 +298,16 @@ fn invalid_templates_are_rejected() {
         ("{{identity.entity.id}}}}", "unbalanced braces"),
         ("{{{{identity.entity.id}}}}", "unbalanced braces"),
         // Deny rules that could never apply.
-        ("{{}}", "would deny nothing"),
-        ("{{identity.entity.idd}}", "would deny nothing"),
-        ("{{identity.entity.aliases.x}}", "would deny nothing"),
-        ("{{identity.entity.metadata.}}", "would deny nothing"),
+        ("{{}}", "restricts access"),
+        ("{{identity.entity.idd}}", "restricts access"),
+        ("{{identity.entity.aliases.x}}", "restricts access"),
+        ("{{identity.entity.metadata.}}", "restricts access"),
         (
             "{{identity.entity.aliases.x.custom_metadata.}}",
-            "would deny nothing",
+            "restricts access",
         ),
-        ("{{identity.groups.names.x}}", "would deny nothing"),
-        ("{{time.now}}", "would deny nothing"),
+        ("{{identity.groups.names.x}}", "restricts access"),
+        ("{{time.now}}", "restricts access"),
     ] {
         let text = format!("\npath \"{path}\" {{ capabilities = [\"deny\"] }}");
         let error = parse(&text).unwrap_err();

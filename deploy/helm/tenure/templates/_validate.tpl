@@ -16,9 +16,56 @@
 {{- if $matches }}true{{ end -}}
 {{- end }}
 
+{{/*
+How a term or constraint relates to the pods: "selects", "misses" if it seems to be meant for them, or
+"other" if it is about another application. Takes (list $ RULE LABELS REPLICAS).
+*/}}
+{{- define "tenure.ruleTarget" -}}
+{{- $root := first . }}{{ $rule := index . 1 }}{{ $labels := index . 2 }}{{ $selects := false }}
+{{- $name := get $labels "app.kubernetes.io/name" | toString }}
+{{- range until (last .) }}
+  {{- /* The labels that Kubernetes adds. */}}
+  {{- $all := dict "statefulset.kubernetes.io/pod-name" (print $name "-" .) "apps.kubernetes.io/pod-index" (toString .) "controller-revision-hash" "" "pod-template-hash" "" }}
+  {{- $selects = or $selects (include "tenure.selects" (list $rule.labelSelector (merge $all $labels))) }}
+{{- end }}
+{{- $inNamespace := or (not $rule.namespaces) (hasKey $rule "namespaceSelector") (has $root.Release.Namespace $rule.namespaces) }}
+{{- $ownNames := printf `"(vault|openbao|tenure|%s|%s)(-agent-injector)?"` (regexQuoteMeta $name) (regexQuoteMeta $root.Release.Name) }}
+{{- if and $selects $inNamespace }}selects
+{{- else if or $selects (not $rule.labelSelector) (regexMatch $ownNames (toJson $rule.labelSelector)) }}misses
+{{- else }}other
+{{- end }}
+{{- end }}
+
+{{/*
+The ruleTarget of each of the pods' rules, as JSON with the keys terms and constraints. The key spreads
+says whether any rule separates the pods. Takes (list $ NAME COMPONENT VALUES KEY REPLICAS).
+*/}}
+{{- define "tenure.spreading" -}}
+{{- $root := first . }}{{ $replicas := last . }}
+{{- $labels := include "tenure.podLabels" (slice . 0 4) | fromYaml }}
+{{- $fields := include "tenure.fields" (list $root 0 (pick (index . 3) "affinity" "topologySpreadConstraints")) | fromYaml }}
+{{- $anti := ($fields.affinity).podAntiAffinity | default dict }}
+{{- $rules := $anti.requiredDuringSchedulingIgnoredDuringExecution | default list }}
+{{- range $anti.preferredDuringSchedulingIgnoredDuringExecution }}
+  {{- $rules = append $rules .podAffinityTerm }}
+{{- end }}
+{{- $terms := list }}{{ $constraints := list }}
+{{- range $rules }}
+  {{- $terms = append $terms (include "tenure.ruleTarget" (list $root . $labels $replicas)) }}
+{{- end }}
+{{- $spreads := has "selects" $terms }}
+{{- range $fields.topologySpreadConstraints }}
+  {{- $target := include "tenure.ruleTarget" (list $root . $labels $replicas) }}
+  {{- $constraints = append $constraints $target }}
+  {{- $separates := or (eq (toString .whenUnsatisfiable) "DoNotSchedule") (eq (toString .topologyKey) "kubernetes.io/hostname") }}
+  {{- $spreads = or $spreads (and $separates (eq $target "selects")) }}
+{{- end }}
+{{- dict "terms" $terms "constraints" $constraints "spreads" $spreads | toJson }}
+{{- end }}
+
 {{/* Takes (list $ NAME COMPONENT VALUES KEY REPLICAS), where KEY is the name of VALUES. */}}
 {{- define "tenure.validate.pods" -}}
-{{- $root := first . }}{{ $values := index . 3 }}{{ $key := index . 4 }}
+{{- $values := index . 3 }}{{ $key := index . 4 }}
 {{- if regexMatch `(^|/)(hashicorp/vault|openbao/openbao)(-k8s|-enterprise|-ubi)?$` $values.image.repository }}
   {{- fail (printf "%s.image.repository must name an image of Tenure, not %s" $key $values.image.repository) }}
 {{- end }}
@@ -27,24 +74,12 @@
   {{- fail (printf "%s.extraLabels cannot change app.kubernetes.io/name, which selects the pods: set fullnameOverride" $key) }}
 {{- end }}
 {{- if gt (last .) 1 }}
-  {{- $fields := include "tenure.fields" (list $root 0 (pick $values "affinity" "topologySpreadConstraints")) | fromYaml }}
-  {{- $anti := ($fields.affinity).podAntiAffinity | default dict }}
-  {{- $terms := $anti.requiredDuringSchedulingIgnoredDuringExecution | default list }}
-  {{- range $anti.preferredDuringSchedulingIgnoredDuringExecution }}
-    {{- $terms = append $terms .podAffinityTerm }}
-  {{- end }}
-  {{- $spreads := empty $terms }}
-  {{- range $terms }}
-    {{- $inNamespace := or (not .namespaces) (hasKey . "namespaceSelector") (has $root.Release.Namespace .namespaces) }}
-    {{- $spreads = or $spreads (and $inNamespace (include "tenure.selects" (list .labelSelector $labels))) }}
-  {{- end }}
-  {{- if not $spreads }}
+  {{- $rules := include "tenure.spreading" . | fromJson }}
+  {{- if and (not $rules.spreads) (has "misses" $rules.terms) }}
     {{- fail (printf "no podAntiAffinity term of %s.affinity selects the pods, so all of them could run on one machine. Their labels are %s" $key (toJson $labels)) }}
   {{- end }}
-  {{- range $fields.topologySpreadConstraints }}
-    {{- if not (include "tenure.selects" (list .labelSelector $labels)) }}
-      {{- fail (printf "a labelSelector of %s.topologySpreadConstraints does not select the pods. Their labels are %s" $key (toJson $labels)) }}
-    {{- end }}
+  {{- if and (not (has "selects" $rules.constraints)) (has "misses" $rules.constraints) }}
+    {{- fail (printf "no labelSelector of %s.topologySpreadConstraints selects the pods. Their labels are %s" $key (toJson $labels)) }}
   {{- end }}
 {{- end }}
 {{- end }}

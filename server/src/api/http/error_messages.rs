@@ -12,6 +12,9 @@ const MOUNT: &str = "{mount}";
 /// The route prefix of auth methods.
 const AUTH_ROUTES: &str = "/v1/sys/auth";
 
+/// The whole message for a missing transit key, which has no reason of its own.
+const NO_TRANSIT_KEY: &str = "encryption key not found";
+
 /// What follows a phrase.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Suffix {
@@ -274,6 +277,9 @@ pub fn vault_message<'m>(
     mount: &str,
     message: &'m str,
 ) -> Cow<'m, str> {
+    if message.starts_with(NO_TRANSIT_KEY) {
+        return NO_TRANSIT_KEY.into();
+    }
     let mut rows = PHRASES.iter();
     let row = rows.find(|(row_reason, route_prefix, ..)| {
         *row_reason == reason && pattern.starts_with(route_prefix)
@@ -290,6 +296,7 @@ pub fn vault_message<'m>(
     match suffix {
         Nothing => phrase.into(),
         RenewalCause if message == TokenPrecondition::NotRenewable.to_string() => phrase.into(),
+        TenureMessage if message.starts_with(&format!("{phrase}: ")) => message.into(),
         TenureMessage | RenewalCause => format!("{phrase}: {message}").into(),
     }
 }
@@ -297,6 +304,15 @@ pub fn vault_message<'m>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_phrase_is_not_repeated() {
+        let message = "failed to parse policy: line 1";
+        assert_eq!(
+            vault_message(Reason::PolicyMalformed, "", "", message),
+            message
+        );
+    }
 
     /// Clients match these phrases exactly, so any change breaks them.
     #[test]

@@ -114,6 +114,8 @@ async fn serve(
     reply.add_rate_limits(&headers);
     if let (route::LOGICAL, Some(path)) = (input.pattern, input.capture()) {
         reply.set_mount_type(|| logical::mount_type(&pipeline.state, path));
+    } else if input.pattern.starts_with("/v1/auth/token/") {
+        reply.set_mount_type(|| "token".to_owned());
     }
     Ok(reply.with_warnings(warnings))
 }

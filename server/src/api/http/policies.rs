@@ -98,12 +98,22 @@ impl HttpCall for v1::ReadPolicyRequest {
     fn to_reply(mut response: Self::Answer, input: &Input) -> Reply {
         let is_legacy = input.pattern == LEGACY_POLICY;
         let text_field = if is_legacy { "rules" } else { "policy" };
-        let data = json!({
+        let mut data = json!({
             "name": std::mem::take(&mut response.name),
             text_field: std::mem::take(&mut response.policy),
-            ALLOW_SLASHES.name: response.allow_slashes_in_identity_templates,
-            ALLOW_WILDCARDS.name: response.allow_wildcards_in_identity_templates,
         });
+        // Vault has no such fields, and some clients compare the whole response.
+        for (field, is_set) in [
+            (ALLOW_SLASHES, response.allow_slashes_in_identity_templates),
+            (
+                ALLOW_WILDCARDS,
+                response.allow_wildcards_in_identity_templates,
+            ),
+        ] {
+            if is_set {
+                data[field.name] = true.into();
+            }
+        }
         match is_legacy {
             true => object_reply(data),
             false => Reply::data(data),

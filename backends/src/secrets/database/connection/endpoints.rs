@@ -22,6 +22,7 @@ use crate::{
     password_policy,
     request::{Request, Scope},
     secrets::database::{change::rotation_pending_error, settings, unsupported, username},
+    x509::rollback,
 };
 
 pub(crate) const FIELDS: &[Field] = joined!(
@@ -46,6 +47,38 @@ pub(crate) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     Ok(connection.ok_or(NOT_FOUND)?.to_reply())
 }
 
+/// Rejects new settings with which release 0.2.0 cannot connect, until cluster version 5. That release
+/// could not revoke the connection's users.
+fn check_rollback(
+    request: &Request<'_>,
+    connection: &Connection,
+    old_url: &str,
+) -> Result<(), RequestError> {
+    let require =
+        |feature| cluster_version::require(request.context.view, ClusterVersion::V5, feature);
+    let (fields, plugin) = (Connection::FIELD, connection.plugin());
+    let mut parameters = connection.url.split(['?', '&', ' ']);
+    let is_new_syntax = parameters.any(|parameter| parameter.starts_with("database="))
+        || (plugin.url_warning)(&connection.url).is_some();
+    if is_new_syntax && connection.url != old_url {
+        require("a connection_url with database= or a parameter without a value")?;
+    }
+    let pem_fields = [
+        fields.tls_ca,
+        fields.tls_certificate,
+        fields.tls_certificate_key,
+    ];
+    if !pem_fields.iter().any(|field| request.is_given(field)) {
+        return Ok(());
+    }
+    let is_mysql = plugin.supports(fields.tls_certificate_key.name);
+    let texts = [&connection.tls_ca, &connection.tls_certificate];
+    if is_mysql && texts.iter().any(|text| text.contains('\u{feff}')) {
+        require("a byte order mark in the certificates of a MySQL connection")?;
+    }
+    rollback::check_client_certificate(request, &connection.tls_certificate)
+}
+
 pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (name, fields) = (request.segment("name"), Connection::FIELD);
     let found = request.get::<Connection>(name)?;
@@ -64,14 +97,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     unsupported::reject(request, &used_fields)?;
     connection.update(request)?;
     connection.check_template(request)?;
-    // Release 0.2.0 cannot connect with these URLs, so it could not revoke their users.
-    let mut parameters = connection.url.split(['?', '&', ' ']);
-    let is_new_syntax = parameters.any(|parameter| parameter.starts_with("database="))
-        || (connection.plugin().url_warning)(&connection.url).is_some();
-    if is_new_syntax && connection.url != old_url {
-        let feature = "a connection_url with database= or a parameter without a value";
-        cluster_version::require(request.context.view, ClusterVersion::V5, feature)?;
-    }
+    check_rollback(request, &connection, &old_url)?;
     let mut warnings = Vec::from_iter(connection.update_pool_size(request)?);
     let change = connection.password_change.take();
     let changes_login = request.is_given(&fields.password)

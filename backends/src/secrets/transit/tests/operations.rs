@@ -3,6 +3,15 @@
 use super::*;
 
 #[test]
+fn a_missing_key_is_named() {
+    let mut cluster = TestCluster::new(1);
+    cluster.mount("transit", &crate::secrets::transit::BACKEND);
+    let error = cluster.write("transit/hmac/cards", json!({"input": "aGk="}));
+    let error = error.unwrap_err().to_string();
+    assert_eq!(error, "encryption key not found: no key is named \"cards\"");
+}
+
+#[test]
 fn encrypt_creates_missing_key() {
     let mut cluster = transit_cluster(1);
     assert!(!cluster.exists("t/encrypt/a"));
