@@ -57,6 +57,42 @@ def an_entry_cannot_claim_other_names(server: DevServer, ldap: Directory) -> Non
     expect(Mount(server, by_user, "ops").policies("mallory"), [])
 
 
+def a_name_is_not_unique_because_the_user_sees_no_other_entry(server: DevServer, ldap: Directory) -> None:
+    access = f'access to dn.children="{PEOPLE}" by self read by anonymous read'
+    with directory(ldap.home / "private", access=access) as private:
+        mount = Mount(server, private.config(userfilter=EITHER, binddn="", bindpass="", discoverdn=True), "unix")
+        expect(mount.policies("ann@example.com"), ["unix"])
+        change(private, "twin1", "mail", "ann")
+        expect(mount.policies("twin1"), [])
+
+
+def a_name_in_another_case_can_belong_to_another_account(server: DevServer, ldap: Directory) -> None:
+    exact = {"userfilter": "(sn:caseExactMatch:={{.Username}})", "case_sensitive_names": True}
+    mount = Mount(server, ldap.config(userattr="cn", username_as_alias=True, **exact), "unix")
+    change(ldap, "twin2", "sn", "ANN")
+    change(ldap, "twin2", "cn", "twin", "ann")
+    mount.write("users/ann", {"policies": "other"})
+    expect(mount.policies("ANN"), [])
+    change(ldap, "twin2", "sn", "twin2")
+    change(ldap, "twin2", "cn", "twin")
+
+
+def a_direct_bind_gets_the_mapping_of_the_name_in_the_dn(server: DevServer, ldap: Directory) -> None:
+    userfilter = "(|(uid={{.Username}})(title={{.Username}}))"
+    mount = Mount(server, ldap.config(binddn="", bindpass="", userfilter=userfilter), "unix")
+    mount.write("users/ann", {"policies": "own"})
+    change(ldap, "ann", "title", WIDE_ANN)
+    expect(mount.policies(WIDE_ANN), ["own", "unix"])
+
+
+def an_ambiguous_name_does_not_hide_a_disabled_entity(server: DevServer, ldap: Directory) -> None:
+    mount = Mount(server, ldap.config(userfilter=EITHER, userattr="cn", username_as_alias=True))
+    server.call("POST", f"identity/entity/id/{mount.auth('ann')['entity_id']}", {"disabled": True})
+    change(ldap, "twin1", "mail", "ann")
+    expect(mount.status("ann@example.com"), 400)
+    change(ldap, "twin1", "mail")
+
+
 def aliases_match_in_any_case(server: DevServer, ldap: Directory) -> None:
     mount = Mount(server, ldap.config())
     entity = server.call("POST", "identity/entity", {"disabled": True})["data"]["id"]
@@ -91,6 +127,10 @@ def renewal_follows_the_password_policy(server: DevServer, ldap: Directory) -> N
 TESTS = [
     every_username_has_the_same_access,
     an_entry_cannot_claim_other_names,
+    a_name_is_not_unique_because_the_user_sees_no_other_entry,
+    a_name_in_another_case_can_belong_to_another_account,
+    a_direct_bind_gets_the_mapping_of_the_name_in_the_dn,
+    an_ambiguous_name_does_not_hide_a_disabled_entity,
     aliases_match_in_any_case,
     lockout_follows_the_account,
     renewal_follows_the_password_policy,

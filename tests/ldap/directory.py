@@ -147,8 +147,11 @@ class Directory:
 
 
 @contextlib.contextmanager
-def directory(home: Path, settings: str = "", overlays: str = "") -> Iterator[Directory]:
-    """Runs the server in the new directory `home`. `settings` are global lines of slapd.conf, and `overlays` end it."""
+def directory(home: Path, settings: str = "", overlays: str = "", access: str = "") -> Iterator[Directory]:
+    """Runs the server in the new directory `home`.
+
+    `settings` are global lines of slapd.conf, `access` precedes its last access rule, and `overlays` end it.
+    """
     (home / "data").mkdir(parents=True)
     certificates(home)
     text = "EQUALITY caseIgnoreMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.15"
@@ -174,6 +177,7 @@ def directory(home: Path, settings: str = "", overlays: str = "") -> Iterator[Di
         "access to attrs=userPassword by * auth",
         # Anonymous clients cannot see this group.
         f'access to dn.exact="cn=ops,{GROUPS}" by users read',
+        access,
         "access to * by * read",
         overlays,
     ]

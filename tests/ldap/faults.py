@@ -15,6 +15,8 @@ from mount import Mount, expect, wait_for
 
 # The server's limit for one directory.
 CONNECTIONS = 64
+NESTED = b"".join(b"\x30\x83" + (5 * level).to_bytes(3, "big") for level in reversed(range(100_000)))
+PAGED_RESULTS = b"1.2.840.113556.1.4.319"
 
 
 @contextlib.contextmanager
@@ -70,8 +72,7 @@ def abandon_login(mount: Mount, password: str, relay: Relay) -> None:
 
 
 def a_bad_response_causes_a_failover(server: DevServer, ldap: Directory) -> None:
-    nested = b"".join(b"\x30\x83" + (5 * level).to_bytes(3, "big") for level in reversed(range(100_000)))
-    for response in [b"", b"\x30\x84\x7f\xff\xff\xff", nested]:
+    for response in [b"", b"\x30\x84\x7f\xff\xff\xff", NESTED]:
 
         def serve(client: socket.socket, response: bytes = response) -> None:
             client.recv(65536)
@@ -84,6 +85,31 @@ def a_bad_response_causes_a_failover(server: DevServer, ldap: Directory) -> None
                 config = ldap.config(url=f"{url},{ldap.url}", starttls=is_encrypted, certificate=ldap.pem("ca.pem"))
                 expect(Mount(server, config).status("ann"), 200)
     expect("connecting timed out" in (ldap.home.parent / "server.log").read_text(), False)
+
+
+def a_nested_paging_control_fails_only_the_login(server: DevServer, ldap: Directory) -> None:
+    def element(tag: int, *contents: bytes) -> bytes:
+        return bytes([tag, 0x84]) + sum(map(len, contents)).to_bytes(4, "big") + b"".join(contents)
+
+    for criticality in [b"", element(1, b"\xff")]:
+        control = element(0x30, element(4, PAGED_RESULTS), criticality, element(4, NESTED))
+
+        def serve(client: socket.socket, control: bytes = control) -> None:
+            with socket.create_connection(("127.0.0.1", ldap.port)) as upstream:
+                while PAGED_RESULTS not in (request := client.recv(65536)) and request:
+                    upstream.sendall(request)
+                    # Copy responses up to the successful result.
+                    while data := upstream.recv(65536):
+                        client.sendall(data)
+                        if data.endswith(b"\x0a\x01\x00\x04\x00\x04\x00"):
+                            break
+                message_id = request[request.index(b"\x02\x01") :][:3]
+                done = element(0x65, element(0x0A, b"\0"), element(4), element(4))
+                client.sendall(element(0x30, message_id, done, element(0xA0, control)))
+                client.recv(65536)
+
+        with fake_server(serve) as url:
+            expect(Mount(server, ldap.config(url=url, max_page_size=10)).status("ann"), 503)
 
 
 def a_server_that_stalls_is_tried_last(server: DevServer, ldap: Directory) -> None:
@@ -123,6 +149,7 @@ def concurrent_and_abandoned_binds_count_towards_the_lockout(server: DevServer, 
 
 TESTS = [
     a_bad_response_causes_a_failover,
+    a_nested_paging_control_fails_only_the_login,
     a_server_that_stalls_is_tried_last,
     a_stalled_directory_does_not_block_another,
     concurrent_and_abandoned_binds_count_towards_the_lockout,

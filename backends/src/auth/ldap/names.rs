@@ -12,7 +12,7 @@ use unicode_normalization::UnicodeNormalization;
 use super::{config::Config, mapping::User};
 use crate::{
     errors::external_rejection,
-    ldap::{LdapAccount, dn},
+    ldap::{LdapAccount, LdapEntry, dn},
     request::Request,
 };
 
@@ -37,13 +37,26 @@ pub(super) fn alias(
     username: &str,
     account: &LdapAccount,
 ) -> Result<Alias, RequestError> {
-    let names = alias_names(config, username, account);
+    let names = alias_names(config, username, &account.user, &account.usernames);
     let (mut existing, mut is_disabled) = (None, false);
     for name in &names {
         let lookup = EntityLookup::Alias(&request.mount.accessor, name);
         if let Some(entity) = identity::find(request.context, lookup)? {
             existing = existing.or(Some(name));
             is_disabled |= entity.disabled;
+        }
+    }
+    // A name that another entry also claims selects no entity, but must still deny the login.
+    if !account.ambiguous_usernames.is_empty() {
+        for name in alias_names(
+            config,
+            username,
+            &account.user,
+            &account.ambiguous_usernames,
+        ) {
+            let lookup = EntityLookup::Alias(&request.mount.accessor, &name);
+            let entity = identity::find(request.context, lookup)?;
+            is_disabled |= entity.is_some_and(|entity| entity.disabled);
         }
     }
     let Some(name) = existing.or(names.first()).cloned() else {
@@ -55,9 +68,13 @@ pub(super) fn alias(
 }
 
 /// Returns the names that the account's alias can have, in order of preference.
-fn alias_names(config: &Config, username: &str, account: &LdapAccount) -> Vec<String> {
-    let user = &account.user;
-    let usernames = account.usernames.iter().map(String::as_str);
+fn alias_names(
+    config: &Config,
+    username: &str,
+    user: &LdapEntry,
+    usernames: &[String],
+) -> Vec<String> {
+    let usernames = usernames.iter().map(String::as_str);
     // Only the first value of `userattr` is known to be unique, unless a search has confirmed others.
     let in_userattr = |name: &&str| user.spelling(&config.userattr, name).is_some();
     if !config.username_as_alias {
@@ -83,7 +100,7 @@ pub(super) fn mappings(
     account: &LdapAccount,
 ) -> Result<Vec<User>, RequestError> {
     let own = match config.username_as_alias {
-        true => alias_names(config, username, account),
+        true => alias_names(config, username, &account.user, &account.usernames),
         false => Vec::new(),
     };
     let names = (own.iter().chain(&account.usernames)).map(String::as_str);

@@ -26,17 +26,24 @@ pub(super) async fn add_usernames(
 ) -> Result<(), Failure> {
     let user = &account.user;
     let spelling = user.spelling(&call.user_attribute, &call.username);
-    account.usernames.extend(spelling.map(str::to_owned));
     // With a DN that is derived from the username, no other name leads to the entry.
     if !call.user_search.is_subtree {
+        // The directory may have matched a variant of the name in the DN.
+        let first = dn::components(&user.dn).into_iter().flatten().next();
+        let first = first.filter(|(name, _)| name.eq_ignore_ascii_case(&call.user_attribute));
+        let name = spelling.map(str::to_owned);
+        account
+            .usernames
+            .extend(name.or(first.map(|(_, value)| value)));
         return Ok(());
     }
-    let names = call.possible_usernames(user);
+    let mut names = call.possible_usernames(user);
+    names.extend(spelling);
     if names.len() > LDAP_USERNAMES_MAX {
         let problem = format!("the user has more than {LDAP_USERNAMES_MAX} names");
         return Err(Failure::permanent(problem));
     }
-    for name in names.into_iter().filter(|name| Some(*name) != spelling) {
+    for name in names {
         if name == call.username {
             account.usernames.push(name.to_owned());
             continue;

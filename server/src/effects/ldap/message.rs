@@ -14,6 +14,10 @@ const CONSTRUCTED: u8 = 0x20;
 const LONG_TAG: u8 = 0x1f;
 /// The bit of the first length byte that makes it the number of further length bytes.
 const LONG_LENGTH: u8 = 0x80;
+/// The tag of a message's list of controls.
+const CONTROLS: u8 = 0xa0;
+/// The type of the paged results control (RFC 2696).
+const PAGED_RESULTS: &[u8] = b"1.2.840.113556.1.4.319";
 
 /// Reads the messages of one connection, which share the limits.
 #[derive(Default)]
@@ -58,10 +62,34 @@ impl MessageReader {
             if tag & CONSTRUCTED != 0 {
                 self.check(content, depth - 1)?;
             }
+            if tag == CONTROLS {
+                for value in paged_results_values(content) {
+                    self.check(value, depth - 1)?;
+                }
+            }
             bytes = rest;
         }
         Ok(())
     }
+}
+
+/// Returns the values of the paged results controls. They are strings, which `ldap3` parses as BER.
+fn paged_results_values(controls: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let controls = contents(controls).map(contents);
+    let paged =
+        controls.filter_map(|mut fields| (fields.next()? == PAGED_RESULTS).then_some(fields));
+    // The criticality has one byte.
+    paged.flatten().filter(|field| field.len() > 1)
+}
+
+/// Returns the content of each element, up to the first malformed one.
+fn contents(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (_, length, rest) = header(bytes)?;
+        let (content, rest) = rest.split_at_checked(length)?;
+        bytes = rest;
+        Some(content)
+    })
 }
 
 /// Returns the number of length bytes that follow the first one.

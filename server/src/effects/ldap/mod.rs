@@ -178,22 +178,31 @@ impl<'a> Attempt<'a> {
         let is_verified = call.bind_name.as_ref().is_some_and(|name| {
             !call.user_search.is_subtree || user.spelling("userPrincipalName", name).is_some()
         });
-        if !is_verified && !self.bind_as_user(connection, &user.dn).await? {
-            return Ok(LdapOutcome::Denied { exists: true });
-        }
         let mut account = Box::new(LdapAccount {
             user,
             ..LdapAccount::default()
         });
         if call.is_lookup {
             return Ok(LdapOutcome::Found(account));
-        } else if self.has_sent_password() {
+        }
+        // Usernames must be confirmed with the rights of the user search. The user may see fewer
+        // entries, and only a service account's rights are restored after the bind.
+        let is_anonymous = call.server.service_account.is_none() && call.bind_name.is_none();
+        if is_anonymous {
+            account::add_usernames(connection, call, &mut account).await?;
+        }
+        if !is_verified && !self.bind_as_user(connection, &account.user.dn).await? {
+            return Ok(LdapOutcome::Denied { exists: true });
+        }
+        if self.has_sent_password() {
             connection.bind_as_service().await?;
         } else {
             account.password_policies =
                 account::password_policies(connection, &account.user).await?;
         }
-        account::add_usernames(connection, call, &mut account).await?;
+        if !is_anonymous {
+            account::add_usernames(connection, call, &mut account).await?;
+        }
         if call.is_group_search_anonymous {
             let result = connection.bind("", "").await?;
             Failure::check("the anonymous bind", &result)?;
