@@ -17,7 +17,7 @@ help: ## list the targets
 build: ## the tenure binary, into target/debug/tenure
 	$(CARGO) build --locked -p tenure-cli
 
-release: ## an optimized binary that is quick to compile, into target/release/tenure
+release: ## an optimized binary, into target/release/tenure
 	$(CARGO) build --locked --release -p tenure-cli
 
 # sudo usually has no Rust toolchain, so under sudo this installs the binary that `make release` built.
