@@ -26,6 +26,9 @@ const MEMTABLE_RANGE_DELETIONS_MAX: usize = 256;
 /// table file that has a dense run of deleted rows. Otherwise scans of a prefix would stay slow
 /// after many keys under it were written and deleted.
 const TOMBSTONES_MAX: usize = 2_048;
+/// Gives a compaction about 10% of a core that it shares with one request thread.
+#[cfg(target_os = "linux")]
+const COMPACTION_NICENESS: i32 = 10;
 /// Makes a simulation's databases cheap to open and close, and their files equally long on every
 /// machine.
 const SIMULATED_OPTIONS: &str = "allow_fallocate=false;avoid_flush_during_shutdown=true;\
@@ -144,7 +147,35 @@ pub fn flush_in_background() -> FlushOptions {
     flush
 }
 
+/// Starts the process's compaction thread at a lower CPU priority, so that a compaction takes longer
+/// on a busy machine instead of slowing requests. Flushes keep the normal priority.
+///
+/// RocksDB's own setting is the lowest priority, at which compaction would fall behind under sustained
+/// writes until they stall. A Linux thread inherits its creator's priority, which allows any other.
+#[cfg(target_os = "linux")]
+fn start_compaction_thread() {
+    let start = || -> Result<(), Box<dyn std::error::Error>> {
+        rustix::process::nice(COMPACTION_NICENESS)?;
+        rocksdb::Env::new()?.set_background_threads(1);
+        Ok(())
+    };
+    let creator = tenure_platform::blocking::spawn_thread("compaction", move || {
+        if let Err(error) = start() {
+            tracing::warn!(%error, "failed to lower the CPU priority of compactions");
+        }
+    });
+    // Without this thread, RocksDB starts its own at the normal priority.
+    if let Ok(creator) = creator {
+        let _ = creator.join();
+    }
+}
+
 fn common_options() -> Result<Options, rocksdb::Error> {
+    #[cfg(target_os = "linux")]
+    if !is_simulated() {
+        static STARTED: std::sync::Once = std::sync::Once::new();
+        STARTED.call_once(start_compaction_thread);
+    }
     // The crate has no setters for these options. Parse them before setting any other: parsing
     // returns a copy of the options, which would not keep an already set logger or cache alive.
     let mut options = Options::default().get_options_from_string(match is_simulated() {
@@ -203,4 +234,31 @@ fn table_options(cache: &Cache) -> BlockBasedOptions {
     // Format 5 has fast filters and is readable by RocksDB 6.6 and later.
     table.set_format_version(5);
     table
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use rustix::process::{Pid, getpriority_process};
+
+    use super::*;
+
+    #[test]
+    fn only_compactions_have_a_lower_priority() {
+        let own = getpriority_process(None).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let _db = rocksdb::DB::open(&log_options().unwrap(), dir.path()).unwrap();
+        let priorities = |name: &str| -> Vec<i32> {
+            let threads = std::fs::read_dir("/proc/self/task").unwrap().flatten();
+            let is_named = |thread: &std::fs::DirEntry| {
+                let found = std::fs::read_to_string(thread.path().join("comm"));
+                found.is_ok_and(|found| found.trim() == name)
+            };
+            let ids = threads.filter(is_named).map(|thread| thread.file_name());
+            let ids = ids.map(|id| Pid::from_raw(id.to_str().unwrap().parse().unwrap()));
+            ids.map(|id| getpriority_process(id).unwrap()).collect()
+        };
+        let lowered = (own + COMPACTION_NICENESS).min(19);
+        assert_eq!(priorities("rocksdb:low"), [lowered]);
+        assert_eq!(priorities("rocksdb:high"), [own]);
+    }
 }
