@@ -11,7 +11,9 @@ pub const CLUSTER_VERSION: u32 = 6;
 /// How long raising the cluster version waits for the members' status, before and after the commit.
 pub const RAISE_MEMBER_WAIT_MS: u64 = 3_000;
 /// Maximum transactions in one log entry.
-pub const ENTRY_TRANSACTIONS_MAX: usize = 256;
+pub const ENTRY_TRANSACTIONS_MAX: usize = 1_024;
+/// The limit on ordinary transactions that are not applied yet, while writes are throttled.
+pub const THROTTLED_TRANSACTIONS_MAX: usize = 256;
 /// Maximum total size of the transactions in one log entry.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of one transaction's keys and values.

@@ -20,7 +20,10 @@ use super::{
     load::Load,
 };
 use crate::{
-    limits::{BACKLOG_AGE_MS_MAX, ENTRY_BYTES_MAX, ENTRY_TRANSACTIONS_MAX, TRANSACTION_BYTES_MAX},
+    limits::{
+        BACKLOG_AGE_MS_MAX, ENTRY_BYTES_MAX, ENTRY_TRANSACTIONS_MAX, THROTTLED_TRANSACTIONS_MAX,
+        TRANSACTION_BYTES_MAX,
+    },
     resolver::{Conflict, ReadRevisions, Resolver},
     txn::{Lane, Op, Txn},
     types::Revision,
@@ -125,7 +128,7 @@ pub(super) struct Queue {
     /// The task can propose a batch once this many transactions are queued.
     wake_at: usize,
     is_closed: bool,
-    /// Whether ordinary writes are limited to as many as fit in one entry.
+    /// Whether ordinary writes are limited to [`THROTTLED_TRANSACTIONS_MAX`].
     pub is_throttled: bool,
 }
 
@@ -169,7 +172,7 @@ impl Queue {
         let is_held_back = || {
             self.batches.front().is_some_and(is_overdue)
                 || self.expected_wait() >= BACKLOG_AGE_MAX
-                || self.is_throttled && self.load.transactions(lane) >= ENTRY_TRANSACTIONS_MAX
+                || self.is_throttled && self.load.transactions(lane) >= THROTTLED_TRANSACTIONS_MAX
         };
         self.load.is_full(lane) || lane == Lane::Ordinary && is_held_back()
     }

@@ -48,7 +48,7 @@ impl Node {
             && self.is_active()
     }
 
-    /// Sets whether this activation accepts only one log entry's worth of ordinary writes at a time.
+    /// Sets whether this activation accepts only a few ordinary writes at a time.
     /// Background work that waits for each of its commits then gets a larger share of them.
     pub fn throttle_writes(&self, is_throttled: bool) {
         if let Some(active) = &*self.shared.active.load() {

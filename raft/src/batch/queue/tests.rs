@@ -249,7 +249,10 @@ fn throttling_limits_only_the_number_of_ordinary_writes() {
         let accepts = |_: &usize| push(queue, blind_write(lane, 16)).is_ok();
         (0..2 * ENTRY_TRANSACTIONS_MAX).take_while(accepts).count()
     };
-    assert_eq!(accepted(&mut queue, Lane::Ordinary), ENTRY_TRANSACTIONS_MAX);
+    assert_eq!(
+        accepted(&mut queue, Lane::Ordinary),
+        THROTTLED_TRANSACTIONS_MAX
+    );
     for lane in [Lane::Renewal, Lane::Revocation] {
         assert_eq!(accepted(&mut queue, lane), 2 * ENTRY_TRANSACTIONS_MAX);
     }
