@@ -4,24 +4,25 @@
 //! Concurrent reads share one round of confirmation. A read only joins a round that starts after
 //! it, so its confirmation is never stale.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+mod confirm;
 
-use openraft::{Raft, async_runtime::watch::WatchReceiver};
-use tenure_platform::{clock::total_suspend_time, pause_point, reached};
+use std::sync::Arc;
+
+use openraft::Raft;
+use tenure_platform::{pause_point, reached};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout_at},
 };
 
+use self::confirm::ReadConfirmer;
 use crate::{
     clock::ClusterClock,
-    options::{Timing, read_option},
-    peers::{Peers, SendTime},
+    log::LogStore,
+    options::Timing,
+    peers::Peers,
     state::{State, StateError, StateMachine},
-    types::TypeConfig,
+    types::{NodeId, TypeConfig, Vote},
     view::{View, ViewError},
 };
 
@@ -74,18 +75,23 @@ pub struct ReadPoint {
 
 type Waiter = oneshot::Sender<Result<ReadPoint, ReadError>>;
 
+/// The reads that a round confirms.
+enum Round {
+    /// This node's own.
+    Local(Consistency),
+    /// Those of other members. Only the leader confirms them.
+    ForMembers,
+}
+
 /// A queue of reads that share confirmation rounds.
 #[derive(Clone)]
 struct ReadBatcher(mpsc::UnboundedSender<Waiter>);
 
 impl ReadBatcher {
-    /// Spawns a task that calls `round` once for all reads queued before the round starts. The
-    /// queue is bounded indirectly: each request has one waiter, and the listeners limit requests.
-    fn start<F, Fut>(round: F) -> Self
-    where
-        F: Fn() -> Fut + Send + 'static,
-        Fut: Future<Output = Result<ReadPoint, ReadError>> + Send,
-    {
+    /// Spawns a task that runs one round for all reads queued before the round starts. The queue is
+    /// bounded indirectly: each request has one waiter, and the listeners limit requests.
+    fn start(confirmer: &Arc<ReadConfirmer>, round: Round) -> Self {
+        let confirmer = Arc::clone(confirmer);
         let (queue, mut waiting) = mpsc::unbounded_channel::<Waiter>();
         tokio::spawn(async move {
             while let Some(first) = waiting.recv().await {
@@ -100,7 +106,10 @@ impl ReadBatcher {
                 if batch.is_empty() {
                     continue;
                 }
-                let result = round().await;
+                let result = match round {
+                    Round::Local(consistency) => confirmer.read_point(consistency).await,
+                    Round::ForMembers => confirmer.confirm_as_leader(Consistency::Quorum).await,
+                };
                 for waiter in batch {
                     let _ = waiter.send(result.clone());
                 }
@@ -124,64 +133,83 @@ impl ReadBatcher {
 #[derive(Clone)]
 pub struct Reads {
     state: State,
-    clock: Arc<ClusterClock>,
+    confirmer: Arc<ReadConfirmer>,
     lease: ReadBatcher,
     quorum: ReadBatcher,
+    /// The ReadIndex requests of other members.
+    members: ReadBatcher,
 }
 
 impl Reads {
     /// Starts the confirmation tasks for a running Raft node.
     pub fn start(
         raft: Raft<TypeConfig, StateMachine>,
+        log: LogStore,
         state: State,
         clock: Arc<ClusterClock>,
         peers: Peers,
         timing: Timing,
     ) -> Self {
-        let start_batcher = |consistency| {
-            let confirm = ReadConfirmer {
-                raft: raft.clone(),
-                clock: Arc::clone(&clock),
-                peers: peers.clone(),
-                timing,
-                consistency,
-                suspend: Arc::default(),
-            };
-            ReadBatcher::start(move || {
-                let confirm = confirm.clone();
-                async move { confirm.read_point().await }
-            })
-        };
-        let (lease, quorum) = (
-            start_batcher(Consistency::Lease),
-            start_batcher(Consistency::Quorum),
-        );
+        let confirmer = Arc::new(ReadConfirmer {
+            raft,
+            log,
+            clock,
+            peers,
+            timing,
+            suspend: Default::default(),
+        });
         Self {
             state,
-            clock,
-            lease,
-            quorum,
+            lease: ReadBatcher::start(&confirmer, Round::Local(Consistency::Lease)),
+            quorum: ReadBatcher::start(&confirmer, Round::Local(Consistency::Quorum)),
+            members: ReadBatcher::start(&confirmer, Round::ForMembers),
+            confirmer,
         }
     }
 
+    /// Confirms another member's reads on the leader. `vote` is the member's durable vote after they
+    /// began. This never relies on the leader's lease.
+    ///
+    /// # Errors
+    /// Fails if this node is not the leader or cannot reach a quorum.
+    pub async fn confirm_for_member(
+        &self,
+        member: NodeId,
+        vote: Option<Vote>,
+    ) -> Result<ReadPoint, ReadError> {
+        if let Some(vote) = vote
+            && let Some(result) = self.confirmer.confirm_with_vote(member, vote).await
+        {
+            return result;
+        }
+        let deadline = Instant::now() + self.confirmer.timeout() * 2;
+        self.members.wait(deadline).await
+    }
+
     /// Returns cluster time and a view that includes every write acknowledged before the call.
+    /// `active_term` is the term in which this node was active when the call began, if it was.
     ///
     /// # Errors
     /// See [`ReadError`].
     pub async fn read(
         &self,
         consistency: Consistency,
+        active_term: Option<u64>,
         deadline: Instant,
     ) -> Result<(View, u64), ReadError> {
-        let batcher = match consistency {
-            Consistency::Lease => &self.lease,
-            Consistency::Quorum => &self.quorum,
+        let by_lease = |term| (self.confirmer).confirm_by_lease(term, self.state.applied().index);
+        let point = match consistency {
+            Consistency::Lease => match active_term.and_then(by_lease) {
+                Some(point) => point,
+                None => self.lease.wait(deadline).await?,
+            },
+            Consistency::Quorum => self.quorum.wait(deadline).await?,
         };
-        let point = batcher.wait(deadline).await?;
-        if consistency == Consistency::Lease && !self.clock.is_known() {
+        let clock = &self.confirmer.clock;
+        if consistency == Consistency::Lease && !clock.is_known() {
             return Err(ReadError::NoLeader);
         }
-        self.clock.advance_to(point.time_ms);
+        clock.advance_to(point.time_ms);
         pause_point("read confirmed").await;
         if self.state.applied().index < point.index {
             reached("read waits for apply");
@@ -193,163 +221,7 @@ impl Reads {
             pause_point("read woken by apply").await;
         }
         let view = self.state.view().map_err(to_read_error)?;
-        let time_ms = self.clock.now_ms().max(point.time_ms).max(view.time_ms());
+        let time_ms = clock.now_ms().max(point.time_ms).max(view.time_ms());
         Ok((view, time_ms))
-    }
-}
-
-/// Confirms read points, locally on the leader or through a ReadIndex request.
-#[derive(Clone)]
-pub struct ReadConfirmer {
-    /// This node's Raft handle.
-    pub raft: Raft<TypeConfig, StateMachine>,
-    /// The cluster clock.
-    pub clock: Arc<ClusterClock>,
-    /// Connections to the other members.
-    pub peers: Peers,
-    /// Raft's timing.
-    pub timing: Timing,
-    /// The required consistency.
-    pub consistency: Consistency,
-    /// Detects system suspend.
-    pub suspend: Arc<SuspendWatch>,
-}
-
-/// Detects system suspend. The runtime's clock does not advance during a suspend, so a quorum
-/// acknowledgement from before it would still look recent. Lease reads are therefore unsafe for one
-/// lease period afterwards.
-#[derive(Default)]
-pub struct SuspendWatch(Mutex<Option<(Duration, Instant)>>);
-
-impl SuspendWatch {
-    /// Returns whether the machine may have been suspended within the last `lease`.
-    fn suspended_within(&self, lease: Duration) -> bool {
-        let (total, now) = (total_suspend_time(), Instant::now());
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match &mut *seen {
-            Some((before, _)) if total <= *before + SUSPEND_TOLERANCE => {}
-            // The first call has no baseline, so it assumes a suspend.
-            other => *other = Some((total, now)),
-        }
-        seen.is_none_or(|(_, at)| now.duration_since(at) < lease)
-    }
-}
-
-/// Suspend time is the difference between two clocks that are read one after the other, so an
-/// increase of up to this much is measurement error.
-const SUSPEND_TOLERANCE: Duration = Duration::from_millis(5);
-
-impl ReadConfirmer {
-    async fn read_point(&self) -> Result<ReadPoint, ReadError> {
-        let leader = self.raft.server_metrics().borrow_watched().current_leader;
-        match leader {
-            None => Err(ReadError::NoLeader),
-            Some(id) if id == *self.raft.node_id() => self.confirm_as_leader().await,
-            Some(id) => self.request_read_index(id).await,
-        }
-    }
-
-    async fn request_read_index(&self, leader: u64) -> Result<ReadPoint, ReadError> {
-        let request = tenure_proto::internal::ReadIndexRequest {};
-        let mut client = self
-            .peers
-            .raft_client(leader)
-            .map_err(|_| ReadError::NoLeader)?;
-        let mut metrics = self.raft.server_metrics();
-        let leader_changed = async {
-            while metrics.borrow_and_update().current_leader == Some(leader) {
-                if metrics.changed().await.is_err() {
-                    return;
-                }
-            }
-        };
-        let result = tokio::select! {
-            biased;
-            result = tokio::time::timeout(self.confirm_timeout(), client.read_index(request)) => result,
-            // A leader that hangs must not delay the reads that its successor can confirm.
-            () = leader_changed => return Err(ReadError::NoLeader),
-        };
-        match result {
-            Ok(Ok(response)) => {
-                let response = response.into_inner();
-                if let Some(time_ms) = response.time_ms {
-                    self.clock.sync_with_leader(time_ms);
-                }
-                Ok(ReadPoint {
-                    index: response.index,
-                    time_ms: self.clock.now_ms(),
-                })
-            }
-            Ok(Err(_)) | Err(_) => Err(ReadError::NoLeader),
-        }
-    }
-
-    fn confirm_timeout(&self) -> Duration {
-        self.timing.lease()
-    }
-
-    /// Confirms that this node is still the leader.
-    ///
-    /// # Errors
-    /// Fails if it is not the leader or cannot reach a quorum.
-    pub async fn confirm_as_leader(&self) -> Result<ReadPoint, ReadError> {
-        if self.consistency == Consistency::Lease
-            && self.timing.allows_lease_reads
-            && let Some(lease) = self.read_lease()
-        {
-            let point = self.confirm(lease).await?;
-            // Check the lease again: a voter may have reported a shorter lease in the very
-            // acknowledgement that confirmed this read.
-            if self.read_lease() >= Some(lease)
-                && !self.suspend.suspended_within(self.timing.lease())
-            {
-                return Ok(point);
-            }
-        }
-        self.confirm(Duration::ZERO).await
-    }
-
-    /// Returns how long a quorum acknowledgement is valid for lease reads, or `None` if a voter has
-    /// not reported the leader lease that it grants.
-    fn read_lease(&self) -> Option<Duration> {
-        let metrics = self.raft.server_metrics();
-        let stored = metrics.borrow_watched().membership_config.clone();
-        let voters = stored.membership().voter_ids();
-        let others = voters.filter(|id| id != self.raft.node_id());
-        let min_voter_lease = self.peers.progress().min_voter_lease(others)?;
-        Some(self.timing.read_lease(min_voter_lease))
-    }
-
-    /// Waits until a quorum has accepted this leader's requests that were at most `age` old when
-    /// the call started.
-    async fn confirm(&self, age: Duration) -> Result<ReadPoint, ReadError> {
-        let (since, wait) = (SendTime::now().earlier_by(age), self.confirm_timeout());
-        let rounds = async {
-            let mut option = read_option(age, wait);
-            loop {
-                let linearizer = self.raft.get_read_linearizer(option).await.ok()?;
-                let read_log_id = linearizer.read_log_id();
-                if self.has_quorum_since(read_log_id.committed_leader_id().term, since) {
-                    return Some(read_log_id.index());
-                }
-                reached("read confirmed by an outdated response");
-                option = read_option(Duration::ZERO, wait);
-            }
-        };
-        // openraft's own timeout does not fire while its core waits for the disk.
-        let Ok(Some(index)) = tokio::time::timeout(wait * 2, rounds).await else {
-            return Err(ReadError::NoLeader);
-        };
-        Ok(ReadPoint {
-            index,
-            time_ms: self.clock.now_ms(),
-        })
-    }
-
-    fn has_quorum_since(&self, term: u64, since: SendTime) -> bool {
-        let metrics = self.raft.server_metrics();
-        let stored = metrics.borrow_watched().membership_config.clone();
-        let (progress, this_node) = (self.peers.progress(), *self.raft.node_id());
-        progress.has_quorum_since(stored.membership(), this_node, term, since)
     }
 }

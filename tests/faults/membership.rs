@@ -351,7 +351,7 @@ async fn call_as_non_member(
         ),
         (
             "ReadIndex",
-            status_code(raft.read_index(wire::ReadIndexRequest {}).await),
+            status_code(raft.read_index(wire::ReadIndexRequest::default()).await),
         ),
         (
             "Status",

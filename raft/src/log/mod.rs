@@ -94,6 +94,11 @@ impl LogStore {
         self.inner.memory().last.map_or(0, |last| last.index())
     }
 
+    /// Returns the last durable vote. This node has granted no later one.
+    pub fn vote(&self) -> Option<Vote> {
+        self.inner.memory().vote
+    }
+
     /// Returns how long the current fsync has been running, or zero if there is none. This is the
     /// only sign of a hung disk.
     pub fn sync_pending_for(&self) -> Duration {

@@ -28,20 +28,20 @@ use tenure_platform::limit;
 use tenure_proto::internal;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::PollSender;
-use tonic::{Request, Status, Streaming, metadata::MetadataValue};
+use tonic::{Status, Streaming};
 
 use super::{
     client::{Network, malformed_response},
+    commit_notices::merge_commit_notices,
     wire,
 };
 use crate::{
     limits::{APPEND_STALL_MS, APPEND_WINDOW_REQUESTS},
-    peer_server::HEARTBEAT_HEADER,
     peers::{SendTime, TrafficClass},
     types::{TypeConfig, Vote},
 };
 
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+pub(super) type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// Opens the append stream. The returned stream yields one response per request, in order.
 pub(super) async fn stream_append<'s, S>(
@@ -59,18 +59,9 @@ where
         return Ok(stream::empty().boxed());
     };
     let vote = first.vote;
-    // Heartbeats use the connection for small RPCs, not the one for log entries.
-    let is_heartbeat = network.append_class == TrafficClass::Calls;
-    if is_heartbeat {
-        // In a heartbeat, openraft sets `prev_log_id` to the follower's last acknowledged entry.
-        let progress = network.peers.progress();
-        progress.acknowledge(network.target, vote, first.prev_log_id);
-    }
-    let input = stream::iter([first]).chain(input);
-    let stall_timeout = match is_heartbeat {
-        true => option.hard_ttl(),
-        false => (option.hard_ttl() * 4).max(Duration::from_millis(APPEND_STALL_MS)),
-    };
+    let needed_commit = network.peers.progress().watch_needed_commit(network.target);
+    let input = merge_commit_notices(stream::iter([first]).chain(input).boxed(), needed_commit);
+    let stall_timeout = (option.hard_ttl() * 4).max(Duration::from_millis(APPEND_STALL_MS));
     let mut client = network.client(network.append_class)?;
     let (sent, watch_sent) = watch::channel(0);
     let (record_send_time, send_times) = mpsc::channel(limit!(APPEND_WINDOW_REQUESTS));
@@ -81,12 +72,7 @@ where
     })));
     // From here on, the input is dropped with the response stream or when this call fails.
     let guard = SourceGuard(source.clone());
-    let mut request = Request::new(RequestStream(source));
-    if is_heartbeat {
-        let yes = MetadataValue::from_static("yes");
-        request.metadata_mut().insert(HEARTBEAT_HEADER, yes);
-    }
-    let opening = client.append(request);
+    let opening = client.append(RequestStream(source));
     let responses = match tokio::time::timeout(stall_timeout, opening).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => {
@@ -121,26 +107,23 @@ where
 }
 
 /// openraft's request stream, and the number and times of the requests passed to the transport.
-struct Source<S> {
-    input: S,
+struct Source {
+    input: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
     sent: watch::Sender<u64>,
     /// Has room for one time for each request of the window.
     send_times: PollSender<SendTime>,
 }
 
-type Shared<S> = Arc<Mutex<Option<Source<S>>>>;
+type Shared = Arc<Mutex<Option<Source>>>;
 
-fn lock<S>(source: &Shared<S>) -> MutexGuard<'_, Option<Source<S>>> {
+fn lock(source: &Shared) -> MutexGuard<'_, Option<Source>> {
     source.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The gRPC request body. Reads from the shared request stream until that ends or is dropped.
-struct RequestStream<S>(Shared<S>);
+struct RequestStream(Shared);
 
-impl<S> Stream for RequestStream<S>
-where
-    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
-{
+impl Stream for RequestStream {
     type Item = internal::AppendRequest;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -169,9 +152,9 @@ where
 }
 
 /// Held by the response stream. Drops the shared request stream when it is dropped.
-struct SourceGuard<S>(Shared<S>);
+struct SourceGuard(Shared);
 
-impl<S> Drop for SourceGuard<S> {
+impl Drop for SourceGuard {
     fn drop(&mut self) {
         let source = lock(&self.0).take();
         drop(source);
@@ -179,7 +162,7 @@ impl<S> Drop for SourceGuard<S> {
 }
 
 /// The state of one open append stream to a follower.
-struct Session<'s, S> {
+struct Session<'s> {
     network: &'s Network,
     vote: Vote,
     responses: Streaming<internal::AppendResponse>,
@@ -188,10 +171,10 @@ struct Session<'s, S> {
     send_times: mpsc::Receiver<SendTime>,
     received: u64,
     stall_timeout: Duration,
-    _guard: SourceGuard<S>,
+    _guard: SourceGuard,
 }
 
-impl<S> Session<'_, S> {
+impl Session<'_> {
     /// Returns the next response. While a response is outstanding, the stream times out after
     /// `stall_timeout` unless the follower reports that it is still receiving bytes. An idle stream
     /// has no timeout.
@@ -230,48 +213,10 @@ impl<S> Session<'_, S> {
         }
     }
 
-    /// Returns whether this stream carries log entries and the follower has reported receiving more
-    /// bytes within `stall_timeout`.
+    /// Returns whether the follower has reported receiving more bytes within `stall_timeout`.
     fn is_transferring(&self) -> bool {
         let progress = self.network.peers.progress();
-        self.network.append_class == TrafficClass::Log
-            && progress.received_within(self.network.target, self.stall_timeout)
-    }
-
-    /// Records the follower's progress before openraft sees the response. Returns an error if the
-    /// follower has lost acknowledged entries, or lags so far that it prevents an overdue purge of
-    /// the leader's log.
-    fn process_response(&mut self, response: &internal::AppendResponse) -> AppendResult {
-        let sent_at = self.send_times.try_recv().ok();
-        let (progress, target) = (self.network.peers.progress(), self.network.target);
-        let result =
-            wire::append_response_from_proto(response).map_err(|e| malformed_response(&e))?;
-        progress.record_state(target, response.follower);
-        let problem = match &result {
-            Ok(matched) if self.network.append_class == TrafficClass::Log => {
-                progress.acknowledge(target, self.vote, *matched);
-                let too_slow = matched.is_some_and(|id| progress.blocks_purge(id.index()));
-                too_slow.then_some("the follower is too far behind and needs a snapshot")
-            }
-            Err(StreamAppendError::Conflict(conflict)) => progress
-                .detect_reversion(target, self.vote, conflict.index())
-                .then_some("the follower has lost entries that it acknowledged"),
-            _ => None,
-        };
-        match problem {
-            Some(problem) => {
-                self.network.log_failure(problem);
-                Err(Unreachable::new(&Status::unavailable(problem)).into())
-            }
-            None => {
-                if let Some(sent_at) = sent_at
-                    && !matches!(result, Err(StreamAppendError::HigherVote(_)))
-                {
-                    progress.record_acceptance(target, self.vote.leader_id().term, sent_at);
-                }
-                Ok(result)
-            }
-        }
+        progress.received_within(self.network.target, self.stall_timeout)
     }
 
     fn receive(
@@ -281,7 +226,8 @@ impl<S> Session<'_, S> {
         match message {
             Ok(Some(response)) => {
                 self.received += 1;
-                Some(self.process_response(&response))
+                let sent_at = self.send_times.try_recv().ok();
+                Some(self.network.process_response(self.vote, sent_at, &response))
             }
             Ok(None) if *self.sent.borrow() > self.received => {
                 let status = Status::unavailable("the peer closed the stream before responding");
@@ -297,6 +243,48 @@ impl<S> Session<'_, S> {
                 self.stall_timeout,
                 &status,
             ))),
+        }
+    }
+}
+
+impl Network {
+    /// Records the follower's progress before openraft sees the response. Returns an error if the
+    /// follower has lost acknowledged entries, or lags so far that it prevents an overdue purge of
+    /// the leader's log.
+    pub(super) fn process_response(
+        &self,
+        vote: Vote,
+        sent_at: Option<SendTime>,
+        response: &internal::AppendResponse,
+    ) -> AppendResult {
+        let (progress, target) = (self.peers.progress(), self.target);
+        let result =
+            wire::append_response_from_proto(response).map_err(|e| malformed_response(&e))?;
+        progress.record_state(target, response.follower);
+        let problem = match &result {
+            Ok(matched) if self.append_class == TrafficClass::Log => {
+                progress.acknowledge(target, vote, *matched);
+                let too_slow = matched.is_some_and(|id| progress.blocks_purge(id.index()));
+                too_slow.then_some("the follower is too far behind and needs a snapshot")
+            }
+            Err(StreamAppendError::Conflict(conflict)) => progress
+                .detect_reversion(target, vote, conflict.index())
+                .then_some("the follower has lost entries that it acknowledged"),
+            _ => None,
+        };
+        match problem {
+            Some(problem) => {
+                self.log_failure(problem);
+                Err(Unreachable::new(&Status::unavailable(problem)).into())
+            }
+            None => {
+                if let Some(sent_at) = sent_at
+                    && !matches!(result, Err(StreamAppendError::HigherVote(_)))
+                {
+                    progress.record_acceptance(target, vote.leader_id().term, sent_at);
+                }
+                Ok(result)
+            }
         }
     }
 }

@@ -10,8 +10,9 @@ use openraft::{
 use tenure_proto::internal::raft_service_client::RaftServiceClient;
 use tonic::{Code, Request, Response, Status};
 
+use super::heartbeat::HeartbeatStream;
 use crate::{
-    peers::{PeerChannel, Peers, TrafficClass},
+    peers::{PeerChannel, PeerError, Peers, TrafficClass},
     types::{Member, NodeId, TypeConfig},
 };
 
@@ -22,19 +23,29 @@ pub struct Network {
     pub(super) node: Member,
     /// The connection for append requests: `Calls` for heartbeats, `Log` for entries.
     pub(super) append_class: TrafficClass,
+    /// Whether the peer's last response permitted several heartbeats on one stream.
+    pub(super) keeps_heartbeat_stream: bool,
+    pub(super) heartbeats: Option<HeartbeatStream>,
 }
 
 impl Network {
+    pub(super) fn raft_client(
+        &self,
+        traffic_class: TrafficClass,
+    ) -> Result<RaftServiceClient<PeerChannel>, PeerError> {
+        self.peers
+            .raft_client_on(self.target, Some(&self.node), traffic_class)
+    }
+
+    /// Like [`Self::raft_client`], but logs a failure and converts it for openraft.
     pub(super) fn client(
         &self,
         traffic_class: TrafficClass,
     ) -> Result<RaftServiceClient<PeerChannel>, Unreachable<TypeConfig>> {
-        self.peers
-            .raft_client_on(self.target, Some(&self.node), traffic_class)
-            .map_err(|error| {
-                self.log_failure(&error.to_string());
-                Unreachable::new(&error)
-            })
+        self.raft_client(traffic_class).map_err(|error| {
+            self.log_failure(&error.to_string());
+            Unreachable::new(&error)
+        })
     }
 
     /// Logs a failed request with the peer's name. openraft's own warnings only have its ID.

@@ -6,7 +6,7 @@
 
 use std::future::Future;
 
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt, stream};
 use openraft::{
     OptionalSend, RPCTypes, RaftNetworkFactory,
     base::{BoxFuture, BoxStream},
@@ -31,6 +31,8 @@ use crate::{
 
 mod append;
 mod client;
+mod commit_notices;
+mod heartbeat;
 mod snapshot;
 pub(crate) mod wire;
 
@@ -52,6 +54,8 @@ impl NetworkFactory {
             target,
             node: node.clone(),
             append_class,
+            keeps_heartbeat_stream: false,
+            heartbeats: None,
         }
     }
 }
@@ -134,7 +138,7 @@ impl NetTransferLeader<TypeConfig> for Network {
 impl NetStreamAppend<TypeConfig> for Network {
     fn stream_append<'s, S>(
         &'s mut self,
-        input: S,
+        mut input: S,
         option: RPCOption,
     ) -> BoxFuture<
         's,
@@ -146,7 +150,17 @@ impl NetStreamAppend<TypeConfig> for Network {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        Box::pin(append::stream_append(self, input, option))
+        if self.append_class == TrafficClass::Log {
+            return Box::pin(append::stream_append(self, input, option));
+        }
+        // openraft passes each heartbeat as a stream of its own.
+        Box::pin(async move {
+            let response = match input.next().await {
+                Some(request) => Some(Ok(self.heartbeat(&request, option.hard_ttl()).await?)),
+                None => None,
+            };
+            Ok(stream::iter(response).boxed())
+        })
     }
 }
 

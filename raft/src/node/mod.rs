@@ -302,7 +302,10 @@ impl Node {
             return Err(ReadError::NoLeader);
         }
         let began = (consistency == Consistency::Quorum).then(|| core.clock.boottime());
-        let read = core.reads.read(consistency, deadline).await?;
+        // An activation can complete just after a transfer has begun.
+        let active_term = (self.shared.active.load().as_ref().map(|active| active.term))
+            .filter(|_| !self.shared.transferring.load(Ordering::Acquire));
+        let read = core.reads.read(consistency, active_term, deadline).await?;
         if let Some(began) = began {
             self.record_confirmed_read(began);
         }

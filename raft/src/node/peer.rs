@@ -11,9 +11,8 @@ use super::Node;
 use crate::{
     limits::{CLUSTER_VERSION, FORMAT},
     peer_server::{PeerHandler, async_trait},
-    reads::{Consistency, ReadConfirmer},
     state::StateMachine,
-    types::{LogId, NodeId, TypeConfig},
+    types::{LogId, NodeId, TypeConfig, Vote},
 };
 
 #[async_trait]
@@ -77,24 +76,17 @@ impl PeerHandler for Node {
         });
     }
 
-    async fn read_index(&self) -> Result<wire::ReadIndexResponse, Status> {
+    async fn read_index(
+        &self,
+        from: NodeId,
+        vote: Option<Vote>,
+    ) -> Result<wire::ReadIndexResponse, Status> {
         let core = self
             .core()
             .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
-        let confirm = ReadConfirmer {
-            raft: core.raft.clone(),
-            clock: std::sync::Arc::clone(&core.clock),
-            peers: self.shared.peers.clone(),
-            timing: self.shared.config.timing,
-            // Always use a new quorum round for a follower's read, never the lease.
-            consistency: Consistency::Quorum,
-            suspend: Default::default(),
-        };
         // After a full outage, a leader does not know cluster time until it is active.
         let is_known = core.clock.is_known();
-        let point = confirm
-            .confirm_as_leader()
-            .await
+        let point = (core.reads.confirm_for_member(from, vote).await)
             .map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(wire::ReadIndexResponse {
             index: point.index,

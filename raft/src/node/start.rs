@@ -131,6 +131,7 @@ impl Node {
             .map_err(|error| StartError::Raft(error.to_string()))?;
             let reads = Reads::start(
                 raft.clone(),
+                log.clone(),
                 state.clone(),
                 Arc::clone(&clock),
                 shared.peers.clone(),

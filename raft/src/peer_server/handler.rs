@@ -13,7 +13,7 @@ use tonic::{Status, async_trait};
 
 use crate::{
     state::StateMachine,
-    types::{LogId, NodeId, TypeConfig},
+    types::{LogId, NodeId, TypeConfig, Vote},
 };
 
 /// A handle to Tenure's openraft instance.
@@ -64,8 +64,13 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn disk_stalled(&self) -> bool;
     /// Called when the log lacks an entry that this node has acknowledged to its current leader.
     fn log_reverted(&self, acknowledged: LogId);
-    /// Returns a quorum-confirmed index that covers every write acknowledged so far.
-    async fn read_index(&self) -> Result<ReadIndexResponse, Status>;
+    /// Returns a quorum-confirmed index that covers every write acknowledged before member `from`
+    /// looked up its durable `vote`, or without a vote, before this call.
+    async fn read_index(
+        &self,
+        from: NodeId,
+        vote: Option<Vote>,
+    ) -> Result<ReadIndexResponse, Status>;
     /// Returns the node's status.
     async fn status(&self) -> PeerStatusResponse;
     /// Handles a member's request to transfer leadership to it.

@@ -12,14 +12,14 @@ use tenure_proto::internal::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     raft_service_server::RaftService,
 };
-use tonic::{Extensions, Request, Response, Status, Streaming};
+use tonic::{Extensions, Request, Response, Status, Streaming, metadata::MetadataValue};
 
 use super::{
     HEARTBEAT_HEADER, PeerHandler, PeerIdentity, PeerKey, RaftHandle, heartbeat,
     receive::SnapshotReceiver,
 };
 use crate::{
-    codec::{CodecError, stored_membership_to_proto},
+    codec::{CodecError, stored_membership_to_proto, vote_from_proto},
     network::wire,
     peers::Peers,
     types::{NodeId, TypeConfig, Vote},
@@ -125,15 +125,22 @@ pub(super) fn raft_stopped_status(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("Raft has stopped on this node: {error}"))
 }
 
-/// Yields an append stream's requests up to the first invalid one, whose error is sent to
-/// `failure`.
+/// Returns the status with which a node rejects new streams and heartbeats while its disk is stalled.
+/// Entries would accumulate in memory, and the leader must not count this node towards its quorum.
+fn disk_stalled_status() -> Status {
+    Status::unavailable("an fsync on this node is overdue")
+}
+
+/// Yields an append stream's requests up to the first one that is invalid or arrives while
+/// `is_stalled`. Its error is sent to `failure`.
 fn accepted_requests(
     inbound: Streaming<AppendRequest>,
     caller: CallingMember,
+    is_stalled: impl Fn() -> bool + Send + Sync + 'static,
     failure: tokio::sync::oneshot::Sender<Status>,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {
-    stream::unfold(Some((inbound, caller, failure)), |state| async move {
-        let (mut inbound, caller, failure) = state?;
+    stream::unfold((inbound, caller, is_stalled, failure), |state| async move {
+        let (mut inbound, caller, is_stalled, failure) = state;
         let accept = |message: AppendRequest| {
             caller.check()?;
             let rpc = wire::append_request_from_proto(message).map_err(codec_error_status)?;
@@ -142,7 +149,10 @@ fn accepted_requests(
                 return Err(Status::invalid_argument("only a leader may append entries"));
             }
             caller.record_leader_contact();
-            Ok(rpc)
+            match is_stalled() {
+                true => Err(disk_stalled_status()),
+                false => Ok(rpc),
+            }
         };
         let next = match inbound.message().await {
             Ok(Some(message)) => accept(message),
@@ -150,7 +160,7 @@ fn accepted_requests(
             Err(status) => Err(status),
         };
         match next {
-            Ok(rpc) => Some((rpc, Some((inbound, caller, failure)))),
+            Ok(rpc) => Some((rpc, (inbound, caller, is_stalled, failure))),
             Err(status) => {
                 // The send fails only if the caller has disconnected.
                 let _ = failure.send(status);
@@ -172,13 +182,13 @@ impl RaftService for Service {
         let caller = self.caller(request.extensions())?;
         if self.handler.disk_stalled() {
             caller.record_leader_contact();
-            // Reject the stream: entries would accumulate in memory while the disk is stalled, and
-            // the leader must not count this node towards its quorum.
-            return Err(Status::unavailable("an fsync on this node is overdue"));
+            return Err(disk_stalled_status());
         }
         let is_heartbeat = request.metadata().contains_key(HEARTBEAT_HEADER);
         let (failure, failed) = tokio::sync::oneshot::channel();
-        let requests = accepted_requests(request.into_inner(), caller, failure);
+        let handler = Arc::clone(&self.handler);
+        let is_stalled = move || is_heartbeat && handler.disk_stalled();
+        let requests = accepted_requests(request.into_inner(), caller, is_stalled, failure);
         let results = if is_heartbeat {
             let handler = Arc::clone(&self.handler);
             let handle = move |rpc| heartbeat::handle(raft.clone(), Arc::clone(&handler), rpc);
@@ -198,7 +208,12 @@ impl RaftService for Service {
         });
         // Send the error after the responses to all accepted requests.
         let reason = stream::once(failed).filter_map(async |status| status.ok().map(Err));
-        Ok(Response::new(Box::pin(responses.chain(reason))))
+        let mut response = Response::new(responses.chain(reason).boxed());
+        if is_heartbeat {
+            let yes = MetadataValue::from_static("yes");
+            response.metadata_mut().insert(HEARTBEAT_HEADER, yes);
+        }
+        Ok(response)
     }
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
@@ -261,9 +276,13 @@ impl RaftService for Service {
 
     async fn read_index(
         &self,
-        _request: Request<ReadIndexRequest>,
+        request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
-        self.handler.read_index().await.map(Response::new)
+        let from = self.caller(request.extensions())?.node_id;
+        let vote = request.get_ref().vote.as_ref().map(vote_from_proto);
+        let response = self.handler.read_index(from, vote).await?;
+        self.peers.progress().need_commit(from, response.index);
+        Ok(Response::new(response))
     }
 
     async fn status(

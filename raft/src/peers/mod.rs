@@ -40,7 +40,7 @@ pub use headers::ClusterHeaderInterceptor;
 pub(crate) use headers::{CLUSTER_HEADER, FORMAT_HEADER};
 pub(crate) use inbound::{Admission, Inbound, InboundSlot};
 use lock::lock;
-pub(crate) use progress::{Progress, SendTime};
+pub(crate) use progress::{Progress, SendTime, is_quorum};
 pub(crate) use refresh::refresh_on_rejections;
 use trust::{MembershipSources, TrustStore, collect_members};
 

@@ -6,7 +6,7 @@
 //! The transport records every append response here before openraft sees it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Mutex,
         atomic::{AtomicU64, Ordering},
@@ -16,6 +16,7 @@ use std::{
 
 use tenure_platform::clock::boottime;
 use tenure_proto::internal::FollowerState;
+use tokio::sync::watch;
 
 use super::lock::lock;
 use crate::types::{LogId, Membership, NodeId, Vote};
@@ -69,6 +70,8 @@ struct Follower {
     reverted: bool,
     /// The term and the send time of the latest request whose leader it accepted.
     accepted: Option<(u64, SendTime)>,
+    /// The highest index that a read on it has had to wait for.
+    needed_commit: watch::Sender<u64>,
 }
 
 impl Progress {
@@ -146,15 +149,27 @@ impl Progress {
         since: SendTime,
     ) -> bool {
         let followers = lock(&self.followers);
-        let has_accepted = |id: NodeId| {
+        is_quorum(membership, |id| {
             let accepted = followers.get(&id).and_then(|follower| follower.accepted);
             id == leader || accepted.is_some_and(|(of, sent_at)| of == term && sent_at >= since)
-        };
-        let configs = membership.get_joint_config();
-        !configs.is_empty()
-            && configs.iter().all(|voters| {
-                voters.iter().filter(|id| has_accepted(**id)).count() > voters.len() / 2
-            })
+        })
+    }
+
+    /// Records that a read on a follower waits until it learns that `index` is committed.
+    pub fn need_commit(&self, id: NodeId, index: u64) {
+        if let Some(follower) = lock(&self.followers).get(&id) {
+            follower.needed_commit.send_if_modified(|needed| {
+                let is_higher = index > *needed;
+                *needed = index.max(*needed);
+                is_higher
+            });
+        }
+    }
+
+    /// Watches the highest index passed to [`Self::need_commit`].
+    pub fn watch_needed_commit(&self, id: NodeId) -> watch::Receiver<u64> {
+        let mut followers = lock(&self.followers);
+        followers.entry(id).or_default().needed_commit.subscribe()
     }
 
     /// Returns whether a conflict at `index` means that the follower lost an acknowledged entry.
@@ -207,6 +222,15 @@ impl Progress {
     pub fn blocks_purge(&self, matched: u64) -> bool {
         matched < self.overdue_purge.load(Ordering::Relaxed)
     }
+}
+
+/// Returns whether the nodes that satisfy `is_included` are a majority of every voter set.
+pub(crate) fn is_quorum(membership: &Membership, is_included: impl Fn(NodeId) -> bool) -> bool {
+    let is_majority = |voters: &BTreeSet<NodeId>| {
+        voters.iter().filter(|id| is_included(**id)).count() > voters.len() / 2
+    };
+    let configs = membership.get_joint_config();
+    !configs.is_empty() && configs.iter().all(is_majority)
 }
 
 #[cfg(test)]

@@ -223,7 +223,7 @@ async fn call_as_non_member(
     };
     codes.push(("Vote", raft.vote(attempt).await.map_or_else(code, |_| Code::Ok)));
     codes.push(("PreVote", raft.pre_vote(attempt).await.map_or_else(code, |_| Code::Ok)));
-    let attempt = raft.read_index(wire::ReadIndexRequest {}).await;
+    let attempt = raft.read_index(wire::ReadIndexRequest::default()).await;
     codes.push(("ReadIndex", attempt.map_or_else(code, |_| Code::Ok)));
     let attempt = raft.status(wire::PeerStatusRequest::default()).await;
     codes.push(("Status", attempt.map_or_else(code, |_| Code::Ok)));

@@ -15,6 +15,7 @@ const OTHER_FAULTS: &[&str] = &[
 const PATHS: &[&str] = &[
     "abandoned transaction dropped",
     "audit log checked",
+    "commit notice merged",
     "graceful shutdown completed",
     "log purged",
     "log truncated",
@@ -22,6 +23,7 @@ const PATHS: &[&str] = &[
     "plan on uncommitted rows discarded",
     "proposed entry failed",
     "read confirmed by an outdated response",
+    "read confirmed by a member's vote",
     "read waits for apply",
     "replaced key share submitted",
     "request raced its own retry",

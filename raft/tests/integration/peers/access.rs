@@ -80,7 +80,7 @@ async fn call_all(mut client: RaftServiceClient<PeerChannel>) -> Vec<(&'static s
         (
             "ReadIndex",
             client
-                .read_index(ReadIndexRequest {})
+                .read_index(ReadIndexRequest::default())
                 .await
                 .err()
                 .and_then(code),
@@ -111,7 +111,10 @@ async fn members_can_call_each_other() {
     let mut client = a.peers.raft_client(2).unwrap();
     let status = client.status(PeerStatusRequest::default()).await.unwrap();
     assert_eq!(status.into_inner().version, "test");
-    let index = client.read_index(ReadIndexRequest {}).await.unwrap();
+    let index = client
+        .read_index(ReadIndexRequest::default())
+        .await
+        .unwrap();
     assert_eq!(index.into_inner().index, 7);
     // The handler gets the caller's identity from the connection.
     let for_self = client.request_hand_over(HandOverRequest { node_id: 1 });

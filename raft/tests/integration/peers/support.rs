@@ -7,7 +7,7 @@ use std::{
     path::Path,
     sync::{
         Arc, Mutex, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -28,7 +28,7 @@ use tenure_raft::{
     peers::Peers,
     state::{NoObserver, State, StateMachine},
     tls::PeerTlsOptions,
-    types::{Member, NodeId},
+    types::{Member, NodeId, Vote},
 };
 use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle, time::timeout};
 use tonic::{Status, service::Routes};
@@ -60,12 +60,16 @@ pub struct Handler {
     pub cluster_id: Mutex<Option<[u8; 16]>>,
     pub votes_allowed: AtomicBool,
     pub leads_quorum: AtomicBool,
+    pub disk_stalled: AtomicBool,
+    /// Increases with each call or stream.
+    pub raft_lookups: AtomicUsize,
     pub joins: Mutex<Vec<(Bytes, Option<NodeId>)>>,
 }
 
 #[async_trait]
 impl PeerHandler for Handler {
     fn raft(&self) -> Option<RaftHandle> {
+        self.raft_lookups.fetch_add(1, Ordering::SeqCst);
         self.raft.get().cloned()
     }
 
@@ -90,12 +94,12 @@ impl PeerHandler for Handler {
     }
 
     fn disk_stalled(&self) -> bool {
-        false
+        self.disk_stalled.load(Ordering::SeqCst)
     }
 
     fn log_reverted(&self, _acknowledged: tenure_raft::types::LogId) {}
 
-    async fn read_index(&self) -> Result<ReadIndexResponse, Status> {
+    async fn read_index(&self, _: NodeId, _: Option<Vote>) -> Result<ReadIndexResponse, Status> {
         Ok(ReadIndexResponse {
             index: 7,
             time_ms: Some(8),
@@ -166,6 +170,8 @@ impl TestNode {
             cluster_id: Mutex::new(Some(CLUSTER)),
             votes_allowed: AtomicBool::new(true),
             leads_quorum: AtomicBool::new(false),
+            disk_stalled: AtomicBool::new(false),
+            raft_lookups: AtomicUsize::new(0),
             joins: Mutex::default(),
         });
         let (stop, stopped) = oneshot::channel::<()>();

@@ -1,6 +1,10 @@
 //! Tests of append streams, timeouts, operator certificates and server shutdown.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{
+    pin::Pin,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::{Stream, StreamExt, stream};
 use openraft::{
@@ -63,18 +67,33 @@ async fn append_stream_yields_one_response_per_request() {
             .iter()
             .all(|response| matches!(response, Ok(Ok(None))))
     );
+    a.stop().await;
+    b.stop().await;
+}
 
+#[tokio::test]
+async fn heartbeats_share_a_stream_until_the_disk_stalls() {
+    let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
+    b.start_raft().await;
+    trust_each_other(&[&a, &b]);
+    let mut factory = NetworkFactory::new(a.peers.clone());
     let mut network = factory.new_heartbeat_client(2, &b.member()).await;
-    let responses = network
-        .stream_append(stream::iter([heartbeat()]), option())
-        .await
-        .unwrap();
-    assert_eq!(
-        with_timeout("the response", responses.collect::<Vec<_>>())
-            .await
-            .len(),
-        1
-    );
+    let mut send = async || {
+        let responses = network.stream_append(stream::iter([heartbeat()]), option());
+        let responses: Vec<_> = responses.await?.collect().await;
+        assert!(matches!(responses[..], [Ok(Ok(None))]), "{responses:?}");
+        Ok::<_, RPCError<TypeConfig>>(b.handler.raft_lookups.load(Ordering::SeqCst))
+    };
+    // The first response permits it.
+    send().await.unwrap();
+    let streams = send().await.unwrap();
+    assert_eq!(send().await.unwrap(), streams);
+
+    b.handler.disk_stalled.store(true, Ordering::SeqCst);
+    let error = send().await.unwrap_err();
+    assert!(error.to_string().contains("fsync"), "{error}");
+    b.handler.disk_stalled.store(false, Ordering::SeqCst);
+    send().await.unwrap();
     a.stop().await;
     b.stop().await;
 }
@@ -85,13 +104,13 @@ async fn idle_append_stream_stays_open_and_drops_its_input() {
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
     let mut factory = NetworkFactory::new(a.peers.clone());
-    let mut network = factory.new_heartbeat_client(2, &b.member()).await;
+    let mut network = factory.new_client(2, &b.member()).await;
     let alive = Arc::new(());
     let requests = DropTracked(
         stream::iter([heartbeat()]).chain(stream::pending()),
         alive.clone(),
     );
-    let option = RPCOption::new(Duration::from_secs(3));
+    let option = RPCOption::new(Duration::from_millis(750));
     let mut responses = network.stream_append(requests, option).await.unwrap();
     assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
     // No response is outstanding, so the stream does not time out.

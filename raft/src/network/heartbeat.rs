@@ -1,0 +1,75 @@
+//! Sends heartbeats to one follower, on a stream that stays open between them.
+//!
+//! A stream has at most one unanswered heartbeat, and is dropped unless that gets its response. A
+//! late response is therefore never credited to a later heartbeat.
+
+use std::time::Duration;
+
+use openraft::{RPCTypes, raft::AppendEntriesRequest};
+use tenure_proto::internal::{AppendRequest, AppendResponse};
+use tokio::{sync::mpsc, time::timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Status, Streaming, metadata::MetadataValue};
+
+use super::{append::AppendResult, client::Network, wire};
+use crate::{peer_server::HEARTBEAT_HEADER, peers::SendTime, types::TypeConfig};
+
+/// An open stream without an unanswered heartbeat.
+pub(super) struct HeartbeatStream {
+    requests: mpsc::Sender<AppendRequest>,
+    responses: Streaming<AppendResponse>,
+}
+
+impl Network {
+    /// Sends a heartbeat, and waits up to `limit` for its response.
+    pub(super) async fn heartbeat(
+        &mut self,
+        heartbeat: &AppendEntriesRequest<TypeConfig>,
+        limit: Duration,
+    ) -> AppendResult {
+        // In a heartbeat, openraft sets `prev_log_id` to the follower's last acknowledged entry.
+        let progress = self.peers.progress();
+        progress.acknowledge(self.target, heartbeat.vote, heartbeat.prev_log_id);
+        let (request, sent_at) = (wire::append_request_to_proto(heartbeat), SendTime::now());
+        match timeout(limit, self.exchange(request)).await {
+            Ok(Ok(response)) => self.process_response(heartbeat.vote, Some(sent_at), &response),
+            Ok(Err(status)) => Err(self.rpc_error(RPCTypes::AppendEntries, limit, &status)),
+            Err(_) => Err(self.timed_out(RPCTypes::AppendEntries, limit).into()),
+        }
+    }
+
+    async fn exchange(&mut self, request: AppendRequest) -> Result<AppendResponse, Status> {
+        // The follower may have restarted since the last heartbeat, so a failure here is not final.
+        if let Some(mut stream) = self.heartbeats.take()
+            && stream.requests.try_send(request.clone()).is_ok()
+            && let Ok(Some(response)) = stream.responses.message().await
+        {
+            self.heartbeats = Some(stream);
+            return Ok(response);
+        }
+        let client = self.raft_client(self.append_class);
+        let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (requests, body) = mpsc::channel(1);
+        let _ = requests.try_send(request);
+        // Without the sender, the request ends after this heartbeat.
+        let requests = self.keeps_heartbeat_stream.then_some(requests);
+        let mut opening = Request::new(ReceiverStream::new(body));
+        let yes = MetadataValue::from_static("yes");
+        opening.metadata_mut().insert(HEARTBEAT_HEADER, yes);
+        let (headers, mut responses, _) = client.append(opening).await?.into_parts();
+        let response = responses.message().await?;
+        self.keeps_heartbeat_stream = headers.contains_key(HEARTBEAT_HEADER);
+        match requests {
+            Some(requests) if self.keeps_heartbeat_stream => {
+                self.heartbeats = Some(HeartbeatStream {
+                    requests,
+                    responses,
+                });
+            }
+            Some(_) => {}
+            // Let the stream end, because a peer closes a connection that resets many streams.
+            None => drop(responses.message().await),
+        }
+        response.ok_or_else(|| Status::unavailable("the peer closed the stream before responding"))
+    }
+}

@@ -1,0 +1,236 @@
+//! Finds the log index that a read must wait for, and proves that no later leader had committed
+//! anything when the read began.
+
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use openraft::{Raft, async_runtime::watch::WatchReceiver};
+use tenure_platform::{clock::total_suspend_time, reached};
+use tenure_proto::internal::ReadIndexRequest;
+use tokio::time::Instant;
+
+use super::{Consistency, ReadError, ReadPoint};
+use crate::{
+    clock::ClusterClock,
+    codec::vote_to_proto,
+    log::LogStore,
+    options::{Timing, read_option},
+    peers::{Peers, SendTime, is_quorum},
+    state::StateMachine,
+    types::{NodeId, StoredMembership, TypeConfig, Vote},
+};
+
+/// Confirms read points, locally on the leader or through a ReadIndex request.
+pub(super) struct ReadConfirmer {
+    pub raft: Raft<TypeConfig, StateMachine>,
+    pub log: LogStore,
+    pub clock: Arc<ClusterClock>,
+    pub peers: Peers,
+    pub timing: Timing,
+    pub suspend: SuspendWatch,
+}
+
+/// Detects system suspend. The runtime's clock does not advance during a suspend, so a quorum
+/// acknowledgement from before it would still look recent. Lease reads are therefore unsafe for one
+/// lease period afterwards.
+#[derive(Default)]
+pub(super) struct SuspendWatch(Mutex<Option<(Duration, Instant)>>);
+
+impl SuspendWatch {
+    /// Returns whether the machine may have been suspended within the last `lease`.
+    fn suspended_within(&self, lease: Duration) -> bool {
+        let (total, now) = (total_suspend_time(), Instant::now());
+        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match &mut *seen {
+            Some((before, _)) if total <= *before + SUSPEND_TOLERANCE => {}
+            // The first call has no baseline, so it assumes a suspend.
+            other => *other = Some((total, now)),
+        }
+        seen.is_none_or(|(_, at)| now.duration_since(at) < lease)
+    }
+}
+
+/// Suspend time is the difference between two clocks that are read one after the other, so an
+/// increase of up to this much is measurement error.
+const SUSPEND_TOLERANCE: Duration = Duration::from_millis(5);
+
+impl ReadConfirmer {
+    pub async fn read_point(&self, consistency: Consistency) -> Result<ReadPoint, ReadError> {
+        let leader = self.raft.server_metrics().borrow_watched().current_leader;
+        match leader {
+            None => Err(ReadError::NoLeader),
+            Some(id) if id == *self.raft.node_id() => self.confirm_as_leader(consistency).await,
+            Some(id) => self.request_read_index(id).await,
+        }
+    }
+
+    async fn request_read_index(&self, leader: u64) -> Result<ReadPoint, ReadError> {
+        let request = ReadIndexRequest {
+            vote: self.log.vote().as_ref().map(vote_to_proto),
+        };
+        let mut client = self
+            .peers
+            .raft_client(leader)
+            .map_err(|_| ReadError::NoLeader)?;
+        let mut metrics = self.raft.server_metrics();
+        let leader_changed = async {
+            while metrics.borrow_and_update().current_leader == Some(leader) {
+                if metrics.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            result = tokio::time::timeout(self.timeout(), client.read_index(request)) => result,
+            // A leader that hangs must not delay the reads that its successor can confirm.
+            () = leader_changed => return Err(ReadError::NoLeader),
+        };
+        match result {
+            Ok(Ok(response)) => {
+                let response = response.into_inner();
+                if let Some(time_ms) = response.time_ms {
+                    self.clock.sync_with_leader(time_ms);
+                }
+                Ok(ReadPoint {
+                    index: response.index,
+                    time_ms: self.clock.now_ms(),
+                })
+            }
+            Ok(Err(_)) | Err(_) => Err(ReadError::NoLeader),
+        }
+    }
+
+    /// Returns how long a round waits for a quorum.
+    pub fn timeout(&self) -> Duration {
+        self.timing.lease()
+    }
+
+    /// Confirms that this node is still the leader.
+    ///
+    /// # Errors
+    /// Fails if it is not the leader or cannot reach a quorum.
+    pub async fn confirm_as_leader(
+        &self,
+        consistency: Consistency,
+    ) -> Result<ReadPoint, ReadError> {
+        if consistency == Consistency::Lease
+            && self.timing.allows_lease_reads
+            && let Some(lease) = self.read_lease()
+        {
+            let point = self.confirm(lease).await?;
+            if self.is_lease_intact(lease) {
+                return Ok(point);
+            }
+        }
+        self.confirm(Duration::ZERO).await
+    }
+
+    /// Confirms a read without waiting, on a node that is active in `term` and so has not begun to
+    /// transfer leadership. The whole log must be applied, up to `applied`: the commit index is known
+    /// only to openraft's task, and cannot be higher.
+    pub fn confirm_by_lease(&self, term: u64, applied: u64) -> Option<ReadPoint> {
+        let now = SendTime::now();
+        if !self.timing.allows_lease_reads || applied < self.log.last_index() {
+            return None;
+        }
+        let lease = self.read_lease()?;
+        let is_confirmed = self.has_quorum_since(term, now.earlier_by(lease))
+            && self.is_lease_intact(lease)
+            // This node is part of that quorum, but has made no promise to withhold its vote.
+            && self.log.vote()?.leader_id.term == term;
+        is_confirmed.then(|| ReadPoint {
+            index: applied,
+            time_ms: self.clock.now_ms(),
+        })
+    }
+
+    /// Returns whether a lease still holds after an acknowledgement was counted. A voter may have
+    /// reported a shorter one in that very acknowledgement.
+    fn is_lease_intact(&self, lease: Duration) -> bool {
+        self.read_lease() >= Some(lease) && !self.suspend.suspended_within(self.timing.lease())
+    }
+
+    /// Confirms a member's reads without a round, if that member and this node are a quorum, as in a
+    /// cluster of three. Returns `None` if a round is needed.
+    ///
+    /// After the reads began, the member's `vote` was still in this leader's term, and so is this
+    /// node's now. A later leader needs the vote of one of the two, so none had been elected. That
+    /// holds however old the request is, and whatever the clocks do.
+    pub async fn confirm_with_vote(
+        &self,
+        member: NodeId,
+        vote: Vote,
+    ) -> Option<Result<ReadPoint, ReadError>> {
+        let pair = [member, *self.raft.node_id()];
+        let pair_is_quorum = || is_quorum(self.membership().membership(), |id| pair.contains(&id));
+        if !pair_is_quorum() {
+            return None;
+        }
+        // This proves that this node still leads. openraft also wants an acknowledgement within the
+        // lease, which the proof does not depend on.
+        let option = read_option(self.timing.lease(), self.timeout());
+        let linearizer = self.raft.get_read_linearizer(option);
+        let Ok(Ok(linearizer)) = tokio::time::timeout(self.timeout() * 2, linearizer).await else {
+            return Some(Err(ReadError::NoLeader));
+        };
+        let read_log_id = linearizer.read_log_id();
+        let is_same_term = read_log_id.committed_leader_id().term == vote.leader_id.term;
+        (is_same_term && pair_is_quorum()).then(|| {
+            reached("read confirmed by a member's vote");
+            Ok(ReadPoint {
+                index: read_log_id.index(),
+                time_ms: self.clock.now_ms(),
+            })
+        })
+    }
+
+    fn membership(&self) -> Arc<StoredMembership> {
+        let metrics = self.raft.server_metrics();
+        Arc::clone(&metrics.borrow_watched().membership_config)
+    }
+
+    /// Returns how long a quorum acknowledgement is valid for lease reads, or `None` if a voter has
+    /// not reported the leader lease that it grants.
+    fn read_lease(&self) -> Option<Duration> {
+        let stored = self.membership();
+        let voters = stored.membership().voter_ids();
+        let others = voters.filter(|id| id != self.raft.node_id());
+        let min_voter_lease = self.peers.progress().min_voter_lease(others)?;
+        Some(self.timing.read_lease(min_voter_lease))
+    }
+
+    /// Waits until a quorum has accepted this leader's requests that were at most `age` old when
+    /// the call started.
+    async fn confirm(&self, age: Duration) -> Result<ReadPoint, ReadError> {
+        let (since, wait) = (SendTime::now().earlier_by(age), self.timeout());
+        let rounds = async {
+            let mut option = read_option(age, wait);
+            loop {
+                let linearizer = self.raft.get_read_linearizer(option).await.ok()?;
+                let read_log_id = linearizer.read_log_id();
+                if self.has_quorum_since(read_log_id.committed_leader_id().term, since) {
+                    return Some(read_log_id.index());
+                }
+                reached("read confirmed by an outdated response");
+                option = read_option(Duration::ZERO, wait);
+            }
+        };
+        // openraft's own timeout does not fire while its core waits for the disk.
+        let Ok(Some(index)) = tokio::time::timeout(wait * 2, rounds).await else {
+            return Err(ReadError::NoLeader);
+        };
+        Ok(ReadPoint {
+            index,
+            time_ms: self.clock.now_ms(),
+        })
+    }
+
+    fn has_quorum_since(&self, term: u64, since: SendTime) -> bool {
+        let stored = self.membership();
+        let (progress, this_node) = (self.peers.progress(), *self.raft.node_id());
+        progress.has_quorum_since(stored.membership(), this_node, term, since)
+    }
+}
