@@ -1,5 +1,5 @@
-//! Caches of decoded rows and compiled policies. Each entry is checked against the revisions of its
-//! source rows, so a lookup never returns stale data. Caching affects only performance.
+//! Caches of decoded rows and compiled policies. Each entry is checked against its source rows, so a
+//! lookup never returns stale data. Caching affects only performance.
 
 #![expect(
     clippy::disallowed_types,
@@ -12,21 +12,28 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use bytes::Bytes;
+
 use crate::{
+    barrier::TokenHash,
     policy::AclCache,
     sized_lru::SizedLru,
-    state::{AuditedHeaders, Entities, Groups, Mounts, ReadError, Table, View},
-    types::limits::ROW_CACHE_ENTRIES_MAX,
+    state::{
+        AuditedHeaders, Entities, Groups, Mounts, ReadError, Table, TokenRecord, Tokens, View,
+    },
+    types::limits::{ROW_CACHE_ENTRIES_MAX, TOKEN_CACHE_BYTES_MAX},
 };
 
 /// The caches shared by all requests on a node.
 ///
-/// They hold plaintext policies, so they are dropped when the node seals. They are also dropped on
+/// They hold plaintext, so they are dropped when the node seals. They are also dropped on
 /// restore, because the restored state may use the same revisions for different data.
 #[derive(Debug, Default)]
 pub struct Cache {
     /// Compiled policies.
     pub acls: AclCache,
+    /// Tokens that were used recently.
+    pub(crate) tokens: TokenCache,
     /// The mount table.
     pub mounts: RowCache<Mounts>,
     /// Entities whose tokens were used recently.
@@ -88,6 +95,50 @@ impl<T: Table<Key: Hash + Eq>> Default for RowCache<T> {
 impl<T: Table<Key: Hash + Eq>> fmt::Debug for RowCache<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("RowCache(..)")
+    }
+}
+
+/// Decoded token records, each with the ciphertext that it came from. It says nothing about whether
+/// a token is valid.
+pub(crate) struct TokenCache(Mutex<SizedLru<TokenHash, (Bytes, Arc<TokenRecord>)>>);
+
+impl TokenCache {
+    /// Returns a token's record as of `view` and the revision that created it, and adds the key to
+    /// the view's read set. Unlike [`RowCache::row`], a miss reads storage only once.
+    pub(crate) fn record(
+        &self,
+        view: &View<'_>,
+        hash: &TokenHash,
+    ) -> Result<Option<(Arc<TokenRecord>, u64)>, ReadError> {
+        /// The approximate memory of an entry, besides its ciphertext and its strings.
+        const ENTRY_BYTES: usize = 1 << 10;
+        let records = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(stored) = view.get_stored::<Tokens>(hash)? else {
+            return Ok(None);
+        };
+        if let Some((ciphertext, record)) = records().get(hash)
+            && *ciphertext == stored.value
+        {
+            return Ok(Some((Arc::clone(record), stored.create_revision)));
+        }
+        let record = Arc::new(view.decode::<Tokens>(hash, &stored)?);
+        if view.is_committed(stored.mod_revision) {
+            let bytes = ENTRY_BYTES + 2 * stored.value.len();
+            records().insert(*hash, (stored.value, Arc::clone(&record)), bytes);
+        }
+        Ok(Some((record, stored.create_revision)))
+    }
+}
+
+impl Default for TokenCache {
+    fn default() -> Self {
+        Self(Mutex::new(SizedLru::new(TOKEN_CACHE_BYTES_MAX)))
+    }
+}
+
+impl fmt::Debug for TokenCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TokenCache(..)")
     }
 }
 

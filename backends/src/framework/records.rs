@@ -123,6 +123,18 @@ impl Scope<'_> {
         };
         decode(&row.value).map(Some)
     }
+
+    /// Returns whether the named record exists, without decrypting it.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be read.
+    pub fn contains<'n, R: Record>(
+        &self,
+        name: impl Into<RecordName<'n>>,
+    ) -> Result<bool, RequestError> {
+        let key = self.key::<R>(name.into());
+        Ok(self.context.view.get_stored::<BackendRows>(&key)?.is_some())
+    }
 }
 
 impl Request<'_> {

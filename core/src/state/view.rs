@@ -170,6 +170,22 @@ impl<'a> View<'a> {
             .transpose()
     }
 
+    /// Like [`Self::get`], but returns the row as it is stored.
+    pub fn get_stored<T: Table>(&self, key: &T::Key) -> Result<Option<StoredRecord>, ReadError> {
+        let mut reads = self.reads.borrow_mut();
+        Ok(self.store.get(reads.add::<T>(key))?)
+    }
+
+    /// Decrypts and decodes the result of [`Self::get_stored`].
+    pub(crate) fn decode<T: Table>(
+        &self,
+        key: &T::Key,
+        stored: &StoredRecord,
+    ) -> Result<T::Value, ReadError> {
+        let row = self.decode_row::<T>(key.clone(), &key_of::<T>(key), stored)?;
+        Ok(row.value)
+    }
+
     /// Reads one row without adding it to the read set. Use it where a stale value is harmless.
     pub fn peek_row<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
         let storage_key = key_of::<T>(key);

@@ -69,7 +69,7 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEnt
         hash: barrier.token_hash(id),
         ancestors: record.ancestors.clone(),
         entity: identity::resolve_token_entity(context, record.entity)?,
-        record,
+        record: record.into(),
         created: created_revision,
         parent: None,
         ancestors_expire: None,
@@ -133,7 +133,7 @@ pub(super) fn validate(
     let parent = parent.filter(|parent| parent.created < batch.created_revision);
     Ok(parent.map(|parent| ValidAncestry {
         expires: parent.valid_until(),
-        parent: parent.record.accessor,
+        parent: parent.record.accessor.clone(),
     }))
 }
 

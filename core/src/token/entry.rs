@@ -30,7 +30,7 @@ pub enum TokenType {
 #[derive(Clone, Debug)]
 pub struct TokenEntry {
     pub(super) hash: TokenHash,
-    pub(super) record: TokenRecord,
+    pub(super) record: Arc<TokenRecord>,
     /// Revision that created the record.
     pub(super) created: u64,
     /// The ancestors that the token still depends on, oldest first. An ancestor revoked with
@@ -144,7 +144,7 @@ impl TokenEntry {
     pub(super) fn into_row(self) -> Row<Tokens> {
         Row {
             key: self.hash,
-            value: self.record,
+            value: Arc::unwrap_or_clone(self.record),
             create_revision: self.created,
             mod_revision: self.created,
         }
@@ -319,23 +319,22 @@ pub(crate) fn find_by_hash(
     hash: &TokenHash,
 ) -> Result<Option<TokenEntry>, TokenError> {
     let view = context.view;
-    let Some(row) = view.get::<Tokens>(hash)? else {
+    let Some((record, created)) = context.cache.tokens.record(view, hash)? else {
         return Ok(None);
     };
     view.depend_on::<Tombstones>(hash);
     // Orphan markers (the records of `revoke-orphan`) need not be in the read set: writing one also
     // deletes the ancestor's record, which is read below.
-    for ancestor in &row.value.ancestors {
+    for ancestor in &record.ancestors {
         view.depend_on::<Tombstones>(ancestor);
     }
-    let created = row.create_revision;
     let ancestors = context
         .revocations
-        .effective_ancestors(&row.value.ancestors, created)
+        .effective_ancestors(&record.ancestors, created)
         .to_vec();
     if context.revocations.revokes_token(hash, &ancestors, created)
-        || is_revoked_by_path(context, &row.value.path, created)?
-        || has_expired(context, &row.value)
+        || is_revoked_by_path(context, &record.path, created)?
+        || has_expired(context, &record)
     {
         return Ok(None);
     }
@@ -344,8 +343,8 @@ pub(crate) fn find_by_hash(
     };
     Ok(Some(TokenEntry {
         hash: *hash,
-        entity: identity::resolve_token_entity(context, row.value.entity)?,
-        record: row.value,
+        entity: identity::resolve_token_entity(context, record.entity)?,
+        record,
         created,
         ancestors,
         parent: ancestry.parent,
@@ -365,19 +364,21 @@ fn validate_ancestors(
 ) -> Result<Option<ValidAncestry>, TokenError> {
     let (mut parent, mut expires) = (None, None);
     for ancestor in ancestors {
-        let Some(row) = context.view.get::<Tokens>(ancestor)? else {
+        let Some((record, ancestor_created)) =
+            context.cache.tokens.record(context.view, ancestor)?
+        else {
             return Ok(None);
         };
         // An ancestor newer than its descendant is a different token that reuses the same custom
         // ID.
-        let is_valid = row.create_revision < created
-            && !is_revoked_by_path(context, &row.value.path, row.create_revision)?
-            && !has_expired(context, &row.value);
+        let is_valid = ancestor_created < created
+            && !is_revoked_by_path(context, &record.path, ancestor_created)?
+            && !has_expired(context, &record);
         if !is_valid {
             return Ok(None);
         }
-        expires = row.value.expiry.at().into_iter().chain(expires).min();
-        parent = row.value.accessor;
+        expires = record.expiry.at().into_iter().chain(expires).min();
+        parent.clone_from(&record.accessor);
     }
     Ok(Some(ValidAncestry { parent, expires }))
 }

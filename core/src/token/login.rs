@@ -197,7 +197,7 @@ fn ttl_bounds(context: Context<'_>, mount: &MountRecord, max: Option<Ttl>) -> Tt
 pub fn login_to_renew(permit: &Permit<'_, Renew>) -> Result<Option<LoginRecord>, TokenError> {
     let found = resolve(permit.context, &permit.caller, &permit.action.0)?;
     let (entry, _) = found.ok_or(TokenError::NotFound)?;
-    Ok(entry.record.login)
+    Ok(entry.record.login.clone())
 }
 
 /// Returns the TTL limits for renewing a login's token, and its record with the auth method's

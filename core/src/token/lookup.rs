@@ -64,7 +64,7 @@ pub struct TokenInfo {
 
 impl TokenInfo {
     pub(super) fn new(entry: &TokenEntry, id: Option<TokenId>, now: UnixMillis) -> Self {
-        let record = entry.record.clone();
+        let record = entry.record().clone();
         Self {
             id,
             kind: entry.kind(),

@@ -238,7 +238,7 @@ impl CleanupStep<'_> {
                 let entry = TokenEntry {
                     hash,
                     ancestors: token.value.ancestors.clone(),
-                    record: token.value,
+                    record: token.value.into(),
                     created,
                     parent: None,
                     ancestors_expire: None,

@@ -1,6 +1,8 @@
 //! Token renewal. The new expiry time is measured from now. An expired or revoked token is never
 //! revived: the sequencer rejects the transaction from the old expiry time on.
 
+use std::sync::Arc;
+
 use super::{
     Context, Permit, Plan, Renew, TokenError, TokenInfo, TokenPrecondition,
     login::{TokenParams, renewal_terms},
@@ -69,9 +71,10 @@ pub fn renew(
     if let Expiry::At(new) = expiry {
         txn.insert::<TimeIndex>(barrier, &due(new), &(), random)?;
     }
-    entry.record.expiry = expiry;
-    entry.record.last_renewal = Some(context.now);
-    entry.record.last_increment = increment.requested().or(entry.record.last_increment);
+    let record = Arc::make_mut(&mut entry.record);
+    record.expiry = expiry;
+    record.last_renewal = Some(context.now);
+    record.last_increment = increment.requested().or(record.last_increment);
     let info = TokenInfo::new(&entry, id, context.now);
     txn.update::<Tokens>(barrier, &entry.into_row(), random)?;
     Ok(Plan {

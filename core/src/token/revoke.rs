@@ -120,7 +120,7 @@ pub(super) fn expire_tree(
     {
         let entry = TokenEntry {
             hash: row.key,
-            record: row.value,
+            record: row.value.into(),
             created,
             ancestors,
             parent: None,

@@ -38,7 +38,7 @@ pub fn spend_use(
     };
     let last_use = match NonZeroU32::new(uses.get() - 1) {
         Some(left) => {
-            entry.record.uses_left = Some(left);
+            Arc::make_mut(&mut entry.record).uses_left = Some(left);
             txn.update::<Tokens>(context.view.barrier(), &entry.clone().into_row(), random)?;
             false
         }

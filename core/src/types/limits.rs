@@ -125,6 +125,8 @@ pub const ACL_CACHE_ENTRY_BYTES: usize = 256;
 pub const SHARED_POLICY_BYTES_MIN: usize = 4 << 10;
 /// Maximum number of decoded rows cached per table.
 pub const ROW_CACHE_ENTRIES_MAX: usize = 16_384;
+/// Maximum memory of the cached token records. It fits about 10,000 typical ones.
+pub const TOKEN_CACHE_BYTES_MAX: usize = 16 << 20;
 /// Maximum total size of the policy texts in each of the ACL caches, by policy set and by entity.
 /// The compiled form is several times larger.
 pub const ACL_CACHE_TEXT_BYTES_MAX: usize = 16 << 20;

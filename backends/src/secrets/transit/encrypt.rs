@@ -79,7 +79,7 @@ fn ciphertext_fields(ciphertext: &Output) -> Map<String, Value> {
 }
 
 pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
-    Ok(LoadedKey::find(scope)?.is_some())
+    scope.contains::<Key>(scope.segment("name"))
 }
 
 /// Returns the key, creating it unless the mount sets `disable_upsert`.
