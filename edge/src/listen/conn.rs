@@ -3,23 +3,21 @@
 
 use std::convert::Infallible;
 use std::hash::BuildHasher;
-use std::io;
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt};
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use tenure_admission::{Preemptible, PreemptionPriority};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -27,6 +25,8 @@ use tonic::body::Body;
 use tonic::transport::server::TcpConnectInfo;
 use tower::{Service, ServiceExt};
 
+use super::counting_io::CountingIo;
+use super::polling::{after_ready_tasks, when_woken};
 use super::shedding::{ConnectionShedder, Shedding};
 use super::upgrade::Upgrade;
 use crate::limits::{self, EdgeLimits};
@@ -93,6 +93,8 @@ pub(super) struct Activity {
     bytes_read: AtomicU64,
     /// Cancelled by the first request.
     first_request: CancellationToken,
+    /// Set by the first HTTP/2 request.
+    is_http2: AtomicBool,
     open_calls: AtomicUsize,
     last_call_ended_ms: AtomicU64,
     /// Whether a request has presented a valid token.
@@ -125,6 +127,7 @@ impl Activity {
             accepted_at: since,
             bytes_read: AtomicU64::new(0),
             first_request: CancellationToken::new(),
+            is_http2: AtomicBool::new(false),
             open_calls: AtomicUsize::new(0),
             last_call_ended_ms: AtomicU64::new(0),
             authenticated: AtomicBool::new(false),
@@ -163,6 +166,14 @@ impl Activity {
             && !self.first_request.is_cancelled()
     }
 
+    pub(super) fn add_bytes_read(&self, bytes: usize) {
+        self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    fn is_http2(&self) -> bool {
+        self.is_http2.load(Ordering::Relaxed)
+    }
+
     fn idle_since(&self) -> Option<Instant> {
         let ended = Duration::from_millis(self.last_call_ended_ms.load(Ordering::Acquire));
         (self.open_calls.load(Ordering::Acquire) == 0).then(|| self.accepted_at + ended)
@@ -178,64 +189,6 @@ impl Drop for OpenCall {
         let now = self.0.accepted_at.elapsed().as_millis() as u64;
         self.0.last_call_ended_ms.fetch_max(now, Ordering::AcqRel);
         self.0.open_calls.fetch_sub(1, Ordering::AcqRel);
-    }
-}
-
-/// An I/O wrapper that counts the bytes read from the peer.
-pub(super) struct CountingIo<IO> {
-    inner: IO,
-    activity: Arc<Activity>,
-}
-
-impl<IO> CountingIo<IO> {
-    pub(super) fn new(inner: IO, activity: Arc<Activity>) -> Self {
-        Self { inner, activity }
-    }
-}
-
-impl<IO: AsyncRead + Unpin> AsyncRead for CountingIo<IO> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        let polled = Pin::new(&mut self.inner).poll_read(cx, buf);
-        let read = buf.filled().len() - before;
-        self.activity
-            .bytes_read
-            .fetch_add(read as u64, Ordering::Relaxed);
-        polled
-    }
-}
-
-impl<IO: AsyncWrite + Unpin> AsyncWrite for CountingIo<IO> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.inner).poll_write(cx, buf)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_shutdown(cx)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.inner).poll_write_vectored(cx, bufs)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.inner.is_write_vectored()
     }
 }
 
@@ -282,6 +235,16 @@ pub(super) enum CloseReason {
     Preempted,
 }
 
+/// A reason to consider closing a connection.
+enum Event {
+    ForceClose,
+    Preempted,
+    /// The node wants its clients to reconnect elsewhere.
+    Shed,
+    Stopped,
+    Timer,
+}
+
 /// Serves a connection until it closes. `stop` starts a graceful shutdown, and `force_close` closes
 /// it immediately.
 pub(super) async fn serve<IO, S>(
@@ -324,16 +287,29 @@ where
     loop {
         let check_at = force_close_at
             .unwrap_or_else(|| next_check(&activity, limits, preface_deadline, max_age_at));
-        tokio::select! {
+        let event = when_woken(async {
+            tokio::select! {
+                biased;
+                () = force_close.cancelled() => Event::ForceClose,
+                () = activity.preempted(), if force_close_at.is_none() => Event::Preempted,
+                () = &mut shed => Event::Shed,
+                () = &mut stopped => Event::Stopped,
+                () = tokio::time::sleep_until(check_at) => Event::Timer,
+            }
+        });
+        let event = tokio::select! {
             biased;
-            ended = connection.as_mut() => {
+            ended = after_ready_tasks(connection.as_mut(), || activity.is_http2()) => {
                 if let Err(error) = ended {
                     tracing::debug!(error = %error, "connection ended with an error");
                 }
                 break;
             }
-            () = force_close.cancelled() => return CloseReason::Forced,
-            () = activity.preempted(), if force_close_at.is_none() => {
+            event = event => event,
+        };
+        match event {
+            Event::ForceClose => return CloseReason::Forced,
+            Event::Preempted => {
                 if !activity.is_authenticated() {
                     return CloseReason::Preempted;
                 }
@@ -341,15 +317,14 @@ where
                 connection.as_mut().graceful_shutdown();
                 force_close_at = Some(Instant::now() + IDLE_GRACE);
             }
-            // The node wants its clients to reconnect elsewhere. Calls in progress are not
-            // interrupted: the idle and age limits still apply.
-            () = &mut shed => connection.as_mut().graceful_shutdown(),
-            () = &mut stopped => {
+            // Calls in progress are not interrupted: the idle and age limits still apply.
+            Event::Shed => connection.as_mut().graceful_shutdown(),
+            Event::Stopped => {
                 connection.as_mut().graceful_shutdown();
                 // The listener's drain timeout normally fires first; this is a fallback.
                 force_close_at = Some(Instant::now() + limits.drain_max + IDLE_GRACE);
             }
-            () = tokio::time::sleep_until(check_at) => {
+            Event::Timer => {
                 let now = Instant::now();
                 if force_close_at.is_some() {
                     return CloseReason::Forced;
@@ -361,7 +336,10 @@ where
                 } else if now >= max_age_at {
                     connection.as_mut().graceful_shutdown();
                     force_close_at = Some(now + limits.connection_age_grace);
-                } else if activity.idle_since().is_some_and(|t| now >= t + limits.connection_idle_max) {
+                } else if activity
+                    .idle_since()
+                    .is_some_and(|t| now >= t + limits.connection_idle_max)
+                {
                     connection.as_mut().graceful_shutdown();
                     force_close_at = Some(now + IDLE_GRACE);
                 }
@@ -408,6 +386,7 @@ where
         request.extensions_mut().insert(info.clone());
         shedder.on_request(&request);
         let (shedder, version) = (Arc::clone(&shedder), request.version());
+        (info.activity.is_http2).store(version == Version::HTTP_2, Ordering::Relaxed);
         let (upgrade, response) = (upgrade.clone(), service.clone().oneshot(request));
         response.map_ok(move |mut response| {
             shedder.on_response(version, &mut response);

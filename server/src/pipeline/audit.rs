@@ -92,7 +92,7 @@ impl Pipeline {
             | Decision::Discarded
             | Decision::Forward => return Ok(()),
         };
-        self.audit_request(call, context, txn).await
+        Box::pin(self.audit_request(call, context, txn)).await
     }
 
     /// Collects the audit details of an access that a stream has authorized itself.
@@ -185,7 +185,7 @@ impl Pipeline {
         let written = self.record(record, (call, context, details), &outcome);
         let recorded = match created.is_empty() {
             true => written.await,
-            false => write_or_revoke(self.state.clone(), written, created).await,
+            false => Box::pin(write_or_revoke(self.state.clone(), written, created)).await,
         };
         match recorded {
             Err(_) if is_forwarded => response,

@@ -39,7 +39,7 @@ impl Pipeline {
         match call.effect(&effect_context) {
             Some(effect) => {
                 let result = effect.await?.unwrap_or(response);
-                self.wrap_effect(call, context, result).await
+                Box::pin(self.wrap_effect(call, context, result)).await
             }
             None => Ok(response),
         }

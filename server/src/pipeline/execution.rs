@@ -54,8 +54,8 @@ impl Pipeline {
             let step = match decision {
                 Decision::Commit(commit) => running.commit(&attempt, commit).await?,
                 Decision::Respond(response) => attempt.respond(response),
-                Decision::CallExternal(pending) => running.call_external(pending).await?,
-                Decision::AwaitExpiry(pending) => running.await_expiry(pending).await?,
+                Decision::CallExternal(pending) => Box::pin(running.call_external(pending)).await?,
+                Decision::AwaitExpiry(pending) => Box::pin(running.await_expiry(pending)).await?,
                 Decision::AwaitOriginal => await_original().await,
                 Decision::Discarded => Step::Replan(Replan::Unconfirmed),
                 Decision::Forward => Step::Forward,
@@ -178,7 +178,7 @@ impl<'a> RunningCall<'a> {
             true => {
                 let work = &pipeline.external_work;
                 let slot_class = external_work::slot_class(&self.external_results);
-                Some(work.plan_worker(slot_class, context).await?)
+                Some(Box::pin(work.plan_worker(slot_class, context)).await?)
             }
             false => None,
         };
@@ -230,7 +230,7 @@ impl<'a> RunningCall<'a> {
                 state.pin_local(deadline).await
             }
             StateSource::Latest => self.submitter.pin_latest().await,
-            _ if kind.allows_stale_state => state.pin_allowing_stale(deadline).await,
+            _ if kind.allows_stale_state => Box::pin(state.pin_allowing_stale(deadline)).await,
             _ => state.pin(source == StateSource::Confirmed, deadline).await,
         }
     }
@@ -287,7 +287,7 @@ impl<'a> RunningCall<'a> {
         }
         if let Some(follow_up) = self.external_results.take_follow_up() {
             let completed = pipeline.follow_up(follow_up, (call, response), context);
-            response = completed.await.map_err(adjust)?;
+            response = Box::pin(completed).await.map_err(adjust)?;
         }
         let effect = pipeline.run_effect(call, context, outcome.authorized_by, response);
         effect.await.map_err(adjust)

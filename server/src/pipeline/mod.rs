@@ -22,6 +22,9 @@
 //!
 //! After the commit, a call may have a follow-up (work in an external system, such as creating a
 //! credential) and a node-local effect (work on this node, such as sealing it).
+//!
+//! The futures of stages that most calls skip are boxed. Every call would otherwise allocate and
+//! copy their state.
 
 mod all_pages;
 mod any_call;
@@ -166,7 +169,7 @@ impl Pipeline {
             if let Execution::Done(response) = execution.inspect_err(Error::log_denial)? {
                 return Ok(response);
             }
-            if let Some(response) = self.forward(call, context, &mut active_node).await? {
+            if let Some(response) = Box::pin(self.forward(call, context, &mut active_node)).await? {
                 return Ok(response);
             }
         }
@@ -193,7 +196,7 @@ impl Pipeline {
             }
         }
         if context.allows_unauthenticated(kind.unauthenticated) {
-            return self.execute_unauthenticated(call, context).await;
+            return Box::pin(self.execute_unauthenticated(call, context)).await;
         }
         self.execute_authorized(call, context, access).await
     }

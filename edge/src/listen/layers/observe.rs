@@ -108,7 +108,9 @@ impl Middleware for Observe {
             done: false,
         };
         let mut response = next.handle(request).instrument(span).await;
-        if let Ok(value) = HeaderValue::from_str(&id.to_string()) {
+        if let Ok(mut value) = HeaderValue::from_str(&id.to_string()) {
+            // Keeps a value that never repeats out of HTTP/2's header compression table.
+            value.set_sensitive(true);
             response.headers_mut().insert(ID_HEADER, value);
         }
         // The HTTP API attaches the gRPC code as an extension, because the HTTP status is less

@@ -176,7 +176,15 @@ async fn serve_as<C: Generic>(
     };
     let wrap_requested = metadata.contains_key(WRAP_TTL);
     let caller = (metadata, extensions);
-    let result = generic::serve(services, caller, C::OPERATION, call.path(), data).await;
+    // Boxed, because this future is large and few calls need it.
+    let result = Box::pin(generic::serve(
+        services,
+        caller,
+        C::OPERATION,
+        call.path(),
+        data,
+    ))
+    .await;
     Ok(result.map(|result| {
         let Some(mut info) = result.wrap_info.clone() else {
             return Response::new(CallResponse::new(C::answer(result)));

@@ -123,7 +123,7 @@ async fn serve(
 /// Rejects a request through the pipeline, so that the caller is authenticated first.
 async fn reject(services: &Services, caller: &HttpCaller, call: Refused) -> Result<Reply, Status> {
     let call = caller.rejected_request(call);
-    services.pipeline.call(call, CallOptions::default()).await?;
+    Box::pin(services.pipeline.call(call, CallOptions::default())).await?;
     Err(Error::internal("a rejected request unexpectedly succeeded").into())
 }
 
