@@ -1,6 +1,7 @@
 //! The agent's current login. `auth` publishes it, and the other modules subscribe to it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tenure_client::{Client, Secret};
 use tokio::sync::watch;
@@ -16,6 +17,8 @@ pub struct Session {
     pub accessor: String,
     /// Whether each request spends one of a limited number of uses.
     pub is_use_limited: bool,
+    /// The token's TTL when it was obtained, if it expires.
+    pub initial_ttl: Option<Duration>,
 }
 
 impl Session {

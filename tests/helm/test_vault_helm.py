@@ -113,6 +113,13 @@ class VaultHelm(unittest.TestCase):
             affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
             render_values(server={"affinity": affinity, "topologySpreadConstraints": constraints})
 
+    def test_one_component_may_avoid_the_other(self) -> None:
+        for part, other in [("injector", "tenure"), ("server", "tenure-agent-injector")]:
+            selector = {"matchLabels": {"app.kubernetes.io/name": other}}
+            terms = [{"topologyKey": "kubernetes.io/hostname", "labelSelector": selector}]
+            affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+            self.assertIn("StatefulSet/tenure", render_values(**{part: {"affinity": affinity}}))
+
     def test_the_default_memory_limit_rises_to_the_request(self) -> None:
         for name, limit in [("vault-helm", "2Gi"), ("one-node", "1Gi")]:
             [container, *_] = variant(name)["StatefulSet/tenure"]["spec"]["template"]["spec"]["containers"]

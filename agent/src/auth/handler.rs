@@ -230,12 +230,9 @@ impl AuthHandler {
             token: Secret::new(auth.client_token),
             accessor: auth.accessor,
             is_use_limited: auth.num_uses.is_some(),
+            initial_ttl: auth.lease_duration.and_then(|ttl| ttl.try_into().ok()),
         };
-        Ok(Login::Unwrapped(Token::new(
-            session,
-            auth.renewable,
-            auth.lease_duration,
-        )))
+        Ok(Login::Unwrapped(Token::new(session, auth.renewable)))
     }
 
     async fn resume_from_sinks(&self, client: &Client) -> Option<Token> {
@@ -273,7 +270,7 @@ impl AuthHandler {
             mut expires_at,
         } = token;
         loop {
-            let client = match self.renew(&session, &mut expires_at).await {
+            let client = match self.renew(&session, &mut expires_at, true).await {
                 RenewalExit::Relogin(previous) => return Some(previous),
                 RenewalExit::Invalid(reason) => {
                     tracing::warn!(
@@ -302,14 +299,20 @@ impl AuthHandler {
             token: session.token.clone(),
             accessor: session.accessor.clone(),
             is_use_limited: session.is_use_limited,
+            initial_ttl: session.initial_ttl,
         });
         self.sessions.send_replace(Some(Arc::clone(&session)));
         session
     }
 
     /// Renews a token until one of the [`RenewalExit`] conditions occurs. Sets `expires_at` once
-    /// renewals can no longer extend it.
-    async fn renew(&mut self, session: &Session, expires_at: &mut Option<Instant>) -> RenewalExit {
+    /// renewals can no longer extend it, if `may_log_in` again.
+    async fn renew(
+        &mut self,
+        session: &Session,
+        expires_at: &mut Option<Instant>,
+        may_log_in: bool,
+    ) -> RenewalExit {
         let mut renewer = session.client.renewer();
         if expires_at.is_none() {
             renewer = renewer.and_token(None);
@@ -321,6 +324,8 @@ impl AuthHandler {
             tokio::select! {
                 (_, event) = renewer.next() => match event {
                     RenewalEvent::Gone { reason } => return RenewalExit::Invalid(reason),
+                    // A lowered TTL looks the same, and the next renewal then extends the token again.
+                    RenewalEvent::ReachedMax { .. } if !may_log_in => {}
                     RenewalEvent::ReachedMax { ends_at }
                     | RenewalEvent::NotRenewable { ends_at: Some(ends_at) } => {
                         tracing::info!("the token cannot be extended further; the agent will log in \
@@ -377,9 +382,10 @@ impl AuthHandler {
 }
 
 impl Token {
-    fn new(session: Session, renewable: bool, ttl: Option<proto::Duration>) -> Self {
-        let ttl = ttl.and_then(|ttl| Duration::try_from(ttl).ok());
-        let expires_at = ttl.and_then(|ttl| Instant::now().checked_add(ttl));
+    fn new(session: Session, renewable: bool) -> Self {
+        let expires_at = session
+            .initial_ttl
+            .and_then(|ttl| Instant::now().checked_add(ttl));
         Self {
             session: Arc::new(session),
             expires_at: expires_at.filter(|_| !renewable),
@@ -393,8 +399,9 @@ impl Token {
             token: Secret::new(info.id),
             accessor: info.accessor,
             is_use_limited: info.num_uses.is_some(),
+            initial_ttl: info.ttl.and_then(|ttl| ttl.try_into().ok()),
         };
-        Self::new(session, info.renewable, info.ttl)
+        Self::new(session, info.renewable)
     }
 }
 

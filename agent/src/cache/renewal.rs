@@ -227,6 +227,7 @@ mod tests {
         let name = |token: &str| {
             cache.track_session(&Session {
                 is_use_limited: false,
+                initial_ttl: None,
                 client: client(),
                 token: Secret::new(token),
                 accessor: String::new(),

@@ -93,6 +93,7 @@ impl Machine {
             token: Secret::new("token"),
             accessor: String::new(),
             is_use_limited: false,
+            initial_ttl: None,
         };
         let (_session, sessions) = watch::channel(Some(Arc::new(session)));
         let (config, terminations) = (watch::channel(config).1, broadcast::channel(1).1);

@@ -119,17 +119,19 @@ impl<U: Upstream> EnvironmentSource<U> {
             let ttl = lookup(value, &["LeaseDuration"]).to_string();
             ttl.parse::<u64>().ok().filter(|seconds| *seconds > 0)
         });
-        // The old credential must outlast the delay.
-        if let Some(seconds) = seconds.min() {
-            let longest = Duration::from_secs(seconds) / RUN_SPLAY_TTL_DIVISOR;
-            self.splay.send_modify(|splay| *splay = longest.min(*splay));
-        }
         let variables = self.variables.borrow();
         let mut passed = variables.iter().flat_map(Variables::values);
-        if self.follows_changes
-            || leased().next().is_some()
-            || passed.any(|value| value == session.token.expose())
-        {
+        let depend_on_token =
+            leased().next().is_some() || passed.any(|value| value == session.token.expose());
+        // The old credential must outlast the delay, and so must its token.
+        let token_ttl = session
+            .initial_ttl
+            .filter(|ttl| depend_on_token && !ttl.is_zero());
+        if let Some(ttl) = seconds.map(Duration::from_secs).chain(token_ttl).min() {
+            let longest = ttl / RUN_SPLAY_TTL_DIVISOR;
+            self.splay.send_modify(|splay| *splay = longest.min(*splay));
+        }
+        if self.follows_changes || depend_on_token {
             self.needs_token.notify_one();
             if session.is_use_limited {
                 tracing::warn!(target: LOG, "the token has a use limit, and renewals and reads count against it; set num_uses to 0");

@@ -7,13 +7,17 @@
 #![allow(unsafe_code)]
 
 use std::future::pending;
+use std::io::Read as _;
 use std::os::fd::{AsRawFd as _, RawFd};
+use std::os::unix::net::UnixStream as BlockingStream;
 use std::time::Duration;
 use std::{io, mem, ptr};
 
+use rustix::net::{SendFlags, send};
 use rustix::process::{Pid, Signal, WaitOptions, getpgrp, setpgid, waitpid};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
+use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::os;
@@ -30,9 +34,10 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    /// Starts a helper in the program's process group.
-    pub fn start(group: Pid) -> io::Result<Self> {
+    /// Starts a helper that joins the process group of `program` before that is executed.
+    pub fn start(program: &mut Command) -> io::Result<Self> {
         let (socket, theirs) = UnixStream::pair()?;
+        let (inviting, invited) = BlockingStream::pair()?;
         // SAFETY: Zero is a valid signal set, and the pointers refer to local variables. The new
         // process runs only `report_signals`.
         let (pid, error) = unsafe {
@@ -42,15 +47,24 @@ impl Relay {
             libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, &raw mut previous);
             let pid = libc::fork();
             if pid == 0 {
-                report_signals(theirs.as_raw_fd(), group);
+                drop(inviting);
+                join_group(invited);
+                report_signals(theirs.as_raw_fd());
             }
             let error = io::Error::last_os_error();
             libc::pthread_sigmask(libc::SIG_SETMASK, &raw const previous, ptr::null_mut());
             (pid, error)
         };
         let pid = Pid::from_raw(pid.max(0)).ok_or(error)?;
-        // The helper does the same, so it is a member whichever process runs first.
-        let _ = setpgid(Some(pid), Some(group));
+        let invite = move || {
+            // The helper closes its end once it has joined. Without a helper, the program runs anyway.
+            let group = getpgrp().as_raw_pid().to_ne_bytes();
+            let _ = send(&inviting, &group, SendFlags::NOSIGNAL);
+            let _ = (&inviting).read_exact(&mut [0]);
+            Ok(())
+        };
+        // SAFETY: `invite` makes only async-signal-safe system calls, and does not allocate.
+        unsafe { program.pre_exec(invite) };
         Ok(Self { pid, socket })
     }
 
@@ -85,15 +99,22 @@ impl Relay {
     }
 }
 
+/// Moves the helper to the process group whose ID arrives on `socket`.
+fn join_group(mut socket: BlockingStream) {
+    let mut group = [0; 4];
+    if socket.read_exact(&mut group).is_ok() {
+        let _ = setpgid(None, Pid::from_raw(i32::from_ne_bytes(group)));
+    }
+}
+
 /// The body of the helper. All signals must be blocked.
 ///
 /// # Safety
 /// Must be called in a forked process, because it closes every file. It makes only async-signal-safe
 /// system calls, and does not allocate.
-unsafe fn report_signals(socket: RawFd, group: Pid) -> ! {
+unsafe fn report_signals(socket: RawFd) -> ! {
     /// The files to close on a kernel without `close_range`.
     const FILES_MAX: RawFd = 1024;
-    let _ = setpgid(None, Some(group));
     // SAFETY: Zero is a valid signal set and `signalfd_siginfo`, and the pointers refer to local
     // variables of the given sizes.
     unsafe {

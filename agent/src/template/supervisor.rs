@@ -85,6 +85,12 @@ impl Supervisor {
         command.stderr(open_output(program.stderr.as_deref())?);
         // Use a separate process group, so that the child and its descendants get each signal once.
         command.process_group(0).kill_on_drop(true);
+        let relay = self.terminal.as_ref().and_then(|_| {
+            let relay = Relay::start(&mut command).inspect_err(|error| {
+                tracing::warn!(target: LOG, %error, "failed to start a helper process; Ctrl-C will reach only the program");
+            });
+            relay.ok()
+        });
         if program.is_attached {
             let terminal = self.terminal.as_mut().and_then(Terminal::lend_at_start);
             os::attach(&mut command, terminal);
@@ -93,10 +99,7 @@ impl Supervisor {
         let child = child.map_err(|error| format!("{}: {error}", program.path.display()))?;
         if let Some((terminal, group)) = self.terminal.as_mut().zip(process_group_id(&child)) {
             terminal.set_borrower(group);
-            let relay = Relay::start(group).inspect_err(|error| {
-                tracing::warn!(target: LOG, %error, "failed to start a helper process; Ctrl-C will reach only the program");
-            });
-            self.relay = relay.ok();
+            self.relay = relay;
         }
         Ok(child)
     }
@@ -130,9 +133,11 @@ impl Supervisor {
         };
         self.finish_relay().await;
         let signal = status.signal().and_then(Signal::from_named_raw);
-        // A shell that hangs up its jobs signals only this process group.
-        if signal == Some(Signal::HUP) && self.terminal.is_some() {
-            signal_group(group, Signal::HUP);
+        // The signal was no reload after all, so it must not leave the program's workers behind.
+        if let Some(signal) = signal.filter(|signal| RELOADING.contains(signal))
+            && self.program.is_attached
+        {
+            signal_group(group, signal);
         }
         Ok(Some(Exit {
             code: exit_code(status),

@@ -85,6 +85,7 @@ impl Agent {
             token: Secret::new("token"),
             accessor: "accessor".to_owned(),
             is_use_limited: false,
+            initial_ttl: None,
         };
         let (session, sessions) = watch::channel(Some(Arc::new(session)));
         let (terminations, terminated) = broadcast::channel(10);

@@ -247,6 +247,33 @@ fn a_token_that_the_program_gets_is_renewed_but_not_replaced() {
 }
 
 #[test]
+fn a_given_token_is_renewed_even_after_its_period_is_lowered() {
+    let server = DevServer::start();
+    server.run(APPROLE);
+    server.run_with_jobs(
+        r#"tenure write auth/token/roles/app allowed_policies=app token_period=12s >/dev/null
+           TENURE_TOKEN=$(tenure token create -role=app -field=token) tenure run -log-level=info \
+             -env A=secret/app#password -- sleep 600 2>log &
+           wait_for grep 'renewed auth token' log
+           tenure write auth/token/roles/app token_period=6s >/dev/null
+           renewals() { grep -c 'renewed auth token' log; }
+           before=$(renewals); is_renewed() { test $(renewals) -gt $((before + 1)); }
+           wait_for is_renewed; kill $!; wait $! || true"#,
+    );
+}
+
+#[test]
+fn a_reload_signal_that_kills_the_program_also_ends_its_workers() {
+    let server = DevServer::start();
+    server.run_with_jobs(
+        r#"tenure kv put secret/app k=v >/dev/null
+           echo 'trap "touch ended; exit" USR1; touch ready; for _ in $(seq 600); do sleep 0.1; done' >worker
+           tenure run -env A=secret/app#k -- sh -c 'sh worker; true' &
+           wait_for test -e ready; kill -USR1 $!; wait_for test -e ended"#,
+    );
+}
+
+#[test]
 fn a_use_limit_suffices_or_is_reported() {
     let server = DevServer::start();
     server.run(APPROLE);

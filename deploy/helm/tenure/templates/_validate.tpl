@@ -30,8 +30,12 @@ How a term or constraint relates to the pods: "selects", "misses" if it seems to
 {{- end }}
 {{- $inNamespace := or (not $rule.namespaces) (hasKey $rule "namespaceSelector") (has $root.Release.Namespace $rule.namespaces) }}
 {{- $ownNames := printf `"(vault|openbao|tenure|%s|%s)(-agent-injector)?"` (regexQuoteMeta $name) (regexQuoteMeta $root.Release.Name) }}
+{{- $selector := toJson $rule.labelSelector }}
+{{- $sameComponent := eq (hasSuffix "-agent-injector" $name) (contains `-agent-injector"` $selector) }}
+{{- $otherComponent := and (not $sameComponent) (regexMatch (printf `"%s(-agent-injector)?"` (regexQuoteMeta (trimSuffix "-agent-injector" $name))) $selector) (contains "app.kubernetes.io/name" $selector) }}
 {{- if and $selects $inNamespace }}selects
-{{- else if or $selects (not $rule.labelSelector) (regexMatch $ownNames (toJson $rule.labelSelector)) }}misses
+{{- else if $otherComponent }}other
+{{- else if or $selects (not $rule.labelSelector) (regexMatch $ownNames $selector) }}misses
 {{- else }}other
 {{- end }}
 {{- end }}
