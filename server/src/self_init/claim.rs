@@ -133,6 +133,32 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_file_loses_the_deleted_shares_of_its_cluster() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("claim");
+        let location = ClaimLocation::File(path.clone());
+        std::fs::write(&path, "").unwrap();
+        for (cluster, share) in [("1", "EARLIER"), ("2", "DELETED"), ("2", "CURRENT")] {
+            let claim = Claim {
+                cluster_id: cluster.to_owned(),
+                recovery_keys: vec![RecoveryShare {
+                    pgp_fingerprint: "a".to_owned(),
+                    share_base64: share.to_owned(),
+                }],
+                ..Claim::default()
+            };
+            let stored = location.read().await.unwrap();
+            assert_eq!(location.replace(&stored, &claim).await, Ok(true));
+            assert_eq!(location.read().await.unwrap().claim, Some(claim));
+        }
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert!(
+            text.contains("EARLIER") && !text.contains("DELETED"),
+            "{text}"
+        );
+    }
+
+    #[tokio::test]
     async fn a_file_with_any_other_content_is_consumed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("claim");

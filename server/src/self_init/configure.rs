@@ -87,7 +87,10 @@ impl Configurator {
         if let Some(files) = &config.files {
             let applier = self.applier.as_ref();
             let applier = applier.ok_or_else(|| NO_APPLIER.to_owned())?;
-            let progress = |line: &str| tracing::info!("self-initialization: {line}");
+            let progress = |line: &str| match line.trim_start().strip_prefix("warning: ") {
+                Some(warning) => tracing::warn!("self-initialization: {warning}"),
+                None => tracing::info!("self-initialization: {line}"),
+            };
             applier
                 .apply(files, &api, progress)
                 .await

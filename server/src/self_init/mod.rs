@@ -51,8 +51,8 @@ pub trait FileApplier: Send + Sync + 'static {
     /// Describes what is invalid.
     fn validate(&self, files: &ConfigurationFiles, is_cluster_empty: bool) -> Result<(), String>;
 
-    /// Reads the files and makes the cluster match them, reporting each change to `progress`. Must
-    /// converge when it is called again after an interruption.
+    /// Reads the files and makes the cluster match them, reporting each change to `progress`, and
+    /// each warning after `warning: `. Must converge when it is called again after an interruption.
     fn apply<'a>(
         &'a self,
         files: &'a ConfigurationFiles,

@@ -248,13 +248,7 @@ impl<'a> Runner<'a> {
         match status {
             200..300 => {
                 result["response"] = serde_json::from_slice(&response.body).unwrap_or_default();
-                let auth = &result["response"]["auth"];
-                if auth["orphan"] == true && auth["token_policies"] == json!(["root"]) {
-                    tracing::warn!(
-                        "initialize request {name:?} created an orphan root token, which is not \
-                         revoked; unless that is intended, revoke it and specify `policies`"
-                    );
-                }
+                self.log_warnings(name, &result["response"]).await;
             }
             // Reading or listing nothing is not a failure.
             404 if errors.is_empty() => {}
@@ -281,6 +275,42 @@ impl<'a> Runner<'a> {
         let result = is_referenced.then(|| result.to_string().into_bytes());
         self.record(name, Some(Secret::new(result.unwrap_or_default())))
             .await
+    }
+
+    /// Logs the warnings of a response, and a root token that outlives the self-initialization.
+    async fn log_warnings(&self, name: &str, response: &Value) {
+        let warnings = response["warnings"].as_array().into_iter().flatten();
+        for warning in warnings.filter_map(Value::as_str) {
+            let Obstacle { summary, detail } = obstacle(name, "returned a warning", warning);
+            tracing::warn!("{summary}: {}", detail.unwrap_or_default());
+        }
+        let mut token = response["auth"].clone();
+        if let Some(accessor) = response["wrap_info"]["wrapped_accessor"].as_str() {
+            let body = json!({ "accessor": accessor }).to_string();
+            let found = self
+                .api
+                .send("POST", "/v1/auth/token/lookup-accessor", body.as_bytes())
+                .await;
+            let found = found.ok().filter(|found| found.status == 200);
+            let Some(found) =
+                found.and_then(|found| serde_json::from_slice::<Value>(&found.body).ok())
+            else {
+                tracing::warn!(
+                    "initialize request {name:?} wrapped a token that cannot be looked up; check \
+                     that it is not an orphan root token"
+                );
+                return;
+            };
+            token = found["data"].clone();
+        }
+        if token["orphan"] == true
+            && [&token["token_policies"], &token["policies"]].contains(&&json!(["root"]))
+        {
+            tracing::warn!(
+                "initialize request {name:?} created an orphan root token, which is not revoked; \
+                 unless that is intended, revoke it and specify `policies`"
+            );
+        }
     }
 
     async fn record(

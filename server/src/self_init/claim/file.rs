@@ -1,9 +1,10 @@
-//! A claim in a file: one line of JSON for each write, of which the last counts. The file is only
-//! appended to, so a crash cannot leave it empty, and its length is its version.
+//! A claim in a file: one line of JSON for each write, of which the last counts. The file never
+//! shrinks, so a crash cannot leave it empty, and its length is its version.
 
 use std::{
     fs::{File, OpenOptions},
     io::{self, Read, Write},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
 
@@ -32,11 +33,14 @@ pub(super) async fn read(path: PathBuf) -> Result<StoredClaim, String> {
 
 pub(super) async fn append(path: PathBuf, version: String, claim: &Claim) -> Result<bool, String> {
     let line = serde_json::to_string(claim).map_err(|error| error.to_string())?;
+    let claim = claim.clone();
     blocking(move || {
         let (mut file, content) = open_locked(&path)?;
         if content.len().to_string() != version {
             return Ok(false);
         }
+        // After a crash at this point the claim is still outdated, so it is written again.
+        erase_old_shares(&path, &content, &claim)?;
         let is_line_open = content.last().is_some_and(|byte| *byte != b'\n');
         let separator = if is_line_open { "\n" } else { "" };
         file.write_all(format!("{separator}{line}\n").as_bytes())?;
@@ -44,6 +48,36 @@ pub(super) async fn append(path: PathBuf, version: String, claim: &Claim) -> Res
         Ok(true)
     })
     .await
+}
+
+/// Overwrites the recovery shares of the claim's cluster that the claim no longer has. Those of an
+/// earlier cluster stay, because its snapshots need them.
+fn erase_old_shares(path: &Path, content: &[u8], claim: &Claim) -> io::Result<()> {
+    const KEY: &[u8] = br#""share_base64":""#;
+    let (mut erased, mut offset) = (Vec::new(), 0);
+    for line in content.split_inclusive(|byte| *byte == b'\n') {
+        let old = serde_json::from_slice::<Claim>(line);
+        let is_foreign = old.is_ok_and(|old| old.cluster_id != claim.cluster_id);
+        let keys = line.windows(KEY.len()).zip(KEY.len()..);
+        for (_, start) in keys.filter(|(text, _)| *text == KEY && !is_foreign) {
+            let share = line[start..].split(|byte| b"\"\n".contains(byte)).next();
+            let share = share.unwrap_or_default();
+            let mut kept = claim.recovery_keys.iter();
+            if !kept.any(|kept| kept.share_base64.as_bytes() == share) {
+                erased.push((offset + start, share.len()));
+            }
+        }
+        offset += line.len();
+    }
+    if erased.is_empty() {
+        return Ok(());
+    }
+    // A file that is open for appending ignores offsets.
+    let file = OpenOptions::new().write(true).open(path)?;
+    for (offset, length) in erased {
+        file.write_all_at(&vec![b'-'; length], offset as u64)?;
+    }
+    file.sync_all()
 }
 
 /// Opens an existing file, locks it against other processes, and reads it.
