@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tenure_core::{request_error::RequestError, types::PolicySet};
 
 use super::config::Config;
@@ -40,6 +40,7 @@ record! {
             show(|groups, _| json!(groups.join(",")));
     }
     check = Self::check;
+    respond = Self::add_group_list;
 }
 
 impl Record for Group {
@@ -61,7 +62,25 @@ fn check_policies(field: &Field, names: Vec<String>) -> Result<Vec<String>, Requ
     parse_login_policies(field, normalized(&names, str::to_lowercase))
 }
 
+/// The key under which a read also returns `groups` as a list.
+const GROUP_LIST: &str = "group_list";
+
+/// Converts the response to a user's read into the fields of a write.
+pub(super) fn flatten_user(mut data: Value) -> Option<Value> {
+    if let Some(groups) = data.as_object_mut()?.remove(GROUP_LIST) {
+        data[User::FIELD.groups.name] = groups;
+    }
+    Some(data)
+}
+
 impl User {
+    /// As in Vault, a read joins `groups` with commas, which is ambiguous if one of them is a DN.
+    fn add_group_list(&self, data: &mut Value) {
+        if self.groups.iter().any(|name| name.contains(',')) {
+            data[GROUP_LIST] = json!(self.groups);
+        }
+    }
+
     fn check(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let config = Config::current(request)?;
         self.groups = normalized(&self.groups, |name| config.mapping_name(name));

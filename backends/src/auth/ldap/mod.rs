@@ -72,6 +72,7 @@ const CONFIGURATION: Configuration = Configuration {
         },
         Resource {
             policies_field: "policies",
+            flatten: mapping::flatten_user,
             ..Resource::case_insensitive("users/{name...}")
         },
     ],
