@@ -80,8 +80,11 @@ impl Api<'_> {
         Ok(self.find(Method::List, path).await?.unwrap_or_default())
     }
 
-    pub async fn post(self, path: &str, body: &Value) -> Result<Reply> {
-        self.send(Method::Post, path, body.to_string()).await
+    /// Returns the data of a write's response, and adds its warnings to `warnings`.
+    pub async fn post(self, path: &str, body: &Value, warnings: &mut Vec<String>) -> Result<Value> {
+        let reply = self.send(Method::Post, path, body.to_string()).await?;
+        warnings.extend(reply.warnings);
+        Ok(reply.data)
     }
 }
 

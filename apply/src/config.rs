@@ -97,6 +97,7 @@ impl Config {
         let snapshot = Snapshot::for_new_cluster();
         let (objects, mounts) = self.bind_all(&snapshot.mounts)?;
         let plan = Plan::new(objects, mounts, snapshot, None, &Options::default())?;
+        issuer::check_ttls(&plan, None)?;
         let (rehearser, mut errors) = (Rehearser::new()?, Error::default());
         for change in &plan.changes {
             let Some(object) = &change.object else {

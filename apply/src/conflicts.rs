@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use tenure_core::quota::QuotaPath;
 
 use crate::{
     address::Address,
     config::Objects,
     diff::Change,
     error::Error,
-    issuer,
+    issuer, order,
     schema::{Kind, Mounts},
     snapshot::Snapshot,
-    value::Values,
+    value::{Values, text},
 };
 
 /// Rejects the objects that cannot exist next to others.
@@ -82,6 +83,50 @@ fn alias_key(address: &Address, values: &Values) -> String {
     match address.kind() {
         Kind::GroupAlias => name.to_lowercase(),
         _ => name,
+    }
+}
+
+/// Returns a string that is equal for two aliases or quotas that may be unable to exist together.
+pub(crate) fn unique_value(address: &Address, values: &Values) -> Option<String> {
+    if address.owner().is_some() {
+        return Some(alias_key(address, values).to_lowercase());
+    }
+    address
+        .r#type
+        .field("path")
+        .filter(|_| order::is_quota(address))?;
+    let path = QuotaPath::parse(values.get("path").map_or("", text)).ok()?;
+    Some(format!(
+        "{}\n{}",
+        address.r#type.resource.path,
+        path.normalized()
+    ))
+}
+
+/// Rejects the quotas whose path another one of their type has once all changes are made.
+pub(crate) fn check_quotas(changes: &[Change], snapshot: &Snapshot, errors: &mut Error) {
+    let changes = changes
+        .iter()
+        .filter(|change| order::is_quota(&change.address));
+    let changes: BTreeMap<_, _> = changes
+        .map(|change| (change.address.key(), change))
+        .collect();
+    let unchanged = snapshot
+        .objects
+        .iter()
+        .filter(|(key, one)| order::is_quota(&one.address) && !changes.contains_key(*key));
+    let taken = unchanged
+        .filter_map(|(_, one)| Some((unique_value(&one.address, &one.values)?, &one.address)));
+    let mut taken: BTreeMap<_, _> = taken.collect();
+    for change in changes.values() {
+        if let (Some(object), Some(path)) =
+            (&change.object, unique_value(&change.address, &change.after))
+            && let Some(other) = taken.insert(path, &change.address)
+        {
+            errors.add(object.error(&format!(
+                "path: is also that of {other}; change that quota, or prune it"
+            )));
+        }
     }
 }
 

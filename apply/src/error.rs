@@ -98,18 +98,18 @@ pub(crate) fn printable(text: &str) -> String {
     out
 }
 
-/// A line of a file.
+/// A line of a file, or the flag that causes a change.
 #[derive(Clone)]
 pub(crate) struct Location {
     pub file: Arc<str>,
-    pub line: u32,
+    pub line: Option<u32>,
 }
 
 impl Location {
     pub fn at(&self, line: u32) -> Self {
         Self {
             file: self.file.clone(),
-            line,
+            line: Some(line),
         }
     }
 
@@ -120,6 +120,7 @@ impl Location {
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.file, self.line)
+        f.write_str(&self.file)?;
+        self.line.map_or(Ok(()), |line| write!(f, ":{line}"))
     }
 }

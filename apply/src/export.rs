@@ -97,6 +97,17 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
             let mut block = format!("{address} {{\n");
             write_fields(stored, "  ", &rehearser, &mut block, &mut export);
             for alias in aliases {
+                if snapshot
+                    .names
+                    .is_role_id(&alias.address, &alias.data["name"])
+                {
+                    let warning = format!(
+                        "left out {}, whose name is not the ID of a readable role",
+                        alias.address
+                    );
+                    export.warnings.push(printable(&warning));
+                    continue;
+                }
                 let mount =
                     Address::for_mount(text(&alias.data["mount_path"]).trim_end_matches('/'));
                 block += &format!("\n  alias {} {{\n", quote(&mount.name));

@@ -112,7 +112,7 @@ fn parse(path: &Path) -> Result<Vec<Block>> {
     let content = content.map_err(|problem| Error::new(format!("{name}: {problem}")))?;
     let file = Location {
         file: name.into(),
-        line: 1,
+        line: Some(1),
     };
     let document = hcl::read(&content);
     let document = document.map_err(|error| file.at(error.at.line).error(error.kind))?;

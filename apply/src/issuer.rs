@@ -11,10 +11,12 @@ use zeroize::Zeroizing;
 use crate::{
     address::Address,
     api::Api,
+    diff::Change,
     error::{Error, Result},
     object::Object,
+    plan::Plan,
     rehearse::now,
-    value::{strings, text},
+    value::{self, strings, text},
 };
 
 /// The path under which a mount's issuers are named.
@@ -157,6 +159,49 @@ pub(crate) fn rehearse(object: &Object, bundle: Option<&str>) -> Result<()> {
     }
 }
 
+const TTL: Field = Field::new("ttl", FieldKind::Duration, "");
+
+/// Returns the lifetime in seconds that a change requests for a new CA.
+pub(crate) fn requested_ttl(change: &Change) -> Option<u64> {
+    let is_new = change.address.kind() == crate::schema::Kind::Issuer && change.before.is_none();
+    let ttl = change
+        .body
+        .get(GENERATE)
+        .filter(|_| is_new)?
+        .get(TTL.name)?;
+    value::parse(&TTL, ttl).ok()??.as_u64()
+}
+
+/// Rejects the new CAs whose lifetime the signing mount would shorten, which no later run could
+/// correct. `default_max` is the limit in seconds of a mount without its own, if that is known.
+pub(crate) fn check_ttls(plan: &Plan, default_max: Option<u64>) -> Result<()> {
+    let mut errors = Error::default();
+    for change in &plan.changes {
+        let (Some(ttl), Some(object)) = (requested_ttl(change), &change.object) else {
+            continue;
+        };
+        let signing = signer(object).and_then(|signer| plan.mounts.route(signer));
+        let mount =
+            Address::for_mount(signing.map_or(change.address.mount.as_str(), |route| route.0));
+        let changed = plan
+            .changes
+            .iter()
+            .find(|other| other.address.key() == mount.key());
+        let stored = || Some(&plan.snapshot.objects.get(&mount.key())?.values);
+        let values = changed.map(|other| &other.after).or_else(stored);
+        let max = values
+            .and_then(|values| values.get("max_lease_ttl")?.as_u64())
+            .or(default_max);
+        if let Some(max) = max.filter(|max| (1..ttl).contains(max)) {
+            errors.add(object.error(&format!(
+                "{GENERATE}: ttl exceeds the maximum of {}; raise max_lease_ttl in {mount}",
+                value::format_field(&TTL, &max.into())
+            )));
+        }
+    }
+    errors.into_result()
+}
+
 /// Returns the names of a mount's issuers, or a description of those that have none.
 pub(crate) async fn list(api: Api<'_>, mount: &str) -> Result<Vec<Result<String, String>>> {
     let listing = api.list(&format!("{mount}/issuers")).await?;
@@ -172,16 +217,21 @@ fn details(listing: &Value) -> impl Iterator<Item = (&String, &Value)> {
     listing["key_info"].as_object().into_iter().flatten()
 }
 
-/// Creates an issuer from the creation fields of `body`, which it removes. Returns the issuer's ID.
+/// Creates an issuer from the creation fields of `body`, which it removes. Returns the issuer's ID,
+/// and adds the server's warnings to `warnings`.
 pub(crate) async fn create(
     api: Api<'_>,
     address: &Address,
     body: &mut Map<String, Value>,
+    warnings: &mut Vec<String>,
 ) -> Result<String> {
     let (mount, name) = (&address.mount, &address.name);
     if let Some(bundle) = body.remove(BUNDLE) {
         let path = format!("{mount}/issuers/import/bundle");
-        return imported_issuer(&api.post(&path, &json!({ BUNDLE: bundle })).await?.data);
+        return imported_issuer(
+            &api.post(&path, &json!({ BUNDLE: bundle }), warnings)
+                .await?,
+        );
     }
     let generate = body.remove(GENERATE).unwrap_or_default();
     let fields_for = |pattern| {
@@ -194,7 +244,7 @@ pub(crate) async fn create(
         let mut request = fields_for(GENERATE_ROOT);
         request["issuer_name"] = json!(name);
         let path = format!("{mount}/issuers/generate/root/internal");
-        return Ok(text(&api.post(&path, &request).await?.data["issuer_id"]).to_owned());
+        return Ok(text(&api.post(&path, &request, warnings).await?["issuer_id"]).to_owned());
     };
     // The key has the issuer's name, by which a later run finds what an interrupted run left.
     let keys = api.list(&format!("{mount}/keys")).await?;
@@ -215,11 +265,11 @@ pub(crate) async fn create(
     let mut request = fields_for(GENERATE_CSR);
     request[field] = json!(name);
     let path = format!("{mount}/issuers/generate/intermediate/{kind}");
-    let csr = api.post(&path, &request).await?.data["csr"].clone();
+    let csr = api.post(&path, &request, warnings).await?["csr"].clone();
     let mut request = fields_for(SIGN);
     request["csr"] = csr;
     let path = format!("{}/sign-intermediate", signer.trim_matches('/'));
-    let signed = api.post(&path, &request).await?.data;
+    let signed = api.post(&path, &request, warnings).await?;
     let chain = strings(&signed["ca_chain"]);
     let chain: Vec<_> = [text(&signed["certificate"])]
         .into_iter()
@@ -227,7 +277,7 @@ pub(crate) async fn create(
         .collect();
     let request = json!({ "certificate": chain.join("\n") });
     let path = format!("{mount}/intermediate/set-signed");
-    let imported = api.post(&path, &request).await?.data;
+    let imported = api.post(&path, &request, warnings).await?;
     // In one mount, the chain's issuers have keys too. Only the new certificate is unknown.
     let mut new = strings(&imported["imported_issuers"]);
     match new.find(|id| imported["mapping"][id] != "") {

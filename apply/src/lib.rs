@@ -3,7 +3,7 @@
 //! ```text
 //! files ─▶ Config ───┐
 //!                    ├─▶ plan ─▶ Plan ─▶ apply
-//! Cluster ─▶ Snapshot┴─▶ export
+//! Cluster ─▶ Snapshot┴─▶ export, who, what
 //! ```
 //!
 //! There is no state file: every run reads the cluster. Both sides are compared with names in place
@@ -15,6 +15,7 @@
 mod access;
 mod address;
 mod api;
+mod caller;
 mod cluster;
 mod config;
 mod conflicts;
@@ -31,6 +32,9 @@ mod plan;
 mod prune;
 mod rehearse;
 mod report;
+mod review;
+mod role_ids;
+mod schedule;
 mod schema;
 mod secrets;
 mod snapshot;
@@ -39,10 +43,12 @@ mod value;
 mod warnings;
 mod write;
 
+pub use access::{Access, AccessReview};
 pub use cluster::{BoxFuture, Cluster, Method, Request, Response};
 pub use config::Config;
 pub use error::Error;
 pub use export::{Export, export};
 pub use plan::{Options, Plan, plan};
+pub use review::{what, who};
 pub use secrets::SecretSources;
 pub use write::apply;

@@ -10,3 +10,9 @@ pub(crate) const CONCURRENT_READS_MAX: usize = 16;
 pub(crate) const PROBLEMS_SHOWN_MAX: usize = 50;
 /// The product of two texts' line counts above which a diff replaces all lines.
 pub(crate) const DIFF_CELLS_MAX: usize = 1 << 20;
+/// The work of one access report or review. A step is about one comparison of a pattern's segment.
+pub(crate) const ACCESS_STEPS_MAX: usize = 20_000_000;
+/// The part of that work that the rules of one principal can take.
+pub(crate) const COMPARISON_STEPS_MAX: usize = 500_000;
+/// The work of checking the states between a plan's writes.
+pub(crate) const ORDER_STEPS_MAX: usize = 1_000_000;

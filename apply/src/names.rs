@@ -33,11 +33,23 @@ pub(crate) fn auth_mount(name: &str) -> Address {
     Address::for_mount(&join("auth", name.trim_matches('/')))
 }
 
+/// Returns the name by which files refer to an AppRole's alias, whose real name is the role ID.
+pub(crate) fn alias_for_role(role: &str) -> String {
+    format!("role_id({})", role.to_lowercase())
+}
+
+/// Returns the role in a name from [`alias_for_role`].
+pub(crate) fn role_of_alias(name: &str) -> Option<&str> {
+    name.strip_prefix("role_id(")?.strip_suffix(')')
+}
+
 /// The generated identifiers of a cluster's objects.
 #[derive(Clone, Default)]
 pub(crate) struct Names {
     by_key: BTreeMap<String, String>,
     by_id: BTreeMap<String, Address>,
+    /// For each AppRole mount, the roles of those role IDs that are known.
+    pub roles: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 impl Names {
@@ -56,6 +68,37 @@ impl Names {
     pub fn id(&self, address: &Address) -> Result<&str, String> {
         let id = self.by_key.get(&address.key()).map(String::as_str);
         id.ok_or_else(|| format!("{address} does not exist"))
+    }
+
+    /// Returns the accessor or ID of an object, or a stand-in if it does not exist.
+    pub fn id_or_sample(&self, address: &Address) -> String {
+        self.id(address)
+            .map_or_else(|_| sample_id(address), str::to_owned)
+    }
+
+    /// Replaces the names in template variables with the result of [`Self::id_or_sample`].
+    pub fn with_ids(&self, text: &str) -> String {
+        let mut text = text.to_owned();
+        fill_templates(&mut text, &mut |address| self.id_or_sample(address));
+        text
+    }
+
+    /// Replaces the name of an alias with that from [`alias_for_role`], if it is a known role ID.
+    pub fn name_role_id(&self, address: &Address, name: &mut Value) {
+        let roles = self
+            .roles
+            .get(&address.mount)
+            .filter(|_| address.kind() == Kind::EntityAlias);
+        if let Some(role) = roles.and_then(|roles| roles.get(text(name))) {
+            *name = alias_for_role(role).into();
+        }
+    }
+
+    /// Returns whether the name of an alias may be a role ID, which must not be printed.
+    pub fn is_role_id(&self, address: &Address, name: &Value) -> bool {
+        address.kind() == Kind::EntityAlias
+            && self.roles.contains_key(&address.mount)
+            && role_of_alias(text(name)).is_none()
     }
 
     /// Returns the name for an ID, or the ID itself if it is unknown.
@@ -79,6 +122,9 @@ impl Names {
             if let (Some(value), issuer::PARENT) = (data.get_mut(*field), *parent) {
                 for_each_string(value, &mut |id| *id = self.name(id).to_owned());
             }
+        }
+        if let Some(name) = data.get_mut("name") {
+            self.name_role_id(address, name);
         }
         for value in data.values_mut() {
             for_each_string(value, &mut |text| self.name_templates(text));
@@ -144,9 +190,7 @@ pub(crate) fn sample_id(address: &Address) -> String {
 
 /// Replaces the names in template variables with their [`sample_id`].
 pub(crate) fn with_sample_ids(text: &str) -> String {
-    let mut text = text.to_owned();
-    fill_templates(&mut text, &mut sample_id);
-    text
+    Names::default().with_ids(text)
 }
 
 /// Returns the objects that the template variables in a value name.

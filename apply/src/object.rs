@@ -10,9 +10,10 @@ use crate::{
     address::{Address, join},
     error::{Error, Location, Result},
     issuer,
-    names::{auth_mount, named_in_templates},
+    names::{auth_mount, named_in_templates, role_of_alias},
     schema::{Kind, Mounts},
     secrets::{REFERENCE_FORMS, Reference},
+    snapshot::Stored,
     system::{self, MEMBER_ENTITIES, MEMBER_GROUPS},
     value::{self, Values, names, text},
 };
@@ -64,6 +65,24 @@ impl Object {
         }
         object.check().map_err(|problem| object.error(&problem))?;
         Ok(object)
+    }
+
+    /// Returns a declaration of an undeclared entity, group or alias, with other values.
+    pub fn for_reset(stored: &Stored, values: Values) -> Self {
+        Self {
+            address: stored.address.clone(),
+            location: Location {
+                file: "-prune".into(),
+                line: None,
+            },
+            lines: BTreeMap::new(),
+            written: values
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), value.clone()))
+                .collect(),
+            values,
+            secrets: BTreeMap::new(),
+        }
     }
 
     fn add(&mut self, item: &Item) -> Result<(), String> {
@@ -192,14 +211,22 @@ impl Object {
     /// Returns the line of a field, or else that of the block.
     pub fn location_of(&self, field: Option<&str>) -> Location {
         let line = field.and_then(|name| self.lines.get(name));
-        self.location
-            .at(line.copied().unwrap_or(self.location.line))
+        line.map_or_else(|| self.location.clone(), |line| self.location.at(*line))
     }
 
     /// Returns an error at the line of the field that `problem` starts with.
     pub fn error(&self, problem: &str) -> Error {
         let location = self.location_of(self.field_named_in(problem));
         location.error(format!("{}: {problem}", self.address))
+    }
+
+    /// Returns the path of the AppRole whose role ID is the name of this alias.
+    pub fn aliased_role(&self, mounts: &Mounts) -> Option<String> {
+        let mount = &self.address.mount;
+        let is_approle =
+            self.address.kind() == Kind::EntityAlias && mounts.0.get(mount)?.name == "approle";
+        let role = role_of_alias(text(self.values.get("name")?)).filter(|_| is_approle)?;
+        Some(format!("{mount}/role/{role}"))
     }
 
     /// Returns the objects that must exist before this one, each with the field that names it.
@@ -226,6 +253,7 @@ impl Object {
         }
         let signer = issuer::signer(self).map(|path| (issuer::GENERATE, path.to_owned()));
         let mut paths = Vec::from_iter(signer);
+        paths.extend(self.aliased_role(mounts).map(|role| ("name", role)));
         for (field, parent) in address.r#type.resource.references {
             let is_implicit =
                 |name: &str| *parent == issuer::PARENT && [issuer::DEFAULT, "self"].contains(&name);

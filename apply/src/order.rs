@@ -21,7 +21,12 @@ pub(crate) fn dependencies<'o>(objects: &'o Objects, mounts: &Mounts) -> Depende
         .collect()
 }
 
-/// Returns the stage in which an object is written. Deletions run in the reverse order.
+pub(crate) fn is_quota(address: &Address) -> bool {
+    address.r#type.resource.path.starts_with("sys/quotas/")
+}
+
+/// Returns the stage in which an object is written, among changes with the same effect on access.
+/// Deletions run in the reverse order.
 pub(crate) fn stage(address: &Address) -> u8 {
     let resource = &address.r#type.resource;
     let is_setting = resource.path.starts_with("config");
@@ -29,8 +34,7 @@ pub(crate) fn stage(address: &Address) -> u8 {
         Kind::Mount(_) | Kind::Header => 0,
         // A deny rule must exist before anyone gets the policies that it restricts.
         Kind::Policy => 1,
-        // A rate limit could slow down the other changes.
-        Kind::Plain if resource.path.starts_with("sys/quotas/") => 9,
+        Kind::Plain if is_quota(address) => 9,
         // A new issuer's certificate names the mount's URLs.
         Kind::Plain if is_setting && resource.references.is_empty() => 2,
         // The first issuer of a mount becomes its default.
@@ -48,25 +52,45 @@ pub(crate) fn sort<'o>(
     objects: &'o Objects,
     dependencies: &Dependencies<'_>,
 ) -> Result<Vec<(&'o str, &'o Object)>> {
-    let mut roots: Vec<_> = objects.iter().collect();
-    roots.sort_by_key(|(_, object)| stage(&object.address));
+    let mut roots: Vec<_> = objects.keys().map(String::as_str).collect();
+    roots.sort_by_key(|key| stage(&objects[*key].address));
+    let needs = |key: &str| dependencies.get(key).into_iter().flatten();
+    let declared = |key| {
+        let found = needs(key).filter_map(|(_, address)| objects.get_key_value(&address.key()));
+        found.map(|(key, _)| key.as_str()).collect()
+    };
+    let sorted = topological(roots, declared).map_err(|(key, other)| {
+        let field = needs(key)
+            .find(|(_, address)| address.key() == other)
+            .map_or("", |found| found.0);
+        objects[key].error(&format!(
+            "{field}: forms a cycle with {}",
+            objects[other].address
+        ))
+    })?;
+    Ok(sorted.into_iter().map(|key| (key, &objects[key])).collect())
+}
+
+/// Returns `roots` in their order, but each after those that it `needs`. Fails with two that are
+/// part of a cycle.
+pub(crate) fn topological<T: Copy + Ord>(
+    roots: Vec<T>,
+    needs: impl Fn(T) -> Vec<T>,
+) -> Result<Vec<T>, (T, T)> {
     let (mut sorted, mut done, mut open) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-    // Each entry is an object, and whether its dependencies have been visited.
+    // Each entry is a node, and whether its dependencies have been visited.
     let mut stack: Vec<_> = roots.into_iter().rev().map(|root| (root, false)).collect();
-    while let Some(((key, object), is_visited)) = stack.pop() {
+    while let Some((node, is_visited)) = stack.pop() {
         if is_visited {
-            open.remove(key);
-            done.insert(key);
-            sorted.push((key.as_str(), object));
-        } else if !done.contains(key) {
-            open.insert(key);
-            stack.push(((key, object), true));
-            for (field, address) in dependencies.get(key.as_str()).into_iter().flatten() {
-                let Some(dependency) = objects.get_key_value(&address.key()) else {
-                    continue;
-                };
-                if open.contains(dependency.0) {
-                    return Err(object.error(&format!("{field}: forms a cycle with {address}")));
+            open.remove(&node);
+            done.insert(node);
+            sorted.push(node);
+        } else if !done.contains(&node) {
+            open.insert(node);
+            stack.push((node, true));
+            for dependency in needs(node) {
+                if open.contains(&dependency) {
+                    return Err((node, dependency));
                 }
                 stack.push((dependency, false));
             }

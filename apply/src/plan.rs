@@ -6,18 +6,20 @@ use serde_json::{Value, json};
 use tenure_core::{cluster_version::RAISE_COMMAND, types::ClusterVersion};
 
 use crate::{
-    access::{self, AccessChange},
+    access::{Engine, Report},
     address::Address,
     api::Api,
+    caller::Caller,
     cluster::Cluster,
     config::{Config, Objects},
     conflicts,
     diff::Change,
-    error::{Error, Result},
+    error::{Error, Result, printable},
     issuer,
-    names::{Names, for_each_string},
+    names::{alias_for_role, for_each_string, role_of_alias},
     order, prune,
     rehearse::Rehearser,
+    schedule,
     schema::{self, Kind, Mounts},
     secrets::{self, SecretSources},
     snapshot::{Snapshot, Stored},
@@ -52,15 +54,14 @@ impl Options {
 /// The changes that make a cluster match the files. `Display` prints them, without any secret.
 pub struct Plan {
     pub(crate) changes: Vec<Change>,
-    pub(crate) access: Vec<AccessChange>,
+    pub(crate) access: Report,
     pub(crate) warnings: Vec<String>,
     /// The reasons for which the plan cannot be applied with the same options.
     pub(crate) obstacles: Vec<String>,
-    /// The number of objects that `prune` would delete, if it is not set.
+    /// The number of objects that `prune` would delete or reset, if it is not set.
     pub(crate) undeclared_count: usize,
-    pub(crate) names: Names,
-    /// The mounts before the changes.
-    pub(crate) old_mounts: Mounts,
+    /// The cluster before the changes.
+    pub(crate) snapshot: Snapshot,
     /// The mounts after the changes, including those that are deleted.
     pub(crate) mounts: Mounts,
 }
@@ -109,6 +110,18 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
             (plan.warnings).push(format!("-delete={path} names no object that is deleted"));
         }
     }
+    if plan
+        .changes
+        .iter()
+        .any(|change| issuer::requested_ttl(change).is_some())
+    {
+        // This mount cannot be tuned, so it has the server's limit.
+        let tuning = api
+            .get("sys/mounts/cubbyhole/tune")
+            .await
+            .unwrap_or_default();
+        issuer::check_ttls(&plan, tuning["max_lease_ttl"].as_u64())?;
+    }
     plan.check_sources(&options.sources);
     Ok(plan)
 }
@@ -117,6 +130,17 @@ impl Plan {
     /// Returns whether nothing would change.
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty()
+    }
+
+    /// Returns whether it is known that nobody gains access: the report is complete, and has neither
+    /// a gain nor a change that is not modelled.
+    pub fn adds_no_access(&self) -> bool {
+        self.access.has_only_losses()
+    }
+
+    /// Returns the side effects of the changes, and their likely mistakes.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.warnings.iter().map(|warning| printable(warning))
     }
 
     /// Returns a hash of the changes, and of the objects that they replace.
@@ -152,6 +176,13 @@ impl Plan {
     ) -> Result<Self> {
         let rehearser = Rehearser::new()?;
         complete_alias_case(&mut objects, &snapshot);
+        for (mount, _) in mounts
+            .0
+            .iter()
+            .filter(|(_, backend)| backend.name == "approle")
+        {
+            snapshot.names.roles.entry(mount.clone()).or_default();
+        }
         normalize(&mut objects, &mounts, &snapshot);
         add_initial_objects(&objects, &mut snapshot, &rehearser);
         let dependencies = order::dependencies(&objects, &mounts);
@@ -182,16 +213,15 @@ impl Plan {
         conflicts::find_displaced_aliases(&mut changes, &objects, &snapshot, &mut errors);
         errors.into_result()?;
         mark_default_issuers(&mut changes);
-        let callers = token.map(|token| prune::callers_objects(token, &snapshot));
-        let callers = callers.unwrap_or_default();
-        let undeclared = prune::undeclared(&objects, &dependencies, &snapshot, &callers);
-        let undeclared_count = if options.prune {
-            0
-        } else {
-            undeclared.deletions.len()
-        };
+        let caller = token
+            .map(|token| Caller::new(token, &snapshot))
+            .unwrap_or_default();
+        let undeclared = prune::undeclared(&objects, &dependencies, &snapshot, &caller, options)?;
+        let (mut undeclared_count, mut errors) = (undeclared.changes.len(), Error::default());
         if options.prune {
-            changes.extend(undeclared.deletions);
+            undeclared_count = 0;
+            errors = undeclared.undecided;
+            changes.extend(undeclared.changes);
             warnings.extend(undeclared.kept);
             warnings.extend(
                 snapshot
@@ -200,17 +230,31 @@ impl Plan {
                     .map(|object| format!("-prune ignores {object}")),
             );
         }
+        conflicts::check_quotas(&changes, &snapshot, &mut errors);
+        errors.into_result()?;
+        warnings.extend(schedule::sort(
+            &mut changes,
+            &dependencies,
+            &snapshot,
+            &caller.own,
+        )?);
         warnings.extend(warnings::for_changes(
-            &changes, &objects, &snapshot, &callers,
+            &changes,
+            &objects,
+            &snapshot,
+            &caller.own,
         ));
+        let access = match changes.is_empty() {
+            true => Report::default(),
+            false => Engine::new(&snapshot, &changes).report(),
+        };
         Ok(Self {
-            access: access::changes(&snapshot, &changes),
+            access,
             changes,
             warnings,
             obstacles: Vec::new(),
             undeclared_count,
-            names: snapshot.names,
-            old_mounts: snapshot.mounts,
+            snapshot,
             mounts,
         })
     }
@@ -294,6 +338,13 @@ fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
             .chain(object.written.values_mut())
         {
             for_each_string(value, &mut |text| snapshot.names.name_templates(text));
+        }
+        let is_role = object.aliased_role(mounts).is_some();
+        if let Some(name) = object.values.get_mut("name") {
+            snapshot.names.name_role_id(&object.address, name);
+            if let Some(role) = role_of_alias(text(name)).filter(|_| is_role) {
+                *name = alias_for_role(role).into();
+            }
         }
         let mount = &object.address.mount;
         if object.address.kind() == Kind::EntityAlias

@@ -9,133 +9,100 @@ use tenure_backends::Verb;
 use crate::{
     address::{Address, join},
     api::Api,
+    caller::Caller,
     config::Objects,
     diff::Change,
-    error::Result,
+    error::{Error, Result},
     issuer,
-    names::named_in_templates,
+    object::Object,
     order::{self, Dependencies},
+    plan::Options,
+    rehearse::Rehearser,
     schema::{self, Kind},
     snapshot::{Snapshot, Stored},
-    value::{strings, text},
+    system::{MEMBER_ENTITIES, MEMBER_GROUPS},
+    value::{Values, names, strings},
 };
-
-/// Returns the keys of the objects that the caller needs in order to log in again with the same
-/// access. `token` is the data of `auth/token/lookup-self`.
-pub(crate) fn callers_objects(token: &Value, snapshot: &Snapshot) -> BTreeSet<String> {
-    let policies = strings(&token["policies"]).chain(strings(&token["identity_policies"]));
-    let mut own: Vec<_> = policies.map(Address::policy).collect();
-    let stored = || snapshot.objects.values();
-    if let Some(entity) =
-        stored().find(|one| one.address.kind() == Kind::Entity && token["entity_id"] == one.id)
-    {
-        let groups = strings(&entity.data["group_ids"]);
-        own.extend(groups.map(|id| Address::group(snapshot.names.name(id))));
-        own.push(entity.address.clone());
-    }
-    let path = text(&token["path"]);
-    if let Some(role) = path.strip_prefix("auth/token/create/") {
-        let role = role.split('/').next().unwrap_or_default();
-        own.extend(
-            snapshot
-                .mounts
-                .resource(&join("auth/token/roles", role))
-                .ok()
-                .flatten(),
-        );
-    }
-    let owners: BTreeSet<_> = own.iter().map(Address::key).collect();
-    let aliases = stored().filter(|one| {
-        one.address
-            .owner()
-            .is_some_and(|owner| owners.contains(&owner.key()))
-    });
-    let aliases: Vec<_> = aliases.collect();
-    let mut mounts: Vec<_> = aliases
-        .iter()
-        .map(|alias| text(&alias.data["mount_path"]).trim_end_matches('/'))
-        .collect();
-    own.extend(aliases.iter().map(|alias| alias.address.clone()));
-    own.extend(mounts.iter().map(|mount| Address::for_mount(mount)));
-    // A child token does not name the login that it descends from, so any alias could be that.
-    if let Some((mount, ..)) = snapshot.mounts.route(path) {
-        mounts = vec![mount];
-    }
-    for mount in mounts {
-        let meta = &token["meta"];
-        let names = ["role", "role_name", "username", "cert_name"].map(|key| text(&meta[key]));
-        let issues_tokens = |one: &Stored| {
-            one.address.r#type.field("token_policies").is_some() && !one.address.name.is_empty()
-        };
-        let is_callers = |one: &Stored| {
-            issues_tokens(one)
-                && names
-                    .iter()
-                    .any(|name| name.eq_ignore_ascii_case(&one.address.name))
-        };
-        let in_mount =
-            || stored().filter(|one| one.address.mount == mount && one.address.owner().is_none());
-        // If the token does not name its role, it could be any of them.
-        let knows_role = in_mount().any(is_callers);
-        let needed = in_mount().filter(|one| !knows_role || !issues_tokens(one) || is_callers(one));
-        own.extend(needed.map(|one| one.address.clone()));
-    }
-    let mut keys: BTreeSet<_> = own.iter().map(Address::key).collect();
-    let values = stored()
-        .filter(|one| keys.contains(&one.address.key()))
-        .flat_map(|one| one.values.values());
-    let needed: Vec<_> = values.flat_map(named_in_templates).collect();
-    keys.extend(needed.iter().map(Address::key));
-    keys
-}
 
 /// The undeclared objects of a cluster.
 #[derive(Default)]
 pub(crate) struct Undeclared {
-    /// The deletions, in order.
-    pub deletions: Vec<Change>,
+    /// The updates that take access away from spared objects, and then the deletions, in order.
+    pub changes: Vec<Change>,
     /// The objects that are spared, each with the reason.
     pub kept: Vec<String>,
+    /// The objects that may or may not be the caller's.
+    pub undecided: Error,
 }
 
 pub(crate) fn undeclared(
     declared: &Objects,
     dependencies: &Dependencies<'_>,
     snapshot: &Snapshot,
-    callers: &BTreeSet<String>,
-) -> Undeclared {
+    caller: &Caller,
+    options: &Options,
+) -> Result<Undeclared> {
     let referenced = dependencies
         .values()
         .flatten()
         .map(|(_, address)| address.key());
-    let referenced: BTreeSet<_> = referenced.collect();
+    let (referenced, rehearser) = (BTreeSet::from_iter(referenced), Rehearser::new()?);
     let (mut found, mut candidates) = (Undeclared::default(), Vec::new());
-    for (key, stored) in &snapshot.objects {
+    for (key, stored) in snapshot
+        .objects
+        .iter()
+        .filter(|(key, _)| !declared.contains_key(*key))
+    {
         let address = &stored.address;
         let is_default = matches!(address.kind(), Kind::Policy | Kind::Issuer)
             && address.name == issuer::DEFAULT;
-        let has_undeclared_owner = address
+        let owner = address
             .owner()
-            .is_some_and(|owner| !declared.contains_key(&owner.key()));
-        if declared.contains_key(key)
-            || !address.r#type.can_delete
+            .map(|owner| owner.key())
+            .filter(|owner| !declared.contains_key(owner));
+        let holder = owner
+            .as_ref()
+            .and_then(|owner| snapshot.objects.get(owner))
+            .unwrap_or(stored);
+        let mut keep = |reason| {
+            found
+                .kept
+                .push(format!("{address} is not pruned: {reason}"))
+        };
+        let mut values = stored.values.clone();
+        if holder.is_login_entity() && !caller.own.contains(key) {
+            // Pruning must not let a disabled entity log in again.
+            values.retain(|field, _| ["name", "disabled"].contains(field));
+            if values.contains_key("disabled") {
+                keep("it stays disabled until a file declares it");
+            }
+        } else if !address.r#type.can_delete
             || is_default
             || address.is_default_identity_key()
-            || has_undeclared_owner
-            || stored.is_login_entity()
+            || owner.is_some()
+            || (stored.is_login_entity() && values.is_empty())
         {
             continue;
-        }
-        if callers.contains(key) {
-            (found.kept).push(format!(
-                "{address} is not pruned: the caller's own access depends on it"
-            ));
+        } else if caller.own.contains(key) {
+            keep("the caller's own access depends on it");
+            keep_own_members(&mut values, caller);
         } else if referenced.contains(key) {
-            (found.kept).push(format!(
-                "{address} is not pruned: a declared object refers to it"
-            ));
+            keep("a declared object refers to it");
+        } else if caller.possible.contains(key) && !options.allows_deleting(address) {
+            found.undecided.add(Error::new(format!(
+                "-prune cannot tell whether the caller's own access depends on {address}; to delete it, add -delete={}",
+                address.flag_name()
+            )));
         } else {
             candidates.push(stored);
+        }
+        if values != stored.values {
+            found.changes.extend(Change::update(
+                &Object::for_reset(stored, values),
+                stored,
+                false,
+                &rehearser,
+            )?);
         }
     }
     let mounts = candidates
@@ -150,11 +117,24 @@ pub(crate) fn undeclared(
         let refers = !one.address.r#type.resource.references.is_empty();
         std::cmp::Reverse((order::stage(&one.address), refers))
     });
-    found.deletions = candidates.into_iter().map(Change::deletion).collect();
-    for deletion in &mut found.deletions {
-        deletion.volatile.push(crate::system::MEMBER_GROUPS);
-    }
     found
+        .changes
+        .extend(candidates.into_iter().map(Change::deletion));
+    Ok(found)
+}
+
+/// Removes from a group the members that are not the caller's entity or groups.
+fn keep_own_members(group: &mut Values, caller: &Caller) {
+    type ToAddress = fn(&str) -> Address;
+    for (field, member) in [
+        (MEMBER_ENTITIES, Address::entity as ToAddress),
+        (MEMBER_GROUPS, Address::group),
+    ] {
+        let own = names(group, field).filter(|name| caller.own.contains(&member(name).key()));
+        let own: Vec<_> = own.map(Value::from).collect();
+        group.remove(field);
+        group.extend((!own.is_empty()).then(|| (field, own.into())));
+    }
 }
 
 /// Returns whether deleting an object destroys data or key material, so that `-delete` must name it.

@@ -9,6 +9,7 @@ use crate::{
     diff::Change,
     error::printable,
     limits::DIFF_CELLS_MAX,
+    names::Names,
     plan::Plan,
     value::{self, format_field, text},
 };
@@ -23,15 +24,22 @@ impl Change {
         }
     }
 
-    fn describe(&self, out: &mut Vec<String>) {
+    fn describe(&self, names: &Names, out: &mut Vec<String>) {
         let ((sign, verb), address) = (self.action(), &self.address);
         let Some(object) = &self.object else {
             return out.push(format!("{sign} {verb} {address}"));
         };
         out.push(format!("{sign} {verb} {address}  # {}", object.location));
+        let shown = |field: &Field, value: Value| match field.name == "name"
+            && names.is_role_id(address, &value)
+        {
+            true => "(a role ID)".into(),
+            false => value,
+        };
         if let Some(before) = &self.before {
             for field in self.changed_fields() {
-                let [old, new] = [&before.values, &self.after].map(|all| value::get(all, field));
+                let [old, new] =
+                    [&before.values, &self.after].map(|all| shown(field, value::get(all, field)));
                 describe_field(field, Some(&old), &new, out);
             }
         } else {
@@ -40,7 +48,7 @@ impl Change {
                     describe_field(
                         field,
                         None,
-                        self.after.get(field.name).unwrap_or(written),
+                        &shown(field, self.after.get(field.name).unwrap_or(written).clone()),
                         out,
                     );
                 }
@@ -112,15 +120,25 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = Vec::new();
         for change in &self.changes {
-            change.describe(&mut out);
+            change.describe(&self.snapshot.names, &mut out);
             out.push(String::new());
         }
-        if !self.access.is_empty() {
+        let gaps = &self.access.gaps;
+        if !self.access.is_empty() || !gaps.is_empty() {
             out.push("Access changes:".to_owned());
+        } else if !self.is_empty() {
+            out.extend(["No access changes.".to_owned(), String::new()]);
         }
-        for change in &self.access {
-            out.extend(change.principals.iter().map(|label| format!("  {label}")));
-            out.extend(change.lines.iter().map(|line| format!("      {line}")));
+        for block in self.access.blocks() {
+            out.extend(block.into_iter().chain([String::new()]));
+        }
+        if let Some(gap) = gaps.first() {
+            let others =
+                (gaps.len() > 1).then(|| format!(" (and {} more reasons)", gaps.len() - 1));
+            out.push(format!(
+                "  This list may be incomplete: {gap}{}",
+                others.unwrap_or_default()
+            ));
             out.push(String::new());
         }
         for (title, items) in [
@@ -135,7 +153,7 @@ impl fmt::Display for Plan {
         }
         if self.undeclared_count > 0 {
             out.push(format!(
-                "Undeclared objects that -prune would delete: {}.",
+                "Undeclared objects that -prune would delete or reset: {}.",
                 self.undeclared_count
             ));
         }

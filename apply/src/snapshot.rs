@@ -10,6 +10,7 @@ use tenure_core::{
 };
 
 use crate::{
+    access::affects_access,
     address::{Address, join},
     api::{Api, concurrently},
     cluster::{BoxFuture, Method},
@@ -109,6 +110,8 @@ pub(crate) struct Snapshot {
     pub skipped: Vec<String>,
     /// The keys of those that hold data at the address of a resource.
     pub occupied: BTreeSet<String>,
+    /// The reasons for which objects that decide on access may be missing.
+    pub access_gaps: Vec<String>,
 }
 
 impl Snapshot {
@@ -127,10 +130,26 @@ impl Snapshot {
 
     /// Reads only the mounts.
     pub async fn read_mounts(api: Api<'_>) -> Result<Self> {
+        let mut snapshot = Self::read_visible_mounts(api).await?;
+        match snapshot.denied.is_empty() {
+            true => Ok(snapshot),
+            false => Err(snapshot.denied.swap_remove(0)),
+        }
+    }
+
+    /// Like [`Self::read_mounts`], but only records a denial.
+    pub async fn read_visible_mounts(api: Api<'_>) -> Result<Self> {
         let (mut snapshot, mut found) = (Self::default(), Vec::new());
         for (table, prefix) in [("sys/mounts", ""), ("sys/auth", "auth")] {
-            let Value::Object(mounts) = api.send(Method::Get, table, String::new()).await?.data
-            else {
+            let mounts = match api.send(Method::Get, table, String::new()).await {
+                Err(error) if error.status == Some(403) => {
+                    snapshot.access_gaps.push(error.to_string());
+                    snapshot.denied.push(error);
+                    continue;
+                }
+                reply => reply?.data,
+            };
+            let Value::Object(mounts) = mounts else {
                 return Err(Error::new(format!(
                     "failed to read {table}: unexpected response"
                 )));
@@ -150,6 +169,9 @@ impl Snapshot {
             {
                 let mount = &mount.address;
                 (snapshot.skipped).push(format!("the contents of {mount}, whose type is unknown"));
+                (snapshot.access_gaps).extend(
+                    affects_access(mount).then(|| format!("the type of {mount} is unknown")),
+                );
             }
         }
         Ok(snapshot)
@@ -163,6 +185,10 @@ impl Snapshot {
             if !is_valid {
                 self.skipped
                     .push(format!("{address}, whose name is not a valid path"));
+                self.add_gap(
+                    address,
+                    format!("the name of {address} is not a valid path"),
+                );
             }
             is_valid
         });
@@ -175,11 +201,20 @@ impl Snapshot {
             match result {
                 Ok(data) => found.extend(data.map(|data| (address, data))),
                 Err(error) if declared.contains_key(&key) => return Err(error),
-                Err(error) => self.denied.push(error),
+                Err(error) => {
+                    self.add_gap(&address, error.to_string());
+                    self.denied.push(error);
+                }
             }
         }
+        self.read_role_ids(api, &found, declared).await?;
         self.add_all(found);
         Ok(())
+    }
+
+    fn add_gap(&mut self, address: &Address, reason: String) {
+        self.access_gaps
+            .extend(affects_access(address).then_some(reason));
     }
 
     /// Returns the addresses at which objects may exist.
@@ -191,7 +226,8 @@ impl Snapshot {
         let mut types: Vec<(&'static Type, &str)> = Vec::new();
         types.extend([&*system::POLICY, &*system::ENTITY, &*system::GROUP].map(|one| (one, "")));
         types.extend(system::RESOURCES.iter().map(|one| (one, "")));
-        for (mount, backend) in &self.mounts.0 {
+        let mounts = self.mounts.clone();
+        for (mount, backend) in &mounts.0 {
             types.extend(Type::all_for(backend).map(|one| (one, mount.as_str())));
         }
         let mut lists: Vec<BoxFuture<'_, _>> = Vec::new();
@@ -218,16 +254,23 @@ impl Snapshot {
                     }
                 }
                 Err(error) => {
+                    self.add_gap(&Address::new(r#type, mount, ""), error.to_string());
                     self.denied.push(error);
                     addresses.extend(declared_in(r#type, Some(mount)));
                 }
             }
         }
         addresses.extend(declared_in(&system::SECRET, None));
-        Ok(addresses
-            .into_iter()
-            .map(|address| (address.key(), address))
-            .collect())
+        let mut by_key = BTreeMap::new();
+        for address in addresses {
+            if let Some(other) = by_key.insert(address.key(), address) {
+                self.add_gap(
+                    &other,
+                    format!("{other} differs from another object only in case"),
+                );
+            }
+        }
+        Ok(by_key)
     }
 
     fn add_all(&mut self, found: Vec<(Address, Value)>) {

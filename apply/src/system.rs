@@ -14,6 +14,7 @@ use tenure_backends::{
 };
 use tenure_core::{
     policy,
+    quota::QuotaPath,
     types::{
         ClusterVersion, Meta, PolicySet,
         limits::{MOUNT_DESCRIPTION_BYTES_MAX, RATE_INTERVAL_SECONDS_MAX},
@@ -260,6 +261,11 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
                 field.name != "policies" || !is_root,
                 &invalid(&"must not include root"),
             )?;
+        }
+        if ["path", "rate_limit_exempt_paths"].contains(&field.name) {
+            for path in names(values, field.name) {
+                QuotaPath::parse(path).map_err(|error| invalid(&error))?;
+            }
         }
         if field.name.ends_with("metadata") {
             Meta::new(string_map(value)).map_err(|error| invalid(&error))?;

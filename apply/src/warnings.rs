@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tenure_backends::fields::Field;
+
 use crate::{
     address::Address,
     config::Objects,
@@ -11,6 +13,16 @@ use crate::{
     snapshot::{Snapshot, Stored},
     value::{self, names},
 };
+
+/// The fields other than a URL that decide where stored credentials are used, or who can read them.
+const TRANSPORT_FIELDS: [&str; 6] = [
+    "certificate",
+    "insecure_tls",
+    "starttls",
+    "endpoint",
+    "iam_endpoint",
+    "sts_endpoint",
+];
 
 /// Returns a warning if an unchanged object has another credential than the file names.
 pub(crate) fn for_rotation(object: &Object, stored: &Stored) -> Option<String> {
@@ -49,6 +61,17 @@ pub(crate) fn for_changes(
         let is_moved = change.changed_fields().any(|field| {
             resource.redacted.contains(&field.name) || (field.name == "url" && has_password)
         });
+        let is_exposed = |field: &&Field| has_password && TRANSPORT_FIELDS.contains(&field.name);
+        let exposing = change
+            .changed_fields()
+            .filter(is_exposed)
+            .filter(|_| change.object.is_some());
+        warnings.extend(exposing.map(|field| {
+            format!(
+                "{address}: {} changes who can receive its stored credentials",
+                field.name
+            )
+        }));
         let effect = match (&change.before, &change.object) {
             (None, _) => resource.on_create,
             (_, None) if is_mount => {
@@ -89,10 +112,6 @@ pub(crate) fn for_changes(
                 warnings.push(format!("{address}: the policy {name:?} will not exist"));
             }
         }
-    }
-    if let (Some(denied), false) = (snapshot.denied.first(), changes.is_empty()) {
-        let count = snapshot.denied.len();
-        warnings.push(format!("the access changes may be incomplete, because {count} reads were denied; the first: {denied}"));
     }
     warnings
 }

@@ -4,6 +4,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::{
+    access::Engine,
     address::join,
     api::Api,
     cluster::{Cluster, Method},
@@ -14,6 +15,7 @@ use crate::{
     plan::{Options, Plan},
     prune,
     rehearse::{Rehearser, Secrets, creation_writes, without_secrets},
+    role_ids::role_id,
     schema::Kind,
     snapshot::{self, Stored},
     system::{LOCKOUT, MOUNT_ATTRIBUTES},
@@ -25,7 +27,7 @@ use crate::{
 ///
 /// # Errors
 /// Stops at the first request that fails, and at the first object that has changed since the plan.
-/// Earlier changes stay applied.
+/// Earlier changes stay applied. The error reports any access that exists only in that state.
 pub async fn apply(
     plan: &Plan,
     cluster: &dyn Cluster,
@@ -38,36 +40,76 @@ pub async fn apply(
         api,
         plan,
         options,
-        names: plan.names.clone(),
+        names: plan.snapshot.names.clone(),
         warnings: Vec::new(),
     };
-    for (change, secrets) in plan.changes.iter().zip(&all_secrets) {
+    for (index, (change, secrets)) in plan.changes.iter().zip(&all_secrets).enumerate() {
         let address = &change.address;
         let result = writer.make(change, secrets).await;
-        result.map_err(|error| {
-            error.map(|problem| {
-                let Some(object) = &change.object else {
-                    return format!("{address}: {problem}");
-                };
-                // The server's message follows the HTTP status.
-                let (request, message) =
-                    problem.split_at(problem.find("): ").map_or(0, |index| index + 3));
-                let location = object.location_of(object.field_named_in(message));
-                format!(
-                    "{location}: {address}: {request}{}",
-                    without_secrets(message, secrets)
-                )
-            })
-        })?;
-        progress(&printable(&format!("{}d {address}", change.action().1)));
+        if result.is_ok() {
+            progress(&printable(&format!("{}d {address}", change.action().1)));
+        }
         for warning in writer.warnings.drain(..) {
             progress(&printable(&format!(
-                "  warning: {}",
+                "  warning: {address}: {}",
                 without_secrets(&warning, secrets)
             )));
         }
+        if let Err(error) = result {
+            let mut error = error.map(|problem| locate(change, problem, secrets));
+            // Unless the server rejected it, the write may have been applied.
+            let is_rejected = matches!(error.status, Some(400..500));
+            error.add(interim_access(plan, index, !is_rejected));
+            return Err(error);
+        }
     }
     Ok(())
+}
+
+/// Adds the object and its place in the files to the message of a failed change.
+fn locate(change: &Change, problem: &str, secrets: &Secrets) -> String {
+    let address = &change.address;
+    let Some(object) = &change.object else {
+        return format!("{address}: {problem}");
+    };
+    // The server's message follows the HTTP status.
+    let (request, message) = problem.split_at(problem.find("): ").map_or(0, |index| index + 3));
+    let location = object.location_of(object.field_named_in(message));
+    format!(
+        "{location}: {address}: {request}{}",
+        without_secrets(message, secrets)
+    )
+}
+
+/// Describes the access that only the state after `count` changes has. With `or_next`, it also
+/// describes that after one more.
+fn interim_access(plan: &Plan, count: usize, or_next: bool) -> Error {
+    let (engine, mut lines) = (Engine::new(&plan.snapshot, &plan.changes), Vec::new());
+    let states = [
+        (count, "Until"),
+        (count + 1, "If that write was applied, then until"),
+    ];
+    for (count, start) in states.into_iter().take(1 + usize::from(or_next)) {
+        if count == 0 || count == plan.changes.len() {
+            continue;
+        }
+        let report = engine.excess(&Vec::from_iter(
+            (0..plan.changes.len()).map(|index| index < count),
+        ));
+        if !report.is_empty() {
+            lines.push(format!("{start} the rest is applied, there is access that neither the old nor the new configuration grants:"));
+            lines.extend(report.blocks().flatten());
+        }
+        let gap = report.gaps.first().map(|gap| {
+            format!("The check for access that exists only in this state is incomplete: {gap}")
+        });
+        lines.extend(gap.filter(|gap| !lines.contains(gap)));
+    }
+    let mut error = Error::default();
+    for line in lines {
+        error.add(Error::new(line));
+    }
+    error
 }
 
 /// Returns the secrets of each change, unless something would stop the plan midway.
@@ -84,7 +126,7 @@ async fn prepare(plan: &Plan, api: Api<'_>, options: &Options) -> Result<Vec<Sec
             let references: Vec<_> = change.secrets().collect();
             for (field, reference) in references {
                 match reference
-                    .resolve(&options.sources, api, &plan.old_mounts)
+                    .resolve(&options.sources, api, &plan.snapshot.mounts)
                     .await
                 {
                     Ok(secret) => drop(secrets.insert(field.to_owned(), secret)),
@@ -115,9 +157,10 @@ impl Writer<'_> {
     }
 
     async fn post(&mut self, path: &str, body: Value) -> Result<()> {
-        let reply = self.api.post(path, &body).await?;
-        self.warnings.extend(reply.warnings);
-        Ok(())
+        self.api
+            .post(path, &body, &mut self.warnings)
+            .await
+            .map(drop)
     }
 
     async fn make(&mut self, change: &Change, secrets: &Secrets) -> Result<()> {
@@ -137,6 +180,17 @@ impl Writer<'_> {
         self.names
             .insert_ids(address, &mut body)
             .map_err(Error::new)?;
+        if let Some(role) = change
+            .object
+            .as_ref()
+            .and_then(|alias| alias.aliased_role(&self.plan.mounts))
+        {
+            let id = role_id(self.api, role.clone()).await?;
+            let id = id.ok_or_else(|| {
+                Error::transient(format!("{role} was deleted since the plan; plan again"))
+            })?;
+            body.insert("name".to_owned(), id.into());
+        }
         body.extend(
             secrets
                 .iter()
@@ -172,7 +226,9 @@ impl Writer<'_> {
             Kind::Issuer => {
                 let id = match current {
                     Some(current) => current.id.clone(),
-                    None => issuer::create(self.api, address, &mut body).await?,
+                    None => {
+                        issuer::create(self.api, address, &mut body, &mut self.warnings).await?
+                    }
                 };
                 if address.name != issuer::DEFAULT {
                     body.insert("issuer_name".to_owned(), json!(address.name));

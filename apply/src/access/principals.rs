@@ -1,286 +1,304 @@
-//! Finds everyone who has policies: roles, users, entities and groups.
+//! Finds everyone who has policies, and which of them can be parts of one token.
+//!
+//! A token has one login, at most one entity, and any number of groups. A single rule decides on a
+//! path, so whatever such a token gains or loses, two of its parts together gain or lose too: the
+//! one with the old rule, and the one with the new. Single principals and pairs are therefore enough,
+//! apart from the entity that fills their templates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
-use tenure_core::{
-    policy::{Alias, Group, Identity},
-    token::matches_glob,
-};
+use tenure_core::{policy::DEFAULT_POLICY_TEXT, token::matches_glob};
 
-use super::DEFAULT;
+use super::{
+    DEFAULT,
+    world::{AliasKey, Entry, TOKEN_METHOD, World, auth_method},
+};
 use crate::{
     address::Address,
-    diff::Change,
-    names::{auth_mount, sample_id},
+    names::role_of_alias,
     schema::Kind,
-    snapshot::{Snapshot, Stored},
-    system::{GROUP_ALIAS, MEMBER_ENTITIES, MEMBER_GROUPS, string_map},
-    value::{Values, names, strings, text},
+    value::{Values, names, text},
 };
 
-/// Someone who has policies.
-#[derive(Clone)]
-pub(super) struct Principal {
-    pub label: String,
-    /// The auth method of a role or a user, or those of an entity's or a group's aliases.
-    pub mounts: Vec<String>,
-    pub policies: BTreeSet<String>,
-    /// The identity that fills templates, if it is known.
-    pub identity: Option<Identity>,
-    /// Differs between two identities that may fill a template differently.
-    pub fingerprint: Value,
+/// The part that a principal has in a token.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    /// A user or a role, or the `config` that applies to all of an auth method's users.
+    Login,
+    /// A token role, with the one policy that a caller requests from it.
+    Request,
+    Entity,
+    /// Whichever entity an alias has, if that changes.
+    EntityAlias,
+    Group,
+    /// Whichever external group an alias has, if that changes.
+    GroupAlias,
+    /// The mapping of an LDAP group or a GitHub team.
+    Mapping,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Entry<'a> {
-    address: &'a Address,
-    pub values: &'a Values,
-    /// The object before the plan.
-    stored: Option<&'a Stored>,
-}
-
-impl Entry<'_> {
-    fn map(&self, field: &str) -> BTreeMap<String, String> {
-        self.values.get(field).map(string_map).unwrap_or_default()
-    }
-
-    fn policies(&self, field: &str) -> impl Iterator<Item = String> {
-        names(self.values, field).map(str::to_lowercase)
-    }
-
-    fn id(&self) -> String {
-        self.stored
-            .map_or_else(|| "<new ID>".to_owned(), |stored| stored.id.clone())
-    }
-}
-
-/// The objects of a cluster at one time.
-pub(super) struct World<'a> {
-    pub objects: BTreeMap<String, Entry<'a>>,
-    /// The keys of the groups that directly contain each entity or group.
-    parents: BTreeMap<String, Vec<String>>,
-    /// The aliases of each entity.
-    aliases: BTreeMap<String, Vec<Entry<'a>>>,
-}
-
-impl<'a> World<'a> {
-    /// Returns the cluster after `changes`.
-    pub fn new(snapshot: &'a Snapshot, changes: &'a [Change]) -> Self {
-        let mut objects = BTreeMap::new();
-        for (key, stored) in &snapshot.objects {
-            let (address, values, stored) = (&stored.address, &stored.values, Some(stored));
-            objects.insert(
-                key.clone(),
-                Entry {
-                    address,
-                    values,
-                    stored,
-                },
-            );
-        }
-        for change in changes {
-            let (address, values, stored) =
-                (&change.address, &change.after, change.before.as_ref());
-            if let Some(displaced) = &change.displaced {
-                objects.remove(&displaced.key());
-            }
-            if change.object.is_some() {
-                objects.insert(
-                    address.key(),
-                    Entry {
-                        address,
-                        values,
-                        stored,
-                    },
-                );
-            } else if matches!(address.kind(), Kind::Mount(_)) {
-                objects.retain(|_, entry| entry.address.mount != address.mount);
-            } else {
-                objects.remove(&address.key());
-            }
-        }
-        let (mut parents, mut aliases) =
-            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
-        for (key, entry) in &objects {
-            if entry.address.kind() == Kind::EntityAlias {
-                aliases
-                    .entry(Address::entity(&entry.address.name).key())
-                    .or_default()
-                    .push(*entry);
-            } else if entry.address.kind() == Kind::Group {
-                // Logins set the members of an external group.
-                let is_external = entry.values.contains_key("type");
-                let logins = entry.stored.filter(|_| is_external).into_iter();
-                let logins = logins.flat_map(|stored| strings(&stored.data["member_entity_ids"]));
-                let entities = logins.map(|id| snapshot.names.name(id));
-                let entities = entities.chain(names(entry.values, MEMBER_ENTITIES));
-                let groups = names(entry.values, MEMBER_GROUPS).map(Address::group);
-                for member in entities.map(Address::entity).chain(groups) {
-                    parents.entry(member.key()).or_default().push(key.clone());
-                }
-            }
-        }
-        Self {
-            objects,
-            parents,
-            aliases,
-        }
-    }
-
-    /// Returns the principals, by the key of their object.
-    pub fn principals(&self) -> BTreeMap<String, Principal> {
-        let mut all = BTreeMap::new();
-        let mut users = BTreeMap::new();
-        for (key, entry) in &self.objects {
-            if matches!(entry.address.kind(), Kind::Entity | Kind::Group) {
-                all.insert(key.clone(), self.member(key, entry));
-                for alias in self.aliases.get(key).into_iter().flatten() {
-                    let name = alias.values.get("name").map_or("", text);
-                    users.insert(
-                        format!("{}/users/{}", alias.address.mount, name.to_lowercase()),
-                        key,
-                    );
-                }
-            }
-        }
-        for (key, entry) in &self.objects {
-            let Some(mut role) = self.role(entry) else {
-                continue;
-            };
-            // A user's tokens have the policies of the user's entity too.
-            if let Some(entity) = users.get(key).and_then(|entity| all.get(*entity)) {
-                let inherited = entity.policies.iter().filter(|name| *name != DEFAULT);
-                role.policies.extend(inherited.cloned());
-                if entity.policies.is_empty() {
-                    role.policies.clear();
-                }
-                (role.identity, role.fingerprint) =
-                    (entity.identity.clone(), entity.fingerprint.clone());
-            }
-            all.insert(key.clone(), role);
-        }
-        all
-    }
-
-    /// Returns the principal of an object that issues tokens.
-    fn role(&self, entry: &Entry<'_>) -> Option<Principal> {
-        let r#type = entry.address.r#type;
-        let field = r#type.field(r#type.resource.policies_field)?;
-        let mut policies: BTreeSet<_> = entry.policies(field.name).collect();
-        let matches =
-            |field, name: &str| entry.policies(field).any(|glob| matches_glob(&glob, name));
-        if entry.values.contains_key("allowed_policies_glob") {
-            let all = self
-                .objects
-                .values()
-                .filter(|one| one.address.kind() == Kind::Policy);
-            let all = all.map(|policy| policy.address.name.clone());
-            policies.extend(all.filter(|name| matches("allowed_policies_glob", name)));
-        }
-        if !entry.values.contains_key("token_no_default_policy") {
-            policies.insert(DEFAULT.to_owned());
-        }
-        policies.retain(|name| {
-            !matches("disallowed_policies", name) && !matches("disallowed_policies_glob", name)
-        });
-        Some(Principal {
-            label: entry.address.path(),
-            mounts: vec![entry.address.mount.clone()],
-            policies,
-            identity: None,
-            fingerprint: Value::Null,
+impl Role {
+    /// Returns the part of an object that has policies.
+    pub fn for_address(address: &Address) -> Option<Self> {
+        let r#type = address.r#type;
+        match address.kind() {
+            Kind::Entity => return Some(Self::Entity),
+            Kind::Group => return Some(Self::Group),
+            _ => auth_method(address).and(r#type.field(r#type.resource.policies_field))?,
+        };
+        Some(match r#type.resource.parent() {
+            Some("groups" | "map/teams") => Self::Mapping,
+            Some("map/users") if address.name == DEFAULT => Self::Mapping,
+            _ => Self::Login,
         })
     }
 
-    /// Returns the principal of an entity or a group. A disabled entity has no policies.
-    fn member(&self, key: &str, entry: &Entry<'_>) -> Principal {
-        let groups = self.groups(key);
-        let inherited = groups.iter().flat_map(|group| group.policies("policies"));
-        let mut policies: BTreeSet<_> = entry.policies("policies").chain(inherited).collect();
-        let mut label = entry.address.to_string();
-        if !groups.is_empty() {
-            let names: Vec<_> = groups
-                .iter()
-                .map(|group| group.address.name.as_str())
-                .collect();
-            label += &format!(" (in {})", names.join(", "));
+    pub(super) fn is_login(self) -> bool {
+        self <= Self::Request
+    }
+
+    pub(super) fn is_entity(self) -> bool {
+        matches!(self, Self::Entity | Self::EntityAlias)
+    }
+}
+
+/// Someone who has policies in at least one of the compared worlds.
+pub(super) struct Principal {
+    pub role: Role,
+    pub address: Address,
+    pub label: String,
+    /// The policy of a [`Role::Request`].
+    pub policy: String,
+    /// An entity's or a group's aliases. A login or a mapping has its auth method, with each pattern
+    /// of the aliases that a token role allows.
+    pub aliases: BTreeSet<AliasKey>,
+}
+
+impl Principal {
+    pub fn mounts(&self) -> impl Iterator<Item = &String> {
+        self.aliases.iter().map(|(mount, _)| mount)
+    }
+
+    /// Returns whether a client of this login can have the entity with this alias, unless the
+    /// login's own token already has it.
+    fn admits(&self, (mount, name): &AliasKey) -> bool {
+        let method = self.address.r#type.backend.map(|backend| backend.name);
+        self.aliases.iter().any(|(own, pattern)| {
+            own == mount
+                && match method {
+                    None => matches_glob(pattern, &name.to_lowercase()),
+                    Some("approle") => role_of_alias(name).is_none(),
+                    Some(_) => !is_user(&self.address),
+                }
+        })
+    }
+}
+
+/// Returns whether a login is that of one user, whose alias has the same name.
+pub(super) fn is_user(address: &Address) -> bool {
+    matches!(
+        address.r#type.resource.parent(),
+        Some("users" | "map/users")
+    )
+}
+
+/// Returns whether a policy is the built-in `default`, which only lets a token manage itself.
+pub(super) fn is_built_in_default(name: &str, values: &Values) -> bool {
+    let source = values.get("policy").map_or("", text);
+    name == DEFAULT && source.trim_end() == DEFAULT_POLICY_TEXT.trim_end()
+}
+
+/// Returns whether one of a token role's lists, `allowed` or `disallowed`, has a policy.
+pub(super) fn lists_policy(role: &Values, list: &str, policy: &str) -> bool {
+    let mut globs = names(role, &format!("{list}_policies_glob"));
+    names(role, &format!("{list}_policies")).any(|name| name.eq_ignore_ascii_case(policy))
+        || globs.any(|glob| matches_glob(&glob.to_lowercase(), policy))
+}
+
+/// Returns whether a token role decides on policies. If not, its callers' own policies do.
+pub(super) fn has_policy_lists(role: &Values) -> bool {
+    role.keys().any(|field| field.contains("allowed_policies"))
+}
+
+/// Returns whether a caller can request a policy from a token role, without having it.
+pub(super) fn issues(role: &Values, policy: &str) -> bool {
+    let is_limited = role
+        .keys()
+        .any(|field| field.starts_with("allowed_policies"));
+    has_policy_lists(role)
+        && !lists_policy(role, "disallowed", policy)
+        && (!is_limited || lists_policy(role, "allowed", policy))
+}
+
+/// The principals of several worlds.
+pub(super) struct Principals {
+    /// Sorted by role.
+    pub all: Vec<Principal>,
+    /// The indexes of the principals at each auth method.
+    by_mount: BTreeMap<String, BTreeSet<usize>>,
+    /// The auth methods that share an entity with each one. The entity keeps its external groups.
+    linked: BTreeMap<String, BTreeSet<String>>,
+}
+
+type Found = BTreeMap<(Role, String, String), Principal>;
+
+impl Principals {
+    /// Labels come from the last world that has the principal.
+    pub fn new(worlds: &[&World<'_>]) -> Self {
+        let mut found = Found::new();
+        for world in worlds {
+            for (key, entry) in &world.objects {
+                add_object(&mut found, world, key, *entry);
+            }
+            add_moved_aliases(&mut found, world, worlds);
         }
-        if entry.address.kind() == Kind::Group {
-            let alias = Address::new(&GROUP_ALIAS, "", &entry.address.name);
-            let alias = self.objects.get(&alias.key()).into_iter();
-            let mounts = alias.flat_map(|alias| names(alias.values, "auth"));
-            return Principal {
-                label,
-                mounts: mounts.map(|name| auth_mount(name).mount).collect(),
-                policies,
-                identity: None,
-                fingerprint: Value::Null,
-            };
+        let all: Vec<_> = found.into_values().collect();
+        let mut by_mount = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut linked = BTreeMap::<_, BTreeSet<_>>::new();
+        for (index, principal) in all.iter().enumerate() {
+            for mount in principal.mounts() {
+                by_mount.entry(mount.clone()).or_default().insert(index);
+                linked
+                    .entry(mount.clone())
+                    .or_default()
+                    .extend(principal.mounts().cloned());
+            }
         }
-        policies.insert(DEFAULT.to_owned());
-        if entry.values.contains_key("disabled") {
-            policies.clear();
-        }
-        let aliases = self.aliases.get(key).map_or(&[][..], Vec::as_slice);
-        let alias = |alias: &Entry<'_>| {
-            let metadata = alias
-                .stored
-                .map(|stored| string_map(&stored.data["metadata"]));
-            let details = Alias {
-                id: alias.id(),
-                name: alias.values.get("name").map_or("", text).to_owned(),
-                metadata: metadata.unwrap_or_default(),
-                custom_metadata: alias.map("custom_metadata"),
-            };
-            (
-                sample_id(&Address::for_mount(&alias.address.mount)),
-                details,
-            )
-        };
-        let group = |group: &Entry<'_>| Group {
-            id: sample_id(group.address),
-            name: group.address.name.clone(),
-            metadata: group.map("metadata"),
-        };
-        let identity = Identity {
-            id: entry.id(),
-            name: entry.address.name.clone(),
-            metadata: entry.map("metadata"),
-            aliases: aliases.iter().map(alias).collect(),
-            groups: groups.iter().map(group).collect(),
-        };
-        let parts = [entry].into_iter().chain(aliases).chain(&groups);
-        let parts = parts.map(|part| {
-            let fields = ["name", "metadata", "custom_metadata"].map(|name| part.values.get(name));
-            json!([part.address.mount, part.address.name, fields])
-        });
-        Principal {
-            label,
-            mounts: aliases
-                .iter()
-                .map(|alias| alias.address.mount.clone())
-                .collect(),
-            policies,
-            identity: Some(identity),
-            fingerprint: parts.collect(),
+        Self {
+            all,
+            by_mount,
+            linked,
         }
     }
 
-    /// Returns the groups that contain an entity or a group, directly or through others.
-    fn groups(&self, key: &str) -> Vec<Entry<'a>> {
-        let (mut found, mut pending) = (BTreeSet::new(), vec![key]);
-        while let Some(member) = pending.pop() {
-            let parents = self.parents.get(member).into_iter().flatten();
-            pending.extend(
-                parents
-                    .filter(|parent| found.insert(*parent))
-                    .map(String::as_str),
-            );
-        }
-        found
-            .into_iter()
-            .filter_map(|key| self.objects.get(key).copied())
+    /// Returns the indexes of the principals that may satisfy [`Self::can_combine`].
+    pub fn neighbours(&self, principal: &Principal) -> BTreeSet<usize> {
+        let mounts = principal
+            .mounts()
+            .filter_map(|mount| self.linked.get(mount));
+        mounts
+            .flatten()
+            .filter_map(|mount| self.by_mount.get(mount))
+            .flatten()
+            .copied()
             .collect()
+    }
+
+    /// Returns whether one token can have the policies of both principals.
+    pub fn can_combine(&self, one: usize, other: usize) -> bool {
+        let (first, second) = (&self.all[one.min(other)], &self.all[one.max(other)]);
+        let is_near = |mount: &String| match second.role {
+            Role::Mapping if first.role.is_login() => second.mounts().any(|own| own == mount),
+            _ => (self.linked.get(mount))
+                .is_some_and(|near| second.mounts().any(|own| near.contains(own))),
+        };
+        match second.role {
+            _ if one == other => false,
+            Role::Login | Role::Request => false,
+            Role::Entity | Role::EntityAlias => {
+                first.role.is_login() && second.aliases.iter().any(|alias| first.admits(alias))
+            }
+            Role::Group | Role::GroupAlias | Role::Mapping => first.mounts().any(is_near),
+        }
+    }
+
+    /// Returns the label of a token with these parts.
+    pub fn label(&self, parts: &[usize]) -> String {
+        let labels = BTreeSet::from_iter(parts)
+            .into_iter()
+            .map(|part| self.all[*part].label.as_str());
+        Vec::from_iter(labels).join(" with ")
+    }
+}
+
+fn add(found: &mut Found, key: String, mut principal: Principal) {
+    let key = (principal.role, key, principal.policy.clone());
+    principal
+        .aliases
+        .extend(found.remove(&key).into_iter().flat_map(|old| old.aliases));
+    found.insert(key, principal);
+}
+
+fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>) {
+    let address = entry.address;
+    let Some(role) = Role::for_address(address) else {
+        return;
+    };
+    let own = world.aliases.get(key).into_iter().flatten();
+    let mut aliases: BTreeSet<_> = own.map(|(alias, _)| alias.clone()).collect();
+    let mut label = address.to_string();
+    if let Some(mount) = auth_method(address) {
+        let patterns = names(entry.values, "allowed_entity_aliases").chain([""]);
+        aliases.extend(patterns.map(|pattern| (mount.to_owned(), pattern.to_lowercase())));
+        label = address.path();
+    }
+    let groups = world.with_ancestors(world.parents(key));
+    if !groups.is_empty() {
+        let names: Vec<_> = groups
+            .iter()
+            .map(|group| group.address.name.as_str())
+            .collect();
+        label += &format!(" (in {})", names.join(", "));
+    }
+    let principal = |role, policy: &str| Principal {
+        role,
+        address: address.clone(),
+        label: label.clone(),
+        policy: policy.to_owned(),
+        aliases: aliases.clone(),
+    };
+    add(found, key.to_owned(), principal(role, ""));
+    if auth_method(address) == Some(TOKEN_METHOD) {
+        // A caller can leave out the policies that restrict another one.
+        for (name, values) in &world.policies {
+            if issues(entry.values, name) && !is_built_in_default(name, values) {
+                add(found, key.to_owned(), principal(Role::Request, name));
+            }
+        }
+    }
+}
+
+/// Adds the aliases of `world` that have another owner, or none, in one of `worlds`.
+fn add_moved_aliases(found: &mut Found, world: &World<'_>, worlds: &[&World<'_>]) {
+    for (owner, aliases) in &world.aliases {
+        for (alias @ (mount, name), entry) in aliases {
+            let is_entity = entry.address.kind() == Kind::EntityAlias;
+            let is_moved = worlds.iter().any(|other| {
+                let owners = if is_entity {
+                    &other.entities
+                } else {
+                    &other.external_groups
+                };
+                owners.get(alias) != Some(owner)
+            });
+            // The login's own token has these entities.
+            let is_known = is_entity
+                && (world.method_type(mount) == "userpass" || role_of_alias(name).is_some());
+            if is_moved && !is_known {
+                let principal = Principal {
+                    role: if is_entity {
+                        Role::EntityAlias
+                    } else {
+                        Role::GroupAlias
+                    },
+                    address: entry.address.clone(),
+                    label: match world.method_type(mount) {
+                        // Its name is a credential.
+                        "approle" => entry.address.to_string(),
+                        _ => format!(
+                            "{} {name:?} of {mount}",
+                            if is_entity {
+                                "the login"
+                            } else {
+                                "the external group"
+                            }
+                        ),
+                    },
+                    policy: String::new(),
+                    aliases: BTreeSet::from([alias.clone()]),
+                };
+                add(found, format!("{mount}\n{name}"), principal);
+            }
+        }
     }
 }

@@ -171,14 +171,7 @@ pub(super) fn find_mount(
             let backend = Backend::for_mount(mount)?;
             let ignores_case =
                 backend.logins.as_ref()?.case_insensitive || backend.has_case_insensitive_lockout;
-            Some((
-                mount.id,
-                ignores_case.then_some(NameInPath {
-                    segment: 4,
-                    is_rest: true,
-                    is_ascii: false,
-                }),
-            ))
+            Some((mount.id, ignores_case.then_some(NameInPath::LOCKED_USER)))
         }))
 }
 

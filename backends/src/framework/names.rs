@@ -1,7 +1,10 @@
 //! Declarations of the case-insensitive names in a backend's paths. Policies, rate limits and
 //! handlers all take a name's normal form from here.
 
-use tenure_core::{policy::NameInPath, request_error::RequestError};
+use tenure_core::{
+    policy::{NameInPath, NameRoute},
+    request_error::RequestError,
+};
 
 use super::{
     backend::{Backend, Condition, Endpoint},
@@ -15,7 +18,7 @@ pub struct CaseInsensitive {
     /// Literal segments followed by the name's variable, such as `role/{name}`.
     pub route: &'static str,
     is_ascii: bool,
-    condition: Condition,
+    condition: Option<Condition>,
 }
 
 impl CaseInsensitive {
@@ -24,7 +27,7 @@ impl CaseInsensitive {
         Self {
             route,
             is_ascii: false,
-            condition: |_| Ok(true),
+            condition: None,
         }
     }
 
@@ -38,11 +41,38 @@ impl CaseInsensitive {
 
     /// Limits the declaration to the mounts whose settings meet `condition`.
     pub const fn only_if(self, condition: Condition) -> Self {
-        Self { condition, ..self }
+        Self {
+            condition: Some(condition),
+            ..self
+        }
+    }
+
+    /// Returns the text before the name, and the name's position in a path below `depth` segments.
+    fn position(&self, depth: usize) -> (&'static str, NameInPath) {
+        let (prefix, variable) = self.route.split_once('{').unwrap_or_default();
+        let name = NameInPath {
+            segment: depth + prefix.matches('/').count(),
+            is_rest: variable.ends_with("...}"),
+            is_ascii: self.is_ascii,
+        };
+        (prefix, name)
     }
 }
 
 impl Backend {
+    /// Returns the routes with a case-insensitive name in a mount at the full path `mount`.
+    /// `keeps_case` is whether the mount's settings turn off those that are optional.
+    pub fn name_routes(&self, mount: &str, keeps_case: bool) -> Vec<NameRoute> {
+        let names = self.case_insensitive_names.iter();
+        let names = names.filter(|name| !keeps_case || name.condition.is_none());
+        let routes = names.map(|name| {
+            let (prefix, name) = name.position(mount.split('/').count());
+            let prefix = format!("{mount}/{prefix}");
+            NameRoute { prefix, name }
+        });
+        routes.collect()
+    }
+
     /// Finds the case-insensitive name in a path or pattern that is relative to the scope's mount.
     pub(crate) fn name_in(
         &self,
@@ -50,13 +80,9 @@ impl Backend {
         path: &str,
     ) -> Result<Option<NameInPath>, RequestError> {
         for name in self.case_insensitive_names {
-            let (prefix, variable) = name.route.split_once('{').unwrap_or_default();
-            if path.starts_with(prefix) && (name.condition)(scope)? {
-                return Ok(Some(NameInPath {
-                    segment: prefix.matches('/').count(),
-                    is_rest: variable.ends_with("...}"),
-                    is_ascii: name.is_ascii,
-                }));
+            let (prefix, position) = name.position(0);
+            if path.starts_with(prefix) && name.condition.map_or(Ok(true), |holds| holds(scope))? {
+                return Ok(Some(position));
             }
         }
         Ok(None)

@@ -134,6 +134,9 @@ pub(crate) enum Command {
     Apply(Box<apply::ApplyArgs>),
     /// Write the cluster's configuration as files for `tenure apply`, without secrets
     Export(Box<apply::ExportArgs>),
+    /// List who has access to a path, or what a user, role, entity or group can do
+    #[command(subcommand, arg_required_else_help = true)]
+    Access(apply::AccessCommand),
     /// Print the CLI's version
     Version(version::VersionArgs),
     /// List the versions that the cluster has run
@@ -199,6 +202,7 @@ fn dispatch(
         Command::Plan(args) => interruptible(apply::plan(*args, context)),
         Command::Apply(args) => interruptible(apply::apply(*args, context)),
         Command::Export(args) => interruptible(apply::export(*args, context)),
+        Command::Access(command) => interruptible(apply::access(command, context)),
         Command::Operator(command) => interruptible(operator::run(command, context)),
     }
 }

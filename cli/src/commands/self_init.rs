@@ -36,6 +36,9 @@ impl FileApplier for Applier {
             let cluster = ThisNode(api);
             let plan = tenure_apply::plan(&config, &cluster, &options).await;
             let plan = plan.map_err(|error| error.to_string())?;
+            for warning in plan.warnings() {
+                progress(&format!("warning: {warning}"));
+            }
             let applied = tenure_apply::apply(&plan, &cluster, &options, &mut progress).await;
             applied.map(drop).map_err(|error| error.to_string())
         })

@@ -5,8 +5,7 @@
 use std::fmt;
 
 use super::{
-    Acl, Capability, Operation, Parameters, capability::CapabilitySet, rule::Grant,
-    rule_set::MergedRule,
+    Acl, Capability, Operation, Parameters, capability::CapabilitySet, rule_set::MergedRule,
 };
 use crate::types::PolicyName;
 
@@ -33,20 +32,6 @@ impl Acl {
     /// Returns the rule that decides on `path`. Accepts the same paths as [`Acl::capabilities`].
     pub fn deciding_rule(&self, path: &str) -> DecidingRule {
         self.describe_rule(path.trim_start_matches('/'), path.ends_with('/'))
-    }
-
-    /// Returns whether the deciding rules of both ACLs restrict requests to `path` in the same way,
-    /// apart from their capabilities and event types.
-    pub fn has_same_constraints(&self, other: &Self, path: &str) -> bool {
-        let constraints = |acl: &Self| {
-            let grant = acl.grant(path, path.ends_with('/')).cloned();
-            Grant {
-                capabilities: CapabilitySet::default(),
-                event_types: Default::default(),
-                ..grant.unwrap_or_default()
-            }
-        };
-        constraints(self) == constraints(other)
     }
 
     /// Returns the rule that decides on `operation` at `path`.

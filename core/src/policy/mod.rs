@@ -28,8 +28,10 @@ mod acl;
 mod acl_cache;
 mod builtin;
 mod capability;
+mod classes;
 mod constraints;
 mod decide;
+mod difference;
 mod draft;
 mod error;
 mod explain;
@@ -56,7 +58,9 @@ pub(crate) use acl_cache::identity as template_identity;
 pub use acl_cache::{AclCache, exists, policy_key};
 pub use builtin::{DEFAULT_POLICY_TEXT, RESPONSE_WRAPPING_POLICY_TEXT};
 pub use capability::{Capability, CapabilitySet, Operation};
+pub use classes::PathClasses;
 pub use decide::{Decision, DenyReason, Permit};
+pub use difference::{Difference, DifferenceKind, Permissions, differences};
 pub use draft::{Diagnostic, DraftReport, check_draft};
 pub use error::{PolicyError, PolicyErrorKind};
 pub use explain::DecidingRule;
@@ -66,7 +70,7 @@ pub use manage::{
     read, write,
 };
 pub(crate) use names::has_capitals;
-pub use names::{FindName, NameInPath, Normalized};
+pub use names::{FindName, NameInPath, NameRoute, Normalized};
 pub use parameters::{
     Canonical, EntryKind, Number, Origin, Parameter, Parameters, RequestParameters, Value,
 };

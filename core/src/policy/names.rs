@@ -18,6 +18,25 @@ pub struct NameInPath {
     pub is_ascii: bool,
 }
 
+/// The paths that have a case-insensitive name, for evaluating policies without a cluster's state.
+#[derive(Clone, Debug)]
+pub struct NameRoute {
+    /// The start of those paths, which ends in a slash.
+    pub prefix: String,
+    /// The position of the name.
+    pub name: NameInPath,
+}
+
+impl NameRoute {
+    /// Returns the routes that do not belong to a mount.
+    pub fn system() -> impl Iterator<Item = Self> {
+        SYSTEM_PREFIXES.into_iter().map(|prefix| Self {
+            prefix: prefix.to_owned(),
+            name: NameInPath::after_system_prefix(prefix),
+        })
+    }
+}
+
 /// Finds the case-insensitive name that a backend declares in a path.
 pub type FindName = fn(Context<'_>, &str) -> Result<Option<NameInPath>, ReadError>;
 
@@ -27,6 +46,13 @@ const SYSTEM_PREFIXES: [&str; 2] = ["sys/policies/acl/", "sys/config/auditing/re
 const BACKEND_PREFIXES: [&str; 3] = ["auth/", "identity/", "sys/locked-users/"];
 
 impl NameInPath {
+    /// The position of the user's name in the path of an unlock request.
+    pub const LOCKED_USER: Self = Self {
+        segment: 4,
+        is_rest: true,
+        is_ascii: false,
+    };
+
     /// Returns whether `path` can contain a case-insensitive name, without reading the state.
     pub fn is_possible(path: &str) -> bool {
         let mut prefixes = SYSTEM_PREFIXES.iter().chain(&BACKEND_PREFIXES);
@@ -42,12 +68,16 @@ impl NameInPath {
             .iter()
             .find(|prefix| path.starts_with(**prefix))
         {
-            Some(prefix) => Ok(Some(Self {
-                segment: prefix.matches('/').count(),
-                is_rest: true,
-                is_ascii: true,
-            })),
+            Some(prefix) => Ok(Some(Self::after_system_prefix(prefix))),
             None => (context.find_name)(context, path),
+        }
+    }
+
+    fn after_system_prefix(prefix: &str) -> Self {
+        Self {
+            segment: prefix.matches('/').count(),
+            is_rest: true,
+            is_ascii: true,
         }
     }
 

@@ -98,6 +98,21 @@ impl Pattern {
         )
     }
 
+    /// Returns the pattern's segments.
+    pub fn segments(&self) -> Vec<Segment<'_>> {
+        let mut start = 0;
+        let segments = self.text.split('/').map(|text| {
+            let is_wildcard = self.plus_offsets.binary_search(&start).is_ok();
+            start += text.len() + 1;
+            match is_wildcard {
+                true => Segment::Any,
+                false if self.glob && start > self.text.len() => Segment::Prefix(text),
+                false => Segment::Literal(text),
+            }
+        });
+        segments.collect()
+    }
+
     /// Returns the part of the pattern after the head.
     pub fn tail(&self) -> Tail {
         if self.plus_offsets.is_empty() {
@@ -116,6 +131,16 @@ impl Pattern {
             glob: self.glob,
         }
     }
+}
+
+/// One segment of a pattern.
+#[derive(Clone, Copy)]
+pub(super) enum Segment<'p> {
+    Literal(&'p str),
+    /// A `+`.
+    Any,
+    /// The text before the final `*`.
+    Prefix(&'p str),
 }
 
 /// Formats the pattern as it is written in a policy.

@@ -87,6 +87,14 @@ impl Policy {
         self.warnings.iter().map(|(_, text)| text.clone()).collect()
     }
 
+    /// Returns the template variables in the rules' paths, such as `identity.entity.name`.
+    pub fn variables(&self) -> BTreeSet<String> {
+        self.rules
+            .iter()
+            .flat_map(|rule| rule.path.variables())
+            .collect()
+    }
+
     /// Returns whether any path depends on the caller's identity.
     pub(super) fn has_templates(&self) -> bool {
         self.rules.iter().any(|rule| rule.path.has_directives())

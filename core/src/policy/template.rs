@@ -195,6 +195,33 @@ impl PathTemplate {
         pieces.any(|piece| matches!(piece, Piece::Directive(_)))
     }
 
+    /// Returns the text of each known directive.
+    pub fn variables(&self) -> impl Iterator<Item = String> {
+        self.pieces.iter().filter_map(|piece| {
+            let (owner, field) = match piece {
+                Piece::Directive(Directive::Entity(field)) => ("entity".to_owned(), field),
+                Piece::Directive(Directive::Alias(accessor, field)) => {
+                    (format!("entity.aliases.{accessor}"), field)
+                }
+                Piece::Directive(Directive::Group {
+                    key,
+                    by_name,
+                    field,
+                }) => {
+                    let index = if *by_name { "names" } else { "ids" };
+                    (format!("groups.{index}.{key}"), field)
+                }
+                _ => return None,
+            };
+            Some(match field {
+                Field::Id => format!("identity.{owner}.id"),
+                Field::Name => format!("identity.{owner}.name"),
+                Field::Metadata(key) => format!("identity.{owner}.metadata.{key}"),
+                Field::CustomMetadata(key) => format!("identity.{owner}.custom_metadata.{key}"),
+            })
+        })
+    }
+
     /// Returns a warning if the template can never be filled.
     pub fn warning(&self) -> Option<String> {
         self.pieces.iter().find_map(|piece| match piece {

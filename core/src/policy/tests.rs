@@ -1,5 +1,6 @@
 //! Policy tests: individual cases, and comparison with an unindexed reference implementation.
 
+mod classes;
 mod decide;
 mod format;
 mod manage;

@@ -1,5 +1,6 @@
-//! `tenure plan`, `tenure apply` and `tenure export`. The `tenure-apply` crate does the work.
+//! `tenure plan`, `apply`, `export` and `access`. The `tenure-apply` crate does the work.
 
+mod access;
 mod export;
 mod http;
 mod session;
@@ -9,8 +10,11 @@ use std::path::PathBuf;
 use clap::Args;
 use tenure_apply::{Config, Error, Options, SecretSources};
 
-pub(crate) use self::export::{ExportArgs, export};
 use self::session::{Session, SessionArgs};
+pub(crate) use self::{
+    access::{AccessCommand, access},
+    export::{ExportArgs, export},
+};
 use super::common::Context;
 use crate::failure::{Failure, code};
 
@@ -36,7 +40,8 @@ struct FileArgs {
     #[arg(long)]
     prune: bool,
 
-    /// Let -prune delete this mount with its data, or this key or issuer. Repeatable
+    /// Let -prune delete this mount with its data, this key or issuer, or this role or mapping that
+    /// may be the caller's. Repeatable
     #[arg(long, value_name = "PATH", requires = "prune")]
     delete: Vec<String>,
 
@@ -86,6 +91,10 @@ pub(crate) struct PlanArgs {
     #[arg(long)]
     validate: bool,
 
+    /// Exit 1 if anyone gains access, or if the access changes are incomplete or not modelled
+    #[arg(long, conflicts_with = "validate")]
+    no_new_access: bool,
+
     #[command(flatten)]
     session: SessionArgs,
 }
@@ -122,6 +131,12 @@ pub(crate) async fn plan(args: PlanArgs, context: &mut Context<'_>) -> Result<u8
     session.close(context).await;
     let plan = plan.map_err(failure)?;
     print(context, &plan.to_string())?;
+    if args.no_new_access && !plan.adds_no_access() {
+        return Err(Failure::local(
+            "Error: the plan adds access, or may do so, which -no-new-access forbids; review its \
+             access changes",
+        ));
+    }
     Ok(if plan.is_empty() {
         code::OK
     } else {

@@ -313,3 +313,32 @@ fn a_snapshot_of_a_pending_cluster_is_configured_when_it_is_restored() {
         Ok(())
     });
 }
+
+#[test]
+fn the_warnings_of_files_and_requests_are_logged() {
+    run(async |scenario| {
+        let site = Site::new(scenario)?;
+        fs::write(site.root.join("files/main.hcl"), r#"group "a" { policies = ["misspelled"] }"#)?;
+        let stanza = r#"initialize "wrapped" {
+          request "root" {
+            operation = "update"
+            path      = "auth/token/create-orphan"
+            headers   = { "X-Vault-Wrap-TTL" = ["60"] }
+          }
+          request "unknown" {
+            operation = "update"
+            path      = "auth/token/create"
+            data      = { policies = ["absent"] }
+          }
+        }
+        "#;
+        site.offer_claim()?;
+        let keys = format!("{DIRECTORY}\nwaive_recovery_keys = true");
+        let cluster =
+            site.spawn(site.options(1, &keys, &format!("{ADMIN_STANZA}{stanza}"))?).await?;
+        for text in ["created an orphan root token", "returned a warning", "will not exist"] {
+            cluster.node(0)?.wait_for_log(text).await?;
+        }
+        Ok(())
+    });
+}

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use tenure_core::{
-    policy::{Acl, Identity, Policy},
+    policy::{self, Acl, DifferenceKind, Identity, NameRoute, PathClasses, Policy},
     types::UnixMillis,
 };
 
 use super::{
-    paths::{IdPairs, names_identity, overlap, samples},
+    paths::{IdPairs, names_identity},
     snapshot::{Snapshot, Subject},
 };
 
@@ -19,6 +19,9 @@ const SERVER_SPECIFIC_PATHS: [&str; 4] = [
     "sys/leases/watch-self",
     "sys/renew",
 ];
+
+/// The work of comparing the paths of one login.
+const COMPARISON_STEPS_MAX: usize = 500_000;
 
 /// A difference in access.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +34,8 @@ pub(super) enum Difference {
     Unparsed(String),
     /// A template of this policy gets a value that the servers treat differently.
     SpecialValue(String),
+    /// The rules overlap in too many ways to compare all paths.
+    Incomplete,
 }
 
 /// The differences of one login, with the policies that cause them.
@@ -45,6 +50,7 @@ pub(super) struct Findings {
 pub(super) struct Comparer<'a> {
     pub servers: [&'a Snapshot; 2],
     pub ids: &'a IdPairs,
+    pub names: &'a [NameRoute],
     pub subjects: [Subject; 2],
     /// Whether a policy has the same rules for both subjects, by name.
     pub is_same: HashMap<String, bool>,
@@ -74,6 +80,7 @@ impl Comparer<'_> {
             false => differences(
                 &[0, 1].map(|side| self.compile(side, &names[side])),
                 self.ids,
+                self.names,
             ),
         };
         if !differences.is_empty() {
@@ -133,59 +140,39 @@ fn rules(acl: &Acl) -> BTreeMap<String, (Vec<&'static str>, Vec<String>)> {
         .collect()
 }
 
-/// Evaluates both ACLs on the paths of each rule that differs, and where it overlaps another rule.
-fn differences([source, target]: &[Acl; 2], ids: &IdPairs) -> Vec<Difference> {
-    let (old, new) = (rules(source), rules(target));
-    let changed = old
-        .iter()
-        .filter(|(path, grant)| new.get(&ids.target_path(path)) != Some(*grant));
-    let mut patterns: BTreeSet<_> = changed.map(|(path, _)| path.clone()).collect();
-    let new: BTreeMap<_, _> = new
-        .into_iter()
-        .map(|(path, grant)| (ids.source_path(&path), grant))
-        .collect();
-    let changed = new
-        .iter()
-        .filter(|(path, grant)| old.get(*path) != Some(*grant));
-    patterns.extend(changed.map(|(path, _)| path.clone()));
-    for pattern in patterns.clone() {
-        let others = old.keys().chain(new.keys());
-        let others = others.filter(|other| pattern.contains('+') || other.contains('+'));
-        let overlaps = others.map(|other| overlap(&pattern, other));
-        patterns.extend(
-            overlaps.filter(|overlap| has_other_deciding_rules(overlap, &pattern, source, target)),
-        );
-    }
-    let mut found = Vec::new();
-    for pattern in patterns {
-        let mut samples = samples(&pattern).map(|path| compare_path(source, target, ids, path));
-        found.extend(samples.find(|found| !found.is_empty()).unwrap_or_default());
-    }
+/// Evaluates both ACLs on every class of paths, with the source's IDs.
+fn differences([source, target]: &[Acl; 2], ids: &IdPairs, names: &[NameRoute]) -> Vec<Difference> {
+    let copied = rules(target).into_keys().map(|path| ids.source_path(&path));
+    let patterns = rules(source).into_keys().chain(copied).collect();
+    let mut steps = COMPARISON_STEPS_MAX;
+    let mut classes = PathClasses::for_patterns(&patterns, names, &mut steps);
+    classes
+        .paths
+        .retain(|path| !SERVER_SPECIFIC_PATHS.contains(&path.trim_end_matches('/')));
+    let found = policy::differences(&classes.paths, |path| {
+        let old = source.permissions(path, names);
+        // A policy can name an ID in the path of a secret, and then keeps it.
+        let is_kept =
+            !names_identity(path) && target.permissions(path, names).privileges == old.privileges;
+        let mut new = if is_kept {
+            old.clone()
+        } else {
+            target.permissions(&ids.target_path(path), names)
+        };
+        new.rule = new.rule.map(|rule| ids.source_path(&rule));
+        [old, new]
+    });
+    let found = found.into_iter().filter_map(|one| {
+        let privileges = Vec::from_iter(one.privileges).join(", ");
+        match one.kind {
+            DifferenceKind::Gains => Some(Difference::Gains(privileges, one.pattern)),
+            DifferenceKind::Loses => Some(Difference::Loses(privileges, one.pattern)),
+            _ => None,
+        }
+    });
     found
-}
-
-/// Returns whether `path` has another pair of deciding rules than `pattern`, and so needs its own
-/// line in the report.
-fn has_other_deciding_rules(path: &str, pattern: &str, source: &Acl, target: &Acl) -> bool {
-    let deciding = |path: &str| [source, target].map(|acl| acl.deciding_rule(path).path);
-    deciding(path) != deciding(pattern)
-}
-
-fn compare_path(source: &Acl, target: &Acl, ids: &IdPairs, path: String) -> Vec<Difference> {
-    let (old, new) = (
-        source.privileges(&path),
-        target.privileges(&ids.target_path(&path)),
-    );
-    // A policy can name an ID in the path of a secret, and then keeps it.
-    let is_kept = !names_identity(&path) && target.privileges(&path) == old;
-    if is_kept || SERVER_SPECIFIC_PATHS.contains(&path.as_str()) {
-        return Vec::new();
-    }
-    let list =
-        |names: BTreeSet<String>| (!names.is_empty()).then(|| Vec::from_iter(names).join(", "));
-    let gains = list(&new - &old).map(|names| Difference::Gains(names, path.clone()));
-    let loses = list(&old - &new).map(|names| Difference::Loses(names, path.clone()));
-    gains.into_iter().chain(loses).collect()
+        .chain((!classes.is_complete).then_some(Difference::Incomplete))
+        .collect()
 }
 
 #[cfg(test)]
@@ -211,7 +198,14 @@ mod tests {
             Acl::compile(&[&parse(&text).unwrap()], None, now())
         });
         let expected = Difference::Gains("subscribe(kv-v2/*)".into(), "a".into());
-        assert_eq!(differences(&acls, &IdPairs::default()), [expected]);
+        assert_eq!(
+            differences(
+                &acls,
+                &IdPairs::default(),
+                &Vec::from_iter(NameRoute::system())
+            ),
+            [expected]
+        );
     }
 
     #[test]
@@ -225,19 +219,21 @@ mod tests {
                 "a/*=update",
                 r#"[Gains("update", "a/b/*"), Loses("read", "a/b/*")]"#,
             ),
-            (
-                "a/+=read a/*=read",
-                "a/+=read",
-                r#"[Loses("read", "a/*/*")]"#,
-            ),
+            ("a/+=read a/*=read", "a/+=read", r#"[Loses("read", "a/*")]"#),
             (
                 "+/b/*=read a/+/x=deny",
                 "+/b/*=read",
                 r#"[Gains("read", "a/b/x")]"#,
             ),
+            ("+/+/*=read +=read", "*=read", r#"[Gains("read", "*")]"#),
+            ("sys/policies/acl/A=read", "sys/policies/acl/a=read", "[]"),
             ("a=read sys/renew=update", "a=read", "[]"),
         ] {
-            let found = differences(&[acl(source), acl(target)], &IdPairs::default());
+            let found = differences(
+                &[acl(source), acl(target)],
+                &IdPairs::default(),
+                &Vec::from_iter(NameRoute::system()),
+            );
             assert_eq!(format!("{found:?}"), expected, "{source}");
         }
     }

@@ -10,6 +10,8 @@ mod snapshot;
 
 use std::collections::{BTreeSet, HashMap};
 
+use tenure_core::policy::NameRoute;
+
 use self::{
     capabilities::{Comparer, Difference},
     paths::IdPairs,
@@ -48,6 +50,23 @@ pub(super) async fn compare(migration: &Migration, mounts: &[Mount]) {
     migration.step("The comparison of access", compare).await;
 }
 
+fn name_routes(mounts: &[Mount]) -> Vec<NameRoute> {
+    let methods = mounts
+        .iter()
+        .filter(|mount| mount.path.starts_with("auth/"));
+    let methods = methods.map(|mount| (mount.path.trim_end_matches('/'), mount.backend.as_str()));
+    let routes = methods
+        .chain([("identity", "identity")])
+        .flat_map(|(path, name)| {
+            let backends = tenure_backends::ALL
+                .iter()
+                .filter(move |backend| backend.name == name);
+            // Where the case is optional, comparing it can only report too much.
+            backends.flat_map(move |backend| backend.name_routes(path, true))
+        });
+    routes.chain(NameRoute::system()).collect()
+}
+
 /// The snapshots of both servers, and the indexes that relate them.
 struct Comparison<'a> {
     migration: &'a Migration,
@@ -55,6 +74,8 @@ struct Comparison<'a> {
     source: &'a Snapshot,
     target: &'a Snapshot,
     ids: IdPairs,
+    /// The paths with case-insensitive names.
+    names: Vec<NameRoute>,
     /// The entity and the alias that a login finds in Tenure, by [`Self::login_key`].
     logins: HashMap<(&'a str, String), (&'a Fields, &'a Fields)>,
     /// The policies of the roles that both servers have, by auth method and alias name.
@@ -79,6 +100,7 @@ impl<'a> Comparison<'a> {
             source,
             target,
             ids,
+            names: name_routes(mounts),
             logins,
             roles,
         };
@@ -214,6 +236,7 @@ impl<'a> Comparison<'a> {
         Comparer {
             servers: [self.source, self.target],
             ids: &self.ids,
+            names: &self.names,
             subjects,
             is_same: HashMap::new(),
             findings: Default::default(),
@@ -374,6 +397,11 @@ impl<'a> Comparison<'a> {
                     format!(
                         "Its access was not compared, because Tenure cannot parse the source's policy {policy}."
                     ),
+                    by_hand,
+                ),
+                Difference::Incomplete => (
+                    Level::DifferentAccess,
+                    "The comparison of its access is incomplete, because its rules overlap in too many ways.".to_owned(),
                     by_hand,
                 ),
                 Difference::SpecialValue(policy) => (

@@ -53,36 +53,6 @@ fn replace(path: &str, ids: &HashMap<String, String>) -> String {
     found.fold(path.to_owned(), |path, (old, new)| path.replace(old, new))
 }
 
-/// Returns paths that a rule matches. A wildcard is an ordinary character in a request's path, so it
-/// stands for an arbitrary name.
-pub(super) fn samples(rule: &str) -> impl Iterator<Item = String> {
-    // A rule that ends in `+` would decide on the first sample.
-    let deeper = rule.ends_with('*').then(|| format!("{rule}/*"));
-    [rule.to_owned()].into_iter().chain(deeper)
-}
-
-/// Returns the pattern `a` with its wildcards replaced by the segments of `b`, so that it is in both
-/// patterns if they overlap.
-pub(super) fn overlap(a: &str, b: &str) -> String {
-    let (mut others, mut segments) = (b.split('/'), Vec::new());
-    for segment in a.split('/') {
-        let other = others.next();
-        match (other, segment.strip_suffix('*')) {
-            (Some(other), Some(prefix)) => {
-                segments.push(if other.starts_with(prefix) {
-                    other
-                } else {
-                    segment
-                });
-                segments.extend(others.by_ref());
-            }
-            (Some(other), None) if segment == "+" => segments.push(other),
-            _ => segments.push(segment),
-        }
-    }
-    segments.join("/")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -102,17 +72,5 @@ mod tests {
             ids.target_path(&format!("identity/entity/id/{old}")),
             format!("identity/entity/id/{new}")
         );
-    }
-
-    #[test]
-    fn the_overlap_of_two_patterns_is_in_both() {
-        for (a, b, expected) in [
-            ("a/+/x", "+/b/*", "a/b/x"),
-            ("+/b/*", "a/+/x/y", "a/b/x/y"),
-            ("a/pro*", "+/+/key", "a/pro*/key"),
-            ("+/x", "a*", "a*/x"),
-        ] {
-            assert_eq!(overlap(a, b), expected);
-        }
     }
 }

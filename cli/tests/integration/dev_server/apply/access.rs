@@ -24,6 +24,7 @@ fn changes(server: &DevServer, flags: &str, old: &str, new: &str) -> String {
     let lines = section
         .lines()
         .filter(|line| line.starts_with("  ") && !line.contains(": "));
+    let lines = lines.map(|line| line.split(" (such as").next().unwrap());
     lines.map(str::trim).collect::<Vec<_>>().join("; ")
 }
 
@@ -44,10 +45,10 @@ fn the_plan_names_who_gains_and_loses_access() {
         (deny, r#"path \"kv/prod/*\""#, "auth/approle/role/web; loses read on kv/prod/db".to_owned()),
         // A less specific rule decides nothing.
         (deny, r#"path \"k*\""#, String::new()),
-        (r#"[\"read\"]"#, r#"[\"read\"] max_wrapping_ttl = 60"#, format!("{everyone}; has other parameter or wrapping constraints on kv/+/db")),
+        (r#"[\"read\"]"#, r#"[\"read\"] max_wrapping_ttl = 60"#, format!("{everyone}; now has parameter or wrapping constraints on kv/+/db")),
         ("entity \"bob\" {}", "entity \"bob\" { policies = [\"app\"] }", r#"entity "bob"; gains read on kv/+/db"#.to_owned()),
         (r#"= ["limits"]"#, r#"= ["limits"] secret_id_bound_cidrs = "10.0.0.0/8""#,
-         "auth/approle/role/other; may admit other clients, because of secret_id_bound_cidrs".to_owned()),
+         "auth/approle/role/other; admits fewer clients, because of secret_id_bound_cidrs".to_owned()),
     ] {
         assert_eq!(changes(&server, "", old, new), expected, "{new}");
     }
@@ -73,13 +74,13 @@ fn templates_are_filled_for_entities_and_named_for_roles() {
         ],
     );
     // A role that the files do not declare is included.
-    server.run("tenure write auth/approle/role/manual token_policies=app");
+    server.run("tenure write auth/token/roles/manual allowed_policies=app");
     let plan = server.plan("", &config.replace("read", "list"));
-    super::assert_contains(&plan, &["  auth/approle/role/manual\n"]);
+    super::assert_contains(&plan, &["  auth/token/roles/manual\n"]);
     let plan = server.plan("", &config.replace("\"red\"", "\"blue\""));
     let expected = "entity \"ann\" (in ops, staff)\n      gains read on kv/blue/ann\n      loses read on kv/red/ann\n";
     super::assert_contains(&plan, &[expected]);
-    assert!(!plan.contains("role/"), "{plan}");
+    assert!(!plan.contains("/role"), "{plan}");
 }
 
 #[test]
@@ -102,7 +103,7 @@ fn a_change_to_logins_names_the_access_that_it_reaches() {
     super::assert_contains(
         &plan,
         &[
-            "auth/kubernetes/role/a\n  group \"pods\"\n      may admit other clients, because of auth/kubernetes/config",
+            "auth/kubernetes/role/a\n  group \"pods\"\n      may admit other clients, because of kubernetes_host in auth/kubernetes/config",
             "issues tokens with any of the caller's policies",
         ],
     );
@@ -116,4 +117,35 @@ fn a_change_to_logins_names_the_access_that_it_reaches() {
         ],
     );
     server.apply("", takeover);
+}
+
+#[test]
+fn token_roles_and_ldap_groups_are_followed() {
+    let server = DevServer::start_empty();
+    let config = PEOPLE.to_owned()
+        + r#"
+        auth "ldap" {}
+        resource "auth/ldap/groups/sre" { policies = "app" }
+        resource "auth/ldap/users/intern" { groups = "other" }
+        resource "auth/token/roles/t" { disallowed_policies = "app,limits"  allowed_entity_aliases = "web" }"#;
+    server.apply("", &config);
+    for (old, new, expected) in [
+        (
+            "app,limits",
+            "limits",
+            "auth/token/roles/t\n      gains read on kv/+/db",
+        ),
+        (
+            "aliases = \"web\"",
+            "aliases = \"*\"",
+            "auth/token/roles/t\n      admits more clients",
+        ),
+        (
+            "groups = \"other\"",
+            "groups = \"SRE\"",
+            "auth/ldap/users/intern\n      gains read on kv/+/db",
+        ),
+    ] {
+        super::assert_contains(&server.plan("", &config.replace(old, new)), &[expected]);
+    }
 }

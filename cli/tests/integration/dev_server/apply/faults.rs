@@ -15,7 +15,7 @@ use tenure_apply::{
 use super::{APPLY, SAMPLE, assert_contains};
 use crate::dev_server::{DevServer, ROOT_TOKEN};
 
-fn send(server: &DevServer, request: &Request) -> Response {
+pub(super) fn send(server: &DevServer, request: &Request) -> Response {
     let mut stream = TcpStream::connect(server.address.trim_start_matches("http://")).unwrap();
     let (method, target, body) = (request.method.http_name(), request.target(), &*request.body);
     let headers = format!(

@@ -3,7 +3,10 @@
 mod access;
 mod errors;
 mod faults;
+mod order;
+mod property;
 mod prune;
+mod review;
 mod secrets;
 
 use std::{fs, time::Instant};
@@ -234,6 +237,31 @@ fn an_export_has_an_empty_plan_and_reproduces_the_cluster() {
 }
 
 #[test]
+fn an_export_names_role_ids_and_keeps_group_dns() {
+    let (source, target) = (DevServer::start_empty(), DevServer::start_empty());
+    let log_in = "tenure write -field=identity_policies auth/approle/login \
+                  role_id=$(tenure read -field=role_id auth/approle/role/web/role-id)";
+    source.run(
+        r#"tenure auth enable approle; tenure auth enable ldap
+           echo '{"groups": ["cn=a,o=b", "c"]}' | tenure write auth/ldap/users/ann -
+           for role in web gone; do
+             tenure write auth/approle/role/$role role_id=$role-canary bind_secret_id=false token_bound_cidrs=127.0.0.1
+             tenure write auth/approle/login role_id=$role-canary
+           done
+           tenure delete auth/approle/role/gone
+           for id in $(tenure list identity/entity/id | tail -n +3); do tenure write identity/entity/id/$id policies=orders; done"#,
+    );
+    let exported = source.export();
+    assert!(!exported.contains("canary"), "{exported}");
+    assert_contains(
+        &exported,
+        &["name = \"role_id(web)\"", r#"["c", "cn=a,o=b"]"#],
+    );
+    target.apply("", &exported);
+    assert_contains(&target.run(log_in), &["orders"]);
+}
+
+#[test]
 fn a_login_lasts_for_one_command_and_every_write_is_authorized_and_audited() {
     let server = DevServer::start_empty();
     let deployer = r#"
@@ -348,8 +376,19 @@ fn five_thousand_objects_plan_in_under_five_seconds() {
     };
     let new = measure("all new", "read", 2);
     server.apply("", &config("read"));
+    let review = |question: &str| {
+        let started = Instant::now();
+        assert_contains(
+            &server.run(&format!("tenure access {question}")),
+            &["kv/7/*"],
+        );
+        println!("access {question}: {:?}", started.elapsed());
+        started.elapsed()
+    };
     let times = [
         new,
+        review("who kv/7/a"),
+        review("what entity/e7"),
         measure("no changes", "read", 0),
         measure("every policy changes", "list", 2),
     ];

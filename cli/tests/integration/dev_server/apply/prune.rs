@@ -74,7 +74,7 @@ fn the_callers_access_and_the_entities_of_logins_are_spared() {
         resource "auth/userpass/users/bob" { password = { file = "password" } }
         entity "ci" { alias "userpass" { name = "ci" } }
         entity "unused" {}
-        group "inner" { member_entities = ["ci"] }
+        group "inner" { member_entities = ["ci", "unused"] }
         group "outer" { member_groups = ["inner"]  policies = ["admin"] }
         policy "own" { policy = "/* nothing */" }
         policy "unused" { policy = "/* nothing */" }
@@ -97,6 +97,7 @@ fn the_callers_access_and_the_entities_of_logins_are_spared() {
             "policy \"unused\""
         ]
     );
+    assert_contains(&output, &[r#"member_entities: ["ci", "unused"] -> ["ci"]"#]);
     assert_contains(
         &server.run(prune),
         &["policy \"admin\" is not pruned", "No changes."],
@@ -110,5 +111,48 @@ fn the_callers_access_and_the_entities_of_logins_are_spared() {
     assert_contains(
         &server.run("tenure list identity/entity/name"),
         &["entity_"],
+    );
+}
+
+#[test]
+fn a_child_token_spares_only_its_own_user() {
+    let server = DevServer::start_empty();
+    let admin = super::order::policy("admin", "*=read,list,create,update,delete,sudo")
+        + "auth \"userpass\" {}\n";
+    let user = |name| {
+        format!(
+            "resource \"auth/userpass/users/{name}\" {{ password = {{ file = \"password\" }}  token_policies = \"admin\" }}\n"
+        )
+    };
+    server.apply("", &format!("{admin}{}{}", user("ann"), user("leaver")));
+    server.write("config/main.hcl", &admin);
+    server.run(
+        "TENURE_TOKEN=$(tenure login -token-only -method=userpass username=ann password=@secrets/password)
+         TENURE_TOKEN=$(tenure token create -field=token) tenure apply -prune config",
+    );
+    assert_eq!(
+        server.read("auth/userpass/users/ann")["token_policies"][0],
+        "admin"
+    );
+    server.assert_fails("tenure read auth/userpass/users/leaver", 2, "");
+}
+
+#[test]
+fn the_entity_of_a_login_loses_its_undeclared_policies_but_stays_disabled() {
+    let server = DevServer::start_empty();
+    let entity = "identity/entity/name/entity_0123abcd";
+    server.run(&format!(
+        "tenure write {entity} policies=payroll metadata=team=a disabled=true"
+    ));
+    assert_contains(
+        &server.apply("-prune", ""),
+        &["updated entity", "stays disabled"],
+    );
+    let entity = server.read(entity);
+    assert!(
+        entity["disabled"] == true
+            && entity["policies"][0].is_null()
+            && entity["metadata"]["team"].is_null(),
+        "{entity}"
     );
 }

@@ -194,3 +194,16 @@ fn a_google_key_is_a_reference_next_to_provider_config() {
     server.write("config/main.hcl", &config("", ""));
     server.assert_fails("tenure plan config", 1, "this update would clear it");
 }
+
+#[test]
+fn weaker_tls_for_a_stored_password_is_a_warning() {
+    let server = DevServer::start_empty();
+    let config = r#"auth "ldap" {}
+        resource "auth/ldap/config" { url = "ldap://127.0.0.1:1"  starttls = true  userdn = "o=a"  binddn = "cn=a"  bindpass = { file = "password" } }"#;
+    server.apply("", config);
+    let plan = server.plan("", &config.replace("starttls = true", ""));
+    assert_contains(
+        &plan,
+        &["starttls changes who can receive its stored credentials"],
+    );
+}

@@ -1,0 +1,165 @@
+//! `tenure access`: lists who has access to a path, or what a principal can do.
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use tenure_apply::{Access, AccessReview};
+
+use super::{
+    failure,
+    session::{Session, SessionArgs},
+};
+use crate::{
+    commands::common::Context,
+    failure::{Failure, code},
+    output::{OutputArgs, Report, columns},
+};
+
+const HELP: &str = "Exits 0 if the answer is complete, 2 if it is incomplete, and 1 on error. A complete \
+     answer needs list and read on all auth methods, policies, entities and groups.";
+
+/// The exit code of an incomplete answer.
+const INCOMPLETE: u8 = 2;
+
+/// The subcommands of `tenure access`.
+#[derive(Subcommand, Debug)]
+pub(crate) enum AccessCommand {
+    /// List everyone with access to a path, with the policy and the rule that grant it
+    #[command(after_help = HELP)]
+    Who(Box<WhoArgs>),
+    /// List what a user, role, entity or group can do
+    #[command(after_help = HELP)]
+    What(Box<WhatArgs>),
+}
+
+/// Flags of `tenure access who`.
+#[derive(Args, Debug)]
+pub(crate) struct WhoArgs {
+    /// API path, or the path of a kv secret as for `tenure kv get`
+    #[arg(value_name = "PATH")]
+    path: String,
+
+    /// Mount path, if PATH does not include it
+    #[arg(long, value_name = "PATH")]
+    mount: Option<String>,
+
+    #[command(flatten)]
+    session: SessionArgs,
+
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+/// Flags of `tenure access what`.
+#[derive(Args, Debug)]
+pub(crate) struct WhatArgs {
+    /// Path of a user or role, entity/NAME, group/NAME, or a name, which selects all of them
+    #[arg(value_name = "PRINCIPAL")]
+    principal: String,
+
+    #[command(flatten)]
+    session: SessionArgs,
+
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+pub(crate) async fn access(
+    command: AccessCommand,
+    context: &mut Context<'_>,
+) -> Result<u8, Failure> {
+    let (session, output) = match &command {
+        AccessCommand::Who(args) => (&args.session, &args.output),
+        AccessCommand::What(args) => (&args.session, &args.output),
+    };
+    output.format(context.env)?;
+    let session = Session::open(session, context).await?;
+    let review = match &command {
+        AccessCommand::Who(args) => {
+            let parts = [args.mount.as_deref().unwrap_or_default(), &args.path];
+            tenure_apply::who(
+                &session.cluster,
+                &parts.map(|part| part.trim_matches('/')).join("/"),
+            )
+            .await
+        }
+        AccessCommand::What(args) => tenure_apply::what(&session.cluster, &args.principal).await,
+    };
+    session.close(context).await;
+    let review = review.map_err(failure)?;
+    output.show(
+        &Report::flat(table(&review), document(&review))?,
+        context.env,
+        context.console,
+    )?;
+    Ok(if review.incomplete.is_empty() {
+        code::OK
+    } else {
+        INCOMPLETE
+    })
+}
+
+fn table(review: &AccessReview) -> String {
+    let row = |one: &Access| {
+        let [capabilities, policies, through, conditions] = [
+            &one.capabilities,
+            &one.policies,
+            &one.through,
+            &one.conditions,
+        ]
+        .map(|list| list.join(", "));
+        vec![
+            one.principal.clone(),
+            capabilities,
+            one.path.clone(),
+            one.rule.clone(),
+            policies,
+            through,
+            conditions,
+        ]
+    };
+    let header = [
+        "Principal",
+        "Capabilities",
+        "Path",
+        "Rule",
+        "Policy",
+        "Through",
+        "Conditions",
+    ];
+    let mut text = match review.access.is_empty() {
+        true => "Found no access.".to_owned(),
+        false => columns(&header, &Vec::from_iter(review.access.iter().map(row)))
+            .trim_end()
+            .to_owned(),
+    };
+    if !review.incomplete.is_empty() {
+        text += &format!(
+            "\n\nThis answer is incomplete:\n  {}",
+            review.incomplete.join("\n  ")
+        );
+    }
+    format!(
+        "{text}\n\nNot covered:\n  {}\n",
+        AccessReview::NOT_COVERED.join("\n  ")
+    )
+}
+
+fn document(review: &AccessReview) -> Value {
+    let entry = |one: &Access| {
+        json!({
+            "principal": one.principal,
+            "capabilities": one.capabilities,
+            "path": one.path,
+            "rule": one.rule,
+            "policies": one.policies,
+            "through": one.through,
+            "conditions": one.conditions,
+        })
+    };
+    json!({
+        "access": Value::from_iter(review.access.iter().map(entry)),
+        "complete": review.incomplete.is_empty(),
+        "incomplete": review.incomplete,
+        "not_covered": AccessReview::NOT_COVERED,
+    })
+}
