@@ -143,12 +143,15 @@ impl Caller {
         match role_of_alias(login.alias).or(name) {
             Some(name) => own.extend(roles.iter().filter(|role| is_named(role, &[Some(name)]))),
             None => {
+                // A child token can also have policies from its parent's entity.
+                let inherited = strings(&token["identity_policies"]).filter(|_| !login.is_direct);
+                let held = &held - &inherited.map(str::to_owned).collect::<BTreeSet<_>>();
                 let mut matching = roles.clone();
                 matching.retain(|role| {
                     policies(role).is_superset(&held) && admits_arn(role, login.meta)
                 });
                 // A role's policies may have changed since the login.
-                self.add_one_of(if matching.is_empty() && login.is_direct {
+                self.add_one_of(if matching.is_empty() {
                     &roles
                 } else {
                     &matching
@@ -262,6 +265,32 @@ mod tests {
             let token = json!({ "path": "auth/ldap/login/ann", "meta": { "username": "Ann" }, "policies": policies });
             assert_eq!(find("ldap", &objects, &token), expected);
         }
+    }
+
+    #[test]
+    fn a_child_token_with_its_entitys_policies_may_descend_from_any_role() {
+        let mut snapshot = Snapshot::default();
+        let mount = Address::for_mount("auth/kubernetes");
+        snapshot
+            .mounts
+            .add(&mount, &[("type", json!("kubernetes"))].into());
+        for (name, policy) in [("own", "basic"), ("other", "admin")] {
+            let path = format!("auth/kubernetes/role/{name}");
+            let address = snapshot.mounts.resource(&path).unwrap().unwrap();
+            let data = json!({ "token_policies": [policy] });
+            let stored = Stored::new(address, data, &snapshot.names).unwrap();
+            snapshot.objects.insert(stored.address.key(), stored);
+        }
+        let login = Login {
+            mount: "auth/kubernetes",
+            meta: &Value::Null,
+            alias: "",
+            is_direct: false,
+        };
+        let token = json!({ "policies": ["admin"], "identity_policies": ["admin"] });
+        let mut caller = Caller::default();
+        caller.add_login(&login, &token, &snapshot);
+        assert_eq!(caller.possible.len(), 2);
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub(crate) struct Change {
     pub is_resent: bool,
     /// The alias of another entity, which a new alias takes over.
     pub displaced: Option<Address>,
+    /// Whether the caller gains access through this change, although it is written last.
+    pub has_deferred_gain: bool,
 }
 
 impl Change {
@@ -49,6 +51,7 @@ impl Change {
             volatile: references.map(|(field, _)| *field).collect(),
             is_resent: false,
             displaced: None,
+            has_deferred_gain: false,
         }
     }
 
@@ -69,6 +72,7 @@ impl Change {
             volatile: Vec::new(),
             is_resent: false,
             displaced: None,
+            has_deferred_gain: false,
         })
     }
 
@@ -165,6 +169,7 @@ impl Change {
             volatile: Vec::new(),
             is_resent: resend,
             displaced: None,
+            has_deferred_gain: false,
         }))
     }
 

@@ -11,7 +11,7 @@ use crate::{
     api::Api,
     cluster::Cluster,
     config::Objects,
-    error::{Result, is_invisible, printable},
+    error::{Error, Result, is_invisible, printable},
     order,
     rehearse::{Rehearser, is_redacted},
     schema::{self, Kind},
@@ -101,8 +101,13 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
                     .names
                     .is_role_id(&alias.address, &alias.data["name"])
                 {
+                    if let Some(denial) = &snapshot.role_id_denial {
+                        let problem =
+                            format!("cannot find the role of {}: {denial}", alias.address);
+                        return Err(Error::new(problem));
+                    }
                     let warning = format!(
-                        "left out {}, whose name is not the ID of a readable role",
+                        "left out {}, whose name is not the ID of a role",
                         alias.address
                     );
                     export.warnings.push(printable(&warning));

@@ -253,7 +253,14 @@ impl Object {
         }
         let signer = issuer::signer(self).map(|path| (issuer::GENERATE, path.to_owned()));
         let mut paths = Vec::from_iter(signer);
-        paths.extend(self.aliased_role(mounts).map(|role| ("name", role)));
+        // A literal role ID does not keep its role from being pruned.
+        let names_role = self
+            .written
+            .get("name")
+            .and_then(|name| role_of_alias(text(name)))
+            .is_some();
+        let role = self.aliased_role(mounts).filter(|_| names_role);
+        paths.extend(role.map(|role| ("name", role)));
         for (field, parent) in address.r#type.resource.references {
             let is_implicit =
                 |name: &str| *parent == issuer::PARENT && [issuer::DEFAULT, "self"].contains(&name);

@@ -104,6 +104,16 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
             ));
         }
     }
+    if let Some(denial) = &plan.snapshot.role_id_denial {
+        let written = plan
+            .changes
+            .iter()
+            .filter_map(|change| change.object.as_ref());
+        for alias in written.filter(|one| one.aliased_role(&plan.mounts).is_some()) {
+            let problem = format!("name: needs the role's ID: {denial}");
+            plan.obstacles.push(alias.error(&problem).to_string());
+        }
+    }
     for path in &options.delete {
         let mut deletions = plan.changes.iter().filter(|change| change.object.is_none());
         if !deletions.any(|change| change.address.flag_name() == path.trim_matches('/')) {

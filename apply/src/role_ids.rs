@@ -23,11 +23,15 @@ impl Snapshot {
         found: &[(Address, Value)],
         declared: &Objects,
     ) -> Result<()> {
-        let aliases = found
+        let aliases: Vec<_> = found
             .iter()
             .filter_map(|(_, data)| data["aliases"].as_array())
-            .flatten();
-        let stored = aliases.map(|alias| text(&alias["mount_path"]).trim_end_matches('/'));
+            .flatten()
+            .collect();
+        let stored = aliases
+            .iter()
+            .copied()
+            .map(|alias| text(&alias["mount_path"]).trim_end_matches('/'));
         let declared = declared
             .values()
             .filter(|one| one.address.kind() == Kind::EntityAlias);
@@ -54,10 +58,22 @@ impl Snapshot {
                 .iter()
                 .map(|mount| ((*mount).to_owned(), BTreeMap::new())),
         );
-        // After a denial, an alias counts as that of any role.
         for (role, id) in roles.iter().zip(concurrently(reads).await?) {
             let known = self.names.roles.entry(role.mount.clone()).or_default();
-            known.extend(id.ok().flatten().map(|id| (id, role.name.clone())));
+            let ids = match id {
+                Ok(id) => Vec::from_iter(id),
+                // An alias that has logged in names its role. Any other counts as that of any role.
+                Err(error) => {
+                    self.role_id_denial = Some(error.to_string());
+                    let is_own = |alias: &&Value| {
+                        text(&alias["mount_path"]).trim_end_matches('/') == role.mount
+                            && alias["metadata"]["role_name"] == role.name
+                    };
+                    let own = aliases.iter().copied().filter(is_own);
+                    own.map(|alias| text(&alias["name"]).to_owned()).collect()
+                }
+            };
+            known.extend(ids.into_iter().map(|id| (id, role.name.clone())));
         }
         Ok(())
     }

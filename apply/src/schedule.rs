@@ -54,11 +54,18 @@ pub(crate) fn sort(
     if changes.len() < 2 {
         return Ok(None);
     }
+    let directions = directions(&Engine::new(snapshot, changes), callers);
+    let mut phases = Vec::new();
+    for (change, direction) in changes.iter_mut().zip(directions) {
+        let phase = phase(change, direction, callers);
+        change.has_deferred_gain = phase == Phase::CallersLosses && direction.caller_gains;
+        if phase == Phase::CallersLosses && change.address.kind() == Kind::Group {
+            // Its members may be deleted first.
+            change.volatile.extend([MEMBER_ENTITIES, MEMBER_GROUPS]);
+        }
+        phases.push(phase);
+    }
     let (engine, edges) = (Engine::new(snapshot, changes), edges(changes, dependencies));
-    let phases = changes.iter().zip(directions(&engine, callers));
-    let phases: Vec<_> = phases
-        .map(|(change, direction)| phase(change, direction, callers))
-        .collect();
     let mut order = by_phase(changes, &phases, &edges)?;
     let last = order
         .iter()
@@ -159,7 +166,9 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
             }
         }
         // Deleting a member would change its group.
-        let old = change.before.iter().flat_map(|old| members(&old.values));
+        let old = (change.before.iter())
+            .filter(|_| !change.volatile.contains(&MEMBER_ENTITIES))
+            .flat_map(|old| members(&old.values));
         for member in old
             .filter_map(|member| find(&member))
             .filter(|member| changes[*member].object.is_none())

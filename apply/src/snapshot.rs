@@ -112,6 +112,8 @@ pub(crate) struct Snapshot {
     pub occupied: BTreeSet<String>,
     /// The reasons for which objects that decide on access may be missing.
     pub access_gaps: Vec<String>,
+    /// The error of a denied read of a role ID, if there was one.
+    pub role_id_denial: Option<String>,
 }
 
 impl Snapshot {

@@ -1,6 +1,8 @@
 //! Applies a plan, one ordinary request at a time. Every step leaves a state from which a new plan
 //! leads to the same result.
 
+use std::collections::VecDeque;
+
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -43,7 +45,10 @@ pub async fn apply(
         names: plan.snapshot.names.clone(),
         warnings: Vec::new(),
     };
-    for (index, (change, secrets)) in plan.changes.iter().zip(&all_secrets).enumerate() {
+    let mut pending = VecDeque::from_iter(0..plan.changes.len());
+    let mut is_applied = vec![false; plan.changes.len()];
+    while let Some(index) = pending.pop_front() {
+        let (change, secrets) = (&plan.changes[index], &all_secrets[index]);
         let address = &change.address;
         let result = writer.make(change, secrets).await;
         if result.is_ok() {
@@ -55,11 +60,28 @@ pub async fn apply(
                 without_secrets(&warning, secrets)
             )));
         }
+        is_applied[index] = result.is_ok();
         if let Err(error) = result {
+            // The caller may need what it gains through a change that was kept for last.
+            let gain = pending
+                .iter()
+                .position(|other| plan.changes[*other].has_deferred_gain);
+            if error.status == Some(403)
+                && !change.has_deferred_gain
+                && let Some(gain) = gain.and_then(|position| pending.remove(position))
+            {
+                pending.push_front(index);
+                pending.push_front(gain);
+                continue;
+            }
             let mut error = error.map(|problem| locate(change, problem, secrets));
             // Unless the server rejected it, the write may have been applied.
             let is_rejected = matches!(error.status, Some(400..500));
-            error.add(interim_access(plan, index, !is_rejected));
+            error.add(interim_access(
+                plan,
+                is_applied,
+                (!is_rejected).then_some(index),
+            ));
             return Err(error);
         }
     }
@@ -81,21 +103,20 @@ fn locate(change: &Change, problem: &str, secrets: &Secrets) -> String {
     )
 }
 
-/// Describes the access that only the state after `count` changes has. With `or_next`, it also
-/// describes that after one more.
-fn interim_access(plan: &Plan, count: usize, or_next: bool) -> Error {
+/// Describes the access that only this state has, and that which it has if the change at
+/// `uncertain` was applied too.
+fn interim_access(plan: &Plan, is_applied: Vec<bool>, uncertain: Option<usize>) -> Error {
     let (engine, mut lines) = (Engine::new(&plan.snapshot, &plan.changes), Vec::new());
-    let states = [
-        (count, "Until"),
-        (count + 1, "If that write was applied, then until"),
-    ];
-    for (count, start) in states.into_iter().take(1 + usize::from(or_next)) {
-        if count == 0 || count == plan.changes.len() {
+    let with_uncertain = uncertain.map(|index| {
+        let mut state = is_applied.clone();
+        state[index] = true;
+        (state, "If that write was applied, then until")
+    });
+    for (state, start) in [(is_applied, "Until")].into_iter().chain(with_uncertain) {
+        if !state.contains(&true) || !state.contains(&false) {
             continue;
         }
-        let report = engine.excess(&Vec::from_iter(
-            (0..plan.changes.len()).map(|index| index < count),
-        ));
+        let report = engine.excess(&state);
         if !report.is_empty() {
             lines.push(format!("{start} the rest is applied, there is access that neither the old nor the new configuration grants:"));
             lines.extend(report.blocks().flatten());

@@ -117,7 +117,9 @@ impl<'e> Comparison<'e> {
             // A loss through a template already has its line, with the variable's name.
             let is_new =
                 |line: &Line| overlaps || line.effect != Effect::Loss || !known().any(has_variable);
-            lines.retain(|line| is_new(line) && !known().any(|known| known.implies(line)));
+            lines.retain(|line| {
+                is_new(line) && !known().any(|known| known == line || known.implies(line))
+            });
             all.entry(label).or_default().extend(lines);
         }
         for (principal, lines) in self.principals.all.iter().zip(own) {
@@ -283,6 +285,7 @@ impl<'e> Comparison<'e> {
                 break;
             };
             for difference in engine.differences(&acls, label) {
+                lines.extend(self.uncovered_templates(&acls, &difference));
                 let is_denial = matches!(
                     difference.kind,
                     DifferenceKind::NoLongerDenied | DifferenceKind::NewlyDenied
@@ -307,6 +310,31 @@ impl<'e> Comparison<'e> {
             next = acls.iter().filter_map(Acl::expires).min();
         }
         lines
+    }
+
+    /// Reports the templated rules that a removed, more specific rule no longer overrides. Their
+    /// variables may have the very value that it named.
+    fn uncovered_templates(&self, acls: &[Acl], difference: &Difference) -> Vec<Line> {
+        let rules = match (acls, difference.kind) {
+            ([.., new], DifferenceKind::NoLongerDenied) | ([_, new], DifferenceKind::Loses) => {
+                new.effective_rules().unwrap_or_default()
+            }
+            _ => return Vec::new(),
+        };
+        let uncovered = rules.into_iter().filter(|rule| {
+            let is_new = |name: &&str| *name != "deny" && !difference.privileges.contains(*name);
+            let named = head(&difference.pattern).strip_prefix(head(&rule.path));
+            rule.path.contains("<identity.")
+                && named.is_some_and(|named| !named.is_empty())
+                && rule.capabilities.iter().any(is_new)
+        });
+        let lines = uncovered.map(|rule| {
+            let [path, rule] =
+                [&difference.pattern, &rule.path].map(|text| self.engine.display(text));
+            let text = format!("may gain access on {path}, if the variables of {rule} match");
+            Line::new(Effect::Unknown, &text)
+        });
+        lines.collect()
     }
 
     /// Returns whether a difference is only that the built-in policy lets a token read its entity.
@@ -374,6 +402,11 @@ fn has_built_in(world: &World<'_>, name: &str) -> bool {
         .policies
         .get(name)
         .is_some_and(|values| is_built_in_default(name, values))
+}
+
+/// Returns the part of a pattern before its first wildcard or variable.
+fn head(pattern: &str) -> &str {
+    pattern.split(['<', '+', '*']).next().unwrap_or_default()
 }
 
 fn has_variable(line: &Line) -> bool {

@@ -21,6 +21,8 @@ pub(crate) struct Direction {
     pub loses: bool,
     /// Whether the caller is among those who lose.
     pub caller_loses: bool,
+    /// Whether the caller is among those who gain.
+    pub caller_gains: bool,
 }
 
 impl Direction {
@@ -34,6 +36,7 @@ impl Direction {
         self.gains |= gains;
         self.loses |= loses;
         self.caller_loses |= loses && is_caller;
+        self.caller_gains |= gains && is_caller;
     }
 }
 
@@ -52,7 +55,7 @@ pub(crate) fn directions(engine: &Engine<'_>, callers: &BTreeSet<String>) -> Vec
             return Direction {
                 gains: true,
                 loses: true,
-                caller_loses: false,
+                ..Direction::default()
             };
         } else if address.kind() == Kind::Policy {
             add_policy(engine, &address.name, is_caller, &mut direction);

@@ -72,6 +72,8 @@ pub(super) struct Principal {
     /// An entity's or a group's aliases. A login or a mapping has its auth method, with each pattern
     /// of the aliases that a token role allows.
     pub aliases: BTreeSet<AliasKey>,
+    /// Whether this is a token role whose tokens have their creator's entity.
+    inherits_entity: bool,
 }
 
 impl Principal {
@@ -83,14 +85,15 @@ impl Principal {
     /// login's own token already has it.
     fn admits(&self, (mount, name): &AliasKey) -> bool {
         let method = self.address.r#type.backend.map(|backend| backend.name);
-        self.aliases.iter().any(|(own, pattern)| {
-            own == mount
-                && match method {
-                    None => matches_glob(pattern, &name.to_lowercase()),
-                    Some("approle") => role_of_alias(name).is_none(),
-                    Some(_) => !is_user(&self.address),
-                }
-        })
+        self.inherits_entity
+            || self.aliases.iter().any(|(own, pattern)| {
+                own == mount
+                    && match method {
+                        None => matches_glob(pattern, &name.to_lowercase()),
+                        Some("approle") => role_of_alias(name).is_none(),
+                        Some(_) => !is_user(&self.address),
+                    }
+            })
     }
 }
 
@@ -125,9 +128,10 @@ pub(super) fn issues(role: &Values, policy: &str) -> bool {
     let is_limited = role
         .keys()
         .any(|field| field.starts_with("allowed_policies"));
+    let is_added = policy == DEFAULT && !role.contains_key("token_no_default_policy");
     has_policy_lists(role)
         && !lists_policy(role, "disallowed", policy)
-        && (!is_limited || lists_policy(role, "allowed", policy))
+        && (!is_limited || is_added || lists_policy(role, "allowed", policy))
 }
 
 /// The principals of several worlds.
@@ -163,6 +167,12 @@ impl Principals {
                     .or_default()
                     .extend(principal.mounts().cloned());
             }
+        }
+        if all.iter().any(|principal| principal.inherits_entity) {
+            for near in linked.values_mut() {
+                near.insert(TOKEN_METHOD.to_owned());
+            }
+            linked.insert(TOKEN_METHOD.to_owned(), by_mount.keys().cloned().collect());
         }
         Self {
             all,
@@ -213,9 +223,10 @@ impl Principals {
 
 fn add(found: &mut Found, key: String, mut principal: Principal) {
     let key = (principal.role, key, principal.policy.clone());
-    principal
-        .aliases
-        .extend(found.remove(&key).into_iter().flat_map(|old| old.aliases));
+    if let Some(old) = found.remove(&key) {
+        principal.aliases.extend(old.aliases);
+        principal.inherits_entity |= old.inherits_entity;
+    }
     found.insert(key, principal);
 }
 
@@ -246,6 +257,8 @@ fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>)
         label: label.clone(),
         policy: policy.to_owned(),
         aliases: aliases.clone(),
+        inherits_entity: auth_method(address) == Some(TOKEN_METHOD)
+            && !entry.values.contains_key("orphan"),
     };
     add(found, key.to_owned(), principal(role, ""));
     if auth_method(address) == Some(TOKEN_METHOD) {
@@ -296,6 +309,7 @@ fn add_moved_aliases(found: &mut Found, world: &World<'_>, worlds: &[&World<'_>]
                     },
                     policy: String::new(),
                     aliases: BTreeSet::from([alias.clone()]),
+                    inherits_entity: false,
                 };
                 add(found, format!("{mount}\n{name}"), principal);
             }

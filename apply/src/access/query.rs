@@ -24,10 +24,11 @@ pub struct AccessReview {
 
 impl AccessReview {
     /// What no answer includes.
-    pub const NOT_COVERED: [&str; 3] = [
+    pub const NOT_COVERED: [&str; 4] = [
         "tokens that were issued earlier, or created without a role, including root tokens",
         "people who could grant themselves access by editing the configuration",
         "the external groups that an identity provider will report at the next login",
+        "a kv secret's other routes, such as metadata/ and destroy/, unless the path names one",
     ];
 }
 

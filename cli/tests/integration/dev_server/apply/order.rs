@@ -101,6 +101,81 @@ fn the_callers_own_loss_is_written_last() {
 }
 
 #[test]
+fn the_callers_mixed_change_moves_up_only_if_a_write_needs_it() {
+    let server = DevServer::start_empty();
+    let admin = |rule| {
+        policy(
+            "admin",
+            &format!("*=read,list sys/*=read,list,create,update {rule}"),
+        )
+    };
+    let (entities, other) = ("identity/*=read,list,create,update", "other=update");
+    let apply =
+        "TENURE_TOKEN=$(tenure token create -policy=admin -field=token) tenure apply config";
+    server.apply("", &admin(other));
+    for (rule, name, expected) in [
+        (entities, "a", ["policy \"admin\"", "entity \"a\""]),
+        (other, "b", ["entity \"b\"", "policy \"admin\""]),
+    ] {
+        server.write(
+            "config/main.hcl",
+            &format!("{}entity \"{name}\" {{}}", admin(rule)),
+        );
+        assert_eq!(writes(&server.run(apply)), expected);
+    }
+}
+
+#[test]
+fn the_caller_leaves_its_group_after_another_member_is_deleted() {
+    let server = DevServer::start_empty();
+    let config = |members: &str| {
+        policy("admin", "*=read,list,create,update,delete,sudo")
+            + r#"auth "userpass" {}
+              resource "auth/userpass/users/ci" { password = { file = "password" } }
+              entity "ci" { alias "userpass" { name = "ci" } }
+              entity "next" {}
+              "#
+            + &format!("group \"adm\" {{ policies = \"admin\"  member_entities = {members} }}\n")
+    };
+    server.apply(
+        "",
+        &(config(r#"["ci", "leaver"]"#) + "entity \"leaver\" {}"),
+    );
+    server.write("config/main.hcl", &config(r#"["next"]"#));
+    let output = server.run(
+        "TENURE_TOKEN= tenure apply -prune -login-method=userpass -login=username=ci \
+         -login=password=@secrets/password config",
+    );
+    assert_eq!(writes(&output), ["entity \"leaver\"", "group \"adm\""]);
+}
+
+#[test]
+fn a_literal_role_id_does_not_spare_its_role_and_an_export_needs_no_role_id() {
+    let server = DevServer::start_empty();
+    server.run(
+        "tenure auth enable approle
+         tenure write auth/approle/role/web role_id=canary bind_secret_id=false token_bound_cidrs=127.0.0.1",
+    );
+    let config = "auth \"approle\" {}\nentity \"w\" { alias \"approle\" { name = \"canary\" } }";
+    server.apply("", config);
+    assert_contains(
+        &server.plan("-prune", config),
+        &["delete resource \"auth/approle/role/web\""],
+    );
+    let token = server.token_with_policy(
+        r#"path "*" { capabilities = ["read", "list", "sudo"] }
+           path "auth/approle/role/+/role-id" { capabilities = ["deny"] }"#,
+    );
+    let export = format!("TENURE_TOKEN={token} tenure export out");
+    server.assert_fails(&export, 1, "role-id");
+    server.run("tenure write auth/approle/login role_id=canary");
+    assert_contains(
+        &server.run(&format!("{export}; cat out/*.hcl")),
+        &["role_id(web)"],
+    );
+}
+
+#[test]
 fn unique_names_and_paths_are_released_first_or_rejected() {
     let server = DevServer::start_empty();
     let config = |quota: &str, path: &str, [a, b]: [&str; 2]| {

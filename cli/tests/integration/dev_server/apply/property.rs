@@ -301,6 +301,9 @@ async fn no_difference_in_access_is_missing_from_the_plan() {
                 );
                 checked += 1;
             }
+            let is_own = |label: &str| parts.iter().any(|part| label.starts_with(part));
+            let mut rows = review.access.iter();
+            let has_row = rows.any(|one| one.principal.split(" with ").all(is_own));
             // An AppRole's token is known exactly.
             let listed = review.access.iter().filter(|one| one.principal == parts[0]);
             let is_listed = listed
@@ -308,7 +311,7 @@ async fn no_difference_in_access_is_missing_from_the_plan() {
                 .any(|name| name == "read");
             let can_read = new.contains(&("read".to_owned(), path.to_owned()));
             assert!(
-                parts.len() > 1 || is_listed == can_read,
+                (has_row || !can_read) && (parts.len() > 1 || is_listed == can_read),
                 "round {round}: {parts:?}\n{blocks:?}"
             );
         }

@@ -211,3 +211,43 @@ fn an_entity_fills_a_roles_template_with_a_name_that_a_group_grants() {
         &["staff with entity \"ann\" (in ops) with group \"temps\"\n      gains read on home/ann"],
     );
 }
+
+#[test]
+fn a_token_roles_token_has_its_creators_entity_or_only_the_default_policy() {
+    let server = DevServer::start_empty();
+    let config = r#"auth "userpass" {}
+        entity "ann" { metadata = { team = "a" }  alias "userpass" { name = "ann" } }
+        resource "auth/token/roles/t" { allowed_policies = "team" }
+        "#
+    .to_owned()
+        + &policy(
+            "team",
+            "kv/{{identity.entity.metadata.team}}=read shared=deny",
+        )
+        + &policy("default", "shared=read");
+    server.apply("", &config);
+    assert_contains(
+        &server.plan("", &config.replace("\"a\"", "\"b\"")),
+        &["auth/token/roles/t with entity \"ann\"\n      gains read on kv/b"],
+    );
+    assert_contains(
+        &server.run("tenure access who shared"),
+        &["auth/token/roles/t"],
+    );
+}
+
+#[test]
+fn removing_a_rule_that_overrides_a_template_may_be_a_gain() {
+    let server = DevServer::start_empty();
+    for rule in ["home/admin=deny", "home/admin=read"] {
+        let config = company() + &policy("guard", rule);
+        server.apply("", &config.replace("all,home", "all,home,guard"));
+        server.write("config/main.hcl", &config);
+        let output = server.shell("tenure plan -no-new-access config");
+        assert_contains(
+            &String::from_utf8_lossy(&output.stdout),
+            &["may gain access on home/admin"],
+        );
+        assert_eq!(output.status.code(), Some(1));
+    }
+}
