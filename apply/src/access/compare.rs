@@ -54,6 +54,11 @@ impl<'e> Comparison<'e> {
                     .filter(|one| one.1 == side && principal.role.is_login());
                 let token = engine.token(world, principal);
                 let token = token.filter(|_| !absent.any(|one| one.0.reaches(principal)));
+                // Between the writes, a new entity or group matters only through its aliases and members.
+                let is_unused = side > 1
+                    && matches!(principal.role, Role::Entity | Role::Group)
+                    && own[0].is_none();
+                let token = token.filter(|_| !is_unused);
                 // Only a principal with an auth method can be combined with another.
                 let names = token.iter().flat_map(|token| token.policies.keys());
                 for name in names.filter(|_| !principal.aliases.is_empty()) {

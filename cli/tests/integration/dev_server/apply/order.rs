@@ -229,3 +229,14 @@ fn a_shortened_ca_is_rejected_and_the_servers_warnings_are_printed() {
         &["warning: resource \"pki/issuer/root\": ttl exceeds"],
     );
 }
+
+#[test]
+fn a_new_entity_may_precede_the_group_that_restricts_it() {
+    let server = DevServer::start_empty();
+    let identity = "entity \"e\" { policies = \"p\" }\ngroup \"g\" { member_entities = \"e\"  policies = \"q\" }";
+    let plan = server.plan(
+        "",
+        &(policy("p", "a/*=read") + &policy("q", "a/b=deny") + identity),
+    );
+    assert!(!plan.contains("Warnings"), "{plan}");
+}
