@@ -16,3 +16,5 @@ pub(crate) const ACCESS_STEPS_MAX: usize = 20_000_000;
 pub(crate) const COMPARISON_STEPS_MAX: usize = 500_000;
 /// The work of checking the states between a plan's writes.
 pub(crate) const ORDER_STEPS_MAX: usize = 1_000_000;
+/// The number of states with excess access after which the search for a better order ends.
+pub(crate) const REJECTED_STATES_MAX: usize = 32;

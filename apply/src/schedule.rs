@@ -12,7 +12,7 @@ use crate::{
     conflicts,
     diff::Change,
     error::{Error, Result},
-    limits::ORDER_STEPS_MAX,
+    limits::{ORDER_STEPS_MAX, REJECTED_STATES_MAX},
     order::{self, Dependencies},
     schema::Kind,
     snapshot::Snapshot,
@@ -44,7 +44,7 @@ enum Phase {
 type Edges = Vec<BTreeSet<usize>>;
 
 /// Sorts the changes, which start in the order of their stages. `callers` has the keys of the
-/// caller's own objects. Returns a warning if every order has a state with excess access.
+/// caller's own objects. Returns a warning if the order is known to have a state with excess access.
 pub(crate) fn sort(
     changes: &mut Vec<Change>,
     dependencies: &Dependencies<'_>,
@@ -88,6 +88,7 @@ pub(crate) fn sort(
         last.iter()
             .any(|index| affects_access(&changes[*index].address)),
     );
+    let is_safe = is_safe.or((!search.rejected.is_empty()).then_some(false));
     if is_safe == Some(true) && search.found != steps {
         order = [search.found, others].concat();
     }
@@ -287,6 +288,10 @@ impl Search<'_> {
                 return Some(true);
             }
             self.rejected.insert(self.is_applied.clone());
+            // The preferred order has excess access, and a better one is not in reach.
+            if self.rejected.len() >= REJECTED_STATES_MAX {
+                return Some(false);
+            }
             self.found.pop();
             self.is_applied[step] = false;
         }
