@@ -228,7 +228,9 @@ fn a_token_roles_token_has_its_creators_entity_or_only_the_default_policy() {
     server.apply("", &config);
     assert_contains(
         &server.plan("", &config.replace("\"a\"", "\"b\"")),
-        &["auth/token/roles/t with entity \"ann\"\n      gains read on kv/b"],
+        &[
+            "auth/token/roles/t with entity \"ann\"\n      loses read on kv/a\n      gains read on kv/b",
+        ],
     );
     assert_contains(
         &server.run("tenure access who shared"),
