@@ -252,12 +252,14 @@ fn a_given_token_is_renewed_even_after_its_period_is_lowered() {
     server.run(APPROLE);
     server.run_with_jobs(
         r#"tenure write auth/token/roles/app allowed_policies=app token_period=12s >/dev/null
-           TENURE_TOKEN=$(tenure token create -role=app -field=token) tenure run -log-level=info \
-             -env A=secret/app#password -- sleep 600 2>log &
+           token=$(tenure token create -role=app -field=token)
+           TENURE_TOKEN=$token tenure run -log-level=info -env A=secret/app#password -- sleep 600 2>log &
            wait_for grep 'renewed auth token' log
            tenure write auth/token/roles/app token_period=6s >/dev/null
-           renewals() { grep -c 'renewed auth token' log; }
-           before=$(renewals); is_renewed() { test $(renewals) -gt $((before + 1)); }
+           # More renewals than fit into the first shorter period.
+           is_renewed() {
+             tenure token lookup $token | grep last_renewal_time >>renewals; test $(sort -u renewals | wc -l) -gt 6
+           }
            wait_for is_renewed; kill $!; wait $! || true"#,
     );
 }
