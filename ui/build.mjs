@@ -9,7 +9,8 @@ import { build } from "esbuild";
 const MAX_GZIPPED_BYTES = 300_000;
 // These packages ship no license file.
 const NOTICES = {
-  "@bufbuild/protobuf": "Copyright Buf Technologies, Inc.\n\n" + readFileSync(new URL("licenses/protobuf.txt", import.meta.url), "utf8"),
+  "@bufbuild/protobuf":
+    "Copyright Buf Technologies, Inc.\n\n" + readFileSync(new URL("licenses/protobuf.txt", import.meta.url), "utf8"),
   "@connectrpc/connect": "Copyright The Connect Authors",
   "@connectrpc/connect-web": "Copyright The Connect Authors",
 };
@@ -62,7 +63,10 @@ function fail(message) {
 
 generateStubs();
 if (process.argv.includes("--tests")) {
-  const imports = readdirSync("tests").filter((name) => name.endsWith(".test.ts")).sort().map((name) => `import "./${name}";`);
+  const imports = readdirSync("tests")
+    .filter((name) => name.endsWith(".test.ts"))
+    .sort()
+    .map((name) => `import "./${name}";`);
   const contents = `${imports.join("")} import { main } from "./harness/runner"; await main();`;
   const options = { bundle: true, platform: "node", format: "esm", packages: "external", sourcemap: "inline" };
   await build({ stdin: { contents, resolveDir: `${root}tests` }, outfile: "build/tests.mjs", ...options });

@@ -10,7 +10,8 @@ import { control, field, gone, MARKUP, see } from "./harness/browser";
 import { test } from "./harness/runner";
 import { Cluster, until } from "./harness/servers";
 
-const member = (page: Page, name: string) => page.getByRole("table", { name: "Members" }).getByRole("row").filter({ hasText: name });
+const member = (page: Page, name: string) =>
+  page.getByRole("table", { name: "Members" }).getByRole("row").filter({ hasText: name });
 
 async function confirm(page: Page, action: string, typed?: string): Promise<void> {
   await control(page, action).click();
@@ -20,18 +21,36 @@ async function confirm(page: Page, action: string, typed?: string): Promise<void
 
 test("cluster: every documented problem has a runbook that names an existing section", { quick: true }, () => {
   const read = (name = "") => readFileSync(`../docs/operations/${name}`, "utf8");
-  const table = read("monitoring.md").split(/^## /m).find((section) => section.startsWith("Problems")) ?? "";
-  assert.deepEqual(Object.keys(RUNBOOKS).sort(), Array.from(table.matchAll(/^\| `(\w+)` \|/gm), ([, kind]) => kind).sort());
+  const table =
+    read("monitoring.md")
+      .split(/^## /m)
+      .find((section) => section.startsWith("Problems")) ?? "";
+  assert.deepEqual(
+    Object.keys(RUNBOOKS).sort(),
+    Array.from(table.matchAll(/^\| `(\w+)` \|/gm), ([, kind]) => kind).sort(),
+  );
   for (const { page } of [GENERAL_RUNBOOK, ...Object.values(RUNBOOKS)]) {
     const [file, anchor = ""] = page.split("#");
-    const anchors = Array.from(read(file).matchAll(/^#+ (.*)/gm), ([, title = ""]) => title.toLowerCase().replace(/[^\w -]/g, "").replaceAll(" ", "-"));
+    const anchors = Array.from(read(file).matchAll(/^#+ (.*)/gm), ([, title = ""]) =>
+      title
+        .toLowerCase()
+        .replace(/[^\w -]/g, "")
+        .replaceAll(" ", "-"),
+    );
     assert(anchors.includes(anchor), page);
   }
 });
 
 test("cluster: metrics are added up by label", {}, () => {
-  const metrics = parseMetrics('# TYPE a counter\na_total{name="x} \\"y",code="OK"} 2\na_total{name="z",code="OK"} 1.5\nb 0\n# EOF\n');
-  const totals = [total(metrics, "a_total"), total(metrics, "a_total", { name: 'x} "y' }), total(metrics, "b"), total(metrics, "c")];
+  const metrics = parseMetrics(
+    '# TYPE a counter\na_total{name="x} \\"y",code="OK"} 2\na_total{name="z",code="OK"} 1.5\nb 0\n# EOF\n',
+  );
+  const totals = [
+    total(metrics, "a_total"),
+    total(metrics, "a_total", { name: 'x} "y' }),
+    total(metrics, "b"),
+    total(metrics, "c"),
+  ];
   assert.deepEqual(totals, [3.5, 2, 0, undefined]);
 });
 
@@ -58,8 +77,12 @@ test("cluster: a problem of an unknown kind is shown as text", {}, async (t) => 
   const page = await t.member("leases");
   // A healthy server reports no such problem, so its response is replaced.
   const status = { type: MARKUP, version: MARKUP, problems: [{ kind: "constructor", text: MARKUP }] };
-  const frame = (flags: number, payload: Uint8Array) => Buffer.from([flags, 0, 0, payload.length >> 8, payload.length & 255, ...payload]);
-  const body = Buffer.concat([frame(0, toBinary(GetSealStatusResponseSchema, create(GetSealStatusResponseSchema, { status }))), frame(128, Buffer.from("grpc-status:0"))]);
+  const frame = (flags: number, payload: Uint8Array) =>
+    Buffer.from([flags, 0, 0, payload.length >> 8, payload.length & 255, ...payload]);
+  const body = Buffer.concat([
+    frame(0, toBinary(GetSealStatusResponseSchema, create(GetSealStatusResponseSchema, { status }))),
+    frame(128, Buffer.from("grpc-status:0")),
+  ]);
   await page.route("**/GetSealStatus", (route) => route.fulfill({ contentType: "application/grpc-web+proto", body }));
   await control(page, "Cluster").click();
   await see(page.getByRole("region", { name: "A node reports a problem" }), MARKUP);
@@ -68,7 +91,9 @@ test("cluster: a problem of an unknown kind is shown as text", {}, async (t) => 
 
 test("cluster: open pages follow a leader kill, a lost quorum and the recovery", { cluster: true }, async (t) => {
   const [leader, standby] = [await t.cluster.leader(), await t.cluster.standby()];
-  const { accessor } = (await t.cluster.write("auth/token/create", { display_name: "bystander", policies: ["default"] })).auth;
+  const { accessor } = (
+    await t.cluster.write("auth/token/create", { display_name: "bystander", policies: ["default"] })
+  ).auth;
   const tokens = await t.admin("tokens?search=bystander", standby);
   await see(tokens, /^Live$/);
   const page = await t.admin("cluster", standby);
@@ -112,14 +137,20 @@ test("cluster: the leader steps down, and is removed", { cluster: true }, async 
 });
 
 test("cluster: backups are listed and downloaded, a restore is resumed, and the node is sealed", {}, async (t) => {
-  const cluster = await Cluster.dev(t.cluster.binary, `snapshot_auto "hourly" {\n interval = "1h"\n storage_type = "local"\n path_prefix = "{directory}/snapshots"\n}`);
+  const cluster = await Cluster.dev(
+    t.cluster.binary,
+    `snapshot_auto "hourly" {\n interval = "1h"\n storage_type = "local"\n path_prefix = "{directory}/snapshots"\n}`,
+  );
   try {
     const [node] = cluster.nodes;
     const page = await t.signIn(cluster.rootToken, "cluster", node);
     await see(page.getByRole("row").filter({ hasText: "hourly" }), /KiB|\d B/);
     const [file] = await Promise.all([page.waitForEvent("download"), confirm(page, "Download snapshot")]);
     const env = { TENURE_ADDR: node.url, TENURE_TOKEN: cluster.rootToken };
-    execFileSync(cluster.binary, ["operator", "raft", "snapshot", "restore", await file.path()], { env, stdio: "pipe" });
+    execFileSync(cluster.binary, ["operator", "raft", "snapshot", "restore", await file.path()], {
+      env,
+      stdio: "pipe",
+    });
     await see(page, "Expiration is held after a restore");
     await t.inspect(page, "cluster-restored");
     await confirm(page, "Resume expiration");

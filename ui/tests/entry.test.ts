@@ -35,7 +35,11 @@ test("entry: unusable tokens are rejected with the reason", {}, async (t) => {
   const page = await t.visit("");
   await control(page, "Token").click();
   const limited = (await t.cluster.write("auth/token/create", { num_uses: 5 })).auth.client_token;
-  for (const [token, reason] of [["unknown", "unknown, expired or revoked"], ["tö ken", "printable ASCII"], [limited, "use limit"]] as const) {
+  for (const [token, reason] of [
+    ["unknown", "unknown, expired or revoked"],
+    ["tö ken", "printable ASCII"],
+    [limited, "use limit"],
+  ] as const) {
     await field(page, "Token").fill(token);
     await control(page, "Sign in").click();
     await see(page.getByRole("alert"), reason);
@@ -79,10 +83,23 @@ test("entry: OIDC signs in through the provider, with Vault's callback path", {}
   const provider = await startProvider();
   t.origins.add(provider.url);
   const callback = `${t.cluster.nodes[0].url}/ui/vault/auth/corp/sso/oidc/callback`;
-  await t.cluster.write("sys/auth/corp/sso", { type: "oidc", description: MARKUP, config: { listing_visibility: "unauth" } });
+  await t.cluster.write("sys/auth/corp/sso", {
+    type: "oidc",
+    description: MARKUP,
+    config: { listing_visibility: "unauth" },
+  });
   try {
-    await t.cluster.write("auth/corp/sso/role/staff", { allowed_redirect_uris: [callback], user_claim: "sub", token_policies: ["team"] });
-    await t.cluster.write("auth/corp/sso/config", { oidc_discovery_url: provider.url, oidc_client_id: CLIENT.id, oidc_client_secret: CLIENT.secret, default_role: "staff" });
+    await t.cluster.write("auth/corp/sso/role/staff", {
+      allowed_redirect_uris: [callback],
+      user_claim: "sub",
+      token_policies: ["team"],
+    });
+    await t.cluster.write("auth/corp/sso/config", {
+      oidc_discovery_url: provider.url,
+      oidc_client_id: CLIENT.id,
+      oidc_client_secret: CLIENT.secret,
+      default_role: "staff",
+    });
     const page = await t.visit("secrets/secret/team/");
     await control(page, "Continue to your provider").click();
     await control(page, "Deny").click();

@@ -93,14 +93,18 @@ test("forms: a user is created, edited and deleted, and the CLI command does the
   await t.inspect(page, "user-new");
   await submit(page, "Create user");
   await control(page, "Edit").click();
-  assert.deepEqual(await t.cluster.read("auth/userpass/users/by-form"), await t.cluster.read("auth/userpass/users/by-cli"));
+  assert.deepEqual(
+    await t.cluster.read("auth/userpass/users/by-form"),
+    await t.cluster.read("auth/userpass/users/by-cli"),
+  );
   await fill(page, { "Token max TTL": "2h" });
   await submit(page, "Save");
   await control(page, "Edit").waitFor();
   await t.inspect(page, "user");
   const user = await t.cluster.read("auth/userpass/users/by-form");
   assert.deepEqual([user.token_ttl, user.token_max_ttl, user.token_policies], [2700, 7200, ["team", "it's"]]);
-  for (const name of ["by-form", "by-cli"]) await t.cluster.write(`auth/userpass/login/${name}`, { password: "hunter2" });
+  for (const name of ["by-form", "by-cli"])
+    await t.cluster.write(`auth/userpass/login/${name}`, { password: "hunter2" });
   await control(page, "Delete").click();
   await submit(page, "Delete");
   await see(page.getByRole("row", { name: "by-cli" }), "45m");
@@ -126,7 +130,13 @@ test("forms: an AppRole yields working credentials, which stay masked", {}, asyn
 
 test("forms: a CA issues and revokes a certificate, and editing a role resets nothing", {}, async (t) => {
   await t.cluster.write("sys/mounts/pki", { type: "pki" });
-  await t.cluster.write("pki/roles/web", { allowed_domains: ["example.com"], key_type: "ec", client_flag: false, ou: ["a, b"], max_ttl: "72h" });
+  await t.cluster.write("pki/roles/web", {
+    allowed_domains: ["example.com"],
+    key_type: "ec",
+    client_flag: false,
+    ou: ["a, b"],
+    max_ttl: "72h",
+  });
   const before = await t.cluster.read("pki/roles/web");
   const page = await t.admin("engines/pki/?tab=issuers");
   await control(page, "Generate root").click();
@@ -176,7 +186,9 @@ test("forms: a TOTP key shows its QR code once, and its codes validate", {}, asy
   await field(page, "Generate").check();
   await submit(page, "Create key");
   await control(page, "Reveal QR code").click();
-  await page.waitForFunction(() => document.querySelector("canvas")?.getContext("2d")?.getImageData(100, 100, 1, 1).data[3] === 255);
+  await page.waitForFunction(
+    () => document.querySelector("canvas")?.getContext("2d")?.getImageData(100, 100, 1, 1).data[3] === 255,
+  );
   assert.doesNotMatch(await everythingIn(page), /otpauth:/);
   await t.inspect(page, "totp-key");
   await control(page, "Done").click();
@@ -239,22 +251,101 @@ test("forms: a member wraps and unwraps data, and is offered no administration",
 });
 
 test("forms: editing one field keeps the others, also where a write replaces the object", {}, async (t) => {
-  for (const type of ["database", "aws", "pki", "transit", "totp"]) await t.cluster.write(`sys/mounts/edit-${type}`, { type });
+  for (const type of ["database", "aws", "pki", "transit", "totp"])
+    await t.cluster.write(`sys/mounts/edit-${type}`, { type });
   await t.cluster.write("sys/auth/edit-oidc", { type: "oidc" });
-  await t.cluster.write("edit-pki/root/generate/internal", { common_name: "Root", issuer_name: "root", key_type: "ec" });
+  await t.cluster.write("edit-pki/root/generate/internal", {
+    common_name: "Root",
+    issuer_name: "root",
+    key_type: "ec",
+  });
   // No database is needed without verification, so any address of the test's own will do.
-  const connection = { plugin_name: "postgresql-database-plugin", connection_url: `postgresql://app:hunter2@${new URL(t.cluster.nodes[0].url).host}/app`, verify_connection: false };
+  const connection = {
+    plugin_name: "postgresql-database-plugin",
+    connection_url: `postgresql://app:hunter2@${new URL(t.cluster.nodes[0].url).host}/app`,
+    verify_connection: false,
+  };
   const statements = ['CREATE ROLE "{{name}}"\r\n  LOGIN;', "GRANT a, b TO c;"];
-  const cases: [view: string, path: string, created: object | undefined, label: string, text: string, changed: object][] = [
-    ["settings?item=one", "sys/quotas/rate-limit/one", { path: "edit-totp/", rate: 2, interval: "90s", block_interval: "5s" }, "Rate", "7", { rate: 7 }],
-    ["settings?tab=lease-quotas&item=one", "sys/quotas/lease-count/one", { path: "edit-totp/", max_leases: 5 }, "Max leases", "6", { max_leases: 6 }],
-    ["auth/token/?item=one", "auth/token/roles/one", { allowed_policies: ["team"], orphan: true, renewable: false }, "Token period", "1h", { token_period: 3600, period: 3600 }],
-    ["auth/edit-oidc/?item=one", "auth/edit-oidc/role/one", { user_claim: "sub", allowed_redirect_uris: ["http://127.0.0.1/"], bound_claims: { a: ["b", "c"] } }, "Groups claim", "teams", { groups_claim: "teams" }],
-    ["engines/edit-database/?tab=connections&item=one", "edit-database/config/one", connection, "Allowed roles 1", "one", { allowed_roles: ["one"] }],
-    ["engines/edit-database/?item=one", "edit-database/roles/one", { db_name: "one", creation_statements: statements }, "Max TTL", "2h", { max_ttl: 7200 }],
-    ["engines/edit-aws/?tab=configuration", "edit-aws/config/lease", { lease: "1h", lease_max: "3h" }, "Lease", "2h", { lease: "2h0m0s" }],
-    ["engines/edit-pki/?tab=issuers&item=default", "edit-pki/issuer/default", undefined, "Issuer name", "renamed", { issuer_name: "renamed" }],
-    ["engines/edit-transit/?item=one", "edit-transit/keys/one", { exportable: true }, "Auto rotate period", "48h", { auto_rotate_period: 172800 }],
+  const cases: [
+    view: string,
+    path: string,
+    created: object | undefined,
+    label: string,
+    text: string,
+    changed: object,
+  ][] = [
+    [
+      "settings?item=one",
+      "sys/quotas/rate-limit/one",
+      { path: "edit-totp/", rate: 2, interval: "90s", block_interval: "5s" },
+      "Rate",
+      "7",
+      { rate: 7 },
+    ],
+    [
+      "settings?tab=lease-quotas&item=one",
+      "sys/quotas/lease-count/one",
+      { path: "edit-totp/", max_leases: 5 },
+      "Max leases",
+      "6",
+      { max_leases: 6 },
+    ],
+    [
+      "auth/token/?item=one",
+      "auth/token/roles/one",
+      { allowed_policies: ["team"], orphan: true, renewable: false },
+      "Token period",
+      "1h",
+      { token_period: 3600, period: 3600 },
+    ],
+    [
+      "auth/edit-oidc/?item=one",
+      "auth/edit-oidc/role/one",
+      { user_claim: "sub", allowed_redirect_uris: ["http://127.0.0.1/"], bound_claims: { a: ["b", "c"] } },
+      "Groups claim",
+      "teams",
+      { groups_claim: "teams" },
+    ],
+    [
+      "engines/edit-database/?tab=connections&item=one",
+      "edit-database/config/one",
+      connection,
+      "Allowed roles 1",
+      "one",
+      { allowed_roles: ["one"] },
+    ],
+    [
+      "engines/edit-database/?item=one",
+      "edit-database/roles/one",
+      { db_name: "one", creation_statements: statements },
+      "Max TTL",
+      "2h",
+      { max_ttl: 7200 },
+    ],
+    [
+      "engines/edit-aws/?tab=configuration",
+      "edit-aws/config/lease",
+      { lease: "1h", lease_max: "3h" },
+      "Lease",
+      "2h",
+      { lease: "2h0m0s" },
+    ],
+    [
+      "engines/edit-pki/?tab=issuers&item=default",
+      "edit-pki/issuer/default",
+      undefined,
+      "Issuer name",
+      "renamed",
+      { issuer_name: "renamed" },
+    ],
+    [
+      "engines/edit-transit/?item=one",
+      "edit-transit/keys/one",
+      { exportable: true },
+      "Auto rotate period",
+      "48h",
+      { auto_rotate_period: 172800 },
+    ],
   ];
   const page = await t.admin("tools");
   for (const [view, path, created, label, text, changed] of cases) {
@@ -276,7 +367,11 @@ test("forms: editing one field keeps the others, also where a write replaces the
     await page.locator(".toast").or(page.getByRole("alert")).first().waitFor();
     assert.deepEqual(await page.getByRole("alert").allTextContents(), [], path);
     // A new lease quota counts in the background.
-    assert.deepEqual({ ...(await t.cluster.read(path)), counting: false }, { ...before, ...changed, counting: false }, path);
+    assert.deepEqual(
+      { ...(await t.cluster.read(path)), counting: false },
+      { ...before, ...changed, counting: false },
+      path,
+    );
   }
 });
 
@@ -287,7 +382,13 @@ test("forms: every tab of every backend opens", {}, async (t) => {
   ];
   for (const [table, , type] of mounts) await t.cluster.write(`sys/${table}/tour-${type}`, { type });
   const page = await t.admin("settings");
-  for (const path of ["settings", "identity", "tools", "auth/token/", ...mounts.map(([, section, type]) => `${section}/tour-${type}/`)]) {
+  for (const path of [
+    "settings",
+    "identity",
+    "tools",
+    "auth/token/",
+    ...mounts.map(([, section, type]) => `${section}/tour-${type}/`),
+  ]) {
     await page.goto(`${t.cluster.nodes[0].url}/ui/${path}`);
     await page.locator(".tabs").waitFor();
     const names = await page.locator(".tabs a").allTextContents();
@@ -303,18 +404,32 @@ test("forms: every tab of every backend opens", {}, async (t) => {
 
 test("forms: the catalog names only endpoints and fields that the server declares", { quick: true }, async (t) => {
   const types = Object.keys(CATALOG).filter((kind) => !["identity", "tools", "system", "auth/token"].includes(kind));
-  const table = (kind: string) => (kind.startsWith("auth/") ? `sys/auth/catalog-${kind.slice(5)}` : `sys/mounts/catalog-${kind}`);
-  for (const kind of types) await t.cluster.write(table(kind), { type: kind === "kv" ? "kv-v2" : kind.replace("auth/", "") });
-  const document = JSON.parse(await t.cluster.send("GET", "sys/internal/specs/openapi?generic_mount_paths=true")) as OpenApi;
+  const table = (kind: string) =>
+    kind.startsWith("auth/") ? `sys/auth/catalog-${kind.slice(5)}` : `sys/mounts/catalog-${kind}`;
+  for (const kind of types)
+    await t.cluster.write(table(kind), { type: kind === "kv" ? "kv-v2" : kind.replace("auth/", "") });
+  const document = JSON.parse(
+    await t.cluster.send("GET", "sys/internal/specs/openapi?generic_mount_paths=true"),
+  ) as OpenApi;
   for (const kind of types) await t.cluster.send("DELETE", table(kind));
-  const fixed: Record<string, string> = { identity: "identity", tools: "sys", system: "sys", "auth/token": "auth/token", kv: "{kv_v2_mount_path}" };
+  const fixed: Record<string, string> = {
+    identity: "identity",
+    tools: "sys",
+    system: "sys",
+    "auth/token": "auth/token",
+    kv: "{kv_v2_mount_path}",
+  };
   const missing: string[] = [];
   for (const [kind, sections] of Object.entries(CATALOG)) {
     const declared = operations(document, `/${fixed[kind] ?? kind.replace(/\w+$/, "{$&_mount_path}")}/`);
     const expect = (method: string, paths: (string | false | undefined)[], fields = "") => {
-      const found = declared.filter((each) => each.method === method && paths.some((path) => path && shapeOf(path) === each.shape));
+      const found = declared.filter(
+        (each) => each.method === method && paths.some((path) => path && shapeOf(path) === each.shape),
+      );
       if (found.length === 0) missing.push(`${kind}: ${method} ${paths[0]}`);
-      for (const name of fields.split(" ").filter(Boolean)) if (!found.some((each) => each.fields.some((field) => field.name === name))) missing.push(`${kind}: ${paths[0]} ${name}`);
+      for (const name of fields.split(" ").filter(Boolean))
+        if (!found.some((each) => each.fields.some((field) => field.name === name)))
+          missing.push(`${kind}: ${paths[0]} ${name}`);
     };
     const expectReplaces = (path: string, replaces = false) => {
       const summary = declared.find((each) => each.method === "POST" && each.shape === shapeOf(path))?.summary ?? "";
@@ -322,17 +437,24 @@ test("forms: the catalog names only endpoints and fields that the server declare
     };
     for (const section of sections) {
       if ("settings" in section) for (const { path, replaces } of section.settings) expectReplaces(path, replaces);
-      if ("list" in section && section.update !== false) expectReplaces(section.update ?? section.item, section.replaces);
+      if ("list" in section && section.update !== false)
+        expectReplaces(section.update ?? section.item, section.replaces);
       const tasks = [...(section.tasks ?? []), ...("list" in section ? (section.itemTasks ?? []) : [])];
       for (const { method = "POST", path, fields } of tasks) expect(method, [path], fields);
-      if ("settings" in section) for (const { path, fields } of section.settings) expect(fields ? "POST" : "GET", [path], fields);
+      if ("settings" in section)
+        for (const { path, fields } of section.settings) expect(fields ? "POST" : "GET", [path], fields);
       if (!("list" in section)) continue;
       expect("LIST", [section.list]);
       expect("GET", [section.item]);
       if (section.fields) expect("POST", [section.item, section.create, section.update], section.fields);
     }
   }
-  const inUrls = operations(document, "/").flatMap(({ method, fields }) => (method === "POST" || method === "PATCH" ? [] : fields));
-  assert.deepEqual(inUrls.filter((field) => field.name === "token" || field["x-tenure-sensitive"]), []);
+  const inUrls = operations(document, "/").flatMap(({ method, fields }) =>
+    method === "POST" || method === "PATCH" ? [] : fields,
+  );
+  assert.deepEqual(
+    inUrls.filter((field) => field.name === "token" || field["x-tenure-sensitive"]),
+    [],
+  );
   assert.deepEqual(missing, []);
 });

@@ -34,10 +34,18 @@ test("benchmark: a folder of 10,000 secrets", { only: "benchmark" }, async (t) =
   for (let round = 0; round < 5; round += 1) {
     await page.goto(`${t.cluster.nodes[0].url}/ui/secrets/large/`, { waitUntil: "commit" });
     // performance.now() counts from the start of the navigation.
-    timings.push(Math.round(Number(await (await page.waitForFunction(() => document.querySelector("a.name") && performance.now())).jsonValue())));
+    timings.push(
+      Math.round(
+        Number(
+          await (await page.waitForFunction(() => document.querySelector("a.name") && performance.now())).jsonValue(),
+        ),
+      ),
+    );
     await page.locator(".watch.live").waitFor();
   }
   const frame = await scrollFrameMilliseconds(page);
-  console.log(`     first rows after a page load: ${timings.join(", ")} ms; scrolling: 95% of frames within ${frame.toFixed(0)} ms`);
+  console.log(
+    `     first rows after a page load: ${timings.join(", ")} ms; scrolling: 95% of frames within ${frame.toFixed(0)} ms`,
+  );
   assert(Math.max(...timings) < 1000 && frame < 50);
 });

@@ -7,7 +7,12 @@ const GRANT_POLICY = `path "sys/leases/grant/*" { capabilities = ["update"] }`;
 
 /** Grants a lease, and returns its ID. */
 async function grant(t: Context, path: string, token?: string, ttl = "1h"): Promise<string> {
-  const reply = await t.cluster.send("POST", `sys/leases/grant/${path.split("/").map(encodeURIComponent).join("/")}`, { ttl }, token);
+  const reply = await t.cluster.send(
+    "POST",
+    `sys/leases/grant/${path.split("/").map(encodeURIComponent).join("/")}`,
+    { ttl },
+    token,
+  );
   return (JSON.parse(reply) as { lease_id: string }).lease_id;
 }
 
@@ -22,7 +27,10 @@ test("leases: grants, renewals and revocations appear live", {}, async (t) => {
   await see(row(page, reader), "token-billing");
   await see(page, MARKUP);
   await see(page, /^Live$/);
-  const [writer, brief] = [await grant(t, "warehouse/creds/writer", owner), await grant(t, "warehouse/creds/reader", owner, "1s")];
+  const [writer, brief] = [
+    await grant(t, "warehouse/creds/writer", owner),
+    await grant(t, "warehouse/creds/reader", owner, "1s"),
+  ];
   await see(row(page, writer), "token-billing");
   await see(row(page, brief), "Expired");
   await t.inspect(page, "leases");

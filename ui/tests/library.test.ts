@@ -7,11 +7,34 @@ import { fromDrafts, mergeFields, toDraft } from "../src/screens/secrets/fields"
 import { test } from "./harness/runner";
 
 test("library: a quoted word reaches a program unchanged", { quick: true }, () => {
-  const words = ["", "plain", "a b", "it's", '"', "$(echo x)", "`echo x`", "$HOME", "*", "~", "=x", "a;b", "#", "!!", "\\", "{a,b}", "é😀", "a\nb'\\", "\r\u001b[2J\u0085é1"];
+  const words = [
+    "",
+    "plain",
+    "a b",
+    "it's",
+    '"',
+    "$(echo x)",
+    "`echo x`",
+    "$HOME",
+    "*",
+    "~",
+    "=x",
+    "a;b",
+    "#",
+    "!!",
+    "\\",
+    "{a,b}",
+    "é😀",
+    "a\nb'\\",
+    "\r\u001b[2J\u0085é1",
+  ];
   const output = execFileSync("bash", ["-c", `printf '%s\\0' ${words.map(quote).join(" ")}`], { encoding: "utf8" });
   assert.deepEqual(output.split("\0").slice(0, -1), words);
   assert.doesNotMatch(words.map(quote).join(" "), /\p{Cc}/u);
-  assert.equal(cli("kv get", { version: 0, mount: undefined, prefix: true }, "-a/b c"), "tenure kv get -version=0 -prefix -- '-a/b c'");
+  assert.equal(
+    cli("kv get", { version: 0, mount: undefined, prefix: true }, "-a/b c"),
+    "tenure kv get -version=0 -prefix -- '-a/b c'",
+  );
 });
 
 test("library: JSON keeps its source text", { quick: true }, () => {
@@ -35,7 +58,11 @@ test("library: an edited value keeps its line ends", { quick: true }, () => {
 test("library: a merge keeps the changes of both sides", { quick: true }, () => {
   const fields = (json: string) => new Map(splitObject(json));
   const base = fields('{"a":1,"b":1,"c":1,"d":1,"e":1}');
-  const { merged, overridden } = mergeFields(base, fields('{"a":2,"b":1,"c":2,"e":1,"f":1}'), fields('{"a":1,"b":3,"c":3,"d":1,"g":1}'));
+  const { merged, overridden } = mergeFields(
+    base,
+    fields('{"a":2,"b":1,"c":2,"e":1,"f":1}'),
+    fields('{"a":1,"b":3,"c":3,"d":1,"g":1}'),
+  );
   assert.equal(joinObject(merged), '{"a":2,"b":3,"c":2,"g":1,"f":1}');
   assert.deepEqual(overridden, ["c"]);
 });

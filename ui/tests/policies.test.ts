@@ -5,8 +5,13 @@ import { type Context, test } from "./harness/runner";
 
 const RULES = `path "secret/data/shop/*" {\n  capabilities = ["read"]\n}\n\npath "secret/data/shop/keys" {\n  capabilities = ["deny"]\n}\n`;
 
-const result = (page: Page, path: string) => page.getByRole("listitem").filter({ has: page.getByText(path, { exact: true }) }).first();
-const stored = async (t: Context, name: string) => (await t.cluster.read<{ policy: string }>(`sys/policies/acl/${encodeURIComponent(name)}`)).policy;
+const result = (page: Page, path: string) =>
+  page
+    .getByRole("listitem")
+    .filter({ has: page.getByText(path, { exact: true }) })
+    .first();
+const stored = async (t: Context, name: string) =>
+  (await t.cluster.read<{ policy: string }>(`sys/policies/acl/${encodeURIComponent(name)}`)).policy;
 
 async function save(page: Page, action = "Save"): Promise<void> {
   await control(page, "Save").click();
@@ -25,7 +30,9 @@ test("policies: the editor reports errors by line, and tests an unsaved draft", 
   await see(page.getByRole("alert"), /line 6.*unknown capability.*<img src=x/);
   assert(await control(page, "Save").isDisabled());
   await control(page, "Go to line 6").click();
-  const selected = await field(page, "Policy").evaluate((area: HTMLTextAreaElement) => area.value.slice(area.selectionStart, area.selectionEnd));
+  const selected = await field(page, "Policy").evaluate((area: HTMLTextAreaElement) =>
+    area.value.slice(area.selectionStart, area.selectionEnd),
+  );
   assert.equal(selected, `${JSON.stringify(MARKUP)}]`);
   await t.inspect(page, "policy-error");
 
@@ -86,7 +93,8 @@ test("policies: a name with markup is created, listed and deleted", {}, async (t
 });
 
 test("policies: the tester explains another token's access, and keeps a pasted token out of the URL", {}, async (t) => {
-  const { accessor } = (await t.cluster.write<{ accessor: string }>("auth/token/lookup", { token: t.tokens.member })).data;
+  const { accessor } = (await t.cluster.write<{ accessor: string }>("auth/token/lookup", { token: t.tokens.member }))
+    .data;
   const page = await t.admin("policies?view=access&paths=secret/data/team/database");
   await field(page, "Accessor").fill(t.tokens.member);
   await page.getByRole("alert").waitFor();
@@ -112,7 +120,10 @@ test("policies: a member learns why it is denied, and cannot edit", {}, async (t
   assert.equal(await control(page, "New policy").count(), 0);
   await t.inspect(page, "access-member");
 
-  const reader = await t.signIn(await t.cluster.tokenWith("auditor", `path "sys/policies/acl/*" { capabilities = ["read"] }`), "policies/team");
+  const reader = await t.signIn(
+    await t.cluster.tokenWith("auditor", `path "sys/policies/acl/*" { capabilities = ["read"] }`),
+    "policies/team",
+  );
   await see(reader, "Read-only");
   assert.equal(await field(reader, "Policy").isEditable(), false);
   assert.equal(await control(reader, "Save").or(control(reader, "Delete")).count(), 0);

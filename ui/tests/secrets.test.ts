@@ -67,7 +67,11 @@ test("secrets: wildcard and exact rules become starting points", {}, async (t) =
     path "secret/data/hidden/*" { capabilities = ["deny"] }`;
   const page = await t.signIn(await t.cluster.tokenWith("patterns", policy), "secrets");
   await control(page, "secret/envs/").waitFor();
-  assert.deepEqual(await page.locator("a.name").allTextContents(), ["secret/envs/", "secret/finance/ledger", "cubbyhole/"]);
+  assert.deepEqual(await page.locator("a.name").allTextContents(), [
+    "secret/envs/",
+    "secret/finance/ledger",
+    "cubbyhole/",
+  ]);
   await control(page, "secret/envs/").click();
   await control(page, "prod/").click();
   await live(page);
@@ -124,7 +128,10 @@ test("secrets: another person's change appears live, and an edit is merged with 
   assert.deepEqual(await get(t, "shared/app"), { host: "three", password: "mine" });
 });
 
-for (const [mount, type] of [["cas-v2", "kv-v2"], ["cas-v1", "kv"]]) {
+for (const [mount, type] of [
+  ["cas-v2", "kv-v2"],
+  ["cas-v1", "kv"],
+]) {
   test(`secrets: a save that has not seen a change does not overwrite it (${type})`, {}, async (t) => {
     await t.cluster.write(`sys/mounts/${mount}`, { type });
     const path = type === "kv" ? `${mount}/app` : `${mount}/data/app`;
@@ -224,12 +231,18 @@ test("secrets: pasted JSON creates a cubbyhole secret", {}, async (t) => {
   await confirm(page, "Add fields");
   await control(page, "Create secret").click();
   await control(page, "Reveal n").waitFor();
-  assert.match(await t.cluster.send("GET", "cubbyhole/note", undefined, t.tokens.member), /{"n":18446744073709551616,"s":"x"}/);
+  assert.match(
+    await t.cluster.send("GET", "cubbyhole/note", undefined, t.tokens.member),
+    /{"n":18446744073709551616,"s":"x"}/,
+  );
 });
 
 test("secrets: a token that can only write replaces a secret after a warning", {}, async (t) => {
   await put(t, "drop/box", { old: "1" });
-  const page = await t.signIn(await t.cluster.tokenWith("writer", 'path "secret/data/drop/*" { capabilities = ["create", "update"] }'), "secrets/secret/drop/box");
+  const page = await t.signIn(
+    await t.cluster.tokenWith("writer", 'path "secret/data/drop/*" { capabilities = ["create", "update"] }'),
+    "secrets/secret/drop/box",
+  );
   await control(page, "Replace").click();
   await see(page, "Saving replaces all of its fields");
   await field(page, "Key 1").fill("new");

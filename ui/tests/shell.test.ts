@@ -26,7 +26,11 @@ test("shell: the keyboard reaches a secret and leaves a dialog", {}, async (t) =
 });
 
 test("shell: the session dialog sets the theme, and renews and revokes the token", {}, async (t) => {
-  const { auth } = await t.cluster.write("auth/token/create", { policies: ["team"], ttl: "1h", display_name: "visitor" });
+  const { auth } = await t.cluster.write("auth/token/create", {
+    policies: ["team"],
+    ttl: "1h",
+    display_name: "visitor",
+  });
   const page = await t.signIn(auth.client_token, "secrets");
   await page.getByRole("button", { name: "token-visitor" }).click();
   await control(page, "Revoke token").waitFor();

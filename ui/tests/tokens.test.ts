@@ -9,13 +9,32 @@ const SERVICE_POLICY = `
   path "sys/leases/grant/*" { capabilities = ["update"] }`;
 
 /** Creates a token that can have children and leases. */
-async function create(t: Context, name: string, parent?: string, options: object = {}): Promise<{ client_token: string; accessor: string }> {
+async function create(
+  t: Context,
+  name: string,
+  parent?: string,
+  options: object = {},
+): Promise<{ client_token: string; accessor: string }> {
   if (!parent) await t.cluster.write("sys/policies/acl/service", { policy: SERVICE_POLICY });
-  return (await t.cluster.write("auth/token/create", { display_name: name, policies: ["service"], ttl: "1h", ...options }, parent)).auth;
+  return (
+    await t.cluster.write(
+      "auth/token/create",
+      { display_name: name, policies: ["service"], ttl: "1h", ...options },
+      parent,
+    )
+  ).auth;
 }
 
-const row = (page: Page, name: string) => page.getByRole("table", { name: "Tokens" }).getByRole("row").filter({ hasText: `token-${name}` });
-const isValid = (t: Context, token: string) => t.cluster.send("GET", "auth/token/lookup-self", undefined, token).then(() => true, () => false);
+const row = (page: Page, name: string) =>
+  page
+    .getByRole("table", { name: "Tokens" })
+    .getByRole("row")
+    .filter({ hasText: `token-${name}` });
+const isValid = (t: Context, token: string) =>
+  t.cluster.send("GET", "auth/token/lookup-self", undefined, token).then(
+    () => true,
+    () => false,
+  );
 
 test("tokens: a revocation is previewed, and covers the whole tree", { quick: true }, async (t) => {
   const deploy = await create(t, "deploy");
@@ -95,7 +114,10 @@ test("tokens: an administrator creates, inspects and renews a token", {}, async 
 });
 
 test("tokens: a member sees only its own token", {}, async (t) => {
-  const page = await t.signIn(await t.cluster.tokenWith("viewer", "# Only the default policy.", { meta: { note: MARKUP } }), "tokens");
+  const page = await t.signIn(
+    await t.cluster.tokenWith("viewer", "# Only the default policy.", { meta: { note: MARKUP } }),
+    "tokens",
+  );
   await see(page, "Listing other tokens requires");
   await see(page, `note=${MARKUP}`);
   assert.equal(await control(page, "Create token").count(), 0);
@@ -112,7 +134,10 @@ test("tokens: a member sees only its own token", {}, async (t) => {
 });
 
 /** Creates a tree of `count` tokens, and opens the list. Returns the time until its first rows, in milliseconds. */
-async function openLargeTree(t: Context, count: number): Promise<{ page: Page; milliseconds: number; revoke: () => Promise<void> }> {
+async function openLargeTree(
+  t: Context,
+  count: number,
+): Promise<{ page: Page; milliseconds: number; revoke: () => Promise<void> }> {
   const fleet = await create(t, "fleet");
   await t.cluster.repeat(count - 1, (index) => create(t, `host-${String(index).padStart(5, "0")}`, fleet.client_token));
   const page = await t.admin("leases");
@@ -148,7 +173,9 @@ test("tokens: a tree of several pages is complete, and renders only its visible 
 test("benchmark: a tree of 10,000 tokens", { only: "benchmark" }, async (t) => {
   const { page, milliseconds, revoke } = await openLargeTree(t, 10_000);
   const frame = await scrollFrameMilliseconds(page);
-  console.log(`10,000 tokens: first rows after ${milliseconds.toFixed(0)} ms; 95% of frames within ${frame.toFixed(1)} ms`);
+  console.log(
+    `10,000 tokens: first rows after ${milliseconds.toFixed(0)} ms; 95% of frames within ${frame.toFixed(1)} ms`,
+  );
   await revoke();
   assert(milliseconds < 1000, "the first rows took longer than a second");
 });

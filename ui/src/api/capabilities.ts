@@ -43,7 +43,8 @@ function lookUp(path: string): Promise<string[]> {
 }
 
 function checker(granted?: Map<string, string[]>): Can {
-  const can = (path: string, ...anyOf: Capability[]) => ["root", ...anyOf].some((each) => granted?.get(path)?.includes(each));
+  const can = (path: string, ...anyOf: Capability[]) =>
+    ["root", ...anyOf].some((each) => granted?.get(path)?.includes(each));
   return Object.assign(can, { ready: granted !== undefined });
 }
 
@@ -60,7 +61,10 @@ export function useCan(paths: readonly string[]): Can {
 /** Asks before a token that cannot check whether `path` exists, but can overwrite it, creates it. */
 export async function confirmBlindWrite(path: string): Promise<void> {
   const mayOverwrite = (await loadCan([path]))(path, "update");
-  if (mayOverwrite && !confirm(`Your token cannot check whether ${path} exists. If it does, this overwrites it. Continue?`)) {
+  if (
+    mayOverwrite &&
+    !confirm(`Your token cannot check whether ${path} exists. If it does, this overwrites it. Continue?`)
+  ) {
     throw new ApiError("invalid", "Nothing was saved.");
   }
 }

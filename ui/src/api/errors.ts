@@ -45,7 +45,7 @@ const KINDS: Partial<Record<Code, ErrorKind>> = {
 /** Returns the values of a message's length-delimited field. */
 function fieldsOf(message: Uint8Array, number: number): Uint8Array[] {
   const values = [];
-  for (const reader = new BinaryReader(message); reader.pos < reader.len; ) {
+  for (const reader = new BinaryReader(message); reader.pos < reader.len;) {
     const [field, type] = reader.tag();
     if (field === number && type === WireType.LengthDelimited) values.push(reader.bytes());
     else reader.skip(type);
@@ -57,7 +57,9 @@ const textOf = (message: Uint8Array, number: number) => new TextDecoder().decode
 
 /** Decodes the status's google.rpc.ErrorInfo. */
 export function errorInfo(error: unknown): { reason: string; applied?: string } {
-  const detail = ConnectError.from(error).details.find((each) => "type" in each && each.type === "google.rpc.ErrorInfo")?.value;
+  const detail = ConnectError.from(error).details.find(
+    (each) => "type" in each && each.type === "google.rpc.ErrorInfo",
+  )?.value;
   if (!(detail instanceof Uint8Array)) return { reason: "" };
   const applied = fieldsOf(detail, 3).find((entry) => textOf(entry, 1) === "applied");
   return { reason: textOf(detail, 1), applied: applied && textOf(applied, 2) };
@@ -66,7 +68,8 @@ export function errorInfo(error: unknown): { reason: string; applied?: string } 
 /** Converts anything that a request throws. */
 export function toApiError(error: unknown): ApiError {
   if (error instanceof ApiError) return error;
-  if (!(error instanceof ConnectError)) return new ApiError("invalid", error instanceof Error ? error.message : String(error));
+  if (!(error instanceof ConnectError))
+    return new ApiError("invalid", error instanceof Error ? error.message : String(error));
   const { reason } = errorInfo(error);
   if (reason === "" && [Code.Unknown, Code.Canceled, Code.Internal].includes(error.code)) return networkError();
   return new ApiError(KINDS[error.code] ?? "invalid", error.rawMessage, reason);

@@ -27,7 +27,8 @@ const authenticate: Interceptor = (next) => async (call) => {
       const error = toApiError(cause);
       if (error.kind === "unauthenticated") tokenRejected(current?.token);
       const applied = errorInfo(cause).applied ?? (error.transient ? "maybe" : "no");
-      if (!repeatable && !call.stream && applied === "maybe") throw new ConnectError(`${error.message}\n${MAYBE_APPLIED}`, Code.Unavailable);
+      if (!repeatable && !call.stream && applied === "maybe")
+        throw new ConnectError(`${error.message}\n${MAYBE_APPLIED}`, Code.Unavailable);
       if (!repeatable || !error.transient || signal.aborted || attempt === MAX_RETRIES) throw cause;
       await sleep(backoffMilliseconds(attempt), signal);
     }
@@ -48,9 +49,13 @@ let pendingCheck: { token: string; validity: Promise<Validity> } | undefined;
 /** Returns whether a token is valid, or why that is unknown. HTTP reports an invalid token like any other denial. */
 export function checkToken(token: string): Promise<Validity> {
   if (pendingCheck?.token === token) return pendingCheck.validity;
-  const classify = (error: ApiError) => (error.kind === "unauthenticated" ? "invalid" : error.reason === "PERMISSION_DENIED" ? "valid" : error);
+  const classify = (error: ApiError) =>
+    error.kind === "unauthenticated" ? "invalid" : error.reason === "PERMISSION_DENIED" ? "valid" : error;
   const lookup = client(TokenService).lookupSelf({}, { headers: { "x-vault-token": token } });
-  const validity = lookup.then((): Validity => "valid", (cause) => classify(toApiError(cause)));
+  const validity = lookup.then(
+    (): Validity => "valid",
+    (cause) => classify(toApiError(cause)),
+  );
   pendingCheck = { token, validity };
   return validity.finally(() => (pendingCheck = undefined));
 }
@@ -72,7 +77,10 @@ export interface WatchState {
  * Follows a stream of revisions until `inputs` change, and resumes it after a failure. The stream is
  * closed while the tab is hidden: over HTTP/1.1, all tabs share six connections.
  */
-export function useWatch<Message extends { revision: bigint }>(watcher: Watcher<Message> | undefined, inputs: unknown[]): WatchState {
+export function useWatch<Message extends { revision: bigint }>(
+  watcher: Watcher<Message> | undefined,
+  inputs: unknown[],
+): WatchState {
   const [state, setState] = useState<WatchState>({ status: "connecting" });
   const latest = useRef(watcher);
   latest.current = watcher;

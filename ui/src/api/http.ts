@@ -41,13 +41,20 @@ async function responseError(response: Response, token: string | undefined): Pro
   const body: unknown = await response.json().catch(() => undefined);
   const errors = isObject(body) && Array.isArray(body.errors) ? body.errors.map(String) : [];
   // Vault's format for several errors is "2 errors occurred:\n\t* one\n\t* two".
-  const message = errors.join("\n").replace(/^\d+ errors? occurred:\s*/, "").replace(/^\s*\* /gm, "").trim();
+  const message = errors
+    .join("\n")
+    .replace(/^\d+ errors? occurred:\s*/, "")
+    .replace(/^\s*\* /gm, "")
+    .trim();
   const { status } = response;
   let kind: ErrorKind = "invalid";
   if (status === 403) kind = token && (await checkToken(token)) === "invalid" ? "unauthenticated" : "denied";
   else if (status === 404) kind = "not-found";
   else if ([429, 502, 503, 504].includes(status)) kind = "unavailable";
-  return new ApiError(kind, message || (status === 404 ? "Nothing exists at this path." : `The server responded with status ${status}.`));
+  return new ApiError(
+    kind,
+    message || (status === 404 ? "Nothing exists at this path." : `The server responded with status ${status}.`),
+  );
 }
 
 /** Sends a request, retries it while that is safe, and returns a successful response. */
@@ -59,21 +66,26 @@ export async function send(method: Method, path: string, options: Options = {}):
   const headers = new Headers({ "X-Vault-Request": "true", ...options.headers });
   if (token) headers.set("X-Vault-Token", token);
   if (options.deduplicate) headers.set("X-Tenure-Request-Id", randomId());
-  const body = options.body === undefined || typeof options.body === "string" ? options.body : stringifyJson(options.body);
-  if (body !== undefined) headers.set("Content-Type", method === "PATCH" ? "application/merge-patch+json" : "application/json");
+  const body =
+    options.body === undefined || typeof options.body === "string" ? options.body : stringifyJson(options.body);
+  if (body !== undefined)
+    headers.set("Content-Type", method === "PATCH" ? "application/merge-patch+json" : "application/json");
   const url = `/v1/${encodePath(path)}${encodeQuery(options.query ?? {})}`;
   const deadline = Date.now() + RETRY_MILLISECONDS;
   const harmless = options.idempotent ?? method === "GET";
   let maybeApplied = false;
   for (let attempt = 0; ; attempt += 1) {
-    const response = await fetch(url, { method, headers, body, signal, cache: "no-store", redirect: "error" }).catch(() => undefined);
+    const response = await fetch(url, { method, headers, body, signal, cache: "no-store", redirect: "error" }).catch(
+      () => undefined,
+    );
     if (response?.ok || (response?.status === 404 && options.allowNotFound)) return response;
     const error = response ? await responseError(response, token) : networkError();
     if (error.kind === "unauthenticated") tokenRejected(token);
     const applied = response?.headers.get("X-Tenure-Applied") ?? (response && response.status < 500 ? "no" : "maybe");
     maybeApplied ||= applied === "maybe" && !harmless;
     const retry = error.transient && response?.status !== 429 && (!maybeApplied || options.deduplicate);
-    if (!retry || signal.aborted || Date.now() > deadline) throw maybeApplied ? new ApiError(error.kind, `${error.message}\n${MAYBE_APPLIED}`) : error;
+    if (!retry || signal.aborted || Date.now() > deadline)
+      throw maybeApplied ? new ApiError(error.kind, `${error.message}\n${MAYBE_APPLIED}`) : error;
     await sleep(backoffMilliseconds(attempt), signal);
   }
 }
@@ -89,7 +101,11 @@ export async function read<T = Record<string, unknown>>(path: string, options?: 
   return (await request<Envelope<T>>("GET", path, options)).data;
 }
 
-export function write<T = Record<string, unknown>>(path: string, body: unknown = {}, options?: Options): Promise<Envelope<T>> {
+export function write<T = Record<string, unknown>>(
+  path: string,
+  body: unknown = {},
+  options?: Options,
+): Promise<Envelope<T>> {
   return request("POST", path, { ...options, body });
 }
 

@@ -14,7 +14,9 @@ export interface Mount {
 export type MountTable = Record<string, Omit<Mount, "path">>;
 
 export function sortedMounts(table: MountTable = {}): Mount[] {
-  return Object.entries(table).map(([path, mount]) => ({ ...mount, path })).sort((a, b) => compareText(a.path, b.path));
+  return Object.entries(table)
+    .map(([path, mount]) => ({ ...mount, path }))
+    .sort((a, b) => compareText(a.path, b.path));
 }
 
 /** Returns the mounts in which the token has a capability. Signed out, returns the advertised auth methods. */

@@ -31,7 +31,10 @@ function parse(response: Response): Promise<SealStatus> | undefined {
 
 export async function refreshNode(): Promise<void> {
   const request = ++latestRequest;
-  const seal = await fetch("/v1/sys/seal-status", { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MILLISECONDS) })
+  const seal = await fetch("/v1/sys/seal-status", {
+    cache: "no-store",
+    signal: AbortSignal.timeout(TIMEOUT_MILLISECONDS),
+  })
     .then(parse)
     .catch(() => undefined);
   if (seal && request !== latestRequest && node.value.seal) return;

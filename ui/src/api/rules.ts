@@ -22,10 +22,18 @@ export interface Rule {
 type Paths = Record<string, { capabilities: string[] }>;
 
 async function fetchRules(): Promise<Rule[]> {
-  const acl = await orElse(read<{ root: boolean; exact_paths?: Paths; glob_paths?: Paths }>("sys/internal/ui/resultant-acl"), undefined, "denied");
+  const acl = await orElse(
+    read<{ root: boolean; exact_paths?: Paths; glob_paths?: Paths }>("sys/internal/ui/resultant-acl"),
+    undefined,
+    "denied",
+  );
   // A token that may not read its rules is shown everything, and the server decides.
   if (!acl || acl.root) return [{ segments: [""], glob: true, capabilities: [acl ? "root" : "unknown"] }];
-  const exact = Object.entries(acl.exact_paths ?? {}).map(([path, rule]) => ({ ...rule, segments: path.split("/"), glob: false }));
+  const exact = Object.entries(acl.exact_paths ?? {}).map(([path, rule]) => ({
+    ...rule,
+    segments: path.split("/"),
+    glob: false,
+  }));
   const globs = Object.entries(acl.glob_paths ?? {}).map(([path, rule]) => {
     // As in Vault, the "*" is left out unless the pattern has a "+" segment.
     const glob = path.endsWith("*") || !path.split("/").includes("+");
@@ -51,12 +59,16 @@ export function segmentMatches({ segments, glob }: Rule, index: number, segment:
   const last = segments.length - 1;
   if (index > last) return glob;
   const pattern = segments[index] ?? "";
-  return segment === ANY || pattern === "+" || (glob && index === last ? segment.startsWith(pattern) : segment === pattern);
+  return (
+    segment === ANY || pattern === "+" || (glob && index === last ? segment.startsWith(pattern) : segment === pattern)
+  );
 }
 
 function matches(rule: Rule, path: string): boolean {
   const segments = path.split("/");
-  return segments.length >= rule.segments.length && segments.every((segment, index) => segmentMatches(rule, index, segment));
+  return (
+    segments.length >= rule.segments.length && segments.every((segment, index) => segmentMatches(rule, index, segment))
+  );
 }
 
 export interface Reach {
@@ -68,9 +80,12 @@ export interface Reach {
 /** Like `useCan`, for paths that may contain `ANY`. */
 export function useReach(paths: readonly string[]): Reach {
   const probe = (path: string) => path.replaceAll(ANY, PROBE);
-  const [can, rules] = useLoad(() => Promise.all([loadCan(paths.map(probe)), loadRules().catch(() => [])]), [JSON.stringify(paths)]).data ?? [];
+  const [can, rules] =
+    useLoad(() => Promise.all([loadCan(paths.map(probe)), loadRules().catch(() => [])]), [JSON.stringify(paths)])
+      .data ?? [];
   const reach = (path: string, ...anyOf: Capability[]) => {
-    const grantsSomeNames = (rule: Rule) => anyOf.some((each) => rule.capabilities.includes(each)) && matches(rule, path) && !matches(rule, probe(path));
+    const grantsSomeNames = (rule: Rule) =>
+      anyOf.some((each) => rule.capabilities.includes(each)) && matches(rule, path) && !matches(rule, probe(path));
     return Boolean(can?.(probe(path), ...anyOf) || rules?.some(grantsSomeNames));
   };
   return Object.assign(reach, { ready: can !== undefined });

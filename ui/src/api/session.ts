@@ -25,7 +25,9 @@ export function tabStorage(key: string, value?: string | null): string | undefin
 const stored = tabStorage(STORAGE_KEY);
 
 /** The current session. Any cache of server data must subscribe, and empty itself on a change. */
-export const session = new Store<Session | undefined>(stored ? { token: stored, signal: controller.signal } : undefined);
+export const session = new Store<Session | undefined>(
+  stored ? { token: stored, signal: controller.signal } : undefined,
+);
 
 /** Why the last session ended, for the sign-in page. */
 export const signOutNotice = new Store("");

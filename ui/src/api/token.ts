@@ -80,13 +80,21 @@ export function refreshToken(): void {
 
 /** Verifies a token and starts a session with it. */
 export async function signIn(token: string): Promise<void> {
-  if (!/^[\x21-\x7e]+$/.test(token)) throw new ApiError("invalid", "A token consists of printable ASCII characters, without spaces.");
+  if (!/^[\x21-\x7e]+$/.test(token))
+    throw new ApiError("invalid", "A token consists of printable ASCII characters, without spaces.");
   const lookup = await orElse(lookUp(token), null, "unauthenticated");
   if (lookup === null) throw new ApiError("invalid", "The token is unknown, expired or revoked.");
   const validity = lookup ? "valid" : await checkToken(token);
-  if (validity !== "valid") throw new ApiError("invalid", `The token was denied, and could not be verified over gRPC-Web. ${validity === "invalid" ? "" : validity.message}`);
+  if (validity !== "valid")
+    throw new ApiError(
+      "invalid",
+      `The token was denied, and could not be verified over gRPC-Web. ${validity === "invalid" ? "" : validity.message}`,
+    );
   if (lookup && lookup.num_uses !== 0) {
-    throw new ApiError("invalid", "This token has a use limit, which the console would exhaust. Use a token without one.");
+    throw new ApiError(
+      "invalid",
+      "This token has a use limit, which the console would exhaust. Use a token without one.",
+    );
   }
   startSession(token);
   if (lookup) record(lookup);

@@ -18,7 +18,18 @@ interface ButtonProps {
   expanded?: boolean;
 }
 
-export function Button({ children, icon, label, variant, href, onClick, submit, busy, disabled, expanded }: ButtonProps) {
+export function Button({
+  children,
+  icon,
+  label,
+  variant,
+  href,
+  onClick,
+  submit,
+  busy,
+  disabled,
+  expanded,
+}: ButtonProps) {
   const shared = { class: `button ${variant ?? ""} ${children ? "" : "icon-only"}`, "aria-label": label, title: label };
   const content = (
     <>
@@ -26,9 +37,21 @@ export function Button({ children, icon, label, variant, href, onClick, submit, 
       {children}
     </>
   );
-  if (href) return <a {...shared} href={href}>{content}</a>;
+  if (href)
+    return (
+      <a {...shared} href={href}>
+        {content}
+      </a>
+    );
   return (
-    <button {...shared} type={submit ? "submit" : "button"} onClick={onClick} disabled={disabled} aria-busy={busy} aria-expanded={expanded}>
+    <button
+      {...shared}
+      type={submit ? "submit" : "button"}
+      onClick={onClick}
+      disabled={disabled}
+      aria-busy={busy}
+      aria-expanded={expanded}
+    >
       {content}
     </button>
   );
@@ -40,7 +63,11 @@ export function Form({ onSubmit, children }: { onSubmit: () => void; children: C
     event.preventDefault();
     onSubmit();
   };
-  return <form class="stack" method="dialog" autocomplete="off" onSubmit={submit}>{children}</form>;
+  return (
+    <form class="stack" method="dialog" autocomplete="off" onSubmit={submit}>
+      {children}
+    </form>
+  );
 }
 
 /** Keeps the browser from storing what is typed, or sending it to a spelling service. */
@@ -61,7 +88,9 @@ export function Field({ label, hint, error, children }: FieldProps) {
     <div class="field">
       <label for={id}>{label}</label>
       {children({ id, "aria-describedby": `${id}-hint`, "aria-invalid": Boolean(error) })}
-      <div id={`${id}-hint`} class={error ? "hint danger-text" : "hint"}>{error ?? hint}</div>
+      <div id={`${id}-hint`} class={error ? "hint danger-text" : "hint"}>
+        {error ?? hint}
+      </div>
     </div>
   );
 }
@@ -70,7 +99,15 @@ export type Option = string | readonly [value: string, label: string];
 
 export function Options({ options }: { options: readonly Option[] }) {
   const pairs = options.map((option) => (typeof option === "string" ? ([option, option] as const) : option));
-  return <>{pairs.map(([value, label]) => <option key={value} value={value}>{label}</option>)}</>;
+  return (
+    <>
+      {pairs.map(([value, label]) => (
+        <option key={value} value={value}>
+          {label}
+        </option>
+      ))}
+    </>
+  );
 }
 
 interface TextFieldProps extends Omit<FieldProps, "children"> {
@@ -90,7 +127,11 @@ interface TextFieldProps extends Omit<FieldProps, "children"> {
 export function TextField({ label, hint, error, onInput, secret, rows, suggestions, ...rest }: TextFieldProps) {
   const [revealed, setRevealed] = useState(false);
   const masked = secret && !revealed;
-  const shared = { ...PRIVATE_INPUT, ...rest, onInput: (event: { currentTarget: { value: string } }) => onInput(event.currentTarget.value) };
+  const shared = {
+    ...PRIVATE_INPUT,
+    ...rest,
+    onInput: (event: { currentTarget: { value: string } }) => onInput(event.currentTarget.value),
+  };
   return (
     <Field label={label} hint={hint} error={error}>
       {(attributes) => (
@@ -102,8 +143,19 @@ export function TextField({ label, hint, error, onInput, secret, rows, suggestio
           ) : (
             <input {...shared} {...attributes} type="text" list={suggestions && `${attributes.id}-list`} />
           )}
-          {suggestions && <datalist id={`${attributes.id}-list`}><Options options={suggestions} /></datalist>}
-          {secret && <Button variant="quiet" icon={revealed ? "eyeOff" : "eye"} label={revealed ? "Hide input" : "Show input"} onClick={() => setRevealed(!revealed)} />}
+          {suggestions && (
+            <datalist id={`${attributes.id}-list`}>
+              <Options options={suggestions} />
+            </datalist>
+          )}
+          {secret && (
+            <Button
+              variant="quiet"
+              icon={revealed ? "eyeOff" : "eye"}
+              label={revealed ? "Hide input" : "Show input"}
+              onClick={() => setRevealed(!revealed)}
+            />
+          )}
         </div>
       )}
     </Field>
@@ -121,7 +173,12 @@ export function SelectField({ value, onInput, options, required, ...field }: Sel
   return (
     <Field {...field}>
       {(attributes) => (
-        <select {...attributes} value={value} required={required} onChange={(event) => onInput(event.currentTarget.value)}>
+        <select
+          {...attributes}
+          value={value}
+          required={required}
+          onChange={(event) => onInput(event.currentTarget.value)}
+        >
           <Options options={options} />
         </select>
       )}
@@ -129,36 +186,70 @@ export function SelectField({ value, onInput, options, required, ...field }: Sel
   );
 }
 
-export function Checkbox(props: { label: string; hint?: ComponentChildren; checked: boolean; onChange: (checked: boolean) => void }) {
+export function Checkbox(props: {
+  label: string;
+  hint?: ComponentChildren;
+  checked: boolean;
+  onChange: (checked: boolean) => void;
+}) {
   const id = useId();
   return (
     <div class="field">
       <label class="checkbox">
-        <input type="checkbox" checked={props.checked} aria-describedby={id} onChange={(event) => props.onChange(event.currentTarget.checked)} />
+        <input
+          type="checkbox"
+          checked={props.checked}
+          aria-describedby={id}
+          onChange={(event) => props.onChange(event.currentTarget.checked)}
+        />
         {props.label}
       </label>
-      <div id={id} class="hint">{props.hint}</div>
+      <div id={id} class="hint">
+        {props.hint}
+      </div>
     </div>
   );
 }
 
 /** A filter box. The "/" key focuses the first one on the page. */
-export function SearchBox({ label, value, onInput }: { label: string; value: string; onInput: (value: string) => void }) {
+export function SearchBox({
+  label,
+  value,
+  onInput,
+}: {
+  label: string;
+  value: string;
+  onInput: (value: string) => void;
+}) {
   return (
     <div class="search">
       <Icon name="search" />
-      <input {...PRIVATE_INPUT} type="search" aria-label={label} placeholder={label} value={value} onInput={(event) => onInput(event.currentTarget.value)} />
+      <input
+        {...PRIVATE_INPUT}
+        type="search"
+        aria-label={label}
+        placeholder={label}
+        value={value}
+        onInput={(event) => onInput(event.currentTarget.value)}
+      />
       <kbd aria-hidden="true">/</kbd>
     </div>
   );
 }
 
 /** A choice between a few modes of one view. */
-export function Segments<T extends string>(props: { label: string; value: T; options: readonly (readonly [T, string])[]; onInput: (value: T) => void }) {
+export function Segments<T extends string>(props: {
+  label: string;
+  value: T;
+  options: readonly (readonly [T, string])[];
+  onInput: (value: T) => void;
+}) {
   return (
     <div class="segments" role="group" aria-label={props.label}>
       {props.options.map(([value, label]) => (
-        <button key={value} type="button" aria-pressed={value === props.value} onClick={() => props.onInput(value)}>{label}</button>
+        <button key={value} type="button" aria-pressed={value === props.value} onClick={() => props.onInput(value)}>
+          {label}
+        </button>
       ))}
     </div>
   );
@@ -180,7 +271,14 @@ export interface Tab {
 export function Tabs({ label, tabs }: { label: string; tabs: readonly (Tab | false)[] }) {
   return (
     <nav class="tabs" aria-label={label}>
-      {tabs.map((tab) => tab && <a key={tab.href} href={tab.href} aria-current={tab.current ? "page" : undefined}>{tab.label}</a>)}
+      {tabs.map(
+        (tab) =>
+          tab && (
+            <a key={tab.href} href={tab.href} aria-current={tab.current ? "page" : undefined}>
+              {tab.label}
+            </a>
+          ),
+      )}
     </nav>
   );
 }

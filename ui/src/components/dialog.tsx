@@ -55,7 +55,16 @@ interface ConfirmProps extends DialogProps {
 }
 
 /** Confirms an action and shows its CLI command. The children may include form fields. A sent request cannot be canceled. */
-export function ConfirmDialog({ action, danger, command, confirmText, disabled, run, children, ...dialog }: ConfirmProps) {
+export function ConfirmDialog({
+  action,
+  danger,
+  command,
+  confirmText,
+  disabled,
+  run,
+  children,
+  ...dialog
+}: ConfirmProps) {
   const [typed, setTyped] = useState("");
   const task = useAction();
   const blocked = disabled || (confirmText !== undefined && typed !== confirmText);
@@ -63,12 +72,18 @@ export function ConfirmDialog({ action, danger, command, confirmText, disabled, 
     <Dialog {...dialog} onClose={() => task.busy || dialog.onClose()}>
       <Form onSubmit={() => blocked || task.run(() => run().then(dialog.onClose))}>
         {children}
-        {confirmText !== undefined && <TextField label={`Type ${confirmText} to confirm`} value={typed} onInput={setTyped} autofocus />}
+        {confirmText !== undefined && (
+          <TextField label={`Type ${confirmText} to confirm`} value={typed} onInput={setTyped} autofocus />
+        )}
         <CliCommand command={command} />
         <ErrorNotice error={task.error} />
         <div class="row end">
-          <Button disabled={task.busy} onClick={dialog.onClose}>Cancel</Button>
-          <Button submit variant={danger ? "danger" : "primary"} busy={task.busy} disabled={blocked}>{action}</Button>
+          <Button disabled={task.busy} onClick={dialog.onClose}>
+            Cancel
+          </Button>
+          <Button submit variant={danger ? "danger" : "primary"} busy={task.busy} disabled={blocked}>
+            {action}
+          </Button>
         </div>
       </Form>
     </Dialog>

@@ -12,7 +12,12 @@ interface Props<Entry> {
 
 type Input = { currentTarget: { value: string } };
 
-function Rows<Entry>(props: Props<Entry> & { blank: Entry; row: (entry: Entry, index: number, set: (entry: Entry) => void) => ComponentChildren }) {
+function Rows<Entry>(
+  props: Props<Entry> & {
+    blank: Entry;
+    row: (entry: Entry, index: number, set: (entry: Entry) => void) => ComponentChildren;
+  },
+) {
   const { label, hint, entries, onInput, blank, row } = props;
   return (
     <fieldset class="field">
@@ -20,7 +25,14 @@ function Rows<Entry>(props: Props<Entry> & { blank: Entry; row: (entry: Entry, i
       {[...entries, blank].map((entry, index) => (
         <div key={index} class="input-row">
           {row(entry, index, (changed) => onInput(entries.toSpliced(index, 1, changed)))}
-          {index < entries.length && <Button variant="quiet" icon="close" label={`Remove ${label} ${index + 1}`} onClick={() => onInput(entries.toSpliced(index, 1))} />}
+          {index < entries.length && (
+            <Button
+              variant="quiet"
+              icon="close"
+              label={`Remove ${label} ${index + 1}`}
+              onClick={() => onInput(entries.toSpliced(index, 1))}
+            />
+          )}
         </div>
       ))}
       <div class="hint">{hint}</div>
@@ -28,18 +40,30 @@ function Rows<Entry>(props: Props<Entry> & { blank: Entry; row: (entry: Entry, i
   );
 }
 
-export function ListField({ multiline, suggestions, ...props }: Props<string> & { multiline?: boolean; suggestions?: readonly Option[] }) {
+export function ListField({
+  multiline,
+  suggestions,
+  ...props
+}: Props<string> & { multiline?: boolean; suggestions?: readonly Option[] }) {
   const id = useId();
   const row = (value: string, index: number, set: (value: string) => void) => {
     const placeholder = index > 0 ? "Add another" : undefined;
-    const shared = { ...PRIVATE_INPUT, value, placeholder, "aria-label": `${props.label} ${index + 1}`, onInput: (event: Input) => set(event.currentTarget.value) };
+    const shared = {
+      ...PRIVATE_INPUT,
+      value,
+      placeholder,
+      "aria-label": `${props.label} ${index + 1}`,
+      onInput: (event: Input) => set(event.currentTarget.value),
+    };
     if (multiline || value.includes("\n")) return <textarea {...shared} rows={index > 0 && value === "" ? 1 : 4} />;
     return <input {...shared} type="text" list={id} />;
   };
   return (
     <>
       <Rows {...props} blank="" row={row} />
-      <datalist id={id}><Options options={suggestions ?? []} /></datalist>
+      <datalist id={id}>
+        <Options options={suggestions ?? []} />
+      </datalist>
     </>
   );
 }
@@ -49,8 +73,22 @@ export type Pair = readonly [key: string, value: string];
 export function PairsField(props: Props<Pair>) {
   const row = ([key, value]: Pair, index: number, set: (pair: Pair) => void) => (
     <>
-      <input {...PRIVATE_INPUT} type="text" placeholder="Key" aria-label={`${props.label} key ${index + 1}`} value={key} onInput={(event) => set([event.currentTarget.value, value])} />
-      <input {...PRIVATE_INPUT} type="text" placeholder="Value" aria-label={`${props.label} value ${index + 1}`} value={value} onInput={(event) => set([key, event.currentTarget.value])} />
+      <input
+        {...PRIVATE_INPUT}
+        type="text"
+        placeholder="Key"
+        aria-label={`${props.label} key ${index + 1}`}
+        value={key}
+        onInput={(event) => set([event.currentTarget.value, value])}
+      />
+      <input
+        {...PRIVATE_INPUT}
+        type="text"
+        placeholder="Value"
+        aria-label={`${props.label} value ${index + 1}`}
+        value={value}
+        onInput={(event) => set([key, event.currentTarget.value])}
+      />
     </>
   );
   return <Rows {...props} blank={["", ""] as Pair} row={row} />;

@@ -23,7 +23,11 @@ export function ListToolbar({ noun, searchLabel, search, onSearch, total, matche
       <SearchBox label={searchLabel} value={search} onInput={onSearch} />
       <div class="row">
         {!list.complete && <span class="spinner" />}
-        <span class="muted numeric">{matches !== undefined && `${matches.toLocaleString("en-US")} of `}{plural(total, noun)}{!list.complete && " so far"}</span>
+        <span class="muted numeric">
+          {matches !== undefined && `${matches.toLocaleString("en-US")} of `}
+          {plural(total, noun)}
+          {!list.complete && " so far"}
+        </span>
         <LiveBadge watch={watch} />
         <Button variant="quiet" icon="refresh" label="Refresh" onClick={list.reload} />
       </div>

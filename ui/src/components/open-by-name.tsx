@@ -9,8 +9,16 @@ export function OpenByName({ what, link }: { what: string; link: (name: string) 
   return (
     <Card title={`Your token cannot list ${what}`}>
       <Form onSubmit={() => navigate(link(name))}>
-        <TextField label="Name" hint="You can still open an entry whose name you know." value={name} onInput={setName} required />
-        <div class="row"><Button submit>Open</Button></div>
+        <TextField
+          label="Name"
+          hint="You can still open an entry whose name you know."
+          value={name}
+          onInput={setName}
+          required
+        />
+        <div class="row">
+          <Button submit>Open</Button>
+        </div>
       </Form>
     </Card>
   );

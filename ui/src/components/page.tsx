@@ -29,7 +29,15 @@ export function Page({ title, crumbs, badges, description, actions, commands, ch
     <div class="page">
       <header class="page-header">
         <div class="page-title">
-          {crumbs && <nav class="crumbs" aria-label="Breadcrumbs">{crumbs.map(([label, href]) => <a key={href} href={href}>{label}</a>)}</nav>}
+          {crumbs && (
+            <nav class="crumbs" aria-label="Breadcrumbs">
+              {crumbs.map(([label, href]) => (
+                <a key={href} href={href}>
+                  {label}
+                </a>
+              ))}
+            </nav>
+          )}
           <div class="row">
             <h1>{title}</h1>
             {badges}
@@ -37,7 +45,11 @@ export function Page({ title, crumbs, badges, description, actions, commands, ch
           {description && <p class="muted">{description}</p>}
         </div>
         <div class="row">
-          {commands?.some(Boolean) && <Button variant="quiet" icon="terminal" onClick={() => setShowCommands(true)}>CLI</Button>}
+          {commands?.some(Boolean) && (
+            <Button variant="quiet" icon="terminal" onClick={() => setShowCommands(true)}>
+              CLI
+            </Button>
+          )}
           {actions}
         </div>
       </header>
@@ -52,7 +64,17 @@ export function Page({ title, crumbs, badges, description, actions, commands, ch
 }
 
 /** A bordered section. With `flush`, its content has no padding, which suits tables and facts. */
-export function Card({ title, actions, flush, children }: { title?: string; actions?: ComponentChildren; flush?: boolean; children: ComponentChildren }) {
+export function Card({
+  title,
+  actions,
+  flush,
+  children,
+}: {
+  title?: string;
+  actions?: ComponentChildren;
+  flush?: boolean;
+  children: ComponentChildren;
+}) {
   return (
     <section class="card">
       {title && (

@@ -7,10 +7,23 @@ import { Button, type Tone } from "./controls";
 import { Icon, type IconName } from "./icon";
 
 export function Loading({ label = "Loading" }: { label?: string }) {
-  return <div class="state loading" role="status"><span class="spinner" />{label}…</div>;
+  return (
+    <div class="state loading" role="status">
+      <span class="spinner" />
+      {label}…
+    </div>
+  );
 }
 
-export function Empty({ icon = "search", title, children }: { icon?: IconName; title: string; children?: ComponentChildren }) {
+export function Empty({
+  icon = "search",
+  title,
+  children,
+}: {
+  icon?: IconName;
+  title: string;
+  children?: ComponentChildren;
+}) {
   return (
     <div class="state">
       <Icon name={icon} />
@@ -20,7 +33,15 @@ export function Empty({ icon = "search", title, children }: { icon?: IconName; t
   );
 }
 
-export function Notice({ tone = "neutral", actions, children }: { tone?: Tone; actions?: ComponentChildren; children: ComponentChildren }) {
+export function Notice({
+  tone = "neutral",
+  actions,
+  children,
+}: {
+  tone?: Tone;
+  actions?: ComponentChildren;
+  children: ComponentChildren;
+}) {
   return (
     <div class={`notice ${tone}`} role={tone === "danger" ? "alert" : "status"}>
       {(tone === "danger" || tone === "warning") && <Icon name="alert" />}
@@ -50,25 +71,44 @@ export function ErrorState({ error, retry }: { error: ApiError; retry?: () => vo
       <Icon name={error.kind === "denied" ? "lock" : "alert"} />
       <h2>{TITLES[error.kind]}</h2>
       <p class="preserve">{error.message}</p>
-      {retry && <Button icon="refresh" onClick={retry}>Try again</Button>}
+      {retry && (
+        <Button icon="refresh" onClick={retry}>
+          Try again
+        </Button>
+      )}
     </div>
   );
 }
 
 /** Renders loaded data, or else the loading or error state. */
 export function Async<T>({ state, children }: { state: Loaded<T>; children: (data: T) => ComponentChildren }) {
-  if (state.data === undefined) return state.error ? <ErrorState error={state.error} retry={state.reload} /> : <Loading />;
+  if (state.data === undefined)
+    return state.error ? <ErrorState error={state.error} retry={state.reload} /> : <Loading />;
   return (
     <>
-      {state.error && <Notice tone="warning" actions={<Button onClick={state.reload}>Try again</Button>}>This view may be out of date. {state.error.message}</Notice>}
+      {state.error && (
+        <Notice tone="warning" actions={<Button onClick={state.reload}>Try again</Button>}>
+          This view may be out of date. {state.error.message}
+        </Notice>
+      )}
       {children(state.data)}
     </>
   );
 }
 
-const WATCH_LABELS = { connecting: "Connecting", live: "Live", reconnecting: "Reconnecting", paused: "Not live", failed: "Not live" };
+const WATCH_LABELS = {
+  connecting: "Connecting",
+  live: "Live",
+  reconnecting: "Reconnecting",
+  paused: "Not live",
+  failed: "Not live",
+};
 
 /** Shows whether a view follows changes. */
 export function LiveBadge({ watch }: { watch: WatchState }) {
-  return <span class={`watch ${watch.status}`} title={watch.error?.message}>{WATCH_LABELS[watch.status]}</span>;
+  return (
+    <span class={`watch ${watch.status}`} title={watch.error?.message}>
+      {WATCH_LABELS[watch.status]}
+    </span>
+  );
 }

@@ -49,7 +49,14 @@ export function Table<Row>({ label, rows, columns: declared, rowKey, rowClass, e
   const last = Math.min(rows.length, first + pageRows + 2 * OVERSCAN_ROWS);
   const onKeyDown = (event: KeyboardEvent) => {
     const current = Number((event.target as Element).closest("tr")?.getAttribute("aria-rowindex") ?? 1) - 2;
-    const steps: Record<string, number> = { ArrowDown: 1, ArrowUp: -1, PageDown: 15, PageUp: -15, Home: -Infinity, End: Infinity };
+    const steps: Record<string, number> = {
+      ArrowDown: 1,
+      ArrowUp: -1,
+      PageDown: 15,
+      PageUp: -15,
+      Home: -Infinity,
+      End: Infinity,
+    };
     const step = steps[event.key];
     if (step === undefined) return;
     event.preventDefault();
@@ -58,9 +65,18 @@ export function Table<Row>({ label, rows, columns: declared, rowKey, rowClass, e
     setFocus({ row });
   };
   const cellClass = (column: Column<Row>) => `${column.optional ? "optional" : ""} ${column.actions ? "actions" : ""}`;
-  const spacer = (key: string, count: number) => count > 0 && <tr key={key} aria-hidden="true" style={{ height: `${count * ROW_PIXELS}px` }} />;
+  const spacer = (key: string, count: number) =>
+    count > 0 && <tr key={key} aria-hidden="true" style={{ height: `${count * ROW_PIXELS}px` }} />;
   return (
-    <div class="table" ref={scroller} role="group" aria-label={label} tabIndex={0} onKeyDown={onKeyDown} onScroll={(event) => setTopRow(Math.floor(event.currentTarget.scrollTop / ROW_PIXELS))}>
+    <div
+      class="table"
+      ref={scroller}
+      role="group"
+      aria-label={label}
+      tabIndex={0}
+      onKeyDown={onKeyDown}
+      onScroll={(event) => setTopRow(Math.floor(event.currentTarget.scrollTop / ROW_PIXELS))}
+    >
       <table aria-label={label} aria-rowcount={rows.length + 1}>
         <thead>
           <tr aria-rowindex={1}>
@@ -75,7 +91,11 @@ export function Table<Row>({ label, rows, columns: declared, rowKey, rowClass, e
           {spacer("above", first)}
           {rows.slice(first, last).map((row, index) => (
             <tr key={`row ${rowKey(row)}`} aria-rowindex={first + index + 2} class={rowClass?.(row)}>
-              {columns.map((column) => <td key={column.title} class={cellClass(column)}>{column.cell(row)}</td>)}
+              {columns.map((column) => (
+                <td key={column.title} class={cellClass(column)}>
+                  {column.cell(row)}
+                </td>
+              ))}
             </tr>
           ))}
           {spacer("below", rows.length - last)}
@@ -96,14 +116,24 @@ interface TreeProps<Node> extends Omit<TableProps<Node>, "rows"> {
 }
 
 /** A table whose first column is indented, with buttons that expand and collapse nodes. */
-export function Tree<Node>({ roots, childrenOf, nodeName, expandedLevels = 1, columns, rowKey, rowClass, ...table }: TreeProps<Node>) {
+export function Tree<Node>({
+  roots,
+  childrenOf,
+  nodeName,
+  expandedLevels = 1,
+  columns,
+  rowKey,
+  rowClass,
+  ...table
+}: TreeProps<Node>) {
   const [toggled, setToggled] = useState<ReadonlyMap<string, boolean>>(new Map());
   const rows = useMemo(() => {
     const flat = [];
     const pending = roots.map((node) => ({ node, depth: 0 })).reverse();
-    for (let next; (next = pending.pop()); ) {
+    for (let next; (next = pending.pop());) {
       const children = childrenOf(next.node);
-      const expanded = children.length === 0 ? undefined : (toggled.get(rowKey(next.node)) ?? next.depth < expandedLevels);
+      const expanded =
+        children.length === 0 ? undefined : (toggled.get(rowKey(next.node)) ?? next.depth < expandedLevels);
       flat.push({ ...next, expanded });
       if (expanded) for (const node of children.toReversed()) pending.push({ node, depth: next.depth + 1 });
     }
@@ -112,13 +142,24 @@ export function Tree<Node>({ roots, childrenOf, nodeName, expandedLevels = 1, co
   type Row = (typeof rows)[number];
   const branch = ({ node, depth, expanded }: Row, content: ComponentChildren) => {
     const set = (value: boolean) => setToggled(new Map(toggled).set(rowKey(node), value));
-    const onKeyDown = ({ key }: KeyboardEvent) => (key === "ArrowRight" || key === "ArrowLeft") && set(key === "ArrowRight");
+    const onKeyDown = ({ key }: KeyboardEvent) =>
+      (key === "ArrowRight" || key === "ArrowLeft") && set(key === "ArrowRight");
     return (
-      <div class="branch" style={{ paddingLeft: `${Math.min(depth, MAX_INDENT_LEVELS) * INDENT_PIXELS}px` }} onKeyDown={onKeyDown}>
+      <div
+        class="branch"
+        style={{ paddingLeft: `${Math.min(depth, MAX_INDENT_LEVELS) * INDENT_PIXELS}px` }}
+        onKeyDown={onKeyDown}
+      >
         {expanded === undefined ? (
           <span class="twisty" />
         ) : (
-          <button type="button" class="twisty" aria-expanded={expanded} aria-label={`Children of ${nodeName(node)}`} onClick={() => set(!expanded)}>
+          <button
+            type="button"
+            class="twisty"
+            aria-expanded={expanded}
+            aria-label={`Children of ${nodeName(node)}`}
+            onClick={() => set(!expanded)}
+          >
             <Icon name="chevron" />
           </button>
         )}
@@ -128,6 +169,17 @@ export function Tree<Node>({ roots, childrenOf, nodeName, expandedLevels = 1, co
   };
   const treeColumns = columns
     .filter((column) => column !== false)
-    .map((column, index) => ({ ...column, cell: (row: Row) => (index === 0 ? branch(row, column.cell(row.node)) : column.cell(row.node)) }));
-  return <Table {...table} rows={rows} columns={treeColumns} rowKey={(row) => rowKey(row.node)} rowClass={(row) => rowClass?.(row.node)} />;
+    .map((column, index) => ({
+      ...column,
+      cell: (row: Row) => (index === 0 ? branch(row, column.cell(row.node)) : column.cell(row.node)),
+    }));
+  return (
+    <Table
+      {...table}
+      rows={rows}
+      columns={treeColumns}
+      rowKey={(row) => rowKey(row.node)}
+      rowClass={(row) => rowClass?.(row.node)}
+    />
+  );
 }

@@ -25,7 +25,8 @@ export function CopyButton({ text, label }: { text: string; label: string }) {
     setCopied(true);
     setTimeout(() => setCopied(false), 1500);
   };
-  const copy = () => void copyText(text).then(confirmCopy, () => toast("The browser denied access to the clipboard.", "danger"));
+  const copy = () =>
+    void copyText(text).then(confirmCopy, () => toast("The browser denied access to the clipboard.", "danger"));
   return <Button variant="quiet" icon={copied ? "check" : "copy"} label={copied ? "Copied" : label} onClick={copy} />;
 }
 
@@ -40,17 +41,36 @@ export function download(name: string, content: BlobPart): void {
 
 /** Stands for a hidden value, without disclosing its length. */
 export function Mask() {
-  return <span class="mask" role="img" aria-label="Hidden">••••••••••••</span>;
+  return (
+    <span class="mask" role="img" aria-label="Hidden">
+      ••••••••••••
+    </span>
+  );
 }
 
 /** A value that is not in the document until it is revealed. Change `key` to apply a new `revealed`. */
-export function SecretValue({ name, value, revealed: initially = false, badge }: { name: string; value: string; revealed?: boolean; badge?: ComponentChildren }) {
+export function SecretValue({
+  name,
+  value,
+  revealed: initially = false,
+  badge,
+}: {
+  name: string;
+  value: string;
+  revealed?: boolean;
+  badge?: ComponentChildren;
+}) {
   const [revealed, setRevealed] = useState(initially);
   return (
     <div class="value">
       {!revealed ? <Mask /> : value === "" ? <span class="muted">Empty</span> : <code translate={false}>{value}</code>}
       {badge}
-      <Button variant="quiet" icon={revealed ? "eyeOff" : "eye"} label={`${revealed ? "Hide" : "Reveal"} ${name}`} onClick={() => setRevealed(!revealed)} />
+      <Button
+        variant="quiet"
+        icon={revealed ? "eyeOff" : "eye"}
+        label={`${revealed ? "Hide" : "Reveal"} ${name}`}
+        onClick={() => setRevealed(!revealed)}
+      />
       <CopyButton text={value} label={`Copy ${name}`} />
     </div>
   );
@@ -62,7 +82,9 @@ export function CliCommand({ command, label = "CLI command" }: { command: string
     <div class="command">
       <div class="hint">{label}</div>
       <div class="value">
-        <code>{command.split(/(\s+)/).map((word, index) => (index % 2 === 0 ? <span key={index}>{word}</span> : word))}</code>
+        <code>
+          {command.split(/(\s+)/).map((word, index) => (index % 2 === 0 ? <span key={index}>{word}</span> : word))}
+        </code>
         <CopyButton text={command} label="Copy command" />
       </div>
     </div>
@@ -75,8 +97,13 @@ export function Time({ value }: { value: string | number | Date }) {
   const seconds = (useNow() - date.getTime()) / 1000;
   if (Number.isNaN(seconds)) return <span class="muted">–</span>;
   const span = formatDuration(Math.abs(seconds)).split(" ")[0] ?? "";
-  const text = Math.abs(seconds) < 60 ? (seconds > -5 ? "just now" : `in ${span}`) : seconds > 0 ? `${span} ago` : `in ${span}`;
-  return <time dateTime={date.toISOString()} title={date.toLocaleString()}>{text}</time>;
+  const text =
+    Math.abs(seconds) < 60 ? (seconds > -5 ? "just now" : `in ${span}`) : seconds > 0 ? `${span} ago` : `in ${span}`;
+  return (
+    <time dateTime={date.toISOString()} title={date.toLocaleString()}>
+      {text}
+    </time>
+  );
 }
 
 /** The time left until `until`, in milliseconds. Undefined means no expiry. */
@@ -95,7 +122,15 @@ export function Countdown({ until }: { until: number | undefined }) {
 export function Facts({ facts }: { facts: readonly (readonly [label: string, value: ComponentChildren] | false)[] }) {
   return (
     <dl class="facts">
-      {facts.map((fact) => fact && <div key={fact[0]}><dt>{fact[0]}</dt><dd>{fact[1]}</dd></div>)}
+      {facts.map(
+        (fact) =>
+          fact && (
+            <div key={fact[0]}>
+              <dt>{fact[0]}</dt>
+              <dd>{fact[1]}</dd>
+            </div>
+          ),
+      )}
     </dl>
   );
 }

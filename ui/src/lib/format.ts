@@ -1,6 +1,11 @@
 // Formats durations, counts and names for display.
 
-const UNITS = [["d", 86400], ["h", 3600], ["m", 60], ["s", 1]] as const;
+const UNITS = [
+  ["d", 86400],
+  ["h", 3600],
+  ["m", 60],
+  ["s", 1],
+] as const;
 
 /** Formats seconds with the two largest units, such as "3h 20m". */
 export function formatDuration(seconds: number): string {

@@ -19,7 +19,7 @@ export function isObject(value: unknown): value is Record<string, unknown> {
 
 function* tokens(text: string): Generator<string> {
   const start = /["{}[\]:,]|[^\s"{}[\]:,]+/g;
-  for (let match; (match = start.exec(text)); ) {
+  for (let match; (match = start.exec(text));) {
     if (match[0] === '"') {
       let end = match.index + 1;
       while (end < text.length && text[end] !== '"') end += text[end] === "\\" ? 2 : 1;

@@ -15,7 +15,10 @@ export interface Progressive<T> extends Loaded<T> {
 export type Publish<T> = (partial: () => T) => void;
 
 /** Like `useLoad`, but `load` can publish partial results. A reload replaces the data only when it is complete. */
-export function useProgressive<T>(load: (publish: Publish<T>, signal: AbortSignal) => Promise<T>, inputs: unknown[]): Progressive<T> {
+export function useProgressive<T>(
+  load: (publish: Publish<T>, signal: AbortSignal) => Promise<T>,
+  inputs: unknown[],
+): Progressive<T> {
   const first = useMemo(() => ({ partial: new Store<T | undefined>(undefined), publishedAt: 0, done: false }), inputs);
   const publish: Publish<T> = (partial) => {
     if (first.done || Date.now() - first.publishedAt < PUBLISH_MILLISECONDS) return;
@@ -28,7 +31,9 @@ export function useProgressive<T>(load: (publish: Publish<T>, signal: AbortSigna
 }
 
 /** Yields the pages of a gRPC list. `read` gets a small page size first, so that rows appear quickly. */
-export async function* pages<Page extends { nextPageToken: string }>(read: (page: { pageToken: string; pageSize: number }) => Promise<Page>): AsyncGenerator<Page> {
+export async function* pages<Page extends { nextPageToken: string }>(
+  read: (page: { pageToken: string; pageSize: number }) => Promise<Page>,
+): AsyncGenerator<Page> {
   let page = await read({ pageToken: "", pageSize: 100 });
   yield page;
   while (page.nextPageToken !== "") {

@@ -65,7 +65,9 @@ export function navigate(url: string, options: { replace?: boolean } = {}): void
 
 /** Changes parameters of the current view without adding a history entry. */
 export function setQuery(changes: Query): void {
-  navigate(location.pathname + encodeQuery({ ...Object.fromEntries(route.value.query), ...changes }), { replace: true });
+  navigate(location.pathname + encodeQuery({ ...Object.fromEntries(route.value.query), ...changes }), {
+    replace: true,
+  });
 }
 
 /** While `unsaved` is true, asks before a link, the back button or a reload leaves the view. */

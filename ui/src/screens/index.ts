@@ -33,7 +33,17 @@ export const SCREENS: readonly Screen[] = [
   { section: "leases", title: "Leases", group: "Access", icon: "clock", component: Leases },
   { section: "policies", title: "Policies", group: "Access", icon: "policy", component: Policies },
   { section: "auth", title: "Auth methods", group: "Access", icon: "auth", component: AuthMethods },
-  { section: "identity", title: "Identity", group: "Access", icon: "user", component: Identity, needs: [["identity/entity/name/", "list"], ["identity/group/name/", "list"]] },
+  {
+    section: "identity",
+    title: "Identity",
+    group: "Access",
+    icon: "user",
+    component: Identity,
+    needs: [
+      ["identity/entity/name/", "list"],
+      ["identity/group/name/", "list"],
+    ],
+  },
 
   // System
   { section: "cluster", title: "Cluster", group: "System", icon: "cluster", component: Cluster },
@@ -44,6 +54,11 @@ export const SCREENS: readonly Screen[] = [
     group: "System",
     icon: "tools",
     component: System,
-    needs: [["sys/quotas/rate-limit/", "list"], ["sys/quotas/lease-count/", "list"], ["sys/policies/password/", "list"], ["sys/audit", "read"]],
+    needs: [
+      ["sys/quotas/rate-limit/", "list"],
+      ["sys/quotas/lease-count/", "list"],
+      ["sys/policies/password/", "list"],
+      ["sys/audit", "read"],
+    ],
   },
 ];

@@ -16,7 +16,11 @@ import { theme } from "./theme";
 
 const LOOKUP_INTERVAL_MILLISECONDS = 30_000;
 const EXPIRY_WARNING_MILLISECONDS = 120_000;
-const THEMES = [["system", "Same as the system"], ["light", "Light"], ["dark", "Dark"]] as const;
+const THEMES = [
+  ["system", "Same as the system"],
+  ["light", "Light"],
+  ["dark", "Dark"],
+] as const;
 
 function AccountDialog({ onClose }: { onClose: () => void }) {
   const info = useStore(tokenInfo);
@@ -27,7 +31,14 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
   if (revoking) {
     const revoke = () => write("auth/token/revoke-self").then(() => endSession("Your token was revoked."));
     return (
-      <ConfirmDialog title="Revoke your token?" action="Revoke and sign out" danger command={cli("token revoke", { self: true })} run={revoke} onClose={onClose}>
+      <ConfirmDialog
+        title="Revoke your token?"
+        action="Revoke and sign out"
+        danger
+        command={cli("token revoke", { self: true })}
+        run={revoke}
+        onClose={onClose}
+      >
         <p>This also revokes the tokens and leases that were created with it.</p>
       </ConfirmDialog>
     );
@@ -39,7 +50,14 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
         <Facts
           facts={[
             ["Name", info.name],
-            ["Policies", <span class="row">{info.policies.map((name) => <Badge key={name}>{name}</Badge>)}</span>],
+            [
+              "Policies",
+              <span class="row">
+                {info.policies.map((name) => (
+                  <Badge key={name}>{name}</Badge>
+                ))}
+              </span>,
+            ],
             ["Expires in", <Countdown until={info.expiresAt} />],
             info.accessor !== "" && ["Accessor", <code>{info.accessor}</code>],
           ]}
@@ -51,8 +69,14 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
       <CliCommand command={cli(renewable ? "token renew" : "token lookup")} />
       <ErrorNotice error={renewal.error} />
       <div class="row end">
-        {!info?.batch && can("auth/token/revoke-self", "update") && <Button onClick={() => setRevoking(true)}>Revoke token</Button>}
-        {renewable && <Button busy={renewal.busy} onClick={() => renewal.run(renewToken)}>Renew token</Button>}
+        {!info?.batch && can("auth/token/revoke-self", "update") && (
+          <Button onClick={() => setRevoking(true)}>Revoke token</Button>
+        )}
+        {renewable && (
+          <Button busy={renewal.busy} onClick={() => renewal.run(renewToken)}>
+            Renew token
+          </Button>
+        )}
       </div>
     </Dialog>
   );
@@ -68,7 +92,11 @@ export function Account() {
         <Icon name="user" />
         <span class="truncate">
           {info?.name ?? "Your session"}
-          {info?.expiresAt !== undefined && <small><Countdown until={info.expiresAt} /> left</small>}
+          {info?.expiresAt !== undefined && (
+            <small>
+              <Countdown until={info.expiresAt} /> left
+            </small>
+          )}
         </span>
       </button>
       <Button variant="quiet" icon="auth" label="Sign out" onClick={() => endSession()} />
@@ -84,7 +112,16 @@ export function ExpiryWarning() {
   const renewal = useAction();
   if (info?.expiresAt === undefined || info.expiresAt - now > EXPIRY_WARNING_MILLISECONDS) return null;
   return (
-    <Notice tone="warning" actions={info.renewable && <Button busy={renewal.busy} onClick={() => renewal.run(renewToken)}>Renew token</Button>}>
+    <Notice
+      tone="warning"
+      actions={
+        info.renewable && (
+          <Button busy={renewal.busy} onClick={() => renewal.run(renewToken)}>
+            Renew token
+          </Button>
+        )
+      }
+    >
       Your token is about to expire, which signs you out and discards unsaved changes. {renewal.error?.message}
     </Notice>
   );

@@ -20,7 +20,10 @@ function Content() {
   const refresh = () => void refreshNode();
   useEffect(refresh, []);
   useInterval(refresh, SEAL_POLL_MILLISECONDS);
-  useEffect(() => void (current && seal?.sealed === false && !tokenInfo.value && refreshToken()), [current, seal?.sealed]);
+  useEffect(
+    () => void (current && seal?.sealed === false && !tokenInfo.value && refreshToken()),
+    [current, seal?.sealed],
+  );
   if (!seal) return <main>{unreachable ? <ErrorState error={networkError()} retry={refresh} /> : <Loading />}</main>;
   if (seal.sealed || !seal.initialized) return <Sealed seal={seal} />;
   return current ? <Layout /> : <SignIn />;

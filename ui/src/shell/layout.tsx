@@ -63,21 +63,39 @@ export function Layout() {
   const Screen = SCREENS.find((screen) => screen.section === route.section)?.component;
   return (
     <div class="layout">
-      <button type="button" class="skip button" onClick={() => main.current?.focus()}>Skip to content</button>
+      <button type="button" class="skip button" onClick={() => main.current?.focus()}>
+        Skip to content
+      </button>
       <aside class={menuOpen ? "sidebar open" : "sidebar"}>
         <div class="brand">
           <img src="/ui/icon.svg" alt="" width={26} height={26} />
-          <span class="truncate">Tenure<small>{seal?.cluster_name}</small></span>
-          <Button variant="quiet" icon={menuOpen ? "close" : "menu"} label="Menu" expanded={menuOpen} onClick={() => setMenuOpen(!menuOpen)} />
+          <span class="truncate">
+            Tenure<small>{seal?.cluster_name}</small>
+          </span>
+          <Button
+            variant="quiet"
+            icon={menuOpen ? "close" : "menu"}
+            label="Menu"
+            expanded={menuOpen}
+            onClick={() => setMenuOpen(!menuOpen)}
+          />
         </div>
         <Navigation section={route.section} />
         <Account />
       </aside>
       <main ref={main} tabIndex={-1}>
-        {unreachable && <Notice tone="warning">This node is not responding. The console reconnects when it is back.</Notice>}
+        {unreachable && (
+          <Notice tone="warning">This node is not responding. The console reconnects when it is back.</Notice>
+        )}
         <ExpiryWarning />
         <Boundary key={route.section}>
-          {Screen ? <Screen route={route} /> : <Page title="Page not found"><Empty title="The console has no page at this address" /></Page>}
+          {Screen ? (
+            <Screen route={route} />
+          ) : (
+            <Page title="Page not found">
+              <Empty title="The console has no page at this address" />
+            </Page>
+          )}
         </Boundary>
       </main>
     </div>

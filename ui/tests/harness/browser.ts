@@ -15,12 +15,22 @@ const DEVELOPMENT_CSP =
 export const MARKUP = `<img src=x onerror=alert(1)><b id="injected">&amp;`;
 
 /** Returns a new browser profile. It blocks origins other than `origins`, and adds what goes wrong to `problems`. */
-export async function newProfile(browser: Browser, origins: Set<string>, problems: string[], serveDist: boolean): Promise<BrowserContext> {
-  const context = await browser.newContext({ viewport: DESKTOP, permissions: ["clipboard-read", "clipboard-write"], reducedMotion: "reduce" });
+export async function newProfile(
+  browser: Browser,
+  origins: Set<string>,
+  problems: string[],
+  serveDist: boolean,
+): Promise<BrowserContext> {
+  const context = await browser.newContext({
+    viewport: DESKTOP,
+    permissions: ["clipboard-read", "clipboard-write"],
+    reducedMotion: "reduce",
+  });
   context.setDefaultTimeout(TIMEOUT_MILLISECONDS);
   context.on("weberror", (error) => problems.push(`page error: ${error.error().stack}`));
   context.on("console", (message) => {
-    if (/Content.Security.Policy|Trusted ?(Type|HTML|Script)/i.test(message.text())) problems.push(`CSP violation: ${message.text()}`);
+    if (/Content.Security.Policy|Trusted ?(Type|HTML|Script)/i.test(message.text()))
+      problems.push(`CSP violation: ${message.text()}`);
   });
   context.on("dialog", (dialog) => {
     if (dialog.type() === "alert") problems.push(`a script called alert: ${dialog.message()}`);
@@ -37,7 +47,8 @@ export async function newProfile(browser: Browser, origins: Set<string>, problem
     await context.route(
       (url) => origins.has(url.origin) && url.pathname.startsWith("/ui/"),
       (route) => {
-        const name = /^\/ui\/(app\.js|app\.css|icon\.svg)$/.exec(new URL(route.request().url()).pathname)?.[1] ?? "index.html";
+        const name =
+          /^\/ui\/(app\.js|app\.css|icon\.svg)$/.exec(new URL(route.request().url()).pathname)?.[1] ?? "index.html";
         return route.fulfill({ path: `dist/${name}`, headers: { "Content-Security-Policy": DEVELOPMENT_CSP } });
       },
     );
@@ -70,14 +81,25 @@ export function clipboard(page: Page): Promise<string> {
 
 /** Returns the first CLI command within `scope`. */
 export function commandIn(scope: Page | Locator): Promise<string> {
-  return scope.locator(".command code").first().textContent().then((text) => text ?? "");
+  return scope
+    .locator(".command code")
+    .first()
+    .textContent()
+    .then((text) => text ?? "");
 }
 
 /** Returns everything that the page holds in its document, its controls, its URL and its storage. */
 export function everythingIn(page: Page): Promise<string> {
   return page.evaluate(() => {
     const values = [...document.querySelectorAll<HTMLInputElement>("input, textarea")].map((each) => each.value);
-    return JSON.stringify([document.documentElement.outerHTML, values, location.href, document.cookie, localStorage, sessionStorage]);
+    return JSON.stringify([
+      document.documentElement.outerHTML,
+      values,
+      location.href,
+      document.cookie,
+      localStorage,
+      sessionStorage,
+    ]);
   });
 }
 
@@ -91,17 +113,27 @@ export function setHidden(page: Page, hidden: boolean): Promise<void> {
 
 async function checkAccessibility(page: Page, label: string): Promise<void> {
   if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
-  const { violations } = await page.evaluate<axe.AxeResults>("axe.run({ resultTypes: ['violations'], preload: false })");
+  const { violations } = await page.evaluate<axe.AxeResults>(
+    "axe.run({ resultTypes: ['violations'], preload: false })",
+  );
   const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");
   const found = serious.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`));
   assert.deepEqual(found, [], `axe found violations in ${label}`);
 }
 
 /** Checks the current view with axe, for injected markup and for overflow, in each variant. */
-export async function inspect(page: Page, name: string, options: { allVariants: boolean; screenshots?: string }): Promise<void> {
+export async function inspect(
+  page: Page,
+  name: string,
+  options: { allVariants: boolean; screenshots?: string },
+): Promise<void> {
   await gone(page.locator(".state.loading"));
   assert.equal(await page.locator("#injected, img[src=x]").count(), 0, `markup was rendered in ${name}`);
-  const variants = [["light", "light", DESKTOP], ["dark", "dark", DESKTOP], ["phone", "light", PHONE]] as const;
+  const variants = [
+    ["light", "light", DESKTOP],
+    ["dark", "dark", DESKTOP],
+    ["phone", "light", PHONE],
+  ] as const;
   for (const [variant, colorScheme, viewport] of variants.slice(0, options.allVariants ? 3 : 1)) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize(viewport);
@@ -110,7 +142,9 @@ export async function inspect(page: Page, name: string, options: { allVariants: 
       await page.screenshot({ path: `${options.screenshots}/${name}-${variant}.png` });
     }
     await checkAccessibility(page, `${name} (${variant})`);
-    const overflows = await page.evaluate(() => [...document.querySelectorAll("html, main, dialog")].some((each) => each.scrollWidth > each.clientWidth + 1));
+    const overflows = await page.evaluate(() =>
+      [...document.querySelectorAll("html, main, dialog")].some((each) => each.scrollWidth > each.clientWidth + 1),
+    );
     assert(!overflows, `${name} (${variant}) scrolls sideways`);
   }
   await page.setViewportSize(DESKTOP);
@@ -123,14 +157,17 @@ export function committedScript(): string {
 
 /** Scrolls the first table for 120 frames, and returns the 95th percentile of their durations in milliseconds. */
 export function scrollFrameMilliseconds(page: Page): Promise<number> {
-  return page.locator("main .table").first().evaluate(async (table) => {
-    const durations = [];
-    for (let previous = await new Promise(requestAnimationFrame); durations.length < 120; ) {
-      table.scrollTop += 120;
-      const now = await new Promise(requestAnimationFrame);
-      durations.push(now - previous);
-      previous = now;
-    }
-    return durations.sort((a, b) => a - b)[113] ?? NaN;
-  });
+  return page
+    .locator("main .table")
+    .first()
+    .evaluate(async (table) => {
+      const durations = [];
+      for (let previous = await new Promise(requestAnimationFrame); durations.length < 120;) {
+        table.scrollTop += 120;
+        const now = await new Promise(requestAnimationFrame);
+        durations.push(now - previous);
+        previous = now;
+      }
+      return durations.sort((a, b) => a - b)[113] ?? NaN;
+    });
 }

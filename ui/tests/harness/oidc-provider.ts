@@ -16,7 +16,8 @@ export async function startProvider(): Promise<{ url: string; close: () => void 
   function consentPage(query: URLSearchParams): string {
     const code = randomUUID();
     logins.set(code, query);
-    const back = (result: object) => `${query.get("redirect_uri")}?${new URLSearchParams({ state: query.get("state") ?? "", ...result }).toString()}`;
+    const back = (result: object) =>
+      `${query.get("redirect_uri")}?${new URLSearchParams({ state: query.get("state") ?? "", ...result }).toString()}`;
     return `<a href="${back({ code })}">Approve</a> <a href="${back({ error: "access_denied", error_description: MARKUP })}">Deny</a>`;
   }
 
@@ -24,26 +25,42 @@ export async function startProvider(): Promise<{ url: string; close: () => void 
     const form = new URLSearchParams(await text(request));
     const login = logins.get(form.get("code") ?? "");
     logins.delete(form.get("code") ?? "");
-    const challenge = createHash("sha256").update(form.get("code_verifier") ?? "").digest("base64url");
+    const challenge = createHash("sha256")
+      .update(form.get("code_verifier") ?? "")
+      .digest("base64url");
     const authenticated = request.headers.authorization === `Basic ${btoa(`${CLIENT.id}:${CLIENT.secret}`)}`;
     if (!authenticated || login?.get("code_challenge") !== challenge) return { error: "invalid_grant" };
     const iat = Math.floor(Date.now() / 1000);
     const body = `${encode({ alg: "RS256", kid: "one" })}.${encode({ iss: url, aud: CLIENT.id, sub: "noor", nonce: login.get("nonce"), iat, exp: iat + 300 })}`;
-    return { token_type: "Bearer", access_token: "access", id_token: `${body}.${sign("sha256", Buffer.from(body), privateKey).toString("base64url")}` };
+    return {
+      token_type: "Bearer",
+      access_token: "access",
+      id_token: `${body}.${sign("sha256", Buffer.from(body), privateKey).toString("base64url")}`,
+    };
   }
 
   async function respond(request: IncomingMessage): Promise<object | string> {
     const { pathname, searchParams } = new URL(request.url ?? "", url);
     if (pathname === "/authorize") return consentPage(searchParams);
     if (pathname === "/token") return redeem(request);
-    if (pathname === "/keys") return { keys: [{ ...publicKey.export({ format: "jwk" }), kid: "one", alg: "RS256", use: "sig" }] };
-    return { issuer: url, authorization_endpoint: `${url}/authorize`, token_endpoint: `${url}/token`, jwks_uri: `${url}/keys`, id_token_signing_alg_values_supported: ["RS256"] };
+    if (pathname === "/keys")
+      return { keys: [{ ...publicKey.export({ format: "jwk" }), kid: "one", alg: "RS256", use: "sig" }] };
+    return {
+      issuer: url,
+      authorization_endpoint: `${url}/authorize`,
+      token_endpoint: `${url}/token`,
+      jwks_uri: `${url}/keys`,
+      id_token_signing_alg_values_supported: ["RS256"],
+    };
   }
 
   const server = createServer((request, response) => {
     void respond(request).then((body) => {
       if (typeof body === "string") response.writeHead(200, { "Content-Type": "text/html" }).end(body);
-      else response.writeHead("error" in body ? 400 : 200, { "Content-Type": "application/json" }).end(JSON.stringify(body));
+      else
+        response
+          .writeHead("error" in body ? 400 : 200, { "Content-Type": "application/json" })
+          .end(JSON.stringify(body));
     });
   }).listen(0, "127.0.0.1");
   await once(server, "listening");

@@ -89,7 +89,10 @@ async function startCluster(binary: string): Promise<[Cluster, Context["tokens"]
     const served = await (await fetch(`${cluster.nodes[0].url}/ui/app.js`)).text();
     assert(served === committedScript(), `${binary} does not embed the current ui/dist; rebuild it, or pass --dist`);
   }
-  const tokens = { admin: await cluster.tokenWith("admin", ADMIN_POLICY), member: await cluster.tokenWith("team", MEMBER_POLICY) };
+  const tokens = {
+    admin: await cluster.tokenWith("admin", ADMIN_POLICY),
+    member: await cluster.tokenWith("team", MEMBER_POLICY),
+  };
   await cluster.write("sys/auth/userpass", { type: "userpass", config: { listing_visibility: "unauth" } });
   await cluster.write("auth/userpass/users/mika", { password: MEMBER_PASSWORD, token_policies: ["team"] });
   await cluster.write("secret/data/team/database", { data: { username: "reports", password: "team-password" } });
@@ -108,7 +111,14 @@ async function runTest({ name, run }: (typeof tests)[number], context: Context):
   } catch (error) {
     console.log(`FAIL ${name}\n${[describe(error), ...context.problems].join("\n")}`);
     const path = `build/failures/${name.replace(/\W+/g, "-")}.png`;
-    await context.profiles.at(-1)?.pages()[0]?.screenshot({ path }).then(() => console.log(`screenshot: ui/${path}`), () => undefined);
+    await context.profiles
+      .at(-1)
+      ?.pages()[0]
+      ?.screenshot({ path })
+      .then(
+        () => console.log(`screenshot: ui/${path}`),
+        () => undefined,
+      );
     return false;
   } finally {
     await Promise.all(context.profiles.map((profile) => profile.close()));

@@ -65,7 +65,11 @@ export class Node {
     const log = join(this.directory, "server.log");
     const output = openSync(log, "a");
     const [binary, ...options] = this.command;
-    this.child = spawn(binary, options, { cwd: this.directory, env: { HOME: this.directory, TMPDIR: this.directory }, stdio: ["ignore", output, output] });
+    this.child = spawn(binary, options, {
+      cwd: this.directory,
+      env: { HOME: this.directory, TMPDIR: this.directory },
+      stdio: ["ignore", output, output],
+    });
     children.add(this.child);
     await until(`${this.name} responds`, () => this.status()).catch((cause: unknown) => {
       throw new Error(`${this.name} did not start:\n${readFileSync(log, "utf8").slice(-3000)}`, { cause });
@@ -152,7 +156,10 @@ export class Cluster {
   static async ofThree(binary: string, stableLeader = false): Promise<Cluster> {
     const cluster = await Cluster.uninitialized(binary, 3, stableLeader);
     const reply = await cluster.nodes[0].send("POST", "sys/init", { secret_shares: 3, secret_threshold: 2 });
-    ({ keys: cluster.unsealKeys, root_token: cluster.rootToken } = JSON.parse(reply) as { keys: string[]; root_token: string });
+    ({ keys: cluster.unsealKeys, root_token: cluster.rootToken } = JSON.parse(reply) as {
+      keys: string[];
+      root_token: string;
+    });
     await cluster.heal();
     await cluster.write("sys/mounts/secret", { type: "kv-v2" });
     return cluster;
@@ -170,7 +177,9 @@ export class Cluster {
       });
     }
     await until("all nodes are voters", async () => {
-      const { config } = await this.read<{ config: { servers: { voter: boolean }[] } }>("sys/storage/raft/configuration");
+      const { config } = await this.read<{ config: { servers: { voter: boolean }[] } }>(
+        "sys/storage/raft/configuration",
+      );
       return config.servers.filter((server) => server.voter).length === this.nodes.length;
     });
   }
@@ -209,7 +218,8 @@ export class Cluster {
   /** Returns a new token with the `default` policy and the given rules. */
   async tokenWith(name: string, policy: string, options: object = {}): Promise<string> {
     await this.write(`sys/policies/acl/${name}`, { policy });
-    return (await this.write("auth/token/create", { policies: [name], display_name: name, ...options })).auth.client_token;
+    return (await this.write("auth/token/create", { policies: [name], display_name: name, ...options })).auth
+      .client_token;
   }
 
   /** Runs a command that the console offers in Bash, in a directory that has `files`, and returns its output. */
@@ -217,16 +227,23 @@ export class Cluster {
     const cwd = mkdtempSync(join(scratch, "shell-"));
     symlinkSync(this.binary, join(cwd, "tenure"));
     for (const [name, content] of Object.entries(files)) writeFileSync(join(cwd, name), content);
-    const env = { PATH: `${cwd}:${process.env.PATH}`, HOME: cwd, TENURE_ADDR: this.nodes[0].url, TENURE_TOKEN: this.rootToken };
+    const env = {
+      PATH: `${cwd}:${process.env.PATH}`,
+      HOME: cwd,
+      TENURE_ADDR: this.nodes[0].url,
+      TENURE_TOKEN: this.rootToken,
+    };
     return execFileSync("bash", ["-c", command], { cwd, env, encoding: "utf8" });
   }
 
   /** Calls `task` for each index below `count`, 32 at a time. */
   async repeat(count: number, task: (index: number) => Promise<unknown>): Promise<void> {
     let next = 0;
-    await Promise.all(Array.from({ length: 32 }, async () => {
-      while (next < count) await task(next++);
-    }));
+    await Promise.all(
+      Array.from({ length: 32 }, async () => {
+        while (next < count) await task(next++);
+      }),
+    );
   }
 
   async stop(): Promise<void> {

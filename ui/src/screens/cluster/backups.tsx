@@ -21,7 +21,12 @@ function Schedules({ metrics }: { metrics: Metrics }) {
     bytes: total(metrics, "tenure_backup_last_size_bytes", labels),
     failures: total(metrics, "tenure_backup_failures_total", labels) ?? 0,
   }));
-  if (rows.length === 0) return <p class="card-body muted">No snapshots are scheduled. Add a <code>snapshot_auto</code> stanza to each node's configuration.</p>;
+  if (rows.length === 0)
+    return (
+      <p class="card-body muted">
+        No snapshots are scheduled. Add a <code>snapshot_auto</code> stanza to each node's configuration.
+      </p>
+    );
   return (
     <Table
       label="Snapshot schedules"
@@ -30,9 +35,22 @@ function Schedules({ metrics }: { metrics: Metrics }) {
       columns={[
         { title: "Schedule", cell: (row) => <strong>{row.name}</strong> },
         { title: "Interval", width: "100px", optional: true, cell: (row) => formatDuration(row.interval) },
-        { title: "Last snapshot", width: "116px", cell: ({ last }) => (last === undefined ? "None yet" : <Time value={last * 1000} />) },
-        { title: "Size", width: "110px", optional: true, cell: ({ bytes }) => (bytes === undefined ? "–" : formatBytes(bytes)) },
-        { title: "Failures", width: "116px", cell: ({ failures }) => (failures > 0 ? <Badge tone="warning">{plural(failures, "failure")}</Badge> : "None") },
+        {
+          title: "Last snapshot",
+          width: "116px",
+          cell: ({ last }) => (last === undefined ? "None yet" : <Time value={last * 1000} />),
+        },
+        {
+          title: "Size",
+          width: "110px",
+          optional: true,
+          cell: ({ bytes }) => (bytes === undefined ? "–" : formatBytes(bytes)),
+        },
+        {
+          title: "Failures",
+          width: "116px",
+          cell: ({ failures }) => (failures > 0 ? <Badge tone="warning">{plural(failures, "failure")}</Badge> : "None"),
+        },
       ]}
     />
   );
@@ -42,7 +60,13 @@ export function Backups({ state: { active } }: { state: ClusterState }) {
   return (
     <Card title="Backups" flush actions={<SaveSnapshot />}>
       <Async state={active}>
-        {(found) => (found ? <Schedules metrics={found.metrics} /> : <p class="card-body muted">Showing the schedules requires read on sys/metrics.</p>)}
+        {(found) =>
+          found ? (
+            <Schedules metrics={found.metrics} />
+          ) : (
+            <p class="card-body muted">Showing the schedules requires read on sys/metrics.</p>
+          )
+        }
       </Async>
     </Card>
   );

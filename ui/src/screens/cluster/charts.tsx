@@ -1,6 +1,13 @@
 // Small charts of the last few minutes. The history starts when the page opens.
 import { total } from "./metrics";
-import { type ActiveNode, type ClusterState, lag, type Observation, POLL_MILLISECONDS, reachesActiveNode } from "./model";
+import {
+  type ActiveNode,
+  type ClusterState,
+  lag,
+  type Observation,
+  POLL_MILLISECONDS,
+  reachesActiveNode,
+} from "./model";
 
 const WIDTH = 200;
 const HEIGHT = 40;
@@ -23,12 +30,18 @@ function Chart({ title, points, stale }: { title: string; points: readonly Point
     if (at - (known[index - 1]?.at ?? -Infinity) > GAP_MILLISECONDS) runs.push([]);
     runs.at(-1)?.push({ x: WIDTH * (1 - (end - at) / span), y: HEIGHT - 2 - ((HEIGHT - 6) * value) / (peak || 1) });
   });
-  const line = (run: (typeof runs)[number]) => `M${run.map(({ x, y }) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L")}h0`;
+  const line = (run: (typeof runs)[number]) =>
+    `M${run.map(({ x, y }) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L")}h0`;
   return (
     <div class="chart">
       <div class="hint">{title}</div>
       <div class="chart-value numeric">{format(stale ? undefined : points.at(-1)?.value)}</div>
-      <svg viewBox={`0 0 ${WIDTH} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label={`${title}: at most ${format(peak)} in the last minutes`}>
+      <svg
+        viewBox={`0 0 ${WIDTH} ${HEIGHT}`}
+        preserveAspectRatio="none"
+        role="img"
+        aria-label={`${title}: at most ${format(peak)} in the last minutes`}
+      >
         <title>Peak: {format(peak)}</title>
         <path class="chart-area" d={runs.map((run) => `${line(run)}V${HEIGHT}H${run[0]?.x}z`).join("")} />
         <path class="chart-line" d={runs.map(line).join("")} />
@@ -50,7 +63,10 @@ function rates(history: readonly Observation<ActiveNode>[], name: string): Point
 export function Charts({ state }: { state: ClusterState }) {
   const { active, status } = state;
   const gauge = (name: string) => active.history.map(({ at, value }) => ({ at, value: total(value.metrics, name) }));
-  const lags = status.history.map(({ at, value }) => ({ at, value: Math.max(0, ...value.members.map((member) => lag(value, member) ?? 0)) }));
+  const lags = status.history.map(({ at, value }) => ({
+    at,
+    value: Math.max(0, ...value.members.map((member) => lag(value, member) ?? 0)),
+  }));
   const series = [
     ["Requests/s on the leader", rates(active.history, "tenure_requests_total")],
     ["Writes/s", rates(active.history, "tenure_revision")],
@@ -60,8 +76,13 @@ export function Charts({ state }: { state: ClusterState }) {
   if (active.data === null && status.data === null) return null;
   return (
     <section class="charts" aria-label="Activity">
-      {active.data !== null && series.map(([title, points]) => <Chart key={title} title={title} points={points} stale={!reachesActiveNode(state)} />)}
-      {status.data !== null && <Chart title="Largest lag, in entries" points={lags} stale={status.error !== undefined} />}
+      {active.data !== null &&
+        series.map(([title, points]) => (
+          <Chart key={title} title={title} points={points} stale={!reachesActiveNode(state)} />
+        ))}
+      {status.data !== null && (
+        <Chart title="Largest lag, in entries" points={lags} stale={status.error !== undefined} />
+      )}
     </section>
   );
 }

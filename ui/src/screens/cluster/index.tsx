@@ -31,7 +31,8 @@ function summarize({ seal, status }: ClusterState): string | undefined {
   const leader = status.data.members.find((member) => member.leader && member.state);
   if (!leader) return "This node knows no leader, so it serves neither reads nor writes.";
   const tolerance = failureTolerance(status.data);
-  const failures = tolerance > 0 ? `survives the loss of ${plural(tolerance, "voter")}` : "cannot survive the loss of a voter";
+  const failures =
+    tolerance > 0 ? `survives the loss of ${plural(tolerance, "voter")}` : "cannot survive the loss of a voter";
   return `${leader.name} leads in term ${status.data.term}. The cluster ${failures}.`;
 }
 
@@ -40,12 +41,32 @@ function SealAndVersion({ seal, state }: { seal: SealStatus; state: ClusterState
   const activeSince = localTime(seal.ha?.activeSince);
   return (
     <div class="grid">
-      <Card title="Seal" flush actions={<SealNode node={state.status.data?.members.find(isResponder)} unsealsItself={seal.recoverySeal} />}>
+      <Card
+        title="Seal"
+        flush
+        actions={<SealNode node={state.status.data?.members.find(isResponder)} unsealsItself={seal.recoverySeal} />}
+      >
         <Facts
           facts={[
-            ["Type", <>{seal.type} {seal.migration && <Badge tone="warning">Migration pending</Badge>}</>],
+            [
+              "Type",
+              <>
+                {seal.type} {seal.migration && <Badge tone="warning">Migration pending</Badge>}
+              </>,
+            ],
             [seal.recoverySeal ? "Recovery shares" : "Key shares", `${seal.threshold} of ${seal.shares} needed`],
-            ["This node", seal.sealed ? "Sealed" : activeSince ? <>Unsealed, and became active <Time value={activeSince} /></> : "Unsealed, standby"],
+            [
+              "This node",
+              seal.sealed ? (
+                "Sealed"
+              ) : activeSince ? (
+                <>
+                  Unsealed, and became active <Time value={activeSince} />
+                </>
+              ) : (
+                "Unsealed, standby"
+              ),
+            ],
           ]}
         />
       </Card>
@@ -53,7 +74,12 @@ function SealAndVersion({ seal, state }: { seal: SealStatus; state: ClusterState
         <Facts
           facts={[
             ["This node", seal.version],
-            ["Cluster version", <>{seal.ha?.clusterVersion} {pending > 0 && <Badge tone="accent">This node supports {pending}</Badge>}</>],
+            [
+              "Cluster version",
+              <>
+                {seal.ha?.clusterVersion} {pending > 0 && <Badge tone="accent">This node supports {pending}</Badge>}
+              </>,
+            ],
             ["Cluster ID", <code>{seal.clusterId}</code>],
           ]}
         />
@@ -82,12 +108,24 @@ export function Cluster() {
         {(seal) =>
           seal && (
             <>
-              {status.data?.withoutQuorum && <Notice tone="warning">No quorum confirmed this view. It is the last state that this node knows.</Notice>}
-              {currentProblems(state).map((report) => <ProblemCard key={report.reporter + report.problem.kind} report={report} />)}
+              {status.data?.withoutQuorum && (
+                <Notice tone="warning">
+                  No quorum confirmed this view. It is the last state that this node knows.
+                </Notice>
+              )}
+              {currentProblems(state).map((report) => (
+                <ProblemCard key={report.reporter + report.problem.kind} report={report} />
+              ))}
               <Charts state={state} />
               {status.data !== null && <Members state={state} />}
               <SealAndVersion seal={seal} state={state} />
-              {status.data === null && active.data === null ? <p class="muted">Showing the members requires read on {STATUS_PATH}. Charts and backups require read on sys/metrics.</p> : <Backups state={state} />}
+              {status.data === null && active.data === null ? (
+                <p class="muted">
+                  Showing the members requires read on {STATUS_PATH}. Charts and backups require read on sys/metrics.
+                </p>
+              ) : (
+                <Backups state={state} />
+              )}
             </>
           )
         }

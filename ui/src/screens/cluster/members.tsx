@@ -14,20 +14,51 @@ function State({ member: { state, active } }: { member: Member }) {
 }
 
 function MemberTable({ status, onChange }: { status: GetClusterStatusResponse; onChange: () => void }) {
-  const describeLag = (entries: number | undefined) => (entries === undefined ? "–" : entries === 0 ? "None" : plural(entries, "entry", "entries"));
+  const describeLag = (entries: number | undefined) =>
+    entries === undefined ? "–" : entries === 0 ? "None" : plural(entries, "entry", "entries");
   return (
     <Table
       label="Members"
       rows={status.members}
       rowKey={(member) => String(member.nodeId)}
       columns={[
-        { title: "Name", cell: (member) => <span title={member.name}><strong>{member.name}</strong> {isResponder(member) && <small class="muted">this node</small>}</span> },
+        {
+          title: "Name",
+          cell: (member) => (
+            <span title={member.name}>
+              <strong>{member.name}</strong> {isResponder(member) && <small class="muted">this node</small>}
+            </span>
+          ),
+        },
         { title: "State", width: "116px", cell: (member) => <State member={member} /> },
-        { title: "Role", width: "90px", optional: true, cell: ({ leader, role }) => (leader ? "Leader" : role === MemberRole.VOTER ? "Voter" : "Learner") },
-        { title: "Lag", width: "100px", cell: (member) => <span class="numeric">{describeLag(lag(status, member))}</span> },
-        { title: "Address", width: "26%", optional: true, cell: ({ apiAddress, peerAddress }) => <span class="muted" title={`Peer address: ${peerAddress}`}>{apiAddress}</span> },
+        {
+          title: "Role",
+          width: "90px",
+          optional: true,
+          cell: ({ leader, role }) => (leader ? "Leader" : role === MemberRole.VOTER ? "Voter" : "Learner"),
+        },
+        {
+          title: "Lag",
+          width: "100px",
+          cell: (member) => <span class="numeric">{describeLag(lag(status, member))}</span>,
+        },
+        {
+          title: "Address",
+          width: "26%",
+          optional: true,
+          cell: ({ apiAddress, peerAddress }) => (
+            <span class="muted" title={`Peer address: ${peerAddress}`}>
+              {apiAddress}
+            </span>
+          ),
+        },
         { title: "Version", width: "90px", optional: true, cell: ({ state }) => state?.version || "–" },
-        status.members.length > 1 && { title: "Actions", width: "44px", actions: true, cell: (member) => <RemoveMember member={member} onDone={onChange} /> },
+        status.members.length > 1 && {
+          title: "Actions",
+          width: "44px",
+          actions: true,
+          cell: (member) => <RemoveMember member={member} onDone={onChange} />,
+        },
       ]}
     />
   );
@@ -35,7 +66,16 @@ function MemberTable({ status, onChange }: { status: GetClusterStatusResponse; o
 
 export function Members({ state: { status, reload } }: { state: ClusterState }) {
   return (
-    <Card title="Members" flush actions={<>{(status.data?.members.length ?? 0) > 1 && <StepDown onDone={reload} />}<CreateJoinToken /></>}>
+    <Card
+      title="Members"
+      flush
+      actions={
+        <>
+          {(status.data?.members.length ?? 0) > 1 && <StepDown onDone={reload} />}
+          <CreateJoinToken />
+        </>
+      }
+    >
       <Async state={status}>{(found) => found && <MemberTable status={found} onChange={reload} />}</Async>
     </Card>
   );

@@ -33,14 +33,22 @@ export interface Polled<T> extends Loaded<T | null> {
 }
 
 /** Polls `load`. The data is null, and nothing is requested, if the token may not read `path`. */
-function usePolled<T>(path: string | undefined, load: (options: { signal: AbortSignal; timeoutMs: number }) => Promise<T>): Polled<T> {
+function usePolled<T>(
+  path: string | undefined,
+  load: (options: { signal: AbortSignal; timeoutMs: number }) => Promise<T>,
+): Polled<T> {
   const allowed = useLoad(async () => path === undefined || (await loadCan([path]))(path, "read"), []).data;
-  const loaded = useLoad(async (signal) => (allowed ? load({ signal, timeoutMs: TIMEOUT_MILLISECONDS }) : allowed === false ? null : undefined), [allowed]);
+  const loaded = useLoad(
+    async (signal) =>
+      allowed ? load({ signal, timeoutMs: TIMEOUT_MILLISECONDS }) : allowed === false ? null : undefined,
+    [allowed],
+  );
   const [history, setHistory] = useState<Observation<T>[]>([]);
   useInterval(() => allowed && loaded.error?.kind !== "denied" && loaded.reload(), POLL_MILLISECONDS);
   useEffect(() => {
     const [at, value] = [Date.now(), loaded.data];
-    if (value) setHistory((previous) => [...previous.filter((each) => at - each.at < HISTORY_MILLISECONDS), { at, value }]);
+    if (value)
+      setHistory((previous) => [...previous.filter((each) => at - each.at < HISTORY_MILLISECONDS), { at, value }]);
   }, [loaded.data]);
   return { ...loaded, history };
 }

@@ -17,24 +17,42 @@ export function currentProblems(state: ClusterState): Report[] {
   const isActive = seal.data?.ha?.active ?? false;
   const leader = isActive || !reachesActiveNode(state) ? undefined : active.data;
   const leaderName = status.data?.members.find((member) => member.nodeId === leader?.nodeId)?.name ?? "the active node";
-  const others = leader?.problems.filter(({ kind, text }) => !own.some((each) => each.kind === kind && each.text === text)) ?? [];
-  return [...own.map((problem) => ({ problem, reporter: "this node" })), ...others.map((problem) => ({ problem, reporter: leaderName }))];
+  const others =
+    leader?.problems.filter(({ kind, text }) => !own.some((each) => each.kind === kind && each.text === text)) ?? [];
+  return [
+    ...own.map((problem) => ({ problem, reporter: "this node" })),
+    ...others.map((problem) => ({ problem, reporter: leaderName })),
+  ];
 }
 
 export function ProblemCard({ report: { problem, reporter } }: { report: Report }) {
-  const { title, steps, page } = (Object.hasOwn(RUNBOOKS, problem.kind) ? RUNBOOKS[problem.kind] : undefined) ?? GENERAL_RUNBOOK;
+  const { title, steps, page } =
+    (Object.hasOwn(RUNBOOKS, problem.kind) ? RUNBOOKS[problem.kind] : undefined) ?? GENERAL_RUNBOOK;
   return (
     <section class="problem" aria-label={title}>
       <Icon name="alert" />
       <div class="row spread">
         <h2>{title}</h2>
-        <span class="hint"><code>{problem.kind}</code> on {reporter}{problem.since && <>, began <Time value={timestampMs(problem.since)} /></>}</span>
+        <span class="hint">
+          <code>{problem.kind}</code> on {reporter}
+          {problem.since && (
+            <>
+              , began <Time value={timestampMs(problem.since)} />
+            </>
+          )}
+        </span>
       </div>
       <p>{problem.text}</p>
       <details>
         <summary>Runbook</summary>
-        <ol>{steps.map((step) => <li key={step}>{step}</li>)}</ol>
-        <div class="hint">Details: <code>docs/operations/{page}</code></div>
+        <ol>
+          {steps.map((step) => (
+            <li key={step}>{step}</li>
+          ))}
+        </ol>
+        <div class="hint">
+          Details: <code>docs/operations/{page}</code>
+        </div>
       </details>
     </section>
   );

@@ -28,14 +28,22 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "Start the node, or repair the network to its peer port.",
     "If it will not return, remove it and add another node. Dead nodes are never removed automatically.",
   ),
-  removed_from_cluster: runbook("The node was removed", "cluster-setup.md#add-or-remove-a-node", "Stop the node. To rejoin, empty its data directory."),
+  removed_from_cluster: runbook(
+    "The node was removed",
+    "cluster-setup.md#add-or-remove-a-node",
+    "Stop the node. To rejoin, empty its data directory.",
+  ),
   disk_nearly_full: runbook(
     "The disk is nearly full",
     "runbooks.md#tenuredisknearlyfull",
     "Enlarge the volume, or move audit logs and snapshots off it. Never delete files in the data directory.",
     "If the number of tokens or leases keeps growing, find the client that creates them.",
   ),
-  disk_stalled: runbook("The disk has stalled", "monitoring.md#problems", "Check the volume. The node recovers when its pending write completes."),
+  disk_stalled: runbook(
+    "The disk has stalled",
+    "monitoring.md#problems",
+    "Check the volume. The node recovers when its pending write completes.",
+  ),
   storage_read_error: runbook(
     "Stored data is damaged",
     "runbooks.md#tenurestoragereaderror",
@@ -43,15 +51,27 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "Save a snapshot from a node that does not report the problem.",
     "If the node is active, make it step down. Then replace it on a healthy disk, one node at a time.",
   ),
-  replication_lag: runbook("Replication is lagging", "monitoring.md#problems", "Check the node's disk and network link, unless it is a new node that is catching up."),
+  replication_lag: runbook(
+    "Replication is lagging",
+    "monitoring.md#problems",
+    "Check the node's disk and network link, unless it is a new node that is catching up.",
+  ),
   write_backlog: runbook(
     "Writes arrive faster than they commit",
     "limits.md#writes-waiting-to-commit",
     "Check the disks, and the links between the nodes.",
     "Look for a client that retries large writes with a short timeout.",
   ),
-  member_lost_data: runbook("A member has lost data", "cluster-setup.md#add-or-remove-a-node", "Stop the member, empty its data directory, and let it join again."),
-  audit_device: runbook("An audit device is failing", "audit.md#when-a-device-fails", "Read the log for the device's error, and fix it before the other devices fail too."),
+  member_lost_data: runbook(
+    "A member has lost data",
+    "cluster-setup.md#add-or-remove-a-node",
+    "Stop the member, empty its data directory, and let it join again.",
+  ),
+  audit_device: runbook(
+    "An audit device is failing",
+    "audit.md#when-a-device-fails",
+    "Read the log for the device's error, and fix it before the other devices fail too.",
+  ),
   audit_blocked: runbook(
     "All audit devices are failing",
     "runbooks.md#tenureauditblocked",
@@ -65,9 +85,22 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     'If the file is already renewed, search the log for "failed to reload". Otherwise replace the certificate.',
   ),
   clock_skew: runbook("The clock is off", "monitoring.md#problems", "Fix the node's time synchronization."),
-  cluster_time_off: runbook("Cluster time is off", "monitoring.md#problems", "Check the nodes' clocks. Cluster time converges by itself."),
-  expiration_held: runbook("Expiration is held after a restore", "backup-and-restore.md#restore-a-snapshot", "Check that no other cluster still uses the snapshot's databases and cloud accounts, then resume expiration."),
-  expiration_stuck: runbook("Cleanup is stuck", "monitoring.md#problems", READ_LOG, "Expired tokens are still rejected meanwhile."),
+  cluster_time_off: runbook(
+    "Cluster time is off",
+    "monitoring.md#problems",
+    "Check the nodes' clocks. Cluster time converges by itself.",
+  ),
+  expiration_held: runbook(
+    "Expiration is held after a restore",
+    "backup-and-restore.md#restore-a-snapshot",
+    "Check that no other cluster still uses the snapshot's databases and cloud accounts, then resume expiration.",
+  ),
+  expiration_stuck: runbook(
+    "Cleanup is stuck",
+    "monitoring.md#problems",
+    READ_LOG,
+    "Expired tokens are still rejected meanwhile.",
+  ),
   expiration_set_aside: runbook("Some records cannot be cleaned up", "monitoring.md#problems", READ_LOG),
   revocation_backlog: runbook(
     "Revoked credentials may still work",
@@ -76,15 +109,28 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "If it refuses single leases, list them with: tenure read sys/leases type=irrevocable",
     "Fix the cause. Tenure catches up by itself.",
   ),
-  unleased_database_users: runbook("Database users have lost their leases", "monitoring.md#problems", "Read the log for the cause, such as an unreachable database or a missing privilege."),
+  unleased_database_users: runbook(
+    "Database users have lost their leases",
+    "monitoring.md#problems",
+    "Read the log for the cause, such as an unreachable database or a missing privilege.",
+  ),
   seal_provider_failing: runbook(
     "The seal provider is failing",
     "runbooks.md#tenuresealproviderfailing",
     "Do not restart unsealed nodes.",
     "Read the provider's error in the log. Check that it is reachable, that the node's credentials are valid, and that the key is enabled.",
   ),
-  seal_check_failed: runbook("The root key cannot be checked", "monitoring.md#problems", "Do not restart nodes.", "Read the log for the seal provider's error."),
-  seal_mismatch: runbook("The seal configuration differs", "seal-migration.md#troubleshooting", "Compare the node's seal stanzas with those of the other nodes."),
+  seal_check_failed: runbook(
+    "The root key cannot be checked",
+    "monitoring.md#problems",
+    "Do not restart nodes.",
+    "Read the log for the seal provider's error.",
+  ),
+  seal_mismatch: runbook(
+    "The seal configuration differs",
+    "seal-migration.md#troubleshooting",
+    "Compare the node's seal stanzas with those of the other nodes.",
+  ),
   key_rotation_stuck: runbook("Key rotation is failing", "monitoring.md#problems", READ_LOG),
   backup_overdue: runbook(
     "A scheduled snapshot is overdue",
@@ -93,8 +139,24 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "If the active node lacks a schedule, give every node the same snapshot_auto stanzas.",
     "Otherwise read its log, and check the destination's free space, permissions and credentials.",
   ),
-  self_init_blocked: runbook("The node may not initialize a cluster", "self-initialization.md#troubleshooting", "Read the reason in the status of the founding node."),
-  self_init_failing: runbook("The new cluster cannot be configured", "self-initialization.md#troubleshooting", "Read the active node's log, and correct the files or requests."),
-  self_init_claim_failing: runbook("The claim cannot be recorded", "self-initialization.md#the-claim", "Check that the claim exists and is writable."),
-  service_registration_failing: runbook("The pod's labels are out of date", "monitoring.md#problems", "Check the service account's permissions, and the route to the Kubernetes API."),
+  self_init_blocked: runbook(
+    "The node may not initialize a cluster",
+    "self-initialization.md#troubleshooting",
+    "Read the reason in the status of the founding node.",
+  ),
+  self_init_failing: runbook(
+    "The new cluster cannot be configured",
+    "self-initialization.md#troubleshooting",
+    "Read the active node's log, and correct the files or requests.",
+  ),
+  self_init_claim_failing: runbook(
+    "The claim cannot be recorded",
+    "self-initialization.md#the-claim",
+    "Check that the claim exists and is writable.",
+  ),
+  service_registration_failing: runbook(
+    "The pod's labels are out of date",
+    "monitoring.md#problems",
+    "Check the service account's permissions, and the route to the Kubernetes API.",
+  ),
 };

@@ -11,15 +11,28 @@ export function EntryFrame({ title, children }: { title: string; children: Compo
   const { seal, unreachable } = useStore(node);
   return (
     <main class="entry">
-      <div class="brand"><img src="/ui/icon.svg" alt="" width={32} height={32} />Tenure</div>
+      <div class="brand">
+        <img src="/ui/icon.svg" alt="" width={32} height={32} />
+        Tenure
+      </div>
       <Card>
         <h1>{title}</h1>
         {unreachable && <Notice tone="warning">This node is not responding.</Notice>}
-        {!isSecureContext && <Notice tone="warning">This connection has no TLS. Anyone on the network path can read what you enter.</Notice>}
+        {!isSecureContext && (
+          <Notice tone="warning">
+            This connection has no TLS. Anyone on the network path can read what you enter.
+          </Notice>
+        )}
         {children}
       </Card>
-      {useStore(session) && <Button variant="quiet" icon="auth" onClick={() => endSession()}>Sign out</Button>}
-      <p class="hint">{[seal?.cluster_name, location.host, seal && `version ${seal.tenure_version}`].filter(Boolean).join(" · ")}</p>
+      {useStore(session) && (
+        <Button variant="quiet" icon="auth" onClick={() => endSession()}>
+          Sign out
+        </Button>
+      )}
+      <p class="hint">
+        {[seal?.cluster_name, location.host, seal && `version ${seal.tenure_version}`].filter(Boolean).join(" · ")}
+      </p>
     </main>
   );
 }

@@ -21,17 +21,25 @@ export async function startOidcLogin(mount: string, role: string): Promise<void>
   const body = { role, redirect_uri: redirectUri, client_nonce: nonce };
   const url = (await write<{ auth_url?: string }>(`auth/${mount}/oidc/auth_url`, body)).data.auth_url;
   if (!url) throw new ApiError("invalid", `The role does not exist, or its allowed_redirect_uris lack ${redirectUri}`);
-  if (!/^https?:\/\//i.test(url)) throw new ApiError("invalid", "The provider's authorization endpoint is not an HTTP URL.");
-  const pending: PendingLogin = { mount, nonce, state: new URL(url).searchParams.get("state"), returnTo: location.pathname + location.search };
+  if (!/^https?:\/\//i.test(url))
+    throw new ApiError("invalid", "The provider's authorization endpoint is not an HTTP URL.");
+  const pending: PendingLogin = {
+    mount,
+    nonce,
+    state: new URL(url).searchParams.get("state"),
+    returnTo: location.pathname + location.search,
+  };
   tabStorage(STORAGE_KEY, JSON.stringify(pending));
   location.assign(url);
 }
 
 async function redeem(query: URLSearchParams, pending: PendingLogin | undefined): Promise<Envelope> {
   // The state binds the response to this tab, so that a link cannot sign a user in as someone else.
-  if (!pending?.state || pending.state !== query.get("state")) throw new ApiError("invalid", "This sign-in was not started in this tab. Start it again.");
+  if (!pending?.state || pending.state !== query.get("state"))
+    throw new ApiError("invalid", "This sign-in was not started in this tab. Start it again.");
   const error = query.get("error");
-  if (error) throw new ApiError("invalid", `The provider rejected the sign-in: ${query.get("error_description") ?? error}`);
+  if (error)
+    throw new ApiError("invalid", `The provider rejected the sign-in: ${query.get("error_description") ?? error}`);
   const parameters = { state: pending.state, code: query.get("code") ?? "", client_nonce: pending.nonce };
   return request("GET", `auth/${pending.mount}/oidc/callback`, { query: parameters, idempotent: false });
 }

@@ -19,7 +19,11 @@ function UnsealForm({ seal }: { seal: SealStatus }) {
     });
   return (
     <Form onSubmit={() => submit({ key: share.trim(), migrate: seal.migration })}>
-      {seal.migration && <Notice tone="warning">This node is configured to migrate to another seal. Submitting a key share authorizes that migration.</Notice>}
+      {seal.migration && (
+        <Notice tone="warning">
+          This node is configured to migrate to another seal. Submitting a key share authorizes that migration.
+        </Notice>
+      )}
       <div class="field" role="status">
         {seal.t > 0 && <progress max={seal.t} value={seal.progress} aria-label="Key shares submitted" />}
         <span class="hint">{seal.t > 0 ? `${seal.progress} of ${seal.t}` : seal.progress} key shares submitted</span>
@@ -27,7 +31,9 @@ function UnsealForm({ seal }: { seal: SealStatus }) {
       <TextField label="Key share" value={share} onInput={setShare} secret required autofocus />
       <ErrorNotice error={action.error} />
       <div class="row">
-        <Button submit variant="primary" busy={action.busy}>Submit share</Button>
+        <Button submit variant="primary" busy={action.busy}>
+          Submit share
+        </Button>
         {seal.progress > 0 && <Button onClick={() => submit({ reset: true })}>Start over</Button>}
       </div>
       <CliCommand command={cli("operator unseal", { address: location.origin, migrate: seal.migration })} />
@@ -41,13 +47,23 @@ export function Sealed({ seal }: { seal: SealStatus }) {
   if (!seal.initialized) {
     return (
       <EntryFrame title="This node is not initialized">
-        <p>To start a new cluster, initialize exactly one node. The command prints the key shares and the root token only once.</p>
+        <p>
+          To start a new cluster, initialize exactly one node. The command prints the key shares and the root token only
+          once.
+        </p>
         <CliCommand label="Start a new cluster" command={cli("operator init", { address })} />
         <p>
           To add this node to a cluster, configure <code>retry_join</code>.{" "}
-          {automatic ? "It then joins and unseals by itself." : "Then submit the cluster's key shares, which authorize the join."}
+          {automatic
+            ? "It then joins and unseals by itself."
+            : "Then submit the cluster's key shares, which authorize the join."}
         </p>
-        {!automatic && <details><summary>Submit key shares to join</summary><UnsealForm seal={seal} /></details>}
+        {!automatic && (
+          <details>
+            <summary>Submit key shares to join</summary>
+            <UnsealForm seal={seal} />
+          </details>
+        )}
       </EntryFrame>
     );
   }
@@ -56,7 +72,8 @@ export function Sealed({ seal }: { seal: SealStatus }) {
       {automatic && !seal.migration ? (
         <>
           <p>
-            It unseals by itself with its <code>{seal.type}</code> seal. If it stays sealed, check its log, and that it can reach the seal's key.
+            It unseals by itself with its <code>{seal.type}</code> seal. If it stays sealed, check its log, and that it
+            can reach the seal's key.
           </p>
           <CliCommand label="Show the node's problems" command={cli("status", { address })} />
         </>

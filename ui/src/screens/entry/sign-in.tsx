@@ -14,7 +14,12 @@ import { useStore } from "../../lib/store";
 import { EntryFrame } from "./frame";
 import { startOidcLogin, takeOidcCallback } from "./oidc";
 
-const METHODS = [["token", "Token"], ["userpass", "Userpass"], ["ldap", "LDAP"], ["oidc", "OIDC"]] as const;
+const METHODS = [
+  ["token", "Token"],
+  ["userpass", "Userpass"],
+  ["ldap", "LDAP"],
+  ["oidc", "OIDC"],
+] as const;
 type Method = (typeof METHODS)[number][0];
 
 const serves = (mount: Mount, method: Method) => mount.type === method || (mount.type === "jwt" && method === "oidc");
@@ -34,7 +39,9 @@ function MethodForm({ method, mounts, action }: { method: Method; mounts: Mount[
   const submit = async () => {
     if (method === "token") return signIn(secret.trim());
     try {
-      await (method === "oidc" ? startOidcLogin(mount, name) : finishLogin(write(`auth/${mount}/login/${name}`, { password: secret })));
+      await (method === "oidc"
+        ? startOidcLogin(mount, name)
+        : finishLogin(write(`auth/${mount}/login/${name}`, { password: secret })));
     } catch (error) {
       // Without a token, the server does not disclose whether a path exists.
       const unknownPath = error instanceof ApiError && ["denied", "unauthenticated", "not-found"].includes(error.kind);
@@ -45,11 +52,20 @@ function MethodForm({ method, mounts, action }: { method: Method; mounts: Mount[
   return (
     <Form onSubmit={() => action.run(submit)}>
       {method === "token" && <TextField label="Token" value={secret} onInput={setSecret} secret required autofocus />}
-      {method === "oidc" && <TextField label="Role" value={name} onInput={setName} placeholder="The default role" autofocus />}
+      {method === "oidc" && (
+        <TextField label="Role" value={name} onInput={setName} placeholder="The default role" autofocus />
+      )}
       {(method === "userpass" || method === "ldap") && (
         <>
           <TextField label="Username" value={name} onInput={setName} autocomplete="username" required autofocus />
-          <TextField label="Password" value={secret} onInput={setSecret} autocomplete="current-password" secret required />
+          <TextField
+            label="Password"
+            value={secret}
+            onInput={setSecret}
+            autocomplete="current-password"
+            secret
+            required
+          />
         </>
       )}
       {method !== "token" && (
@@ -63,15 +79,28 @@ function MethodForm({ method, mounts, action }: { method: Method; mounts: Mount[
         />
       )}
       <ErrorNotice error={action.error} />
-      <Button submit variant="primary" busy={action.busy}>{method === "oidc" ? "Continue to your provider" : "Sign in"}</Button>
-      <CliCommand command={method === "token" ? cli("login") : cli("login", { method, path: mount !== method && mount }, ...parameters)} />
+      <Button submit variant="primary" busy={action.busy}>
+        {method === "oidc" ? "Continue to your provider" : "Sign in"}
+      </Button>
+      <CliCommand
+        command={
+          method === "token" ? cli("login") : cli("login", { method, path: mount !== method && mount }, ...parameters)
+        }
+      />
     </Form>
   );
 }
 
 export function SignIn() {
   const notice = useStore(signOutNotice);
-  const advertised = useLoad((signal) => visibleMounts(signal).then(({ auth }) => auth, () => []), []).data;
+  const advertised = useLoad(
+    (signal) =>
+      visibleMounts(signal).then(
+        ({ auth }) => auth,
+        () => [],
+      ),
+    [],
+  ).data;
   const [chosen, setChosen] = useState<Method>();
   const action = useAction();
   useLayoutEffect(() => {
@@ -80,7 +109,9 @@ export function SignIn() {
     setChosen("oidc");
     action.run(() => finishLogin(login));
   }, []);
-  const preferred = (["oidc", "ldap", "userpass"] as const).find((each) => advertised?.some((mount) => serves(mount, each)));
+  const preferred = (["oidc", "ldap", "userpass"] as const).find((each) =>
+    advertised?.some((mount) => serves(mount, each)),
+  );
   const method = chosen ?? preferred ?? "token";
   const choose = (value: Method) => {
     setChosen(value);
@@ -92,7 +123,12 @@ export function SignIn() {
       {advertised ? (
         <>
           <Segments label="Sign-in method" value={method} options={METHODS} onInput={choose} />
-          <MethodForm key={method} method={method} mounts={advertised.filter((mount) => serves(mount, method))} action={action} />
+          <MethodForm
+            key={method}
+            method={method}
+            mounts={advertised.filter((mount) => serves(mount, method))}
+            action={action}
+          />
         </>
       ) : (
         <Loading />

@@ -30,24 +30,54 @@ function callsOf(backend: Backend, section: Section): Call[] {
   const readAndWrite = (path: string) => [callOf(backend, { path, method: "GET" }), callOf(backend, { path })];
   if ("settings" in section) return [...tasks, ...section.settings.flatMap(({ path }) => readAndWrite(path))];
   if (!("list" in section)) return tasks;
-  return [...tasks, callOf(backend, { path: section.list, method: "LIST" }), ...readAndWrite(section.item), ...(section.itemTasks ?? []).map((task) => callOf(backend, task))];
+  return [
+    ...tasks,
+    callOf(backend, { path: section.list, method: "LIST" }),
+    ...readAndWrite(section.item),
+    ...(section.itemTasks ?? []).map((task) => callOf(backend, task)),
+  ];
 }
 
-function TaskPage({ tab, task, operation, title = task.title }: { tab: TabContext; task: Task; operation: Operation; title?: string }) {
-  return <Page title={title} crumbs={tab.crumbs}><TaskView key={title} backend={tab.backend} operation={operation} task={task} /></Page>;
+function TaskPage({
+  tab,
+  task,
+  operation,
+  title = task.title,
+}: {
+  tab: TabContext;
+  task: Task;
+  operation: Operation;
+  title?: string;
+}) {
+  return (
+    <Page title={title} crumbs={tab.crumbs}>
+      <TaskView key={title} backend={tab.backend} operation={operation} task={task} />
+    </Page>
+  );
 }
 
 function Operations({ tab }: { tab: TabContext }) {
   const { backend, query, link } = tab;
   const listed = backend.operations.filter(({ template }) => !UNLISTED.test(template));
-  const allowed = useAllowed(backend, listed.map((operation) => [operation]));
+  const allowed = useAllowed(
+    backend,
+    listed.map((operation) => [operation]),
+  );
   const offered = listed.filter((operation) => allowed([operation]));
-  const { search, setSearch, matches } = useSearch(offered, ({ method, template, summary }) => `${VERBS[method]} ${template} ${summary}`);
+  const { search, setSearch, matches } = useSearch(
+    offered,
+    ({ method, template, summary }) => `${VERBS[method]} ${template} ${summary}`,
+  );
   const id = ({ method, template }: Operation) => `${method} ${template}`;
   const selected = listed.find((operation) => id(operation) === query.get("operation"));
   if (selected) {
     const { method, shape, template } = selected;
-    const task = { title: VERBS[method], path: shape, method, danger: method === "DELETE" || (method === "POST" && DESTRUCTIVE.test(template)) };
+    const task = {
+      title: VERBS[method],
+      path: shape,
+      method,
+      danger: method === "DELETE" || (method === "POST" && DESTRUCTIVE.test(template)),
+    };
     return <TaskPage tab={tab} task={task} operation={selected} title={`${task.title} ${backend.prefix}${template}`} />;
   }
   const content = (
@@ -58,18 +88,56 @@ function Operations({ tab }: { tab: TabContext }) {
         rows={matches ?? offered}
         rowKey={id}
         columns={[
-          { title: "Action", width: "84px", cell: ({ method }) => <Badge tone={method === "DELETE" ? "danger" : "neutral"}>{VERBS[method]}</Badge> },
-          { title: "Path", cell: (operation) => <a class="name mono" href={link({ operation: id(operation) })} aria-label={`${VERBS[operation.method]} ${operation.template}`}>{operation.template || "/"}</a> },
-          { title: "Description", width: "55%", optional: true, cell: ({ summary }) => <span class="muted" title={summary}>{summary.replaceAll("`", "")}</span> },
+          {
+            title: "Action",
+            width: "84px",
+            cell: ({ method }) => <Badge tone={method === "DELETE" ? "danger" : "neutral"}>{VERBS[method]}</Badge>,
+          },
+          {
+            title: "Path",
+            cell: (operation) => (
+              <a
+                class="name mono"
+                href={link({ operation: id(operation) })}
+                aria-label={`${VERBS[operation.method]} ${operation.template}`}
+              >
+                {operation.template || "/"}
+              </a>
+            ),
+          },
+          {
+            title: "Description",
+            width: "55%",
+            optional: true,
+            cell: ({ summary }) => (
+              <span class="muted" title={summary}>
+                {summary.replaceAll("`", "")}
+              </span>
+            ),
+          },
         ]}
-        empty={allowed.ready ? <Empty title={search ? "Nothing matches" : "Your token allows no operations here"} /> : <Loading />}
+        empty={
+          allowed.ready ? (
+            <Empty title={search ? "Nothing matches" : "Your token allows no operations here"} />
+          ) : (
+            <Loading />
+          )
+        }
       />
     </>
   );
   return <>{tab.frame(content, cli("path-help", {}, backend.prefix))}</>;
 }
 
-function SectionView({ tab, section, allowed }: { tab: TabContext; section: Section; allowed: (call: Call) => boolean }) {
+function SectionView({
+  tab,
+  section,
+  allowed,
+}: {
+  tab: TabContext;
+  section: Section;
+  allowed: (call: Call) => boolean;
+}) {
   const { backend, query } = tab;
   const item = query.get("item");
   if ("list" in section && item) return <Item key={item} tab={tab} collection={section} name={item} />;
@@ -77,18 +145,36 @@ function SectionView({ tab, section, allowed }: { tab: TabContext; section: Sect
   const task = section.tasks?.find(({ title }) => isTool || slug(title) === query.get("task"));
   const operation = task && callOf(backend, task)[0];
   if (task && operation) {
-    return isTool ? <>{tab.frame(<TaskView backend={backend} operation={operation} task={task} />)}</> : <TaskPage tab={tab} task={task} operation={operation} />;
+    return isTool ? (
+      <>{tab.frame(<TaskView backend={backend} operation={operation} task={task} />)}</>
+    ) : (
+      <TaskPage tab={tab} task={task} operation={operation} />
+    );
   }
   if ("list" in section) {
     const [creator] = query.has("new") ? createCall({ tab, collection: section }) : [];
-    return creator ? <NewItem tab={tab} collection={section} operation={creator} /> : <ItemList tab={tab} collection={section} />;
+    return creator ? (
+      <NewItem tab={tab} collection={section} operation={creator} />
+    ) : (
+      <ItemList tab={tab} collection={section} />
+    );
   }
   const settings = "settings" in section ? section.settings : [];
   const tasks = (section.tasks ?? []).filter((each) => allowed(callOf(backend, each)));
   const content = (
     <>
-      {tasks.length > 0 && <div class="row end">{tasks.map(({ title }) => <Button key={title} href={tab.link({ task: slug(title) })}>{title}</Button>)}</div>}
-      {settings.map((setting) => <SettingCard key={setting.path} tab={tab} backend={backend} setting={setting} />)}
+      {tasks.length > 0 && (
+        <div class="row end">
+          {tasks.map(({ title }) => (
+            <Button key={title} href={tab.link({ task: slug(title) })}>
+              {title}
+            </Button>
+          ))}
+        </div>
+      )}
+      {settings.map((setting) => (
+        <SettingCard key={setting.path} tab={tab} backend={backend} setting={setting} />
+      ))}
     </>
   );
   return <>{tab.frame(content, settings.map(({ path }) => cli("read", {}, backend.prefix + path)).join("\n"))}</>;
@@ -111,21 +197,40 @@ interface Props {
 
 export function BackendView({ route, backend, kind, withoutOperations, mountTab, ...page }: Props) {
   const all = sections(kind, backend);
-  const allowed = useAllowed(backend, all.flatMap((section) => callsOf(backend, section)));
+  const allowed = useAllowed(
+    backend,
+    all.flatMap((section) => callsOf(backend, section)),
+  );
   if (!allowed.ready) return <Loading />;
   const shown = all.filter((section) => callsOf(backend, section).some(allowed));
-  const titles = [...shown.map(({ title }) => title), ...(withoutOperations ? [] : [ALL_OPERATIONS]), ...(mountTab ? ["Mount"] : [])];
+  const titles = [
+    ...shown.map(({ title }) => title),
+    ...(withoutOperations ? [] : [ALL_OPERATIONS]),
+    ...(mountTab ? ["Mount"] : []),
+  ];
   const current = titles.find((title) => slug(title) === route.query.get("tab")) ?? titles[0];
-  if (current === undefined) return <Page {...page}><Empty icon="lock" title="Your token allows no operations here" /></Page>;
+  if (current === undefined)
+    return (
+      <Page {...page}>
+        <Empty icon="lock" title="Your token allows no operations here" />
+      </Page>
+    );
   const linkTo = (title: string, query?: Query) => href(route.section, route.path, { tab: slug(title), ...query });
   const tab: TabContext = {
     backend,
     query: route.query,
     link: (query) => linkTo(current, query),
-    crumbs: [...(page.crumbs ?? []), [page.title.replace(/\/$/, ""), href(route.section, route.path)], [current, linkTo(current)]],
+    crumbs: [
+      ...(page.crumbs ?? []),
+      [page.title.replace(/\/$/, ""), href(route.section, route.path)],
+      [current, linkTo(current)],
+    ],
     frame: (content, command) => (
       <Page {...page} commands={[command !== undefined && [current, command]]}>
-        <Tabs label={page.title} tabs={titles.map((title) => ({ label: title, href: linkTo(title), current: title === current }))} />
+        <Tabs
+          label={page.title}
+          tabs={titles.map((title) => ({ label: title, href: linkTo(title), current: title === current }))}
+        />
         {content}
       </Page>
     ),

@@ -19,7 +19,10 @@ export class Backend {
   static async load(prefix: string, documented: string, signal: AbortSignal): Promise<Backend> {
     // The document has only the types that were mounted when it was fetched.
     if (!cached || operations(cached, documented).length === 0) {
-      cached = await request<OpenApi>("GET", "sys/internal/specs/openapi", { query: { generic_mount_paths: "true" }, signal });
+      cached = await request<OpenApi>("GET", "sys/internal/specs/openapi", {
+        query: { generic_mount_paths: "true" },
+        signal,
+      });
     }
     return new Backend(prefix, operations(cached, documented));
   }
@@ -32,11 +35,15 @@ export class Backend {
   checkParameters(operation: Operation, values: readonly string[]): void {
     const path = this.path(operation, values).slice(this.prefix.length);
     const literalLength = ({ shape }: Operation) => shape.replaceAll(ANY, "").length;
-    const shadows = (other: Operation) => literalLength(other) > literalLength(operation) && new RegExp(`^${other.shape.replaceAll(ANY, ".+")}$`, "s").test(path);
+    const shadows = (other: Operation) =>
+      literalLength(other) > literalLength(operation) &&
+      new RegExp(`^${other.shape.replaceAll(ANY, ".+")}$`, "s").test(path);
     for (const [index, name] of operation.parameters.entries()) {
       if (!values[index]?.includes("/")) continue;
-      if (!operation.multiSegment.includes(name)) throw new ApiError("invalid", `${values[index]} is not a valid name: it cannot contain a slash.`);
-      if (this.operations.some(shadows)) throw new ApiError("invalid", `${this.prefix}${path} is the path of another endpoint. Choose another name.`);
+      if (!operation.multiSegment.includes(name))
+        throw new ApiError("invalid", `${values[index]} is not a valid name: it cannot contain a slash.`);
+      if (this.operations.some(shadows))
+        throw new ApiError("invalid", `${this.prefix}${path} is the path of another endpoint. Choose another name.`);
     }
   }
 

@@ -52,18 +52,27 @@ export type Section = Collection | Settings | Tool;
 const TOKEN = "token_policies token_ttl token_max_ttl";
 const SUBJECT = "common_name alt_names ip_sans ttl";
 
-const roles = (directory: string, fields: string, rest: Partial<Collection> = {}): Collection => (
-  { title: "Roles", noun: "role", list: `${directory}/`, item: `${directory}/*`, fields, ...rest }
-);
-const authRoles = (directory: string, fields: string, rest?: Partial<Collection>) => roles(directory, `${fields} ${TOKEN}`, { columns: "token_policies token_ttl", ...rest });
-const configuration = (path: string, fields?: string, { replaces = false } = {}): Settings => (
-  { title: "Configuration", settings: [{ title: "Configuration", path, fields, replaces }] }
-);
+const roles = (directory: string, fields: string, rest: Partial<Collection> = {}): Collection => ({
+  title: "Roles",
+  noun: "role",
+  list: `${directory}/`,
+  item: `${directory}/*`,
+  fields,
+  ...rest,
+});
+const authRoles = (directory: string, fields: string, rest?: Partial<Collection>) =>
+  roles(directory, `${fields} ${TOKEN}`, { columns: "token_policies token_ttl", ...rest });
+const configuration = (path: string, fields?: string, { replaces = false } = {}): Settings => ({
+  title: "Configuration",
+  settings: [{ title: "Configuration", path, fields, replaces }],
+});
 const credentials: Task = { title: "Generate credentials", path: "creds/*", method: "GET" };
 
 const jwt = [
   authRoles("role", "role_type user_claim allowed_redirect_uris bound_audiences bound_claims groups_claim oidc_scopes"),
-  configuration("config", "oidc_discovery_url oidc_client_id oidc_client_secret default_role jwks_url bound_issuer", { replaces: true }),
+  configuration("config", "oidc_discovery_url oidc_client_id oidc_client_secret default_role jwks_url bound_issuer", {
+    replaces: true,
+  }),
 ];
 
 const aliases = (title: string, kind: string): Collection => ({
@@ -79,40 +88,50 @@ const aliases = (title: string, kind: string): Collection => ({
 /** By the type of a secrets engine, by "auth/" and the type of an auth method, or by screen. */
 export const CATALOG: Record<string, Section[]> = {
   kv: [configuration("config")],
-  transit: [{
-    title: "Keys",
-    noun: "key",
-    list: "keys/",
-    item: "keys/*",
-    update: "keys/*/config",
-    fields: "type auto_rotate_period min_decryption_version deletion_allowed",
-    columns: "type latest_version",
-    itemTasks: [
-      { title: "Encrypt", path: "encrypt/*", fields: "plaintext" },
-      { title: "Decrypt", path: "decrypt/*", fields: "ciphertext" },
-      { title: "Rewrap", path: "rewrap/*", fields: "ciphertext" },
-      { title: "Sign", path: "sign/*", fields: "input" },
-      { title: "Verify", path: "verify/*", fields: "input signature hmac" },
-      { title: "HMAC", path: "hmac/*", fields: "input" },
-      { title: "Data key", path: "datakey/{wrapped|plaintext}/*", fields: "bits" },
-      { title: "Rotate", path: "keys/*/rotate" },
-    ],
-  }],
-  totp: [{
-    title: "Keys",
-    noun: "key",
-    list: "keys/",
-    item: "keys/*",
-    update: false,
-    fields: "generate issuer account_name url key",
-    columns: "issuer account_name",
-    itemTasks: [{ title: "Get code", path: "code/*", method: "GET" }, { title: "Validate code", path: "code/*" }],
-  }],
+  transit: [
+    {
+      title: "Keys",
+      noun: "key",
+      list: "keys/",
+      item: "keys/*",
+      update: "keys/*/config",
+      fields: "type auto_rotate_period min_decryption_version deletion_allowed",
+      columns: "type latest_version",
+      itemTasks: [
+        { title: "Encrypt", path: "encrypt/*", fields: "plaintext" },
+        { title: "Decrypt", path: "decrypt/*", fields: "ciphertext" },
+        { title: "Rewrap", path: "rewrap/*", fields: "ciphertext" },
+        { title: "Sign", path: "sign/*", fields: "input" },
+        { title: "Verify", path: "verify/*", fields: "input signature hmac" },
+        { title: "HMAC", path: "hmac/*", fields: "input" },
+        { title: "Data key", path: "datakey/{wrapped|plaintext}/*", fields: "bits" },
+        { title: "Rotate", path: "keys/*/rotate" },
+      ],
+    },
+  ],
+  totp: [
+    {
+      title: "Keys",
+      noun: "key",
+      list: "keys/",
+      item: "keys/*",
+      update: false,
+      fields: "generate issuer account_name url key",
+      columns: "issuer account_name",
+      itemTasks: [
+        { title: "Get code", path: "code/*", method: "GET" },
+        { title: "Validate code", path: "code/*" },
+      ],
+    },
+  ],
   pki: [
     roles("roles", "allowed_domains allow_subdomains allow_bare_domains key_type ttl max_ttl", {
       columns: "allowed_domains max_ttl",
       replaces: true,
-      itemTasks: [{ title: "Issue certificate", path: "issue/*", fields: SUBJECT }, { title: "Sign CSR", path: "sign/*", fields: `csr ${SUBJECT}` }],
+      itemTasks: [
+        { title: "Issue certificate", path: "issue/*", fields: SUBJECT },
+        { title: "Sign CSR", path: "sign/*", fields: `csr ${SUBJECT}` },
+      ],
     }),
     {
       title: "Certificates",
@@ -134,8 +153,16 @@ export const CATALOG: Record<string, Section[]> = {
       columns: "issuer_name is_default",
       itemTasks: [{ title: "Sign intermediate", path: "issuer/*/sign-intermediate", fields: "csr common_name ttl" }],
       tasks: [
-        { title: "Generate root", path: "root/generate/{internal|exported|existing}", fields: "common_name issuer_name ttl key_type" },
-        { title: "Generate intermediate CSR", path: "intermediate/generate/{internal|exported|existing}", fields: "common_name key_type" },
+        {
+          title: "Generate root",
+          path: "root/generate/{internal|exported|existing}",
+          fields: "common_name issuer_name ttl key_type",
+        },
+        {
+          title: "Generate intermediate CSR",
+          path: "intermediate/generate/{internal|exported|existing}",
+          fields: "common_name key_type",
+        },
         { title: "Import", path: "issuers/import/bundle" },
       ],
     },
@@ -145,16 +172,26 @@ export const CATALOG: Record<string, Section[]> = {
         { title: "URLs", path: "config/urls" },
         { title: "Default issuer", path: "config/issuers", replaces: true },
         { title: "Revocation", path: "config/crl", fields: "expiry auto_rebuild enable_delta" },
-        { title: "Automatic tidy", path: "config/auto-tidy", fields: "enabled interval_duration tidy_cert_store tidy_revoked_certs" },
+        {
+          title: "Automatic tidy",
+          path: "config/auto-tidy",
+          fields: "enabled interval_duration tidy_cert_store tidy_revoked_certs",
+        },
       ],
     },
   ],
   database: [
-    roles("roles", "db_name creation_statements default_ttl max_ttl", { columns: "db_name default_ttl", itemTasks: [credentials] }),
+    roles("roles", "db_name creation_statements default_ttl max_ttl", {
+      columns: "db_name default_ttl",
+      itemTasks: [credentials],
+    }),
     roles("static-roles", "db_name username rotation_period", {
       title: "Static roles",
       columns: "db_name username",
-      itemTasks: [{ title: "Get credentials", path: "static-creds/*", method: "GET" }, { title: "Rotate password", path: "rotate-role/*" }],
+      itemTasks: [
+        { title: "Get credentials", path: "static-creds/*", method: "GET" },
+        { title: "Rotate password", path: "rotate-role/*" },
+      ],
     }),
     {
       title: "Connections",
@@ -163,26 +200,43 @@ export const CATALOG: Record<string, Section[]> = {
       item: "config/*",
       fields: "plugin_name connection_url username password allowed_roles",
       columns: "plugin_name",
-      itemTasks: [{ title: "Rotate root password", path: "rotate-root/*", danger: true }, { title: "Reconnect", path: "reset/*" }],
+      itemTasks: [
+        { title: "Rotate root password", path: "rotate-root/*", danger: true },
+        { title: "Reconnect", path: "reset/*" },
+      ],
     },
   ],
   aws: [
-    roles("roles", "credential_type policy_arns policy_document role_arns", { columns: "credential_type", itemTasks: [credentials] }),
+    roles("roles", "credential_type policy_arns policy_document role_arns", {
+      columns: "credential_type",
+      itemTasks: [credentials],
+    }),
     {
       title: "Configuration",
-      settings: [{ title: "Root credentials", path: "config/root", fields: "access_key secret_key region" }, { title: "Leases", path: "config/lease", replaces: true }],
+      settings: [
+        { title: "Root credentials", path: "config/root", fields: "access_key secret_key region" },
+        { title: "Leases", path: "config/lease", replaces: true },
+      ],
       tasks: [{ title: "Rotate root credentials", path: "config/rotate-root", danger: true }],
     },
   ],
-  "auth/userpass": [authRoles("users", "password", { title: "Users", noun: "user", itemTasks: [{ title: "Change password", path: "users/*/password" }] })],
-  "auth/approle": [authRoles("role", "secret_id_ttl secret_id_num_uses", {
-    itemTasks: [
-      { title: "Get role ID", path: "role/*/role-id", method: "GET" },
-      { title: "Generate secret ID", path: "role/*/secret-id", fields: "ttl num_uses" },
-      { title: "List secret IDs", path: "role/*/secret-id/", method: "LIST", fields: "" },
-      { title: "Destroy secret ID", path: "role/*/secret-id-accessor/destroy", danger: true },
-    ],
-  })],
+  "auth/userpass": [
+    authRoles("users", "password", {
+      title: "Users",
+      noun: "user",
+      itemTasks: [{ title: "Change password", path: "users/*/password" }],
+    }),
+  ],
+  "auth/approle": [
+    authRoles("role", "secret_id_ttl secret_id_num_uses", {
+      itemTasks: [
+        { title: "Get role ID", path: "role/*/role-id", method: "GET" },
+        { title: "Generate secret ID", path: "role/*/secret-id", fields: "ttl num_uses" },
+        { title: "List secret IDs", path: "role/*/secret-id/", method: "LIST", fields: "" },
+        { title: "Destroy secret ID", path: "role/*/secret-id-accessor/destroy", danger: true },
+      ],
+    }),
+  ],
   "auth/oidc": jwt,
   "auth/jwt": jwt,
   "auth/kubernetes": [
@@ -194,7 +248,10 @@ export const CATALOG: Record<string, Section[]> = {
     { title: "CRLs", noun: "CRL", list: "crls/", item: "crls/*", replaces: true },
     configuration("config"),
   ],
-  "auth/aws": [authRoles("role", "bound_iam_principal_arn"), configuration("config/client", "access_key secret_key iam_server_id_header_value")],
+  "auth/aws": [
+    authRoles("role", "bound_iam_principal_arn"),
+    configuration("config/client", "access_key secret_key iam_server_id_header_value"),
+  ],
   "auth/github": [
     configuration("config", `organization ${TOKEN}`),
     { title: "Teams", noun: "team", list: "map/teams/", item: "map/teams/*", columns: "value" },
@@ -213,8 +270,23 @@ export const CATALOG: Record<string, Section[]> = {
     }),
   ],
   identity: [
-    { title: "Entities", noun: "entity", list: "entity/name/", item: "entity/name/*", fields: "policies metadata disabled", columns: "policies id", tasks: [{ title: "Merge entities", path: "entity/merge" }] },
-    { title: "Groups", noun: "group", list: "group/name/", item: "group/name/*", fields: "type policies member_entity_ids member_group_ids", columns: "type policies" },
+    {
+      title: "Entities",
+      noun: "entity",
+      list: "entity/name/",
+      item: "entity/name/*",
+      fields: "policies metadata disabled",
+      columns: "policies id",
+      tasks: [{ title: "Merge entities", path: "entity/merge" }],
+    },
+    {
+      title: "Groups",
+      noun: "group",
+      list: "group/name/",
+      item: "group/name/*",
+      fields: "type policies member_entity_ids member_group_ids",
+      columns: "type policies",
+    },
     aliases("Entity aliases", "entity"),
     aliases("Group aliases", "group"),
   ],
@@ -227,8 +299,24 @@ export const CATALOG: Record<string, Section[]> = {
     { title: "Hash", tasks: [{ title: "Hash", path: "tools/hash", fields: "input algorithm format" }] },
   ],
   system: [
-    { title: "Rate limits", noun: "rate limit", list: "quotas/rate-limit/", item: "quotas/rate-limit/*", replaces: true, fields: "path rate interval", columns: "path rate interval" },
-    { title: "Lease quotas", noun: "quota", list: "quotas/lease-count/", item: "quotas/lease-count/*", replaces: true, fields: "path max_leases", columns: "path max_leases" },
+    {
+      title: "Rate limits",
+      noun: "rate limit",
+      list: "quotas/rate-limit/",
+      item: "quotas/rate-limit/*",
+      replaces: true,
+      fields: "path rate interval",
+      columns: "path rate interval",
+    },
+    {
+      title: "Lease quotas",
+      noun: "quota",
+      list: "quotas/lease-count/",
+      item: "quotas/lease-count/*",
+      replaces: true,
+      fields: "path max_leases",
+      columns: "path max_leases",
+    },
     {
       title: "Password policies",
       noun: "password policy",
@@ -239,8 +327,15 @@ export const CATALOG: Record<string, Section[]> = {
     },
     {
       title: "Configuration",
-      settings: [{ title: "Audit devices", path: "audit" }, { title: "Rate limits", path: "quotas/config" }, { title: "Key rotation", path: "rotate/config" }],
-      tasks: [{ title: "Show locked users", path: "locked-users", method: "GET", fields: "" }, { title: "Unlock a user", path: "locked-users/{}/unlock/{}" }],
+      settings: [
+        { title: "Audit devices", path: "audit" },
+        { title: "Rate limits", path: "quotas/config" },
+        { title: "Key rotation", path: "rotate/config" },
+      ],
+      tasks: [
+        { title: "Show locked users", path: "locked-users", method: "GET", fields: "" },
+        { title: "Unlock a user", path: "locked-users/{}/unlock/{}" },
+      ],
     },
   ],
 };
@@ -250,8 +345,20 @@ export const shapeOf = (path: string) => path.replace(/\*|\{[^}]*\}/g, "{}");
 
 /** Returns a tab for each list and for `config`, for a backend that the catalog lacks. */
 function derive(backend: Backend): Section[] {
-  const lists = backend.operations.filter(({ method, parameters, shape }) => method === "LIST" && parameters.length === 0 && backend.find("GET", `${shape}{}`));
-  return [...lists.map(({ shape }) => ({ title: shape.slice(0, -1), noun: "item", list: shape, item: `${shape}*`, replaces: true })), configuration("config", undefined, { replaces: true })];
+  const lists = backend.operations.filter(
+    ({ method, parameters, shape }) =>
+      method === "LIST" && parameters.length === 0 && backend.find("GET", `${shape}{}`),
+  );
+  return [
+    ...lists.map(({ shape }) => ({
+      title: shape.slice(0, -1),
+      noun: "item",
+      list: shape,
+      item: `${shape}*`,
+      replaces: true,
+    })),
+    configuration("config", undefined, { replaces: true }),
+  ];
 }
 
 export function sections(kind: string, backend: Backend): Section[] {

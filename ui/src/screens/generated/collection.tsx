@@ -34,7 +34,9 @@ interface Props {
 }
 
 export function createCall({ tab, collection }: Props): Call {
-  return collection.create === false ? [undefined] : callOf(tab.backend, { path: collection.create ?? collection.item });
+  return collection.create === false
+    ? [undefined]
+    : callOf(tab.backend, { path: collection.create ?? collection.item });
 }
 
 export function reportWarnings({ response }: Outcome): void {
@@ -67,7 +69,11 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
           <>
             <Notice tone="warning">This is shown only once.</Notice>
             <Result outcome={created.outcome} operation={operation} />
-            <div class="row"><Button variant="primary" href={link({ item: created.name })}>Done</Button></div>
+            <div class="row">
+              <Button variant="primary" href={link({ item: created.name })}>
+                Done
+              </Button>
+            </div>
           </>
         ) : (
           <OperationForm
@@ -93,22 +99,44 @@ export function ItemList(props: Props) {
   const tasks = collection.tasks ?? [];
   const allowed = useAllowed(backend, [createCall(props), ...tasks.map((task) => callOf(backend, task))]);
   const listing = useLoad((signal) => orElse(list(backend.prefix + collection.list, { signal }), null, "denied"), []);
-  const details = useLoad(async (signal): Promise<Details | undefined> => {
-    const { keys = [], key_info: included } = listing.data ?? {};
-    if (included && columns.every((name) => Object.values(included).some((info) => name in info))) return included;
-    if (columns.length === 0 || keys.length > MAX_DETAILED_ROWS) return included;
-    const readItem = (name: string) => orElse(read(backend.prefix + collection.item.replace("*", () => name), { signal }), undefined, "denied", "not-found");
-    return Object.fromEntries(await mapLimited(keys, 4, async (name) => [name, await readItem(name)] as const));
-  }, [listing.data]).data;
+  const details = useLoad(
+    async (signal): Promise<Details | undefined> => {
+      const { keys = [], key_info: included } = listing.data ?? {};
+      if (included && columns.every((name) => Object.values(included).some((info) => name in info))) return included;
+      if (columns.length === 0 || keys.length > MAX_DETAILED_ROWS) return included;
+      const readItem = (name: string) =>
+        orElse(
+          read(backend.prefix + collection.item.replace("*", () => name), { signal }),
+          undefined,
+          "denied",
+          "not-found",
+        );
+      return Object.fromEntries(await mapLimited(keys, 4, async (name) => [name, await readItem(name)] as const));
+    },
+    [listing.data],
+  ).data;
   const names = useMemo(() => [...(listing.data?.keys ?? [])], [listing.data, details]);
-  const { search, setSearch, matches } = useSearch(names, (name) => [name, ...columns.map((column) => plainText(details?.[name]?.[column]))].join(" "));
+  const { search, setSearch, matches } = useSearch(names, (name) =>
+    [name, ...columns.map((column) => plainText(details?.[name]?.[column]))].join(" "),
+  );
   const rows = matches ?? names;
 
   const [lister] = callOf(backend, { path: collection.list, method: "LIST" });
   const actions = (
     <>
-      {tasks.map((task) => allowed(callOf(backend, task)) && <Button key={task.title} href={link({ task: slug(task.title) })}>{task.title}</Button>)}
-      {allowed(createCall(props)) && <Button variant="primary" icon="plus" href={link({ new: 1 })}>New {collection.noun}</Button>}
+      {tasks.map(
+        (task) =>
+          allowed(callOf(backend, task)) && (
+            <Button key={task.title} href={link({ task: slug(task.title) })}>
+              {task.title}
+            </Button>
+          ),
+      )}
+      {allowed(createCall(props)) && (
+        <Button variant="primary" icon="plus" href={link({ new: 1 })}>
+          New {collection.noun}
+        </Button>
+      )}
     </>
   );
   const table = (
@@ -117,23 +145,52 @@ export function ItemList(props: Props) {
       rows={rows}
       rowKey={(name) => name}
       columns={[
-        { title: label(collection.noun), cell: (name) => <a class="name" href={link({ item: name })}>{name}</a> },
+        {
+          title: label(collection.noun),
+          cell: (name) => (
+            <a class="name" href={link({ item: name })}>
+              {name}
+            </a>
+          ),
+        },
         ...(details || rows.length <= MAX_DETAILED_ROWS ? columns : []).map((column, index) => ({
           title: label(column),
           optional: index > 0,
           cell: (name: string) => details && <Brief name={column} value={details[name]?.[column]} />,
         })),
       ]}
-      empty={search ? <Empty title="Nothing matches" /> : <Empty icon="file" title={`No ${collection.title.toLowerCase()} yet`}><p><Help text={createCall(props)[0]?.summary.replace(/ Omitted fields.*/, "") ?? ""} /></p></Empty>}
+      empty={
+        search ? (
+          <Empty title="Nothing matches" />
+        ) : (
+          <Empty icon="file" title={`No ${collection.title.toLowerCase()} yet`}>
+            <p>
+              <Help text={createCall(props)[0]?.summary.replace(/ Omitted fields.*/, "") ?? ""} />
+            </p>
+          </Empty>
+        )
+      }
     />
   );
   const content = (
     <>
       <div class="row spread">
-        {listing.data ? <SearchBox label={`Filter ${collection.title.toLowerCase()}`} value={search} onInput={setSearch} /> : <span />}
+        {listing.data ? (
+          <SearchBox label={`Filter ${collection.title.toLowerCase()}`} value={search} onInput={setSearch} />
+        ) : (
+          <span />
+        )}
         <div class="row">{actions}</div>
       </div>
-      {allowed.ready ? <Async state={listing}>{(data) => (data ? table : <OpenByName what={collection.title.toLowerCase()} link={(item) => link({ item })} />)}</Async> : <Loading />}
+      {allowed.ready ? (
+        <Async state={listing}>
+          {(data) =>
+            data ? table : <OpenByName what={collection.title.toLowerCase()} link={(item) => link({ item })} />
+          }
+        </Async>
+      ) : (
+        <Loading />
+      )}
     </>
   );
   return <>{tab.frame(content, lister && commandFor(lister, backend.path(lister)))}</>;

@@ -23,11 +23,19 @@ export interface Display {
 function isSecret(key: string, { declared }: Display, siblings: Record<string, unknown>): boolean {
   // A token lookup returns the token as `id`.
   if (!declared) return !PUBLIC_RESULT.test(key) || (key === "id" && "accessor" in siblings);
-  return key !== "certificate" && (SECRET_SETTING.test(key) || declared.some((field) => field.name === key && isSensitive(field)));
+  return (
+    key !== "certificate" &&
+    (SECRET_SETTING.test(key) || declared.some((field) => field.name === key && isSensitive(field)))
+  );
 }
 
 export function isEmpty(value: unknown): boolean {
-  return value === null || value === undefined || value === "" || (Array.isArray(value) ? value.length === 0 : isObject(value) && Object.keys(value).length === 0);
+  return (
+    value === null ||
+    value === undefined ||
+    value === "" ||
+    (Array.isArray(value) ? value.length === 0 : isObject(value) && Object.keys(value).length === 0)
+  );
 }
 
 /** Renders a value that is not secret on one line. */
@@ -37,15 +45,22 @@ export function Brief({ name, value }: { name: string; value: unknown }): Compon
   if (Array.isArray(value)) return value.map((each, index) => <Badge key={index}>{plainText(each)}</Badge>);
   if (typeof value === "number" && DURATION.test(name)) return durationText(value);
   if (typeof value === "number" && name === "expire_time") return <Countdown until={value * 1000} />;
-  if (typeof value === "number" && value > 1e9 && (UNIX_TIME.test(name) || /^\d+$/.test(name))) return <Time value={value * 1000} />;
-  return typeof value === "string" && /^[12]\d{3}-\d\d-\d\dT[\d:.]+Z$/.test(value) ? <Time value={value} /> : plainText(value);
+  if (typeof value === "number" && value > 1e9 && (UNIX_TIME.test(name) || /^\d+$/.test(name)))
+    return <Time value={value * 1000} />;
+  return typeof value === "string" && /^[12]\d{3}-\d\d-\d\dT[\d:.]+Z$/.test(value) ? (
+    <Time value={value} />
+  ) : (
+    plainText(value)
+  );
 }
 
 const fromBase64 = (text: string) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
 
 function decodedText(base64: unknown): string | undefined {
   try {
-    return typeof base64 === "string" ? new TextDecoder("utf-8", { fatal: true }).decode(fromBase64(base64)) : undefined;
+    return typeof base64 === "string"
+      ? new TextDecoder("utf-8", { fatal: true }).decode(fromBase64(base64))
+      : undefined;
   } catch {
     return undefined;
   }
@@ -56,27 +71,76 @@ function QrCode({ png }: { png: string }) {
   const [revealed, setRevealed] = useState(false);
   const canvas = useRef<HTMLCanvasElement>(null);
   useEffect(() => {
-    if (revealed) void createImageBitmap(new Blob([fromBase64(png)])).then((image) => canvas.current?.getContext("2d")?.drawImage(image, 0, 0, 200, 200));
+    if (revealed)
+      void createImageBitmap(new Blob([fromBase64(png)])).then((image) =>
+        canvas.current?.getContext("2d")?.drawImage(image, 0, 0, 200, 200),
+      );
   }, [revealed, png]);
-  return revealed ? <canvas ref={canvas} class="qr-code" width={200} height={200} role="img" aria-label="QR code" /> : <Button icon="eye" onClick={() => setRevealed(true)}>Reveal QR code</Button>;
+  return revealed ? (
+    <canvas ref={canvas} class="qr-code" width={200} height={200} role="img" aria-label="QR code" />
+  ) : (
+    <Button icon="eye" onClick={() => setRevealed(true)}>
+      Reveal QR code
+    </Button>
+  );
 }
 
-function Value({ name, value, secret, display }: { name: string; value: unknown; secret: boolean; display: Display }): ComponentChildren {
+function Value({
+  name,
+  value,
+  secret,
+  display,
+}: {
+  name: string;
+  value: unknown;
+  secret: boolean;
+  display: Display;
+}): ComponentChildren {
   if (isEmpty(value) || typeof value === "boolean") return <Brief name={name} value={value} />;
-  if (isObject(value)) return <div class="nested"><DataView data={value} display={display} verbatim /></div>;
+  if (isObject(value))
+    return (
+      <div class="nested">
+        <DataView data={value} display={display} verbatim />
+      </div>
+    );
   const isShort = (each: unknown) => typeof each !== "object" && plainText(each).length < 34;
   if (Array.isArray(value) && (secret || !value.every(isShort))) {
-    return <div class="value-list">{value.map((each: unknown, index) => <Value key={index} name={name} value={each} secret={secret} display={display} />)}</div>;
+    return (
+      <div class="value-list">
+        {value.map((each: unknown, index) => (
+          <Value key={index} name={name} value={each} secret={secret} display={display} />
+        ))}
+      </div>
+    );
   }
-  if (Array.isArray(value)) return <div class="row"><Brief name={name} value={value} /></div>;
+  if (Array.isArray(value))
+    return (
+      <div class="row">
+        <Brief name={name} value={value} />
+      </div>
+    );
   const text = plainText(value);
   if (name === "barcode" && text.startsWith("iVBOR")) return <QrCode png={text} />;
-  const save = text.startsWith("-----BEGIN ") && <Button variant="quiet" icon="download" label={`Download ${name}`} onClick={() => download(`${name}.pem`, `${text}\n`)} />;
-  if (secret && (typeof value === "string" || !(DURATION.test(name) || UNIX_TIME.test(name) || name.endsWith("_version")))) return <SecretValue name={name} value={text} badge={save} />;
-  if (typeof value !== "string" || text.length < 20 || /^\d{4}-\d\d-\d\dT/.test(text)) return <Brief name={name} value={value} />;
+  const save = text.startsWith("-----BEGIN ") && (
+    <Button
+      variant="quiet"
+      icon="download"
+      label={`Download ${name}`}
+      onClick={() => download(`${name}.pem`, `${text}\n`)}
+    />
+  );
+  if (
+    secret &&
+    (typeof value === "string" || !(DURATION.test(name) || UNIX_TIME.test(name) || name.endsWith("_version")))
+  )
+    return <SecretValue name={name} value={text} badge={save} />;
+  if (typeof value !== "string" || text.length < 20 || /^\d{4}-\d\d-\d\dT/.test(text))
+    return <Brief name={name} value={value} />;
   return (
     <div class="value">
-      <code class={text.length > 400 ? "long" : ""} tabIndex={text.length > 400 ? 0 : undefined}>{text}</code>
+      <code class={text.length > 400 ? "long" : ""} tabIndex={text.length > 400 ? 0 : undefined}>
+        {text}
+      </code>
       {save}
       <CopyButton text={text} label={`Copy ${name}`} />
     </div>
@@ -84,14 +148,43 @@ function Value({ name, value, secret, display }: { name: string; value: unknown;
 }
 
 /** With `verbatim`, keys are users' data, and are not turned into labels. */
-export function DataView({ data, display, verbatim }: { data: Record<string, unknown>; display: Display; verbatim?: boolean }) {
-  const facts = Object.entries(data).map(([key, value]) => [verbatim ? key : label(key), <Value name={key} value={value} secret={isSecret(key, display, data)} display={display} />] as const);
+export function DataView({
+  data,
+  display,
+  verbatim,
+}: {
+  data: Record<string, unknown>;
+  display: Display;
+  verbatim?: boolean;
+}) {
+  const facts = Object.entries(data).map(
+    ([key, value]) =>
+      [
+        verbatim ? key : label(key),
+        <Value name={key} value={value} secret={isSecret(key, display, data)} display={display} />,
+      ] as const,
+  );
   const decoded = decodedText(data.plaintext);
-  return <Facts facts={[decoded !== undefined && ["Decoded plaintext", <SecretValue name="decoded plaintext" value={decoded} />], ...facts]} />;
+  return (
+    <Facts
+      facts={[
+        decoded !== undefined && ["Decoded plaintext", <SecretValue name="decoded plaintext" value={decoded} />],
+        ...facts,
+      ]}
+    />
+  );
 }
 
 /** Shows the `first` fields and the others that are set, and folds the rest away. */
-export function SettingsView({ data, declared, first = "" }: { data: Record<string, unknown>; declared: readonly FieldSpec[]; first?: string }) {
+export function SettingsView({
+  data,
+  declared,
+  first = "",
+}: {
+  data: Record<string, unknown>;
+  declared: readonly FieldSpec[];
+  first?: string;
+}) {
   const leading = first.split(" ").filter((name) => name in data);
   const keys = [...new Set([...leading, ...Object.keys(data)])];
   const isDefault = (key: string) => {
@@ -103,7 +196,12 @@ export function SettingsView({ data, declared, first = "" }: { data: Record<stri
   return (
     <>
       <DataView data={pick(keys.filter((key) => !folded.includes(key)))} display={{ declared }} />
-      {folded.length > 0 && <details class="folded"><summary>{folded.length} more, unset or at their defaults</summary><DataView data={pick(folded)} display={{ declared }} /></details>}
+      {folded.length > 0 && (
+        <details class="folded">
+          <summary>{folded.length} more, unset or at their defaults</summary>
+          <DataView data={pick(folded)} display={{ declared }} />
+        </details>
+      )}
     </>
   );
 }

@@ -11,7 +11,8 @@ import type { FieldSpec } from "./openapi";
 
 /** Suggesting an entity or a group costs a read, because their lists have no IDs. */
 const MAX_IDENTITY_SUGGESTIONS = 50;
-const MULTILINE = /(pem|_cert|certificate|csr|_statements|_document|pubkeys|_bundle|^crl|^policy|^tls_ca|^private_key|^tls_certificate_key|_json)$/;
+const MULTILINE =
+  /(pem|_cert|certificate|csr|_statements|_document|pubkeys|_bundle|^crl|^policy|^tls_ca|^private_key|^tls_certificate_key|_json)$/;
 /** Marked as sensitive to keep them out of logs, but useless to an onlooker. */
 const READABLE = /^(certificate|csr|ciphertext|signature|hmac|code)$/;
 
@@ -22,7 +23,11 @@ export function Help({ text }: { text: string }) {
 
 async function identities(kind: string, signal: AbortSignal): Promise<Option[]> {
   const { keys } = await list(`identity/${kind}/name/`, { signal });
-  return mapLimited(keys.slice(0, MAX_IDENTITY_SUGGESTIONS), 4, async (name) => [(await read<{ id: string }>(`identity/${kind}/name/${name}`, { signal })).id, name] as const);
+  return mapLimited(
+    keys.slice(0, MAX_IDENTITY_SUGGESTIONS),
+    4,
+    async (name) => [(await read<{ id: string }>(`identity/${kind}/name/${name}`, { signal })).id, name] as const,
+  );
 }
 
 /** Returns existing objects that the field can refer to. `path` is the form's API path. */
@@ -33,8 +38,12 @@ async function suggest(name: string, prefix: string, path: string, signal: Abort
   if (name === "default_role") return names(`${prefix}role/`);
   if (name === "password_policy") return names("sys/policies/password/");
   if (name === "plugin_name") return ["postgresql-database-plugin", "mysql-database-plugin"];
-  if (name === "mount_accessor") return (await visibleMounts(signal)).auth.flatMap(({ accessor, path }) => (accessor ? [[accessor, path] as const] : []));
-  if (/_(entity|group)_ids?$|^canonical_id$/.test(name)) return identities((name === "canonical_id" ? path : name).includes("group") ? "group" : "entity", signal);
+  if (name === "mount_accessor")
+    return (await visibleMounts(signal)).auth.flatMap(({ accessor, path }) =>
+      accessor ? [[accessor, path] as const] : [],
+    );
+  if (/_(entity|group)_ids?$|^canonical_id$/.test(name))
+    return identities((name === "canonical_id" ? path : name).includes("group") ? "group" : "entity", signal);
   return [];
 }
 
@@ -57,33 +66,87 @@ function Input({ field, control, onInput, note = "", suggestions }: Props & { su
     case "boolean":
       return <Checkbox {...common} checked={control.value} onChange={(value) => onInput({ ...control, value })} />;
     case "list":
-      return <ListField {...common} multiline={multiline} suggestions={field.items?.enum ?? suggestions} entries={control.value} onInput={(value) => onInput({ ...control, value })} />;
+      return (
+        <ListField
+          {...common}
+          multiline={multiline}
+          suggestions={field.items?.enum ?? suggestions}
+          entries={control.value}
+          onInput={(value) => onInput({ ...control, value })}
+        />
+      );
     case "pairs":
       return <PairsField {...common} entries={control.value} onInput={(value) => onInput({ ...control, value })} />;
     case "json":
-      return <TextField {...common} rows={4} secret={secret} placeholder={field.type === "array" ? "A JSON list" : "A JSON object"} value={control.value} onInput={(value) => onInput({ ...control, value })} />;
+      return (
+        <TextField
+          {...common}
+          rows={4}
+          secret={secret}
+          placeholder={field.type === "array" ? "A JSON list" : "A JSON object"}
+          value={control.value}
+          onInput={(value) => onInput({ ...control, value })}
+        />
+      );
     case "base64":
       return (
         <div>
-          <TextField {...common} hint={control.encoded ? common.hint : "The console encodes this text as base64."} rows={3} secret={secret} required={required} value={control.value} onInput={(value) => onInput({ ...control, value })} />
-          <Checkbox label={`${common.label} is already base64`} checked={control.encoded} onChange={(encoded) => onInput({ ...control, encoded })} />
+          <TextField
+            {...common}
+            hint={control.encoded ? common.hint : "The console encodes this text as base64."}
+            rows={3}
+            secret={secret}
+            required={required}
+            value={control.value}
+            onInput={(value) => onInput({ ...control, value })}
+          />
+          <Checkbox
+            label={`${common.label} is already base64`}
+            checked={control.encoded}
+            onChange={(encoded) => onInput({ ...control, encoded })}
+          />
         </div>
       );
     case "text": {
-      const text = { ...common, required, value: control.value, onInput: (value: string) => onInput({ ...control, value }) };
+      const text = {
+        ...common,
+        required,
+        value: control.value,
+        onInput: (value: string) => onInput({ ...control, value }),
+      };
       const fallback = plainText(field.default);
       if (field.enum) {
         const choices = [...new Set([...field.enum, control.value])].filter(Boolean);
-        return <SelectField {...text} options={[["", required ? "Choose" : fallback ? `Default (${fallback})` : "Default"], ...choices]} />;
+        return (
+          <SelectField
+            {...text}
+            options={[["", required ? "Choose" : fallback ? `Default (${fallback})` : "Default"], ...choices]}
+          />
+        );
       }
       const placeholder = fallback || (field.format === "duration" ? "Such as 90s, 30m or 24h" : undefined);
-      return <TextField {...text} secret={secret} rows={multiline || control.value.includes("\n") ? 5 : undefined} placeholder={placeholder} suggestions={suggestions} />;
+      return (
+        <TextField
+          {...text}
+          secret={secret}
+          rows={multiline || control.value.includes("\n") ? 5 : undefined}
+          placeholder={placeholder}
+          suggestions={suggestions}
+        />
+      );
     }
   }
 }
 
 export function FieldInput(props: Props) {
   const [focused, setFocused] = useState(false);
-  const suggestions = useLoad(async (signal) => (focused ? suggest(props.field.name, props.prefix, props.path, signal) : []), [focused]).data;
-  return <div onFocusIn={() => setFocused(true)}><Input {...props} suggestions={suggestions?.length ? suggestions : undefined} /></div>;
+  const suggestions = useLoad(
+    async (signal) => (focused ? suggest(props.field.name, props.prefix, props.path, signal) : []),
+    [focused],
+  ).data;
+  return (
+    <div onFocusIn={() => setFocused(true)}>
+      <Input {...props} suggestions={suggestions?.length ? suggestions : undefined} />
+    </div>
+  );
 }

@@ -13,21 +13,30 @@ export type Control =
   | { kind: "list"; value: string[] }
   | { kind: "pairs"; value: Pair[] };
 
-const ACRONYMS = /\b(arn|aws|ca|cas|cidr|cn|crl|csr|db|dns|hmac|iam|id|ip|jwks|jwt|ocsp|oidc|ou|pem|san|sts|tls|ttl|uri|url)(s?)\b/g;
+const ACRONYMS =
+  /\b(arn|aws|ca|cas|cidr|cn|crl|csr|db|dns|hmac|iam|id|ip|jwks|jwt|ocsp|oidc|ou|pem|san|sts|tls|ttl|uri|url)(s?)\b/g;
 
 /** Turns a field's name into a label, such as "Token max TTL". */
 export function label(name: string): string {
-  const words = name.replace(/^.*\./, "").replaceAll("_", " ").replace(ACRONYMS, (_, acronym: string, ending: string) => acronym.toUpperCase() + ending);
+  const words = name
+    .replace(/^.*\./, "")
+    .replaceAll("_", " ")
+    .replace(ACRONYMS, (_, acronym: string, ending: string) => acronym.toUpperCase() + ending);
   return words.charAt(0).toUpperCase() + words.slice(1);
 }
 
 export const isSensitive = (field: FieldSpec) => field["x-tenure-sensitive"] === true;
 
-const takesBase64 = (field: FieldSpec) => /^(plaintext|input|context|associated_data)$/.test(field.name) && /base64/i.test(field.description ?? "");
+const takesBase64 = (field: FieldSpec) =>
+  /^(plaintext|input|context|associated_data)$/.test(field.name) && /base64/i.test(field.description ?? "");
 
 /** Formats seconds exactly, such as "1h30m". */
 export function durationText(seconds: number): string {
-  const parts = [[Math.floor(seconds / 3600), "h"], [Math.floor(seconds / 60) % 60, "m"], [seconds % 60, "s"]] as const;
+  const parts = [
+    [Math.floor(seconds / 3600), "h"],
+    [Math.floor(seconds / 60) % 60, "m"],
+    [seconds % 60, "s"],
+  ] as const;
   return seconds > 0 ? parts.map(([count, unit]) => (count > 0 ? `${count}${unit}` : "")).join("") : String(seconds);
 }
 
@@ -38,16 +47,25 @@ export function plainText(value: unknown): string {
 /** Returns the control for a field that currently has `value`. */
 export function toControl(field: FieldSpec, value: unknown): Control {
   if (field.type === "boolean") return { kind: "boolean", value: (value ?? field.default) === true };
-  if (field.type === "array" && field.items?.type !== "object") return { kind: "list", value: [value ?? []].flat().map(plainText) };
+  if (field.type === "array" && field.items?.type !== "object")
+    return { kind: "list", value: [value ?? []].flat().map(plainText) };
   if (field.type === "object" && isObject(field.additionalProperties)) {
-    return { kind: "pairs", value: Object.entries(isObject(value) ? value : {}).map(([key, each]) => [key, plainText(each)]) };
+    return {
+      kind: "pairs",
+      value: Object.entries(isObject(value) ? value : {}).map(([key, each]) => [key, plainText(each)]),
+    };
   }
-  if (field.type === "object" || field.type === "array") return { kind: "json", value: value === undefined || value === null ? "" : stringifyJson(value, 2) };
+  if (field.type === "object" || field.type === "array")
+    return { kind: "json", value: value === undefined || value === null ? "" : stringifyJson(value, 2) };
   if (takesBase64(field)) return { kind: "base64", value: "", encoded: false };
-  return { kind: "text", value: field.format === "duration" && typeof value === "number" ? durationText(value) : plainText(value) };
+  return {
+    kind: "text",
+    value: field.format === "duration" && typeof value === "number" ? durationText(value) : plainText(value),
+  };
 }
 
-const toBase64 = (text: string) => btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
+const toBase64 = (text: string) =>
+  btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
 
 /** Returns the API value of a control. Throws if its JSON is invalid. */
 export function fromControl(field: FieldSpec, control: Control): unknown {
@@ -67,7 +85,9 @@ export function fromControl(field: FieldSpec, control: Control): unknown {
       return parseJson(text);
     }
     case "text":
-      return (field.type === "integer" || field.type === "number") && /^-?(0|[1-9]\d*)(\.\d+)?$/.test(control.value) ? parseJson(control.value) : control.value;
+      return (field.type === "integer" || field.type === "number") && /^-?(0|[1-9]\d*)(\.\d+)?$/.test(control.value)
+        ? parseJson(control.value)
+        : control.value;
   }
 }
 
@@ -89,14 +109,21 @@ export function toBody(entries: readonly Entry[]): Record<string, unknown> {
 const SUBCOMMANDS = { GET: "read", LIST: "list", POST: "write", PATCH: "patch", DELETE: "delete" };
 
 /** Returns the CLI command of a request. It takes each secret from a file. */
-export function commandFor({ method, freeform }: Operation, path: string, entries: readonly Entry[] = [], flags: Flags = {}): string {
+export function commandFor(
+  { method, freeform }: Operation,
+  path: string,
+  entries: readonly Entry[] = [],
+  flags: Flags = {},
+): string {
   const subcommand = SUBCOMMANDS[method];
   if (method === "LIST" || method === "DELETE") return cli(subcommand, flags, path);
   const secrets = entries.filter(([field]) => isSensitive(field));
-  if (freeform || secrets.some(([, value]) => typeof value !== "string")) return cli(subcommand, flags, path, "@request.json");
+  if (freeform || secrets.some(([, value]) => typeof value !== "string"))
+    return cli(subcommand, flags, path, "@request.json");
   const open = entries.filter(([field]) => !isSensitive(field));
   // The CLI would read a value that starts with "@" from a file, and "-" from standard input.
-  const fitsArgument = ([{ name }, value]: Entry) => !name.includes(".") && typeof value !== "object" && !/^(\\?@|-$)/.test(plainText(value));
+  const fitsArgument = ([{ name }, value]: Entry) =>
+    !name.includes(".") && typeof value !== "object" && !/^(\\?@|-$)/.test(plainText(value));
   const piped = open.filter((entry) => !fitsArgument(entry));
   const operands = [
     ...(piped.length > 0 ? ["-"] : []),

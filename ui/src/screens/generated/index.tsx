@@ -9,7 +9,10 @@ import "./generated.css";
 export { AuthMethods, Engines } from "./mounts";
 
 /** Returns the screen of a backend that is always mounted. */
-function builtIn(prefix: string, page: { kind: string; title: string; description?: string; withoutOperations?: boolean }) {
+function builtIn(
+  prefix: string,
+  page: { kind: string; title: string; description?: string; withoutOperations?: boolean },
+) {
   return function BuiltIn({ route }: { route: Route }) {
     const backend = useLoad((signal) => Backend.load(prefix, `/${prefix}`, signal), []);
     return <Async state={backend}>{(loaded) => <BackendView route={route} backend={loaded} {...page} />}</Async>;

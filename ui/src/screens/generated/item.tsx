@@ -37,8 +37,13 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const { backend, link, query } = tab;
   const reading = callOf(backend, { path: collection.item, method: "GET" }, name);
   const deleting = callOf(backend, { path: collection.item, method: "DELETE" }, name);
-  const updating: Call = collection.update === false ? [undefined] : callOf(backend, { path: collection.update ?? collection.item }, name);
-  const allowed = useAllowed(backend, [deleting, updating, ...(collection.itemTasks ?? []).map((task) => callOf(backend, task, name))]);
+  const updating: Call =
+    collection.update === false ? [undefined] : callOf(backend, { path: collection.update ?? collection.item }, name);
+  const allowed = useAllowed(backend, [
+    deleting,
+    updating,
+    ...(collection.itemTasks ?? []).map((task) => callOf(backend, task, name)),
+  ]);
   const path = backend.prefix + collection.item.replace("*", () => name);
   const editing = query.has("edit");
   const load = async (signal?: AbortSignal) => {
@@ -50,7 +55,9 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   if (stored.data !== undefined && stored.data !== lastRead) setLastRead(stored.data);
   const [confirming, setConfirming] = useState(false);
 
-  const tasks = (collection.itemTasks ?? []).filter((task) => allowed(callOf(backend, task, name)) && applies(task, lastRead));
+  const tasks = (collection.itemTasks ?? []).filter(
+    (task) => allowed(callOf(backend, task, name)) && applies(task, lastRead),
+  );
   const task = tasks.find(({ title }) => slug(title) === query.get("task"));
   const taskOperation = task && callOf(backend, task, name)[0];
   const [updater] = updating;
@@ -69,24 +76,83 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const details = (data: Data | null) => {
     if (!data) return <Empty icon="lock" title={`Your token cannot read this ${collection.noun}`} />;
     if (editing && updater) {
-      return <div class="narrow"><OperationForm backend={backend} operation={updater} parameters={[name]} first={collection.fields} current={data} reread={collection.replaces ? load : undefined} submit="Save" cancel={here} onDone={saved} /></div>;
+      return (
+        <div class="narrow">
+          <OperationForm
+            backend={backend}
+            operation={updater}
+            parameters={[name]}
+            first={collection.fields}
+            current={data}
+            reread={collection.replaces ? load : undefined}
+            submit="Save"
+            cancel={here}
+            onDone={saved}
+          />
+        </div>
+      );
     }
-    return <Card flush><SettingsView data={data} declared={updater?.fields ?? []} first={`${collection.columns ?? ""} ${collection.fields ?? ""}`} /></Card>;
+    return (
+      <Card flush>
+        <SettingsView
+          data={data}
+          declared={updater?.fields ?? []}
+          first={`${collection.columns ?? ""} ${collection.fields ?? ""}`}
+        />
+      </Card>
+    );
   };
   const actions = !editing && !task && stored.data !== undefined && (
     <>
-      {allowed(deleting) && <Button icon="trash" onClick={() => setConfirming(true)}>Delete</Button>}
-      {allowed(updating) && stored.data && <Button variant="primary" icon="edit" href={link({ item: name, edit: 1 })}>Edit</Button>}
+      {allowed(deleting) && (
+        <Button icon="trash" onClick={() => setConfirming(true)}>
+          Delete
+        </Button>
+      )}
+      {allowed(updating) && stored.data && (
+        <Button variant="primary" icon="edit" href={link({ item: name, edit: 1 })}>
+          Edit
+        </Button>
+      )}
     </>
   );
-  const taskTab = (each: Task) => ({ label: each.title, href: link({ item: name, task: slug(each.title) }), current: each === task });
+  const taskTab = (each: Task) => ({
+    label: each.title,
+    href: link({ item: name, task: slug(each.title) }),
+    current: each === task,
+  });
   return (
-    <Page title={name} crumbs={tab.crumbs} actions={actions} commands={[reading[0] !== undefined && [`Read this ${collection.noun}`, commandFor(reading[0], path)]]}>
-      {tasks.length > 0 && !editing && <Tabs label={collection.noun} tabs={[{ label: "Details", href: here, current: !task }, ...tasks.map(taskTab)]} />}
-      {!allowed.ready ? <Loading /> : task && taskOperation ? <TaskView key={task.title} backend={backend} operation={taskOperation} task={task} item={name} /> : <Async state={stored}>{details}</Async>}
+    <Page
+      title={name}
+      crumbs={tab.crumbs}
+      actions={actions}
+      commands={[reading[0] !== undefined && [`Read this ${collection.noun}`, commandFor(reading[0], path)]]}
+    >
+      {tasks.length > 0 && !editing && (
+        <Tabs
+          label={collection.noun}
+          tabs={[{ label: "Details", href: here, current: !task }, ...tasks.map(taskTab)]}
+        />
+      )}
+      {!allowed.ready ? (
+        <Loading />
+      ) : task && taskOperation ? (
+        <TaskView key={task.title} backend={backend} operation={taskOperation} task={task} item={name} />
+      ) : (
+        <Async state={stored}>{details}</Async>
+      )}
       {confirming && deleter && (
-        <ConfirmDialog title={`Delete the ${collection.noun} ${name}?`} action="Delete" danger command={commandFor(deleter, path)} run={runDelete} onClose={() => setConfirming(false)}>
-          <p><Help text={deleter.summary} /> This cannot be undone.</p>
+        <ConfirmDialog
+          title={`Delete the ${collection.noun} ${name}?`}
+          action="Delete"
+          danger
+          command={commandFor(deleter, path)}
+          run={runDelete}
+          onClose={() => setConfirming(false)}
+        >
+          <p>
+            <Help text={deleter.summary} /> This cannot be undone.
+          </p>
         </ConfirmDialog>
       )}
     </Page>

@@ -98,7 +98,9 @@ function enableFlags(entries: Entry[]): Flags {
     return Array.isArray(value) ? value.map(plainText) : typeof value === "boolean" ? value : plainText(value);
   };
   const named = entries.filter(([{ name }]) => name !== "type");
-  return Object.fromEntries(named.map(([{ name }, value]) => [name.replace("config.", "").replaceAll("_", "-"), flag(value)]));
+  return Object.fromEntries(
+    named.map(([{ name }, value]) => [name.replace("config.", "").replaceAll("_", "-"), flag(value)]),
+  );
 }
 
 function Enable({ kind, route, system }: Context) {
@@ -111,7 +113,10 @@ function Enable({ kind, route, system }: Context) {
     navigate(href(kind.section, path), { replace: true });
   };
   return (
-    <Page title={`Enable ${kind === ENGINES ? "a secrets engine" : "an auth method"}`} crumbs={[[kind.title, href(kind.section)]]}>
+    <Page
+      title={`Enable ${kind === ENGINES ? "a secrets engine" : "an auth method"}`}
+      crumbs={[[kind.title, href(kind.section)]]}
+    >
       <div class="choices" role="group" aria-label="Type">
         {Object.entries(kind.types).map(([name, purpose]) => (
           <button key={name} type="button" aria-pressed={name === type} onClick={() => setQuery({ type: name })}>
@@ -142,12 +147,21 @@ function Enable({ kind, route, system }: Context) {
 function MountList({ kind, system, mounts }: Context & { mounts: Mount[] }) {
   const enabling = callOf(system, { path: `${kind.table}/{}` });
   const allowed = useAllowed(system, [enabling]);
-  const { search, setSearch, matches } = useSearch(mounts, (mount) => `${mount.path} ${typeName(mount)} ${mount.description}`);
+  const { search, setSearch, matches } = useSearch(
+    mounts,
+    (mount) => `${mount.path} ${typeName(mount)} ${mount.description}`,
+  );
   return (
     <Page
       title={kind.title}
       commands={[[`List the ${kind.noun}s`, cli(`${kind.subcommand} list`)]]}
-      actions={allowed(enabling) && <Button variant="primary" icon="plus" href={href(kind.section, "", { new: 1 })}>Enable {kind.noun}</Button>}
+      actions={
+        allowed(enabling) && (
+          <Button variant="primary" icon="plus" href={href(kind.section, "", { new: 1 })}>
+            Enable {kind.noun}
+          </Button>
+        )
+      }
     >
       <SearchBox label={`Filter ${kind.noun}s`} value={search} onInput={setSearch} />
       <Table
@@ -155,11 +169,28 @@ function MountList({ kind, system, mounts }: Context & { mounts: Mount[] }) {
         rows={matches ?? mounts}
         rowKey={({ path }) => path}
         columns={[
-          { title: "Path", cell: ({ path }) => <a class="name" href={href(kind.section, path)}>{path}</a> },
+          {
+            title: "Path",
+            cell: ({ path }) => (
+              <a class="name" href={href(kind.section, path)}>
+                {path}
+              </a>
+            ),
+          },
           { title: "Type", width: "130px", cell: (mount) => <Badge>{typeName(mount)}</Badge> },
-          { title: "Description", width: "50%", optional: true, cell: (mount) => <span class="muted">{mount.description || kind.types[typeName(mount)]}</span> },
+          {
+            title: "Description",
+            width: "50%",
+            optional: true,
+            cell: (mount) => <span class="muted">{mount.description || kind.types[typeName(mount)]}</span>,
+          },
         ]}
-        empty={<Empty icon="engine" title={search ? "Nothing matches" : `Your token has access to no ${kind.title.toLowerCase()}`} />}
+        empty={
+          <Empty
+            icon="engine"
+            title={search ? "Nothing matches" : `Your token has access to no ${kind.title.toLowerCase()}`}
+          />
+        }
       />
     </Page>
   );
@@ -186,21 +217,56 @@ function MountTab({ kind, system, mount, tab }: Context & { mount: Mount; tab: T
   const close = () => setDialog(undefined);
   const content = (
     <>
-      <SettingCard tab={tab} backend={system} setting={{ title: "Mount settings", path: `${kind.table}/*/tune`, fields: kind.fields }} item={name} />
-      {mount.accessor && <p class="hint">Accessor: <code>{mount.accessor}</code></p>}
+      <SettingCard
+        tab={tab}
+        backend={system}
+        setting={{ title: "Mount settings", path: `${kind.table}/*/tune`, fields: kind.fields }}
+        item={name}
+      />
+      {mount.accessor && (
+        <p class="hint">
+          Accessor: <code>{mount.accessor}</code>
+        </p>
+      )}
       {mount.type !== "token" && (
         <div class="row">
           {allowed(moving) && <Button onClick={() => setDialog("move")}>Move</Button>}
-          {allowed(disabling) && <Button icon="trash" onClick={() => setDialog("disable")}>Disable {kind.noun}</Button>}
+          {allowed(disabling) && (
+            <Button icon="trash" onClick={() => setDialog("disable")}>
+              Disable {kind.noun}
+            </Button>
+          )}
         </div>
       )}
       {dialog === "move" && (
-        <ConfirmDialog title={`Move ${mount.path}`} action="Move" command={cli(`${kind.subcommand} move`, {}, from, to)} disabled={from === to} run={move} onClose={close}>
-          <TextField label="New path" hint={`${kind.move} Update the policies and clients that name the old path.`} value={target} onInput={setTarget} required autofocus />
+        <ConfirmDialog
+          title={`Move ${mount.path}`}
+          action="Move"
+          command={cli(`${kind.subcommand} move`, {}, from, to)}
+          disabled={from === to}
+          run={move}
+          onClose={close}
+        >
+          <TextField
+            label="New path"
+            hint={`${kind.move} Update the policies and clients that name the old path.`}
+            value={target}
+            onInput={setTarget}
+            required
+            autofocus
+          />
         </ConfirmDialog>
       )}
       {dialog === "disable" && (
-        <ConfirmDialog title={`Disable ${mount.path}?`} action="Disable" danger confirmText={name} command={cli(`${kind.subcommand} disable`, {}, name)} run={disable} onClose={close}>
+        <ConfirmDialog
+          title={`Disable ${mount.path}?`}
+          action="Disable"
+          danger
+          confirmText={name}
+          command={cli(`${kind.subcommand} disable`, {}, name)}
+          run={disable}
+          onClose={close}
+        >
           <p>This {kind.loss}. It cannot be undone.</p>
         </ConfirmDialog>
       )}
@@ -211,10 +277,20 @@ function MountTab({ kind, system, mount, tab }: Context & { mount: Mount; tab: T
 
 function MountView({ mount, ...context }: Context & { mount: Mount }) {
   const { kind, route, system } = context;
-  const documented = mount.type === "token" ? "token" : `{${mount.type === "kv" ? `kv_v${mount.options?.version === "2" ? 2 : 1}` : mount.type}_mount_path}`;
-  const backend = useLoad((signal) => Backend.load(kind.prefix + mount.path, `/${kind.prefix}${documented}/`, signal), []);
+  const documented =
+    mount.type === "token"
+      ? "token"
+      : `{${mount.type === "kv" ? `kv_v${mount.options?.version === "2" ? 2 : 1}` : mount.type}_mount_path}`;
+  const backend = useLoad(
+    (signal) => Backend.load(kind.prefix + mount.path, `/${kind.prefix}${documented}/`, signal),
+    [],
+  );
   const tune = `${kind.table}/*/tune`;
-  const calls = [{ path: tune }, { path: tune, method: "GET" as const }, { path: `${kind.table}/*`, method: "DELETE" as const }].map((each) => callOf(system, each, bare(mount.path)));
+  const calls = [
+    { path: tune },
+    { path: tune, method: "GET" as const },
+    { path: `${kind.table}/*`, method: "DELETE" as const },
+  ].map((each) => callOf(system, each, bare(mount.path)));
   const allowed = useAllowed(system, calls);
   return (
     <Async state={allowed.ready ? backend : { reload: backend.reload }}>
@@ -227,7 +303,13 @@ function MountView({ mount, ...context }: Context & { mount: Mount }) {
           crumbs={[[kind.title, href(kind.section)]]}
           badges={<Badge>{typeName(mount)}</Badge>}
           description={mount.description}
-          actions={mount.type === "kv" && <Button variant="primary" icon="key" href={href("secrets", mount.path)}>Browse secrets</Button>}
+          actions={
+            mount.type === "kv" && (
+              <Button variant="primary" icon="key" href={href("secrets", mount.path)}>
+                Browse secrets
+              </Button>
+            )
+          }
           withoutOperations={mount.type === "kv"}
           mountTab={calls.some(allowed) ? (tab) => <MountTab {...context} mount={mount} tab={tab} /> : undefined}
         />
@@ -237,15 +319,23 @@ function MountView({ mount, ...context }: Context & { mount: Mount }) {
 }
 
 function Mounts({ kind, route }: Omit<Context, "system">) {
-  const state = useLoad((signal) => Promise.all([Backend.load("sys/", "/sys/", signal), loadMounts(kind, signal)]), [route.path]);
+  const state = useLoad(
+    (signal) => Promise.all([Backend.load("sys/", "/sys/", signal), loadMounts(kind, signal)]),
+    [route.path],
+  );
   return (
     <Async state={state}>
       {([system, mounts]) => {
         const context = { kind, route, system };
-        if (route.path === "") return route.query.has("new") ? <Enable {...context} /> : <MountList {...context} mounts={mounts} />;
+        if (route.path === "")
+          return route.query.has("new") ? <Enable {...context} /> : <MountList {...context} mounts={mounts} />;
         const mount = mounts.find(({ path }) => bare(path) === bare(route.path));
         if (mount) return <MountView {...context} mount={mount} />;
-        return <Page title={route.path} crumbs={[[kind.title, href(kind.section)]]}><Empty icon="engine" title="Your token has access to no mount at this path" /></Page>;
+        return (
+          <Page title={route.path} crumbs={[[kind.title, href(kind.section)]]}>
+            <Empty icon="engine" title="Your token has access to no mount at this path" />
+          </Page>
+        );
       }}
     </Async>
   );

@@ -24,7 +24,13 @@ interface OperationObject {
 }
 
 export interface OpenApi {
-  paths: Record<string, Partial<Record<Lowercase<Method>, OperationObject>> & { "x-vault-sudo"?: boolean; parameters?: { name: string; "x-tenure-multi-segment"?: boolean }[] }>;
+  paths: Record<
+    string,
+    Partial<Record<Lowercase<Method>, OperationObject>> & {
+      "x-vault-sudo"?: boolean;
+      parameters?: { name: string; "x-tenure-multi-segment"?: boolean }[];
+    }
+  >;
   components: { schemas: Record<string, Schema> };
 }
 
@@ -55,7 +61,9 @@ const PARAMETER = /\{([^}]*)\}/g;
 function flatten({ properties = {}, required = [] }: Schema, prefix = ""): FieldSpec[] {
   return Object.entries(properties).flatMap(([name, schema]) => {
     if (schema.deprecated) return [];
-    return schema.properties ? flatten(schema, `${prefix}${name}.`) : [{ ...schema, name: prefix + name, required: required.includes(name) }];
+    return schema.properties
+      ? flatten(schema, `${prefix}${name}.`)
+      : [{ ...schema, name: prefix + name, required: required.includes(name) }];
   });
 }
 
@@ -72,21 +80,35 @@ export function operations(document: OpenApi, prefix: string): Operation[] {
       const reference = content.find(([type]) => type.endsWith("json"))?.[1].schema;
       if (content.length > 0 && !reference) return []; // Takes a file.
       const body = document.components.schemas[reference?.$ref?.split("/").pop() ?? ""] ?? reference ?? {};
-      const query = (declared.parameters ?? []).map(({ name, schema, required = false }) => ({ ...schema, name, required }));
+      const query = (declared.parameters ?? []).map(({ name, schema, required = false }) => ({
+        ...schema,
+        name,
+        required,
+      }));
       const lists = method === "GET" && template.endsWith("/");
       // A secret must not enter a URL.
-      const fields = [...flatten(body), ...query.filter((field) => !field.deprecated && !field["x-tenure-sensitive"] && !["list", "scan", "token"].includes(field.name))];
-      return [{
-        method: lists ? "LIST" : method,
-        template,
-        shape: template.replace(PARAMETER, "{}"),
-        parameters,
-        multiSegment: (item.parameters ?? []).filter((parameter) => parameter["x-tenure-multi-segment"]).map(({ name }) => name),
-        summary: declared.summary ?? "",
-        fields: fields.filter(({ name }) => !parameters.includes(name)),
-        freeform: body.additionalProperties === true && !body.properties,
-        sudo: item["x-vault-sudo"] ?? false,
-      }];
+      const fields = [
+        ...flatten(body),
+        ...query.filter(
+          (field) =>
+            !field.deprecated && !field["x-tenure-sensitive"] && !["list", "scan", "token"].includes(field.name),
+        ),
+      ];
+      return [
+        {
+          method: lists ? "LIST" : method,
+          template,
+          shape: template.replace(PARAMETER, "{}"),
+          parameters,
+          multiSegment: (item.parameters ?? [])
+            .filter((parameter) => parameter["x-tenure-multi-segment"])
+            .map(({ name }) => name),
+          summary: declared.summary ?? "",
+          fields: fields.filter(({ name }) => !parameters.includes(name)),
+          freeform: body.additionalProperties === true && !body.properties,
+          sudo: item["x-vault-sudo"] ?? false,
+        },
+      ];
     });
   });
 }

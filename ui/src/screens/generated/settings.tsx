@@ -32,21 +32,48 @@ export function SettingCard({ tab, backend, setting, item }: Props) {
   const editing = tab.query.get("edit") === slug(setting.title) && allowed(writing);
   const mayRead = allowed(reading);
   const load = async (signal?: AbortSignal) => (reader ? read(backend.path(reader, values), { signal }) : {});
-  const stored = useLoad(async (signal) => (mayRead ? orElse(load(signal), null, "not-found") : null), [editing, mayRead]);
+  const stored = useLoad(
+    async (signal) => (mayRead ? orElse(load(signal), null, "not-found") : null),
+    [editing, mayRead],
+  );
   if (!mayRead && !allowed(writing)) return null;
   const saved = (outcome: Outcome) => {
     toast("Saved");
     reportWarnings(outcome);
     navigate(tab.link(), { replace: true });
   };
-  const edit = allowed(writing) && !editing && <Button variant="quiet" icon="edit" label={`Edit ${setting.title}`} href={tab.link({ edit: slug(setting.title) })}>Edit</Button>;
+  const edit = allowed(writing) && !editing && (
+    <Button variant="quiet" icon="edit" label={`Edit ${setting.title}`} href={tab.link({ edit: slug(setting.title) })}>
+      Edit
+    </Button>
+  );
   const content = (data: Record<string, unknown> | null) => {
     if (editing && writer) {
-      const form = <OperationForm backend={backend} operation={writer} parameters={item === undefined ? [] : [item]} first={setting.fields} current={data ?? undefined} reread={data && setting.replaces ? load : undefined} submit="Save" cancel={tab.link()} onDone={saved} />;
-      const blind = !mayRead && setting.replaces && <Notice tone="warning">Your token cannot read these settings. Saving replaces all of them.</Notice>;
-      return <div class="card-body narrow stack">{blind}{form}</div>;
+      const form = (
+        <OperationForm
+          backend={backend}
+          operation={writer}
+          parameters={item === undefined ? [] : [item]}
+          first={setting.fields}
+          current={data ?? undefined}
+          reread={data && setting.replaces ? load : undefined}
+          submit="Save"
+          cancel={tab.link()}
+          onDone={saved}
+        />
+      );
+      const blind = !mayRead && setting.replaces && (
+        <Notice tone="warning">Your token cannot read these settings. Saving replaces all of them.</Notice>
+      );
+      return (
+        <div class="card-body narrow stack">
+          {blind}
+          {form}
+        </div>
+      );
     }
-    if (data && !isEmpty(data)) return <SettingsView data={data} declared={writer?.fields ?? []} first={setting.fields} />;
+    if (data && !isEmpty(data))
+      return <SettingsView data={data} declared={writer?.fields ?? []} first={setting.fields} />;
     return <p class="card-body muted">{mayRead ? "Not configured." : "Your token cannot read these settings."}</p>;
   };
   return (

@@ -18,18 +18,32 @@ const LEADING_FIELDS = ["token", "client_token", "username", "password", "certif
 
 /** Returns the parameters of a catalog path. */
 export function parametersOf(path: string, item?: string): Parameter[] {
-  return Array.from(path.matchAll(/\*|\{([^}]*)\}/g), ([match, choices]) => (match === "*" ? item : choices ? choices.split("|") : undefined) ?? { initial: "" });
+  return Array.from(
+    path.matchAll(/\*|\{([^}]*)\}/g),
+    ([match, choices]) => (match === "*" ? item : choices ? choices.split("|") : undefined) ?? { initial: "" },
+  );
 }
 
-export function callOf(backend: Backend, { path, method = "POST" }: Pick<Task, "path" | "method">, item?: string): Call {
-  return [backend.find(method, shapeOf(path)), parametersOf(path, item).map((parameter) => (typeof parameter === "string" ? parameter : undefined))];
+export function callOf(
+  backend: Backend,
+  { path, method = "POST" }: Pick<Task, "path" | "method">,
+  item?: string,
+): Call {
+  return [
+    backend.find(method, shapeOf(path)),
+    parametersOf(path, item).map((parameter) => (typeof parameter === "string" ? parameter : undefined)),
+  ];
 }
 
 /** Unwrapped data belongs to a user, so its field names say nothing about what is secret. */
 function Unwrapped({ text }: { text: string }) {
   const data = splitObject(text).find(([key]) => key === "data")?.[1] ?? "{}";
   const display = (source: string) => (source.startsWith('"') ? (JSON.parse(source) as string) : indentJson(source));
-  return <Facts facts={splitObject(data).map(([key, source]) => [key, <SecretValue name={key} value={display(source)} />])} />;
+  return (
+    <Facts
+      facts={splitObject(data).map(([key, source]) => [key, <SecretValue name={key} value={display(source)} />])}
+    />
+  );
 }
 
 export function Result({ outcome: { response, text }, operation }: { outcome: Outcome; operation: Operation }) {
@@ -37,16 +51,33 @@ export function Result({ outcome: { response, text }, operation }: { outcome: Ou
   useEffect(() => card.current?.scrollIntoView({ block: "nearest" }), []);
   const lease = response.lease_id ? { lease_id: response.lease_id, lease_duration: response.lease_duration } : {};
   const leading = Object.fromEntries(LEADING_FIELDS.map((name) => [name, undefined]));
-  const data = Object.fromEntries(Object.entries({ ...leading, ...(response.wrap_info ?? response.auth ?? response.data), ...lease }).filter(([, value]) => !isEmpty(value)));
-  const hasUserData = /^(wrapping\/unwrap|data\/.*|leases\/payload\/.*|\{path\})$/.test(operation.template) && !response.auth && !response.wrap_info;
+  const data = Object.fromEntries(
+    Object.entries({ ...leading, ...(response.wrap_info ?? response.auth ?? response.data), ...lease }).filter(
+      ([, value]) => !isEmpty(value),
+    ),
+  );
+  const hasUserData =
+    /^(wrapping\/unwrap|data\/.*|leases\/payload\/.*|\{path\})$/.test(operation.template) &&
+    !response.auth &&
+    !response.wrap_info;
   return (
     <div ref={card} class="stack" role="region" aria-label="Result">
-      {response.warnings?.map((warning) => <Notice key={warning} tone="warning">{warning}</Notice>)}
+      {response.warnings?.map((warning) => (
+        <Notice key={warning} tone="warning">
+          {warning}
+        </Notice>
+      ))}
       {isEmpty(data) ? (
         <Notice tone="success">{operation.method === "LIST" ? "The list is empty." : "The request succeeded."}</Notice>
       ) : (
         <Card flush title="Result" actions={response.wrap_info && <Badge>Wrapped</Badge>}>
-          <div class="result">{hasUserData ? <Unwrapped text={text} /> : <DataView data={data} display={operation.method === "LIST" ? { declared: [] } : {}} />}</div>
+          <div class="result">
+            {hasUserData ? (
+              <Unwrapped text={text} />
+            ) : (
+              <DataView data={data} display={operation.method === "LIST" ? { declared: [] } : {}} />
+            )}
+          </div>
         </Card>
       )}
     </div>
@@ -78,7 +109,9 @@ export function TaskView({ backend, operation, task, item }: Props) {
         onStart={() => setOutcome(undefined)}
         onDone={setOutcome}
       >
-        <p class="muted"><Help text={operation.summary} /></p>
+        <p class="muted">
+          <Help text={operation.summary} />
+        </p>
       </OperationForm>
       {outcome && <Result outcome={outcome} operation={operation} />}
     </div>

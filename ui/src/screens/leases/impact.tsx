@@ -18,7 +18,11 @@ export function Impact({ title, names }: { title: string; names: readonly string
         rowKey={([name]) => name}
         columns={[
           { title, cell: ([name]) => <span title={name}>{name}</span> },
-          { title: "Count", width: "76px", cell: ([, count]) => <span class="numeric">{count.toLocaleString("en-US")}</span> },
+          {
+            title: "Count",
+            width: "76px",
+            cell: ([, count]) => <span class="numeric">{count.toLocaleString("en-US")}</span>,
+          },
         ]}
       />
     </div>

@@ -35,7 +35,9 @@ function describeCoverage({ coverage }: LeaseList, prefix: string): string {
 
 function RevokeDirectory({ node, onClick }: { node: LeaseNode; onClick: () => void }) {
   const allowed = useCan([revokePath(node)])(revokePath(node), "update");
-  return allowed && node.count > 0 ? <Button variant="quiet" icon="trash" label={`Revoke ${node.path}`} onClick={onClick} /> : null;
+  return allowed && node.count > 0 ? (
+    <Button variant="quiet" icon="trash" label={`Revoke ${node.path}`} onClick={onClick} />
+  ) : null;
 }
 
 function OpenPrefix({ initial, onClose }: { initial: string; onClose: () => void }) {
@@ -47,8 +49,18 @@ function OpenPrefix({ initial, onClose }: { initial: string; onClose: () => void
   return (
     <Dialog title="Open a prefix" onClose={onClose}>
       <Form onSubmit={open}>
-        <TextField label="Prefix" hint="Whole segments, such as database/creds/reader." value={prefix} onInput={setPrefix} autofocus />
-        <div class="row end"><Button submit variant="primary">Open</Button></div>
+        <TextField
+          label="Prefix"
+          hint="Whole segments, such as database/creds/reader."
+          value={prefix}
+          onInput={setPrefix}
+          autofocus
+        />
+        <div class="row end">
+          <Button submit variant="primary">
+            Open
+          </Button>
+        </div>
       </Form>
     </Dialog>
   );
@@ -57,13 +69,20 @@ function OpenPrefix({ initial, onClose }: { initial: string; onClose: () => void
 function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
   const own = useStore(tokenInfo)?.accessor;
   const [dialog, setDialog] = useState<{ action: "renew" | "revoke"; node: LeaseNode }>();
-  const { search, setSearch, matches } = useSearch(live.rows, (lease) => `${lease.id} ${lease.owner} ${lease.ownerName}`);
+  const { search, setSearch, matches } = useSearch(
+    live.rows,
+    (lease) => `${lease.id} ${lease.owner} ${lease.ownerName}`,
+  );
   const shown = matches ?? live.rows;
   const roots = useMemo(() => buildTree(shown), [shown]);
   const allows = (path: string, lease: Lease) => can(path, "update") && (lease.owner === own || can(path, "sudo"));
   const owner = ({ owner: accessor, ownerName }: Lease) => {
     const name = ownerName || <code>{accessor.slice(0, 8)}</code>;
-    return accessor && (accessor === own || can(LOOKUP_PATH, "update")) ? <a href={href("tokens", accessor)}>{name}</a> : name;
+    return accessor && (accessor === own || can(LOOKUP_PATH, "update")) ? (
+      <a href={href("tokens", accessor)}>{name}</a>
+    ) : (
+      name
+    );
   };
   const actions = (node: LeaseNode) => {
     const { lease } = node;
@@ -73,8 +92,12 @@ function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
     return (
       <>
         <CopyButton text={lease.id} label="Copy lease ID" />
-        {!lease.ending && lease.renewable !== false && allows(RENEW_PATH, lease) && <Button variant="quiet" icon="refresh" label={`Renew ${node.name}`} onClick={open("renew")} />}
-        {allows(REVOKE_PATH, lease) && <Button variant="quiet" icon="trash" label={`Revoke ${node.name}`} onClick={open("revoke")} />}
+        {!lease.ending && lease.renewable !== false && allows(RENEW_PATH, lease) && (
+          <Button variant="quiet" icon="refresh" label={`Renew ${node.name}`} onClick={open("renew")} />
+        )}
+        {allows(REVOKE_PATH, lease) && (
+          <Button variant="quiet" icon="trash" label={`Revoke ${node.name}`} onClick={open("revoke")} />
+        )}
       </>
     );
   };
@@ -82,13 +105,26 @@ function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
     {
       title: "Lease",
       cell: ({ lease, name, path, count }) =>
-        lease ? <code title={path}>{name}</code> : <span class="lease-directory" title={path}><Icon name="folder" />{name} <small class="muted optional">{plural(count, "lease")}</small></span>,
+        lease ? (
+          <code title={path}>{name}</code>
+        ) : (
+          <span class="lease-directory" title={path}>
+            <Icon name="folder" />
+            {name} <small class="muted optional">{plural(count, "lease")}</small>
+          </span>
+        ),
     },
     { title: "Owner", width: "26%", optional: true, cell: ({ lease }) => lease && owner(lease) },
     {
       title: "Expires in",
       width: "100px",
-      cell: ({ lease }) => lease && (lease.ending ? <Badge tone={lease.ending === "Revoking" ? "warning" : "danger"}>{lease.ending}</Badge> : <Countdown until={lease.expiresAt} />),
+      cell: ({ lease }) =>
+        lease &&
+        (lease.ending ? (
+          <Badge tone={lease.ending === "Revoking" ? "warning" : "danger"}>{lease.ending}</Badge>
+        ) : (
+          <Countdown until={lease.expiresAt} />
+        )),
     },
     { title: "Actions", width: "98px", actions: true, cell: actions },
   ];
@@ -96,7 +132,16 @@ function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
   const close = () => setDialog(undefined);
   return (
     <>
-      <ListToolbar noun="lease" searchLabel="Search paths, owners, accessors" search={search} onSearch={setSearch} total={valid(live.rows)} matches={matches && valid(matches)} list={live.list} watch={live.watch} />
+      <ListToolbar
+        noun="lease"
+        searchLabel="Search paths, owners, accessors"
+        search={search}
+        onSearch={setSearch}
+        total={valid(live.rows)}
+        matches={matches && valid(matches)}
+        list={live.list}
+        watch={live.watch}
+      />
       <Tree
         label="Leases"
         roots={roots}
@@ -106,7 +151,15 @@ function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
         rowKey={(node) => node.path}
         rowClass={({ lease }) => (lease?.ending && lease.ending !== "Revoking" ? "ended" : undefined)}
         columns={columns}
-        empty={search ? <Empty title="No lease matches" /> : <Empty icon="clock" title="No leases"><p>A lease appears here when an engine issues a credential, such as a database user.</p></Empty>}
+        empty={
+          search ? (
+            <Empty title="No lease matches" />
+          ) : (
+            <Empty icon="clock" title="No leases">
+              <p>A lease appears here when an engine issues a credential, such as a database user.</p>
+            </Empty>
+          )
+        }
       />
       {dialog?.action === "revoke" && <RevokeLeases node={dialog.node} live={live} onClose={close} />}
       {dialog?.action === "renew" && (
@@ -133,13 +186,24 @@ export function Leases({ route }: { route: Route }) {
       title={prefix ? `${prefix}/` : "Leases"}
       crumbs={prefix ? [["Leases", href("leases")]] : undefined}
       description={live.list.data && describeCoverage(live.list.data, prefix)}
-      commands={[["List the leases", cli("lease list", {}, ...operands)], ["Follow their changes", cli("lease watch", {}, ...operands)]]}
-      actions={<Button icon="folder" onClick={() => setOpening(true)}>Open a prefix</Button>}
+      commands={[
+        ["List the leases", cli("lease list", {}, ...operands)],
+        ["Follow their changes", cli("lease watch", {}, ...operands)],
+      ]}
+      actions={
+        <Button icon="folder" onClick={() => setOpening(true)}>
+          Open a prefix
+        </Button>
+      }
     >
       <Async state={live.list}>
         {({ truncated }) => (
           <>
-            {truncated && <Notice tone="warning">Only {plural(MAX_LEASES, "lease")} are shown and searched. To narrow the list, open a prefix.</Notice>}
+            {truncated && (
+              <Notice tone="warning">
+                Only {plural(MAX_LEASES, "lease")} are shown and searched. To narrow the list, open a prefix.
+              </Notice>
+            )}
             <LeaseTree live={live} can={can} />
           </>
         )}

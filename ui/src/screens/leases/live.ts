@@ -28,7 +28,8 @@ export function useLiveLeases(prefix: string): LiveLeases {
   const [version, setVersion] = useState(0);
   const changed = useThrottled(() => setVersion((previous) => previous + 1), RENDER_MILLISECONDS);
   useInterval(() => {
-    for (const [id, time] of endedAt) if (Date.now() - time > LINGER_MILLISECONDS && endedAt.delete(id) && byId.delete(id)) changed();
+    for (const [id, time] of endedAt)
+      if (Date.now() - time > LINGER_MILLISECONDS && endedAt.delete(id) && byId.delete(id)) changed();
   }, LINGER_MILLISECONDS / 6);
 
   const end = (lease: Lease | undefined, kind: LeaseEventKind) => {
@@ -39,13 +40,19 @@ export function useLiveLeases(prefix: string): LiveLeases {
   const apply = ({ kind, subject, expireTime, ownerAccessor }: LeaseEvent) => {
     if (subject.case === "prefix" || subject.case === "tokenAccessor") {
       // The events of the individual leases follow only as they are deleted.
-      const isCovered = (lease: Lease) => (subject.case === "prefix" ? lease.id.startsWith(`${subject.value}/`) : lease.owner === subject.value);
-      if (subject.case === "prefix" || ownerNames.has(subject.value)) for (const lease of byId.values()) if (isCovered(lease)) end(lease, kind);
+      const isCovered = (lease: Lease) =>
+        subject.case === "prefix" ? lease.id.startsWith(`${subject.value}/`) : lease.owner === subject.value;
+      if (subject.case === "prefix" || ownerNames.has(subject.value))
+        for (const lease of byId.values()) if (isCovered(lease)) end(lease, kind);
     } else if (subject.case === "leaseId") {
       const [id, known] = [subject.value, byId.get(subject.value)];
       if (kind !== LeaseEventKind.GRANTED && kind !== LeaseEventKind.RENEWED) end(known, kind);
       else if (known || byId.size < MAX_LEASES) {
-        const lease = known ?? { id, owner: ownerAccessor, ownerName: (ownerAccessor && ownerNames.get(ownerAccessor)) ?? "" };
+        const lease = known ?? {
+          id,
+          owner: ownerAccessor,
+          ownerName: (ownerAccessor && ownerNames.get(ownerAccessor)) ?? "",
+        };
         byId.set(id, { ...lease, expiresAt: localTime(expireTime), ending: undefined });
         endedAt.delete(id);
       }
@@ -55,9 +62,13 @@ export function useLiveLeases(prefix: string): LiveLeases {
   // Without sudo, the stream has only the caller's leases, so it cannot keep a wider list current.
   // The leases under auth/ stand for tokens, and have no events of their own.
   const can = useCan([watchPath(prefix)]);
-  const follows = list.complete && !/^auth(\/|$)/.test(prefix) && (list.data?.coverage.length === 0 || can(watchPath(prefix), "sudo"));
+  const follows =
+    list.complete &&
+    !/^auth(\/|$)/.test(prefix) &&
+    (list.data?.coverage.length === 0 || can(watchPath(prefix), "sudo"));
   const watcher = {
-    open: (resumeAt: bigint | undefined, signal: AbortSignal) => leases.watch({ prefix, startRevision: resumeAt ?? (list.data?.revision ?? 0n) + 1n }, { signal }),
+    open: (resumeAt: bigint | undefined, signal: AbortSignal) =>
+      leases.watch({ prefix, startRevision: resumeAt ?? (list.data?.revision ?? 0n) + 1n }, { signal }),
     onMessage: (message: WatchResponse) => message.events.forEach(apply),
     onReset: list.reload,
   };

@@ -42,7 +42,14 @@ export interface LeaseList {
 
 function toLease({ leaseId, ownerAccessor, ownerDisplayName, expireTime, ttl, renewable }: LeaseSummary): Lease {
   const ending = ttl && !expireTime ? "Revoking" : undefined;
-  return { id: leaseId, owner: ownerAccessor, ownerName: ownerDisplayName, expiresAt: localTime(expireTime), renewable, ending };
+  return {
+    id: leaseId,
+    owner: ownerAccessor,
+    ownerName: ownerDisplayName,
+    expiresAt: localTime(expireTime),
+    renewable,
+    ending,
+  };
 }
 
 /**
@@ -53,8 +60,14 @@ async function findScopes(prefix: string, signal: AbortSignal): Promise<{ scopes
   const can = await loadCan([listPath(prefix)]);
   if (can(listPath(prefix), "sudo")) return { scopes: [prefix], coverage: [prefix] };
   if (prefix !== "") return { scopes: [prefix], coverage: [] };
-  const visible = await orElse(read<{ secret: Record<string, { type: string }> }>("sys/internal/ui/mounts", { signal }), undefined, "denied");
-  const mounts = Object.entries(visible?.secret ?? {}).flatMap(([path, { type }]) => (STATIC_ENGINES.includes(type) ? [] : [path.slice(0, -1)]));
+  const visible = await orElse(
+    read<{ secret: Record<string, { type: string }> }>("sys/internal/ui/mounts", { signal }),
+    undefined,
+    "denied",
+  );
+  const mounts = Object.entries(visible?.secret ?? {}).flatMap(([path, { type }]) =>
+    STATIC_ENGINES.includes(type) ? [] : [path.slice(0, -1)],
+  );
   const canIn = await loadCan(mounts.map(listPath));
   const listable = mounts.filter((mount) => canIn(listPath(mount), "list"));
   const scopes = can(listPath(""), "list") || listable.length === 0 ? ["", ...listable] : listable;
@@ -62,7 +75,11 @@ async function findScopes(prefix: string, signal: AbortSignal): Promise<{ scopes
 }
 
 /** Lists the leases under `prefix` that the caller can see. The prefix has no trailing slash. */
-export async function listLeases(prefix: string, signal: AbortSignal, publish?: Publish<LeaseList>): Promise<LeaseList> {
+export async function listLeases(
+  prefix: string,
+  signal: AbortSignal,
+  publish?: Publish<LeaseList>,
+): Promise<LeaseList> {
   const { scopes, coverage } = await findScopes(prefix, signal);
   const found = new Map<string, Lease>();
   let revision = 0n;
@@ -100,7 +117,9 @@ function tidy(node: LeaseNode): LeaseNode {
 
 function arrange(nodes: readonly LeaseNode[]): LeaseNode[] {
   const rank = ({ lease }: LeaseNode) => (lease ? (lease.expiresAt ?? Number.MAX_VALUE) : 0);
-  return nodes.map((node) => (node.lease ? node : tidy(node))).sort((left, right) => rank(left) - rank(right) || compareText(left.name, right.name));
+  return nodes
+    .map((node) => (node.lease ? node : tidy(node)))
+    .sort((left, right) => rank(left) - rank(right) || compareText(left.name, right.name));
 }
 
 export function buildTree(rows: Iterable<Lease>): LeaseNode[] {

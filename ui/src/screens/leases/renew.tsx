@@ -18,14 +18,22 @@ export function RenewDialog({ name, request: [path, body], command, onRenewed, o
   const [text, setText] = useState("");
   const increment = text.trim();
   const renew = async () => {
-    const { auth, lease_duration, warnings } = await write(path, increment ? { ...body, increment } : body, { idempotent: true });
+    const { auth, lease_duration, warnings } = await write(path, increment ? { ...body, increment } : body, {
+      idempotent: true,
+    });
     const granted = formatDuration(Number(auth?.lease_duration ?? lease_duration));
     toast([`Renewed for ${granted}.`, ...(warnings ?? [])].join(" "), warnings?.length ? "warning" : "success");
     onRenewed();
   };
   return (
     <ConfirmDialog title={`Renew ${name}`} action="Renew" command={command(increment)} run={renew} onClose={onClose}>
-      <TextField label="New TTL" hint="Counted from now, such as 30m or 8h. If empty, the original TTL is requested." value={text} onInput={setText} autofocus />
+      <TextField
+        label="New TTL"
+        hint="Counted from now, such as 30m or 8h. If empty, the original TTL is requested."
+        value={text}
+        onInput={setText}
+        autofocus
+      />
     </ConfirmDialog>
   );
 }

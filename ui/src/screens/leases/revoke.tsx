@@ -22,11 +22,23 @@ export function RevokeLeases({ node, live, onClose }: { node: LeaseNode; live: L
     toast([text, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
     if (live.watch.status !== "live") live.list.reload();
   };
-  const tokenWarning = areTokens && <Notice tone="warning">A lease under auth/ stands for a token. Revoking it also revokes that token's descendants and their leases, which are not shown here.</Notice>;
+  const tokenWarning = areTokens && (
+    <Notice tone="warning">
+      A lease under auth/ stands for a token. Revoking it also revokes that token's descendants and their leases, which
+      are not shown here.
+    </Notice>
+  );
   if (node.lease) {
     const run = () => leases.revokeLease({ leaseId: node.path }).then(() => report("Revoked the lease."));
     return (
-      <ConfirmDialog title="Revoke this lease?" action="Revoke" danger command={cli("lease revoke", {}, node.path)} run={run} onClose={onClose}>
+      <ConfirmDialog
+        title="Revoke this lease?"
+        action="Revoke"
+        danger
+        command={cli("lease revoke", {}, node.path)}
+        run={run}
+        onClose={onClose}
+      >
         <p>Its credential stops working, and cannot be restored.</p>
         {tokenWarning}
       </ConfirmDialog>
@@ -38,7 +50,10 @@ export function RevokeLeases({ node, live, onClose }: { node: LeaseNode; live: L
     report(`Revoked ${ownLeasesOnly ? "only your" : "the"} leases under ${node.path}.`, warnings);
   };
   const ownOnly = !can(revokePath(node), "sudo");
-  const ending = live.rows.filter((lease) => !lease.ending && lease.id.startsWith(node.path) && (!ownOnly || lease.owner === tokenInfo.value?.accessor));
+  const ending = live.rows.filter(
+    (lease) =>
+      !lease.ending && lease.id.startsWith(node.path) && (!ownOnly || lease.owner === tokenInfo.value?.accessor),
+  );
   return (
     <ConfirmDialog
       title={`Revoke the leases under ${node.path}?`}

@@ -27,9 +27,18 @@ function OwnRules() {
             rowKey={(rule) => `${rule.path} ${rule.wildcard}`}
             columns={[
               { title: "Path", width: "55%", cell: ({ path }) => <code title={path}>{path}</code> },
-              { title: "Capabilities", cell: ({ capabilities }) => <span title={capabilities.join(", ")}><Capabilities names={capabilities} /></span> },
+              {
+                title: "Capabilities",
+                cell: ({ capabilities }) => (
+                  <span title={capabilities.join(", ")}>
+                    <Capabilities names={capabilities} />
+                  </span>
+                ),
+              },
             ]}
-            empty={<Empty icon="policy" title={root ? "A root token may do everything" : "Your policies have no rules"} />}
+            empty={
+              <Empty icon="policy" title={root ? "A root token may do everything" : "Your policies have no rules"} />
+            }
           />
         )}
       </Async>
@@ -43,25 +52,47 @@ export function Access({ query }: { query: URLSearchParams }) {
   const [text, setText] = useState(query.get("paths") ?? "");
   const [typed, setTyped] = useState(query.get("accessor") ?? "");
   const paths = splitPaths(text);
-  const result = useLoadWhileTyping(async (signal) => {
-    const accessor = typed.trim();
-    if (paths.length === 0) return { entries: [] };
-    const entries = await explainAccess(paths, accessor, signal);
-    if (!signal.aborted) setQuery({ accessor, paths: paths.filter((path) => path.includes("/")).join("\n") });
-    // The command takes a first argument without a slash, or with a leading "@", for a token.
-    const operands = paths.map((path) => (/^[^@].*\//.test(path) ? path : `/${path}`));
-    const explain = entries.some((entry) => entry.rule?.policies.length);
-    return { entries, command: cli("token capabilities", { accessor, explain }, ...operands) };
-  }, [paths.join("\n"), typed]);
+  const result = useLoadWhileTyping(
+    async (signal) => {
+      const accessor = typed.trim();
+      if (paths.length === 0) return { entries: [] };
+      const entries = await explainAccess(paths, accessor, signal);
+      if (!signal.aborted) setQuery({ accessor, paths: paths.filter((path) => path.includes("/")).join("\n") });
+      // The command takes a first argument without a slash, or with a leading "@", for a token.
+      const operands = paths.map((path) => (/^[^@].*\//.test(path) ? path : `/${path}`));
+      const explain = entries.some((entry) => entry.rule?.policies.length);
+      return { entries, command: cli("token capabilities", { accessor, explain }, ...operands) };
+    },
+    [paths.join("\n"), typed],
+  );
   return (
     <>
       <Card title="Why is a path allowed or denied?">
         <div class="grid">
-          <TextField label="Paths" hint="One per line. End a path with a slash to test listing it." placeholder="secret/data/team/database" rows={2} value={text} onInput={setText} />
-          {can(ACCESSOR_PATH, "update") && <TextField label="Accessor" hint="Leave it empty to test your own token." value={typed} onInput={setTyped} />}
+          <TextField
+            label="Paths"
+            hint="One per line. End a path with a slash to test listing it."
+            placeholder="secret/data/team/database"
+            rows={2}
+            value={text}
+            onInput={setText}
+          />
+          {can(ACCESSOR_PATH, "update") && (
+            <TextField
+              label="Accessor"
+              hint="Leave it empty to test your own token."
+              value={typed}
+              onInput={setTyped}
+            />
+          )}
         </div>
         <ErrorNotice error={result.error} />
-        {result.data?.command && <><Decisions stale={result.stale} entries={result.data.entries} /><CliCommand command={result.data.command} /></>}
+        {result.data?.command && (
+          <>
+            <Decisions stale={result.stale} entries={result.data.entries} />
+            <CliCommand command={result.data.command} />
+          </>
+        )}
       </Card>
       {typed.trim() === "" && <OwnRules />}
     </>

@@ -6,7 +6,15 @@ import type { DecidingRule, PathCapabilities } from "../../gen/tenure/v1/policy_
 const TONES: Record<string, Tone> = { deny: "danger", sudo: "warning", root: "warning" };
 
 export function Capabilities({ names }: { names: readonly string[] }) {
-  return <span class="capabilities">{names.map((name) => <Badge key={name} tone={TONES[name] ?? "success"}>{name}</Badge>)}</span>;
+  return (
+    <span class="capabilities">
+      {names.map((name) => (
+        <Badge key={name} tone={TONES[name] ?? "success"}>
+          {name}
+        </Badge>
+      ))}
+    </span>
+  );
 }
 
 function Reason({ entry: { rule, capabilities } }: { entry: PathCapabilities }) {
@@ -14,10 +22,15 @@ function Reason({ entry: { rule, capabilities } }: { entry: PathCapabilities }) 
   if (!rule) return <>Showing the deciding rule requires permission to read the token's policies.</>;
   const policies = rule.policies.length > 0 && ` in ${rule.policies.join(", ")}`;
   if (rule.path === "") return <>No rule{policies} matches this path.</>;
-  const constraints = [["Allows only", rule.allowedParameters], ["Restricts", rule.deniedParameters], ["Requires", rule.requiredParameters]] as const;
+  const constraints = [
+    ["Allows only", rule.allowedParameters],
+    ["Restricts", rule.deniedParameters],
+    ["Requires", rule.requiredParameters],
+  ] as const;
   return (
     <>
-      Decided by <code>{rule.path}</code>{policies}.
+      Decided by <code>{rule.path}</code>
+      {policies}.
       {constraints.map(([verb, names]) => names.length > 0 && ` ${verb} the parameters ${names.join(", ")}.`)}
     </>
   );
@@ -44,8 +57,12 @@ export function Decisions({ entries, stale, before, locate }: DecisionsProps) {
               <code>{entry.path}</code>
               <Capabilities names={entry.capabilities} />
             </div>
-            <div class="hint"><Reason entry={entry} /> {entry.rule && locate?.(entry.rule)}</div>
-            {previous !== undefined && previous !== entry.capabilities.join(", ") && <div class="hint warning-text">Changed. With the saved policy: {previous}.</div>}
+            <div class="hint">
+              <Reason entry={entry} /> {entry.rule && locate?.(entry.rule)}
+            </div>
+            {previous !== undefined && previous !== entry.capabilities.join(", ") && (
+              <div class="hint warning-text">Changed. With the saved policy: {previous}.</div>
+            )}
           </li>
         );
       })}

@@ -20,7 +20,8 @@ import { useLoadWhileTyping } from "./typing";
 const CRUMBS = [["Policies", href("policies")]] as const;
 const NEW_POLICY: Draft = {
   name: "",
-  policy: 'path "secret/data/team/*" {\n  capabilities = ["read"]\n}\n\npath "secret/metadata/team/*" {\n  capabilities = ["read", "list"]\n}\n',
+  policy:
+    'path "secret/data/team/*" {\n  capabilities = ["read"]\n}\n\npath "secret/metadata/team/*" {\n  capabilities = ["read", "list"]\n}\n',
   allowSlashesInIdentityTemplates: false,
   allowWildcardsInIdentityTemplates: false,
 };
@@ -43,13 +44,28 @@ interface Conflict {
 /** Policies have no check-and-set, so the stored text is compared just before it is replaced. */
 async function findConflict(name: string, saved: Draft | undefined): Promise<Conflict | undefined> {
   const stored = await orElse(orElse(readPolicy(name), undefined, "not-found"), null, "denied");
-  if (stored === null) return { message: "Your token may not read this policy, so saving may replace one that exists." };
-  if (!stored) return saved && { message: "Someone deleted this policy after you opened it. Saving restores its grants." };
+  if (stored === null)
+    return { message: "Your token may not read this policy, so saving may replace one that exists." };
+  if (!stored)
+    return saved && { message: "Someone deleted this policy after you opened it. Saving restores its grants." };
   if (saved && hasSameContent(stored, saved)) return undefined;
-  return { message: saved ? "Someone changed this policy after you opened it." : "A policy with this name exists.", policy: stored.policy };
+  return {
+    message: saved ? "Someone changed this policy after you opened it." : "A policy with this name exists.",
+    policy: stored.policy,
+  };
 }
 
-function SaveDialog({ draft, saved, onSaved, onClose }: { draft: Draft; saved?: Draft; onSaved: () => void; onClose: () => void }) {
+function SaveDialog({
+  draft,
+  saved,
+  onSaved,
+  onClose,
+}: {
+  draft: Draft;
+  saved?: Draft;
+  onSaved: () => void;
+  onClose: () => void;
+}) {
   const [conflict, setConflict] = useState<Conflict>();
   const save = async () => {
     const found = await findConflict(draft.name, saved);
@@ -62,15 +78,39 @@ function SaveDialog({ draft, saved, onSaved, onClose }: { draft: Draft; saved?: 
     onSaved();
   };
   return (
-    <ConfirmDialog title={`Save ${draft.name}?`} action={conflict ? "Overwrite" : "Save"} danger={conflict !== undefined} command={writeCommand(draft)} run={save} onClose={onClose}>
+    <ConfirmDialog
+      title={`Save ${draft.name}?`}
+      action={conflict ? "Overwrite" : "Save"}
+      danger={conflict !== undefined}
+      command={writeCommand(draft)}
+      run={save}
+      onClose={onClose}
+    >
       <p>The policy applies at once to every token that has it.</p>
-      {conflict?.policy !== undefined && <textarea aria-label="The stored policy" rows={8} readOnly value={conflict.policy} />}
+      {conflict?.policy !== undefined && (
+        <textarea aria-label="The stored policy" rows={8} readOnly value={conflict.policy} />
+      )}
     </ConfirmDialog>
   );
 }
 
-function Diagnostic({ diagnostic: { message, line, column }, tone, onSelect }: { diagnostic: PolicyDiagnostic; tone: "danger" | "warning"; onSelect: (line: number, column?: number) => void }) {
-  return <Notice tone={tone} actions={line !== undefined && <Button onClick={() => onSelect(line, column)}>Go to line {line}</Button>}>{message}</Notice>;
+function Diagnostic({
+  diagnostic: { message, line, column },
+  tone,
+  onSelect,
+}: {
+  diagnostic: PolicyDiagnostic;
+  tone: "danger" | "warning";
+  onSelect: (line: number, column?: number) => void;
+}) {
+  return (
+    <Notice
+      tone={tone}
+      actions={line !== undefined && <Button onClick={() => onSelect(line, column)}>Go to line {line}</Button>}
+    >
+      {message}
+    </Notice>
+  );
 }
 
 function Editor({ saved, onSaved }: { saved?: Draft; onSaved: (draft: Draft) => void }) {
@@ -87,7 +127,10 @@ function Editor({ saved, onSaved }: { saved?: Draft; onSaved: (draft: Draft) => 
   const named = { ...draft, name: (!fixed && draft.name.trim()) || "draft" };
   const check = useLoadWhileTyping((signal) => policies.checkPolicy(named, { signal }), [draft]);
   const { error, warnings = [] } = check.data ?? {};
-  const marks = [...warnings.map(({ line }) => ({ line, tone: "warning" as const })), { line: error?.line, tone: "danger" as const }];
+  const marks = [
+    ...warnings.map(({ line }) => ({ line, tone: "warning" as const })),
+    { line: error?.line, tone: "danger" as const },
+  ];
   const select = (line: number, column?: number) => selectLine(textarea.current, line, column);
   const close = () => setDialog(undefined);
   const deletePolicy = async () => {
@@ -99,21 +142,40 @@ function Editor({ saved, onSaved }: { saved?: Draft; onSaved: (draft: Draft) => 
     <Page
       title={saved?.name ?? "New policy"}
       crumbs={CRUMBS}
-      badges={saved && dirty ? <Badge tone="warning">Unsaved</Badge> : can.ready && !editable && <Badge>Read-only</Badge>}
-      commands={[saved !== undefined && ["Read the policy", cli("policy read", {}, saved.name)], editable && ["Write it from a file", writeCommand(named)]]}
+      badges={
+        saved && dirty ? <Badge tone="warning">Unsaved</Badge> : can.ready && !editable && <Badge>Read-only</Badge>
+      }
+      commands={[
+        saved !== undefined && ["Read the policy", cli("policy read", {}, saved.name)],
+        editable && ["Write it from a file", writeCommand(named)],
+      ]}
       actions={
         <>
-          {saved && can(TOKEN_LIST_PATH, "sudo") && <Button href={href("tokens", "", { policy: saved.name })}>Tokens</Button>}
-          {saved && !fixed && saved.name !== "default" && can(path, "delete") && <Button icon="trash" onClick={() => setDialog("delete")}>Delete</Button>}
+          {saved && can(TOKEN_LIST_PATH, "sudo") && (
+            <Button href={href("tokens", "", { policy: saved.name })}>Tokens</Button>
+          )}
+          {saved && !fixed && saved.name !== "default" && can(path, "delete") && (
+            <Button icon="trash" onClick={() => setDialog("delete")}>
+              Delete
+            </Button>
+          )}
           {editable && (
-            <Button variant="primary" disabled={(saved ? !dirty : draft.name.trim() === "") || (error !== undefined && !check.stale)} onClick={() => setDialog("save")}>Save</Button>
+            <Button
+              variant="primary"
+              disabled={(saved ? !dirty : draft.name.trim() === "") || (error !== undefined && !check.stale)}
+              onClick={() => setDialog("save")}
+            >
+              Save
+            </Button>
           )}
         </>
       }
     >
       <div class="policy-editor">
         <div class="stack">
-          {!saved && <TextField label="Name" value={draft.name} onInput={(name) => setDraft({ ...draft, name })} autofocus />}
+          {!saved && (
+            <TextField label="Name" value={draft.name} onInput={(name) => setDraft({ ...draft, name })} autofocus />
+          )}
           <Source
             value={draft.policy}
             onInput={editable ? (policy) => setDraft({ ...draft, policy }) : undefined}
@@ -123,14 +185,28 @@ function Editor({ saved, onSaved }: { saved?: Draft; onSaved: (draft: Draft) => 
           />
           <div id={statusId} class="stack">
             {error && <Diagnostic diagnostic={error} tone="danger" onSelect={select} />}
-            {warnings.slice(0, 20).map((warning) => <Diagnostic key={warning.message} diagnostic={warning} tone="warning" onSelect={select} />)}
+            {warnings.slice(0, 20).map((warning) => (
+              <Diagnostic key={warning.message} diagnostic={warning} tone="warning" onSelect={select} />
+            ))}
             {check.error && <Notice tone="warning">The policy could not be checked: {check.error.message}</Notice>}
-            {!error && !check.error && <div class="hint" role="status">{check.stale ? "Checking…" : "The policy is valid."}</div>}
+            {!error && !check.error && (
+              <div class="hint" role="status">
+                {check.stale ? "Checking…" : "The policy is valid."}
+              </div>
+            )}
           </div>
           {editable && draft.policy.includes("{{") && (
             <>
-              <Checkbox label="Let identity values contain slashes" checked={draft.allowSlashesInIdentityTemplates} onChange={(value) => setDraft({ ...draft, allowSlashesInIdentityTemplates: value })} />
-              <Checkbox label="Let * and + in identity values act as wildcards" checked={draft.allowWildcardsInIdentityTemplates} onChange={(value) => setDraft({ ...draft, allowWildcardsInIdentityTemplates: value })} />
+              <Checkbox
+                label="Let identity values contain slashes"
+                checked={draft.allowSlashesInIdentityTemplates}
+                onChange={(value) => setDraft({ ...draft, allowSlashesInIdentityTemplates: value })}
+              />
+              <Checkbox
+                label="Let * and + in identity values act as wildcards"
+                checked={draft.allowWildcardsInIdentityTemplates}
+                onChange={(value) => setDraft({ ...draft, allowWildcardsInIdentityTemplates: value })}
+              />
             </>
           )}
         </div>
@@ -138,7 +214,14 @@ function Editor({ saved, onSaved }: { saved?: Draft; onSaved: (draft: Draft) => 
       </div>
       {dialog === "save" && <SaveDialog draft={named} saved={saved} onSaved={() => onSaved(named)} onClose={close} />}
       {dialog === "delete" && (
-        <ConfirmDialog title={`Delete ${draft.name}?`} action="Delete" danger command={cli("policy delete", {}, draft.name)} run={deletePolicy} onClose={close}>
+        <ConfirmDialog
+          title={`Delete ${draft.name}?`}
+          action="Delete"
+          danger
+          command={cli("policy delete", {}, draft.name)}
+          run={deletePolicy}
+          onClose={close}
+        >
           <p>Tokens that have this policy lose its grants at once. Its deny rules also stop applying.</p>
         </ConfirmDialog>
       )}
@@ -156,7 +239,13 @@ export function EditPolicy({ name }: { name: string }) {
   if (state.data && state.data.name !== "root") return <Editor saved={written ?? state.data} onSaved={setWritten} />;
   return (
     <Page title={name} crumbs={CRUMBS}>
-      <Async state={state}>{() => <Empty icon="policy" title="The root policy allows everything"><p>It has no text, and cannot be changed.</p></Empty>}</Async>
+      <Async state={state}>
+        {() => (
+          <Empty icon="policy" title="The root policy allows everything">
+            <p>It has no text, and cannot be changed.</p>
+          </Empty>
+        )}
+      </Async>
     </Page>
   );
 }

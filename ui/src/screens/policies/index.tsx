@@ -41,7 +41,15 @@ function PolicyList() {
             rows={matches ?? names}
             rowKey={(name) => name}
             columns={[
-              { title: "Name", cell: (name) => <a class="name" href={href("policies", name)}><Icon name="policy" />{name}</a> },
+              {
+                title: "Name",
+                cell: (name) => (
+                  <a class="name" href={href("policies", name)}>
+                    <Icon name="policy" />
+                    {name}
+                  </a>
+                ),
+              },
               { title: "Notes", width: "200px", optional: true, actions: true, cell: notes },
             ]}
             empty={<Empty title="No policy matches" />}
@@ -55,7 +63,10 @@ function PolicyList() {
 /** Returns whether the token may write a policy of some name. Its rules may cover only a prefix, such as "team-*". */
 async function mayCreate(signal: AbortSignal): Promise<boolean> {
   const merged = await orElse(policies.getEffectiveRules({}, { signal }), undefined, "denied");
-  return merged?.rules.some(({ path, capabilities }) => path.startsWith(LIST_PATH) && capabilities.includes("update")) ?? false;
+  return (
+    merged?.rules.some(({ path, capabilities }) => path.startsWith(LIST_PATH) && capabilities.includes("update")) ??
+    false
+  );
 }
 
 export function Policies({ route: { path, query } }: { route: Route }) {
@@ -75,8 +86,17 @@ export function Policies({ route: { path, query } }: { route: Route }) {
     <Page
       title="Policies"
       description="Only the most specific rule for a path applies. Anything that is not granted is denied."
-      commands={[showsList && ["List the policies", cli("policy list")], !showsList && ["Print your token's rules", cli("read", {}, "sys/internal/ui/resultant-acl")]]}
-      actions={canCreate && <Button variant="primary" icon="plus" href={href("policies", "", { view: "new" })}>New policy</Button>}
+      commands={[
+        showsList && ["List the policies", cli("policy list")],
+        !showsList && ["Print your token's rules", cli("read", {}, "sys/internal/ui/resultant-acl")],
+      ]}
+      actions={
+        canCreate && (
+          <Button variant="primary" icon="plus" href={href("policies", "", { view: "new" })}>
+            New policy
+          </Button>
+        )
+      }
     >
       {canList && <Tabs label="Policies" tabs={tabs} />}
       {showsList ? <PolicyList /> : <Access query={query} />}

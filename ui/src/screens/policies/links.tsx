@@ -9,7 +9,13 @@ export function PolicyLinks({ names }: { names: readonly string[] }) {
   return (
     <span class="row">
       {names.map((name) =>
-        can(policyPath(name), "read") ? <a key={name} class="badge accent" href={href("policies", name)}>{name}</a> : <Badge key={name}>{name}</Badge>,
+        can(policyPath(name), "read") ? (
+          <a key={name} class="badge accent" href={href("policies", name)}>
+            {name}
+          </a>
+        ) : (
+          <Badge key={name}>{name}</Badge>
+        ),
       )}
     </span>
   );

@@ -27,7 +27,12 @@ export function hasSameContent(left: Draft, right: Draft): boolean {
 }
 
 export async function readPolicy(name: string, signal?: AbortSignal): Promise<Draft> {
-  const { name: canonical, policy, allowSlashesInIdentityTemplates, allowWildcardsInIdentityTemplates } = await policies.readPolicy({ name }, { signal });
+  const {
+    name: canonical,
+    policy,
+    allowSlashesInIdentityTemplates,
+    allowWildcardsInIdentityTemplates,
+  } = await policies.readPolicy({ name }, { signal });
   return { name: canonical, policy, allowSlashesInIdentityTemplates, allowWildcardsInIdentityTemplates };
 }
 
@@ -38,41 +43,69 @@ export async function listPolicies(signal: AbortSignal): Promise<string[]> {
 }
 
 export function splitNames(text: string): string[] {
-  return text.split(",").map((name) => name.trim()).filter(Boolean);
+  return text
+    .split(",")
+    .map((name) => name.trim())
+    .filter(Boolean);
 }
 
 /** Returns the distinct paths in the lines of `text`. */
 export function splitPaths(text: string): string[] {
-  return [...new Set(text.split("\n").map((path) => path.trim()).filter(Boolean))];
+  return [
+    ...new Set(
+      text
+        .split("\n")
+        .map((path) => path.trim())
+        .filter(Boolean),
+    ),
+  ];
 }
 
 /** Returns the number of the first line that declares a rule for exactly this path. */
 export function lineOfRule(policy: string, path: string): number | undefined {
   const quoted = JSON.stringify(path);
-  const declares = (line: string) => line.includes(quoted) && /^\s*(path\s*)?$/.test(line.slice(0, line.indexOf(quoted)));
+  const declares = (line: string) =>
+    line.includes(quoted) && /^\s*(path\s*)?$/.test(line.slice(0, line.indexOf(quoted)));
   return policy.split("\n").findIndex(declares) + 1 || undefined;
 }
 
 function toPolicyText(rules: readonly EffectiveRule[]): string {
   // A literal "*" or "+" would become a wildcard.
   const expressible = rules.filter(({ path, wildcard }) => wildcard || !/\*$|(^|\/)\+(\/|$)/.test(path));
-  return JSON.stringify({ path: Object.fromEntries(expressible.map(({ path, capabilities }) => [path, { capabilities }])) });
+  return JSON.stringify({
+    path: Object.fromEntries(expressible.map(({ path, capabilities }) => [path, { capabilities }])),
+  });
 }
 
 /**
  * Returns a token's capabilities and the deciding rules. If the caller may not read the policies, the
  * rules of its own token come from its merged rules, without policy names. Other tokens get none.
  */
-export async function explainAccess(paths: string[], accessor: string, signal: AbortSignal): Promise<PathCapabilities[]> {
+export async function explainAccess(
+  paths: string[],
+  accessor: string,
+  signal: AbortSignal,
+): Promise<PathCapabilities[]> {
   const target = accessor ? ({ case: "accessor", value: accessor } as const) : undefined;
-  const explained = await orElse(policies.getCapabilities({ paths, target, explain: true }, { signal }), undefined, "denied");
+  const explained = await orElse(
+    policies.getCapabilities({ paths, target, explain: true }, { signal }),
+    undefined,
+    "denied",
+  );
   if (explained) return explained.paths;
   const plain = (await policies.getCapabilities({ paths, target }, { signal })).paths;
   const merged = accessor ? undefined : await orElse(policies.getEffectiveRules({}, { signal }), undefined, "denied");
   if (!merged) return plain;
-  const checked = await orElse(policies.checkPolicy({ name: "merged", policy: toPolicyText(merged.rules), paths }, { signal }), undefined, "denied", "invalid");
+  const checked = await orElse(
+    policies.checkPolicy({ name: "merged", policy: toPolicyText(merged.rules), paths }, { signal }),
+    undefined,
+    "denied",
+    "invalid",
+  );
   return plain.map((entry, index) => {
     const { rule, capabilities } = checked?.paths[index] ?? {};
-    return rule && capabilities?.join() === entry.capabilities.join() ? { ...entry, rule: { ...rule, policies: [] } } : entry;
+    return rule && capabilities?.join() === entry.capabilities.join()
+      ? { ...entry, rule: { ...rule, policies: [] } }
+      : entry;
   });
 }

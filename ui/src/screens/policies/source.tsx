@@ -22,7 +22,9 @@ export function Source({ value, onInput, marks, describedBy, textarea }: SourceP
   return (
     <div class="source">
       <div class="source-lines">
-        {marks.map(({ line, tone }, index) => <div key={index} class={`source-mark ${tone}`} style={{ top: `${(line - 1) * LINE_PIXELS}px` }} />)}
+        {marks.map(({ line, tone }, index) => (
+          <div key={index} class={`source-mark ${tone}`} style={{ top: `${(line - 1) * LINE_PIXELS}px` }} />
+        ))}
         <pre aria-hidden="true">{numbers}</pre>
         <textarea
           {...PRIVATE_INPUT}

@@ -6,7 +6,10 @@ import { type Loaded, useLoad } from "../../lib/hooks";
 const PAUSE_MILLISECONDS = 350;
 
 /** Like `useLoad`, for inputs that are being typed. The previous result stays, marked as stale, until the next arrives. */
-export function useLoadWhileTyping<T>(load: (signal: AbortSignal) => Promise<T>, inputs: unknown[]): Loaded<T> & { stale: boolean } {
+export function useLoadWhileTyping<T>(
+  load: (signal: AbortSignal) => Promise<T>,
+  inputs: unknown[],
+): Loaded<T> & { stale: boolean } {
   const previous = useRef<T | undefined>(undefined);
   const loaded = useLoad(async (signal) => {
     await sleep(PAUSE_MILLISECONDS, signal);

@@ -50,17 +50,26 @@ async function compareSecret(folders: Folders, name: string, signal: AbortSignal
   return { name, outcome: keys.length > 0 ? "different" : "same", keys };
 }
 
-async function compareFolders(folders: Folders, { grants }: Territory, signal: AbortSignal): Promise<{ rows: Row[]; skipped: number }> {
+async function compareFolders(
+  folders: Folders,
+  { grants }: Territory,
+  signal: AbortSignal,
+): Promise<{ rows: Row[]; skipped: number }> {
   const find = async (folder: KvPath) => {
     const { paths, skipped } = await findSecrets([folder], grants, signal);
     return { skipped, names: new Set(paths.map((path) => path.name.slice(folder.name.length))) };
   };
   const [left, right] = await Promise.all([find(folders[0]), find(folders[1])]);
   let budget = MAX_COMPARED_SECRETS;
-  const rows = await mapLimited([...new Set([...left.names, ...right.names])].sort(compareText), 2, async (name): Promise<Row> => {
-    if (!left.names.has(name) || !right.names.has(name)) return { name, outcome: left.names.has(name) ? "left" : "right" };
-    return budget-- > 0 ? compareSecret(folders, name, signal) : { name, outcome: "skipped" };
-  });
+  const rows = await mapLimited(
+    [...new Set([...left.names, ...right.names])].sort(compareText),
+    2,
+    async (name): Promise<Row> => {
+      if (!left.names.has(name) || !right.names.has(name))
+        return { name, outcome: left.names.has(name) ? "left" : "right" };
+      return budget-- > 0 ? compareSecret(folders, name, signal) : { name, outcome: "skipped" };
+    },
+  );
   return { rows, skipped: left.skipped + right.skipped };
 }
 
@@ -68,7 +77,11 @@ function DiffDialog({ folders, name }: { folders: Folders; name: string }) {
   const pair = useLoad((signal) => readBoth(folders, name, signal), [name]);
   return (
     <Dialog wide title={name} onClose={() => setQuery({ secret: undefined })}>
-      <Async state={pair}>{([left, right]) => <Diff before={left.fields} after={right.fields} labels={[folders[0].full, folders[1].full]} />}</Async>
+      <Async state={pair}>
+        {([left, right]) => (
+          <Diff before={left.fields} after={right.fields} labels={[folders[0].full, folders[1].full]} />
+        )}
+      </Async>
       <div class="row end">
         <Button href={folders[0].child(name).href()}>Open left</Button>
         <Button href={folders[1].child(name).href()}>Open right</Button>
@@ -96,7 +109,11 @@ function Results({ folders, territory, query }: { folders: Folders; territory: T
               })}
             </span>
             <div class="row">
-              <Checkbox label="Hide identical" checked={hideSame} onChange={(checked) => setQuery({ differences: checked ? 1 : undefined })} />
+              <Checkbox
+                label="Hide identical"
+                checked={hideSame}
+                onChange={(checked) => setQuery({ differences: checked ? 1 : undefined })}
+              />
               <Button variant="quiet" icon="refresh" label="Compare again" onClick={result.reload} />
             </div>
           </div>
@@ -105,11 +122,31 @@ function Results({ folders, territory, query }: { folders: Folders; territory: T
             rows={hideSame ? rows.filter(({ outcome }) => outcome !== "same") : rows}
             rowKey={({ name }) => name}
             columns={[
-              { title: "Secret", cell: ({ name }) => <a class="name" href={link(name)}>{name}</a> },
-              { title: "Result", width: "140px", cell: ({ outcome }) => <Badge tone={OUTCOMES[outcome][0]}>{OUTCOMES[outcome][1]}</Badge> },
-              { title: "Keys that differ", optional: true, cell: ({ keys }) => <span class="muted">{keys?.join(", ")}</span> },
+              {
+                title: "Secret",
+                cell: ({ name }) => (
+                  <a class="name" href={link(name)}>
+                    {name}
+                  </a>
+                ),
+              },
+              {
+                title: "Result",
+                width: "140px",
+                cell: ({ outcome }) => <Badge tone={OUTCOMES[outcome][0]}>{OUTCOMES[outcome][1]}</Badge>,
+              },
+              {
+                title: "Keys that differ",
+                optional: true,
+                cell: ({ keys }) => <span class="muted">{keys?.join(", ")}</span>,
+              },
             ]}
-            empty={<Empty icon="compare" title={rows.length > 0 ? "The folders are identical" : "Neither folder has secrets"} />}
+            empty={
+              <Empty
+                icon="compare"
+                title={rows.length > 0 ? "The folders are identical" : "Neither folder has secrets"}
+              />
+            }
           />
           {opened && <DiffDialog folders={folders} name={opened} />}
         </>
@@ -120,24 +157,42 @@ function Results({ folders, territory, query }: { folders: Folders; territory: T
 
 const asFolder = (text: string) => text.replace(/\/*$/, "/");
 
-function FolderField({ territory, ...field }: { territory: Territory; label: string; value: string; onInput: (value: string) => void }) {
+function FolderField({
+  territory,
+  ...field
+}: {
+  territory: Territory;
+  label: string;
+  value: string;
+  onInput: (value: string) => void;
+}) {
   const parent = KvPath.resolve(territory.mounts, field.value.replace(/[^/]*$/, ""));
-  const children = useLoad(async (signal) => (parent ? (await listReachable(parent, territory.grants, signal)).names.map((name) => parent.full + name) : []), [parent?.full]);
-  const known = [...(children.data ?? []), ...territory.grants.map(({ path }) => path.full)].filter((full) => full.endsWith("/"));
+  const children = useLoad(
+    async (signal) =>
+      parent ? (await listReachable(parent, territory.grants, signal)).names.map((name) => parent.full + name) : [],
+    [parent?.full],
+  );
+  const known = [...(children.data ?? []), ...territory.grants.map(({ path }) => path.full)].filter((full) =>
+    full.endsWith("/"),
+  );
   return <TextField {...field} required suggestions={[...new Set(known)].slice(0, 200)} />;
 }
 
 function Comparison({ territory, query }: { territory: Territory; query: URLSearchParams }) {
   const [left, setLeft] = useState(query.get("left") ?? "");
   const [right, setRight] = useState(query.get("right") ?? "");
-  const [one, other] = ["left", "right"].map((side) => KvPath.resolve(territory.mounts, asFolder(query.get(side) ?? "")));
+  const [one, other] = ["left", "right"].map((side) =>
+    KvPath.resolve(territory.mounts, asFolder(query.get(side) ?? "")),
+  );
   return (
     <>
       <Form onSubmit={() => navigate(href("compare", "", { left: asFolder(left), right: asFolder(right) }))}>
         <div class="compare-form">
           <FolderField territory={territory} label="Left folder" value={left} onInput={setLeft} />
           <FolderField territory={territory} label="Right folder" value={right} onInput={setRight} />
-          <Button submit variant="primary">Compare</Button>
+          <Button submit variant="primary">
+            Compare
+          </Button>
         </div>
       </Form>
       {one && other ? (
@@ -145,7 +200,9 @@ function Comparison({ territory, query }: { territory: Territory; query: URLSear
       ) : query.has("left") && query.has("right") ? (
         <Notice tone="danger">{query.get(one ? "right" : "left")} is not in a kv mount that your token can use.</Notice>
       ) : (
-        <Empty icon="compare" title="Choose two folders"><p>For example, compare staging with production to find missing secrets and keys.</p></Empty>
+        <Empty icon="compare" title="Choose two folders">
+          <p>For example, compare staging with production to find missing secrets and keys.</p>
+        </Empty>
       )}
     </>
   );
@@ -156,8 +213,15 @@ export function Compare({ route: { query } }: { route: Route }) {
   const [left, right] = [query.get("left"), query.get("right")];
   const scan = (folder: string) => cli("kv scan", {}, folder);
   return (
-    <Page title="Compare folders" commands={[left !== null && right !== null && ["Compare the names, in Bash", `diff <(${scan(left)}) <(${scan(right)})`]]}>
-      <Async state={territory}>{(data) => <Comparison key={JSON.stringify([left, right])} territory={data} query={query} />}</Async>
+    <Page
+      title="Compare folders"
+      commands={[
+        left !== null && right !== null && ["Compare the names, in Bash", `diff <(${scan(left)}) <(${scan(right)})`],
+      ]}
+    >
+      <Async state={territory}>
+        {(data) => <Comparison key={JSON.stringify([left, right])} territory={data} query={query} />}
+      </Async>
     </Page>
   );
 }

@@ -13,10 +13,20 @@ import { useAction } from "../../lib/hooks";
 import { navigate, useUnsavedWarning } from "../../lib/router";
 import { Diff } from "./diff";
 import { DraftRows } from "./draft-rows";
-import { blankDraft, diffFields, type Draft, draftProblem, type Fields, fromDrafts, mergeFields, toDraft } from "./fields";
+import {
+  blankDraft,
+  diffFields,
+  type Draft,
+  draftProblem,
+  type Fields,
+  fromDrafts,
+  mergeFields,
+  toDraft,
+} from "./fields";
 import { type KvPath, sameState, type Secret, writeSecret } from "./kv";
 
-const putCommand = (path: KvPath, version: number | undefined) => cli("kv put", { cas: path.versioned && version }, path.full, "@secret.json");
+const putCommand = (path: KvPath, version: number | undefined) =>
+  cli("kv put", { cas: path.versioned && version }, path.full, "@secret.json");
 const isConflict = (error: unknown) => error instanceof ApiError && error.reason === "CAS_MISMATCH";
 const toDrafts = (fields?: Fields) => (fields?.size ? [...fields].map(toDraft) : [blankDraft()]);
 const isValid = (drafts: Draft[]) => !drafts.some((draft) => draftProblem(draft, drafts));
@@ -27,7 +37,9 @@ export function NewSecret({ folder }: { folder: KvPath }) {
   const action = useAction();
   const path = folder.child(name);
   const fields = fromDrafts(drafts);
-  const nameProblem = /^\/|\/\/|\/$/.test(name) ? "A name cannot start or end with a slash, or have two in a row." : undefined;
+  const nameProblem = /^\/|\/\/|\/$/.test(name)
+    ? "A name cannot start or end with a slash, or have two in a row."
+    : undefined;
   useUnsavedWarning(fields.size > 0);
   const create = async () => {
     const blind = !path.versioned && !(await loadCan([path.full]))(path.full, "read");
@@ -43,12 +55,24 @@ export function NewSecret({ folder }: { folder: KvPath }) {
     <Page title="New secret" crumbs={folder.child("new").crumbs()}>
       <Form onSubmit={() => valid && action.run(create)}>
         <div class="narrow">
-          <TextField label="Name" hint={`Under ${folder.full}. Slashes create folders.`} error={nameProblem} value={name} onInput={setName} required autofocus />
+          <TextField
+            label="Name"
+            hint={`Under ${folder.full}. Slashes create folders.`}
+            error={nameProblem}
+            value={name}
+            onInput={setName}
+            required
+            autofocus
+          />
         </div>
-        <Card title="Fields"><DraftRows drafts={drafts} onChange={setDrafts} /></Card>
+        <Card title="Fields">
+          <DraftRows drafts={drafts} onChange={setDrafts} />
+        </Card>
         <ErrorNotice error={action.error} />
         <div class="row">
-          <Button submit variant="primary" busy={action.busy} disabled={!valid}>Create secret</Button>
+          <Button submit variant="primary" busy={action.busy} disabled={!valid}>
+            Create secret
+          </Button>
           <Button href={folder.href()}>Cancel</Button>
         </div>
         <CliCommand command={putCommand(name ? path : folder.child("NAME"), 0)} />
@@ -98,23 +122,55 @@ export function Editor({ path, latest, mayRead, reload }: EditorProps) {
   const ready = changed && isValid(drafts) && !outdated;
   return (
     <div class="stack">
-      {!mayRead && <Notice tone="warning">Your token cannot read this secret. Saving replaces all of its fields{!expected && ", including anyone else's recent changes"}.</Notice>}
+      {!mayRead && (
+        <Notice tone="warning">
+          Your token cannot read this secret. Saving replaces all of its fields
+          {!expected && ", including anyone else's recent changes"}.
+        </Notice>
+      )}
       {outdated && (
         <Card title="Their changes">
-          <Notice tone="warning" actions={<><Button onClick={() => rebase(latest.fields)}>Discard mine</Button><Button variant="primary" disabled={!isValid(drafts)} onClick={() => rebase(merged)}>Merge my changes</Button></>}>
-            Someone else {mayRead && !latest.fields ? "deleted this secret" : path.versioned ? `saved version ${latest.version}` : "changed this secret"} while you were editing.
+          <Notice
+            tone="warning"
+            actions={
+              <>
+                <Button onClick={() => rebase(latest.fields)}>Discard mine</Button>
+                <Button variant="primary" disabled={!isValid(drafts)} onClick={() => rebase(merged)}>
+                  Merge my changes
+                </Button>
+              </>
+            }
+          >
+            Someone else{" "}
+            {mayRead && !latest.fields
+              ? "deleted this secret"
+              : path.versioned
+                ? `saved version ${latest.version}`
+                : "changed this secret"}{" "}
+            while you were editing.
             {overridden.length > 0 && ` You both changed ${overridden.join(", ")}; merging keeps yours.`}
           </Notice>
           {mayRead && <Diff before={base.fields} after={latest.fields} labels={["When you started", "Now"]} />}
         </Card>
       )}
-      <Card title={base.fields && path.versioned ? `Editing version ${base.version}` : "Fields"}><DraftRows drafts={drafts} onChange={setDrafts} /></Card>
+      <Card title={base.fields && path.versioned ? `Editing version ${base.version}` : "Fields"}>
+        <DraftRows drafts={drafts} onChange={setDrafts} />
+      </Card>
       <div class="row">
-        <Button variant="primary" disabled={!ready} onClick={() => setStep("reviewing")}>Review changes</Button>
+        <Button variant="primary" disabled={!ready} onClick={() => setStep("reviewing")}>
+          Review changes
+        </Button>
         <Button href={path.href()}>Cancel</Button>
       </div>
       {step !== "editing" && !outdated && (
-        <ConfirmDialog wide title={`Save ${path.title}?`} action="Save" command={putCommand(path, expected?.version)} run={save} onClose={() => setStep("editing")}>
+        <ConfirmDialog
+          wide
+          title={`Save ${path.title}?`}
+          action="Save"
+          command={putCommand(path, expected?.version)}
+          run={save}
+          onClose={() => setStep("editing")}
+        >
           <Diff before={base.fields} after={fields} labels={["Before", "After"]} />
           {!path.versioned && <Notice>This mount keeps no history, so the previous values are lost.</Notice>}
         </ConfirmDialog>

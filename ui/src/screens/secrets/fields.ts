@@ -26,13 +26,18 @@ export interface FieldChange {
 export function diffFields(left: Fields = new Map(), right: Fields = new Map()): FieldChange[] {
   return [...new Set([...left.keys(), ...right.keys()])].map((key) => {
     const [before, after] = [left.get(key), right.get(key)];
-    const change = before === undefined ? "added" : after === undefined ? "removed" : sameValue(before, after) ? "same" : "changed";
+    const change =
+      before === undefined ? "added" : after === undefined ? "removed" : sameValue(before, after) ? "same" : "changed";
     return { key, change, before, after };
   });
 }
 
 /** Applies the changes from `base` to `mine` to `theirs`. `overridden` has the keys that both changed differently. */
-export function mergeFields(base: Fields | undefined, mine: Fields, theirs: Fields | undefined): { merged: Fields; overridden: string[] } {
+export function mergeFields(
+  base: Fields | undefined,
+  mine: Fields,
+  theirs: Fields | undefined,
+): { merged: Fields; overridden: string[] } {
   const merged = new Map(theirs);
   const overridden = [];
   for (const { key, change, before, after } of diffFields(base, mine)) {
@@ -60,7 +65,14 @@ export interface Draft {
 
 let lastId = 0;
 
-export const blankDraft = (): Draft => ({ id: ++lastId, key: "", format: "text", text: "", crlf: false, revealed: true });
+export const blankDraft = (): Draft => ({
+  id: ++lastId,
+  key: "",
+  format: "text",
+  text: "",
+  crlf: false,
+  revealed: true,
+});
 
 export function toDraft([key, source]: readonly [string, string]): Draft {
   const draft = { ...blankDraft(), key, source, revealed: false };
@@ -77,11 +89,13 @@ const isBlank = (draft: Draft) => draft.key === "" && draft.text === "" && draft
 export function draftProblem(draft: Draft, all: readonly Draft[]): string | undefined {
   if (isBlank(draft)) return undefined;
   if (draft.key === "" && draft.source === undefined) return "Enter a key.";
-  if (all.some((other) => other !== draft && other.key === draft.key && !isBlank(other))) return "Another field has this key.";
+  if (all.some((other) => other !== draft && other.key === draft.key && !isBlank(other)))
+    return "Another field has this key.";
   return draft.format === "json" && draft.source === undefined ? jsonProblem(draft.text) : undefined;
 }
 
 export function fromDrafts(drafts: readonly Draft[]): Fields {
-  const encode = ({ format, text, crlf }: Draft) => (format === "json" ? compactJson(text) : JSON.stringify(crlf ? text.replaceAll("\n", "\r\n") : text));
+  const encode = ({ format, text, crlf }: Draft) =>
+    format === "json" ? compactJson(text) : JSON.stringify(crlf ? text.replaceAll("\n", "\r\n") : text);
   return new Map(drafts.filter((draft) => !isBlank(draft)).map((draft) => [draft.key, draft.source ?? encode(draft)]));
 }

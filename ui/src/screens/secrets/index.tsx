@@ -25,7 +25,10 @@ function engineName({ path }: Grant): string {
 }
 
 function Overview({ grants }: { grants: Grant[] }) {
-  const { search, setSearch, results } = useNameSearch(grants.map(({ path }) => path), grants);
+  const { search, setSearch, results } = useNameSearch(
+    grants.map(({ path }) => path),
+    grants,
+  );
   const first = grants[0]?.path.full;
   return (
     <Page
@@ -46,9 +49,17 @@ function Overview({ grants }: { grants: Grant[] }) {
             { title: "Path", cell: ({ path }) => <PathLink path={path} text={path.full} /> },
             { title: "Your access", width: "140px", cell: access },
             { title: "Engine", width: "120px", optional: true, cell: (grant) => <Badge>{engineName(grant)}</Badge> },
-            { title: "Description", optional: true, cell: ({ path }) => <span class="muted">{path.mount.description}</span> },
+            {
+              title: "Description",
+              optional: true,
+              cell: ({ path }) => <span class="muted">{path.mount.description}</span>,
+            },
           ]}
-          empty={<Empty icon="lock" title="Your token cannot reach any secrets"><p>Ask an administrator for a policy that grants access to a kv mount.</p></Empty>}
+          empty={
+            <Empty icon="lock" title="Your token cannot reach any secrets">
+              <p>Ask an administrator for a policy that grants access to a kv mount.</p>
+            </Empty>
+          }
         />
       )}
     </Page>
@@ -61,7 +72,9 @@ function View({ route, territory }: { route: Route; territory: Territory }) {
   if (!path) {
     return (
       <Page title={route.path} crumbs={[["Secrets", href("secrets")]]}>
-        <Empty icon="lock" title="No kv mount that your token can use has this path"><Button href={href("secrets")}>Show your folders</Button></Empty>
+        <Empty icon="lock" title="No kv mount that your token can use has this path">
+          <Button href={href("secrets")}>Show your folders</Button>
+        </Empty>
       </Page>
     );
   }

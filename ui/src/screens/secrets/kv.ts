@@ -94,7 +94,8 @@ export interface Secret {
   info?: VersionInfo;
 }
 
-export const isDeleted = (info: VersionInfo) => info.deletion_time !== "" && Date.parse(info.deletion_time) <= nodeTime() + 2000;
+export const isDeleted = (info: VersionInfo) =>
+  info.deletion_time !== "" && Date.parse(info.deletion_time) <= nodeTime() + 2000;
 
 function member(json: string | undefined, key: string): string | undefined {
   const source = json?.startsWith("{") ? splitObject(json).find(([name]) => name === key)?.[1] : undefined;
@@ -124,7 +125,8 @@ export function sameState(one: Secret, other: Secret): boolean {
   return diffFields(one.fields, other.fields).every(({ change }) => change === "same");
 }
 
-export const conflict = () => new ApiError("invalid", "The secret was changed by someone else. Nothing was saved.", "CAS_MISMATCH");
+export const conflict = () =>
+  new ApiError("invalid", "The secret was changed by someone else. Nothing was saved.", "CAS_MISMATCH");
 
 /**
  * Replaces a secret if it is still as `base` describes it, and otherwise fails with CAS_MISMATCH.
@@ -135,8 +137,14 @@ export async function writeSecret(path: KvPath, fields: Fields, base: Secret | u
   const data = joinObject(fields);
   if (!path.versioned && base && !sameState(base, await readSecret(path))) throw conflict();
   try {
-    await write(path.api("data"), path.versioned ? `{"options":${JSON.stringify({ cas: base?.version })},"data":${data}}` : data, { deduplicate: true });
+    await write(
+      path.api("data"),
+      path.versioned ? `{"options":${JSON.stringify({ cas: base?.version })},"data":${data}}` : data,
+      { deduplicate: true },
+    );
   } catch (error) {
-    throw error instanceof ApiError && error.message.includes("check-and-set parameter did not match") ? conflict() : error;
+    throw error instanceof ApiError && error.message.includes("check-and-set parameter did not match")
+      ? conflict()
+      : error;
   }
 }

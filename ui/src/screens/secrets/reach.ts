@@ -28,7 +28,12 @@ function literalName(rule: Rule, prefix: string): string | undefined {
   if (!head.every((segment, index) => segmentMatches(rule, index, segment))) return undefined;
   const rest = rule.segments.slice(head.length);
   const wildcard = rest.findIndex((segment, index) => segment === "+" || (rule.glob && index === rest.length - 1));
-  return wildcard < 0 ? rest.join("/") : rest.slice(0, wildcard).map((segment) => `${segment}/`).join("");
+  return wildcard < 0
+    ? rest.join("/")
+    : rest
+        .slice(0, wildcard)
+        .map((segment) => `${segment}/`)
+        .join("");
 }
 
 export function findGrants(mounts: readonly Mount[], rules: readonly Rule[]): Grant[] {
@@ -42,7 +47,8 @@ export function findGrants(mounts: readonly Mount[], rules: readonly Rule[]): Gr
         // A rule for listing may leave out the folder's trailing slash.
         if (rule.capabilities.join() === "list" && /[^/]$/.test(name)) name += "/";
         const grant = grants.get(mount.path + name) ?? { path: root.child(name), capabilities: new Set() };
-        for (const capability of rule.capabilities) if (endpoint === "data" || capability === "list") grant.capabilities.add(capability);
+        for (const capability of rule.capabilities)
+          if (endpoint === "data" || capability === "list") grant.capabilities.add(capability);
         grants.set(mount.path + name, grant);
       }
     }
@@ -61,10 +67,16 @@ export async function loadTerritory(signal: AbortSignal): Promise<Territory> {
 export const firstSegment = (name: string) => /^[^/]*\/?/.exec(name)?.[0] ?? "";
 
 /** Lists a folder. If that is denied, returns the entries that lead to the token's grants. */
-export async function listReachable(folder: KvPath, grants: readonly Grant[], signal: AbortSignal): Promise<{ names: string[]; denied: boolean }> {
+export async function listReachable(
+  folder: KvPath,
+  grants: readonly Grant[],
+  signal: AbortSignal,
+): Promise<{ names: string[]; denied: boolean }> {
   const names = await orElse(listFolder(folder, signal), undefined, "denied");
   if (names) return { names, denied: false };
-  const below = grants.map(({ path }) => path.full).filter((full) => full.startsWith(folder.full) && full !== folder.full);
+  const below = grants
+    .map(({ path }) => path.full)
+    .filter((full) => full.startsWith(folder.full) && full !== folder.full);
   return { names: [...new Set(below.map((full) => firstSegment(full.slice(folder.full.length))))], denied: true };
 }
 
@@ -75,7 +87,11 @@ export interface Found {
 }
 
 /** Returns the secrets under the folders, at any depth. */
-export async function findSecrets(roots: readonly KvPath[], grants: readonly Grant[], signal: AbortSignal): Promise<Found> {
+export async function findSecrets(
+  roots: readonly KvPath[],
+  grants: readonly Grant[],
+  signal: AbortSignal,
+): Promise<Found> {
   const found = new Map<string, KvPath>();
   const visited = new Set<string>();
   let skipped = 0;
@@ -85,13 +101,19 @@ export async function findSecrets(roots: readonly KvPath[], grants: readonly Gra
     if (!path.isFolder || visited.has(path.full)) return [];
     visited.add(path.full);
     if (path.watchable && can(path.api("metadata"), "scan")) {
-      const scan = await orElse(list(path.api("metadata"), { query: { scan: "true" }, signal }), undefined, "denied", "invalid");
+      const scan = await orElse(
+        list(path.api("metadata"), { query: { scan: "true" }, signal }),
+        undefined,
+        "denied",
+        "invalid",
+      );
       if (scan) return scan.keys.map((name) => path.child(name));
     }
-    const { names, denied } = visited.size > MAX_LISTED_FOLDERS ? { names: [], denied: true } : await listReachable(path, grants, signal);
+    const { names, denied } =
+      visited.size > MAX_LISTED_FOLDERS ? { names: [], denied: true } : await listReachable(path, grants, signal);
     if (denied) skipped += 1;
     return names.map((name) => path.child(name));
   };
-  for (let level = roots; level.length > 0; ) level = (await mapLimited(level, 4, expand)).flat();
+  for (let level = roots; level.length > 0;) level = (await mapLimited(level, 4, expand)).flat();
   return { paths: [...found.values()].sort((a, b) => compareText(a.full, b.full)), skipped };
 }

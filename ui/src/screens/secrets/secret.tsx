@@ -28,10 +28,14 @@ interface State {
 }
 
 async function loadState(path: KvPath, version: number | undefined, signal: AbortSignal): Promise<State> {
-  const can = await loadCan((["data", "metadata", "delete", "undelete", "destroy"] as const).map((endpoint) => path.api(endpoint)));
+  const can = await loadCan(
+    (["data", "metadata", "delete", "undelete", "destroy"] as const).map((endpoint) => path.api(endpoint)),
+  );
   const [secret, metadata] = await Promise.all([
     can(path.api("data"), "read") ? readSecret(path, version, signal) : undefined,
-    path.versioned && can(path.api("metadata"), "read") ? orElse(readMetadata(path, signal), undefined, "not-found", "denied") : undefined,
+    path.versioned && can(path.api("metadata"), "read")
+      ? orElse(readMetadata(path, signal), undefined, "not-found", "denied")
+      : undefined,
   ]);
   return { can, secret, metadata };
 }
@@ -39,43 +43,94 @@ async function loadState(path: KvPath, version: number | undefined, signal: Abor
 function FieldList({ fields }: { fields: Fields }) {
   const [revealed, setRevealed] = useState(false);
   const value = (key: string, source: string) => (
-    <SecretValue key={revealed} name={key} value={displayText(source)} revealed={revealed} badge={!isString(source) && <Badge>JSON</Badge>} />
+    <SecretValue
+      key={revealed}
+      name={key}
+      value={displayText(source)}
+      revealed={revealed}
+      badge={!isString(source) && <Badge>JSON</Badge>}
+    />
   );
   const actions = (
     <>
-      <Button variant="quiet" icon={revealed ? "eyeOff" : "eye"} onClick={() => setRevealed(!revealed)}>{revealed ? "Hide all" : "Reveal all"}</Button>
+      <Button variant="quiet" icon={revealed ? "eyeOff" : "eye"} onClick={() => setRevealed(!revealed)}>
+        {revealed ? "Hide all" : "Reveal all"}
+      </Button>
       <CopyButton text={indentJson(joinObject(fields))} label="Copy all as JSON" />
     </>
   );
   return (
     <Card flush title={plural(fields.size, "field")} actions={fields.size > 0 && actions}>
-      {fields.size > 0 ? <div class="secret-fields"><Facts facts={[...fields].map(([key, source]) => [key, value(key, source)])} /></div> : <Empty icon="key" title="This secret has no fields" />}
+      {fields.size > 0 ? (
+        <div class="secret-fields">
+          <Facts facts={[...fields].map(([key, source]) => [key, value(key, source)])} />
+        </div>
+      ) : (
+        <Empty icon="key" title="This secret has no fields" />
+      )}
     </Card>
   );
 }
 
-function FieldsTab({ path, state: { can, secret, metadata }, start }: { path: KvPath; state: State; start: (action: VersionAction) => void }) {
-  if (!secret) return <Empty icon="lock" title="Your token cannot read this secret"><p>That needs the read capability on <code>{path.api("data")}</code>.</p></Empty>;
+function FieldsTab({
+  path,
+  state: { can, secret, metadata },
+  start,
+}: {
+  path: KvPath;
+  state: State;
+  start: (action: VersionAction) => void;
+}) {
+  if (!secret)
+    return (
+      <Empty icon="lock" title="Your token cannot read this secret">
+        <p>
+          That needs the read capability on <code>{path.api("data")}</code>.
+        </p>
+      </Empty>
+    );
   const { fields, info, version } = secret;
-  if (!fields && !info) return <Empty icon="key" title={metadata ? "This version does not exist" : "There is no secret at this path"} />;
+  if (!fields && !info)
+    return <Empty icon="key" title={metadata ? "This version does not exist" : "There is no secret at this path"} />;
   if (!fields) {
     return (
       <Empty icon="trash" title={`Version ${version} is ${info?.destroyed ? "destroyed" : "deleted"}`}>
-        {!info?.destroyed && can(path.api("undelete"), "update") && <Button onClick={() => start({ kind: "undelete", version })}>Undelete</Button>}
+        {!info?.destroyed && can(path.api("undelete"), "update") && (
+          <Button onClick={() => start({ kind: "undelete", version })}>Undelete</Button>
+        )}
       </Empty>
     );
   }
-  const rollBack = can(path.api("data"), "update") && <Button onClick={() => start({ kind: "rollback", version })}>Roll back</Button>;
+  const rollBack = can(path.api("data"), "update") && (
+    <Button onClick={() => start({ kind: "rollback", version })}>Roll back</Button>
+  );
   return (
     <>
       {metadata && version < metadata.current_version && (
-        <Notice actions={<><Button href={path.href()}>Show the current version</Button>{rollBack}</>}>
+        <Notice
+          actions={
+            <>
+              <Button href={path.href()}>Show the current version</Button>
+              {rollBack}
+            </>
+          }
+        >
           This is version {version}. The current version is {metadata.current_version}.
         </Notice>
       )}
       {/* Changed values start masked again. */}
       <FieldList key={joinObject(fields)} fields={fields} />
-      {info && <p class="hint">Saved <Time value={info.created_time} />{info.deletion_time && <>. Will be deleted <Time value={info.deletion_time} /></>}.</p>}
+      {info && (
+        <p class="hint">
+          Saved <Time value={info.created_time} />
+          {info.deletion_time && (
+            <>
+              . Will be deleted <Time value={info.deletion_time} />
+            </>
+          )}
+          .
+        </p>
+      )}
     </>
   );
 }
@@ -88,7 +143,12 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
   const reload = useThrottled(loaded.reload, RELOAD_INTERVAL_MILLISECONDS);
   const watch = useKvWatch(path, secret !== undefined, ({ events, stateComplete }) => {
     // Each read is audited, so a watch that starts at the displayed version causes none.
-    const unchanged = stateComplete && path.versioned && !events[0]?.deleted && secret?.fields && Number(events[0]?.version) === secret.version;
+    const unchanged =
+      stateComplete &&
+      path.versioned &&
+      !events[0]?.deleted &&
+      secret?.fields &&
+      Number(events[0]?.version) === secret.version;
     if ((events.length > 0 || stateComplete) && !unchanged) reload();
   });
   const [action, setAction] = useState<VersionAction>();
@@ -99,14 +159,24 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
 
   const data = path.api("data");
   const deletion = ({ version }: Secret, allowed: Can): VersionAction =>
-    !path.versioned ? { kind: "remove" } : allowed(path.api("delete"), "update") ? { kind: "delete", version } : { kind: "delete-latest", version };
+    !path.versioned
+      ? { kind: "remove" }
+      : allowed(path.api("delete"), "update")
+        ? { kind: "delete", version }
+        : { kind: "delete-latest", version };
   const exists = secret ? Boolean(secret.fields ?? secret.info ?? metadata) : true;
   const showsLatest = tab === "fields" && version === undefined;
   const actions = showsLatest && can && (
     <>
-      {secret?.fields && can(data, "delete") && <Button icon="trash" onClick={() => setAction(deletion(secret, can))}>Delete</Button>}
+      {secret?.fields && can(data, "delete") && (
+        <Button icon="trash" onClick={() => setAction(deletion(secret, can))}>
+          Delete
+        </Button>
+      )}
       {can(data, exists ? "update" : "create") && (
-        <Button variant="primary" icon="edit" href={path.href({ tab: "edit" })}>{secret?.fields ? "Edit" : exists ? "Replace" : "Create"}</Button>
+        <Button variant="primary" icon="edit" href={path.href({ tab: "edit" })}>
+          {secret?.fields ? "Edit" : exists ? "Replace" : "Create"}
+        </Button>
       )}
     </>
   );
@@ -115,18 +185,36 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
       const latest = { ...state.secret, version: state.secret?.version || (state.metadata?.current_version ?? 0) };
       return <Editor path={path} latest={latest} mayRead={state.secret !== undefined} reload={loaded.reload} />;
     }
-    if (tab === "history" && state.metadata) return <History path={path} metadata={state.metadata} query={query} can={state.can} start={setAction} />;
+    if (tab === "history" && state.metadata)
+      return <History path={path} metadata={state.metadata} query={query} can={state.can} start={setAction} />;
     if (tab === "metadata" && state.metadata) {
-      return <MetadataTab path={path} metadata={state.metadata} can={state.can} reload={loaded.reload} onRemove={() => setAction({ kind: "remove" })} />;
+      return (
+        <MetadataTab
+          path={path}
+          metadata={state.metadata}
+          can={state.can}
+          reload={loaded.reload}
+          onRemove={() => setAction({ kind: "remove" })}
+        />
+      );
     }
     return <FieldsTab path={path} state={state} start={setAction} />;
   };
-  const link = (label: string, name?: string) => ({ label, href: path.href({ tab: name }), current: tab === (name ?? "fields") });
+  const link = (label: string, name?: string) => ({
+    label,
+    href: path.href({ tab: name }),
+    current: tab === (name ?? "fields"),
+  });
   return (
     <Page
       title={path.title}
       crumbs={path.crumbs()}
-      badges={<>{secret?.info && <Badge>Version {secret.version}</Badge>}{path.watchable && <LiveBadge watch={watch} />}</>}
+      badges={
+        <>
+          {secret?.info && <Badge>Version {secret.version}</Badge>}
+          {path.watchable && <LiveBadge watch={watch} />}
+        </>
+      }
       actions={actions}
       commands={[
         ["Read this secret", cli("kv get", { version }, path.full)],
@@ -134,7 +222,9 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
         path.watchable && ["Watch it", cli("kv watch", {}, path.full)],
       ]}
     >
-      {metadata && tab !== "edit" && <Tabs label="Secret" tabs={[link("Fields"), link("History", "history"), link("Metadata", "metadata")]} />}
+      {metadata && tab !== "edit" && (
+        <Tabs label="Secret" tabs={[link("Fields"), link("History", "history"), link("Metadata", "metadata")]} />
+      )}
       <Async state={loaded}>{content}</Async>
       {action && <VersionDialog path={path} action={action} onClose={closeDialog} />}
     </Page>

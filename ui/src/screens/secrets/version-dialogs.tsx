@@ -29,7 +29,10 @@ interface Props {
 }
 
 function RollbackDialog({ path, version, onClose }: Props & { version: number }) {
-  const pair = useLoad((signal) => Promise.all([readSecret(path, undefined, signal), readSecret(path, version, signal)]), []);
+  const pair = useLoad(
+    (signal) => Promise.all([readSecret(path, undefined, signal), readSecret(path, version, signal)]),
+    [],
+  );
   const [current, old] = pair.data ?? [];
   const run = async () => {
     if (!current || !old?.fields) return;
@@ -37,10 +40,24 @@ function RollbackDialog({ path, version, onClose }: Props & { version: number })
     toast(`Saved version ${version} as version ${current.version + 1}`);
   };
   return (
-    <ConfirmDialog wide title={`Roll back to version ${version}?`} action="Roll back" command={cli("kv rollback", { version }, path.full)} disabled={!old?.fields} run={run} onClose={onClose}>
+    <ConfirmDialog
+      wide
+      title={`Roll back to version ${version}?`}
+      action="Roll back"
+      command={cli("kv rollback", { version }, path.full)}
+      disabled={!old?.fields}
+      run={run}
+      onClose={onClose}
+    >
       <p>This saves its fields as a new version. The history is kept.</p>
       <Async state={pair}>
-        {([from, to]) => (to.fields ? <Diff before={from.fields} after={to.fields} labels={["Now", "After the rollback"]} /> : <Notice tone="warning">This version is deleted.</Notice>)}
+        {([from, to]) =>
+          to.fields ? (
+            <Diff before={from.fields} after={to.fields} labels={["Now", "After the rollback"]} />
+          ) : (
+            <Notice tone="warning">This version is deleted.</Notice>
+          )
+        }
       </Async>
     </ConfirmDialog>
   );
@@ -55,19 +72,35 @@ export function VersionDialog({ path, action, onClose }: Props & { action: Versi
     };
     const command = cli(path.versioned ? "kv metadata delete" : "kv delete", {}, path.full);
     return (
-      <ConfirmDialog title={`Delete ${path.title} permanently?`} action="Delete permanently" danger confirmText="delete" command={command} run={run} onClose={onClose}>
+      <ConfirmDialog
+        title={`Delete ${path.title} permanently?`}
+        action="Delete permanently"
+        danger
+        confirmText="delete"
+        command={command}
+        run={run}
+        onClose={onClose}
+      >
         <p>This removes the secret{path.versioned && ", its metadata and all of its versions"}. It cannot be undone.</p>
       </ConfirmDialog>
     );
   }
   if (action.kind === "delete-latest") {
     const run = async () => {
-      if ((await readSecret(path)).version !== action.version) throw new ApiError("invalid", "Someone else has saved a newer version. Nothing was deleted.");
+      if ((await readSecret(path)).version !== action.version)
+        throw new ApiError("invalid", "Someone else has saved a newer version. Nothing was deleted.");
       await remove(path.api("data"), { deduplicate: true });
       toast(`Deleted version ${action.version}`);
     };
     return (
-      <ConfirmDialog title={`Delete version ${action.version}?`} action="Delete" danger command={cli("kv delete", {}, path.full)} run={run} onClose={onClose}>
+      <ConfirmDialog
+        title={`Delete version ${action.version}?`}
+        action="Delete"
+        danger
+        command={cli("kv delete", {}, path.full)}
+        run={run}
+        onClose={onClose}
+      >
         <p>{DESCRIPTIONS.delete[2]}</p>
       </ConfirmDialog>
     );
@@ -75,9 +108,19 @@ export function VersionDialog({ path, action, onClose }: Props & { action: Versi
   const { kind, version } = action;
   if (kind === "rollback") return <RollbackDialog path={path} version={version} onClose={onClose} />;
   const [verb, done, description] = DESCRIPTIONS[kind];
-  const run = () => write(path.api(kind), { versions: [version] }, { deduplicate: true }).then(() => toast(`${done} version ${version}`));
+  const run = () =>
+    write(path.api(kind), { versions: [version] }, { deduplicate: true }).then(() =>
+      toast(`${done} version ${version}`),
+    );
   return (
-    <ConfirmDialog title={`${verb} version ${version}?`} action={verb} danger={kind !== "undelete"} command={cli(`kv ${kind}`, { versions: version }, path.full)} run={run} onClose={onClose}>
+    <ConfirmDialog
+      title={`${verb} version ${version}?`}
+      action={verb}
+      danger={kind !== "undelete"}
+      command={cli(`kv ${kind}`, { versions: version }, path.full)}
+      run={run}
+      onClose={onClose}
+    >
       <p>{description}</p>
     </ConfirmDialog>
   );

@@ -20,16 +20,31 @@ export function CreateToken({ onClose, onCreated }: { onClose: () => void; onCre
   const [created, setCreated] = useState<Envelope>();
   const policies = useMemo(() => splitNames(form.policies), [form.policies]);
   const create = async () => {
-    setCreated(await write(form.orphan ? ORPHAN_PATH : CREATE_PATH, { display_name: form.name, policies, ttl: form.ttl.trim() }));
+    setCreated(
+      await write(form.orphan ? ORPHAN_PATH : CREATE_PATH, { display_name: form.name, policies, ttl: form.ttl.trim() }),
+    );
     onCreated();
   };
   if (created?.auth) {
     return (
       <Dialog key="created" title="Token created" onClose={onClose}>
         <p>Copy the token now. It cannot be shown again.</p>
-        <Facts facts={[["Token", <SecretValue name="token" value={created.auth.client_token} />], ["Accessor", <code>{String(created.auth.accessor)}</code>]]} />
-        {created.warnings?.map((warning) => <Notice key={warning} tone="warning">{warning}</Notice>)}
-        <div class="row end"><Button variant="primary" onClick={onClose}>Done</Button></div>
+        <Facts
+          facts={[
+            ["Token", <SecretValue name="token" value={created.auth.client_token} />],
+            ["Accessor", <code>{String(created.auth.accessor)}</code>],
+          ]}
+        />
+        {created.warnings?.map((warning) => (
+          <Notice key={warning} tone="warning">
+            {warning}
+          </Notice>
+        ))}
+        <div class="row end">
+          <Button variant="primary" onClick={onClose}>
+            Done
+          </Button>
+        </div>
       </Dialog>
     );
   }
@@ -40,16 +55,33 @@ export function CreateToken({ onClose, onCreated }: { onClose: () => void; onCre
     <Dialog title="Create a token" onClose={cancel}>
       <Form onSubmit={() => task.run(create)}>
         <TextField label="Name" value={form.name} onInput={(name) => setForm({ ...form, name })} autofocus />
-        <TextField label="Policies" hint="Separated by commas. If empty, the token gets your token's policies." value={form.policies} onInput={(value) => setForm({ ...form, policies: value })} />
-        <TextField label="TTL" hint="Such as 20m, 8h or 30d. If empty, the server's default applies." value={form.ttl} onInput={(ttl) => setForm({ ...form, ttl })} />
+        <TextField
+          label="Policies"
+          hint="Separated by commas. If empty, the token gets your token's policies."
+          value={form.policies}
+          onInput={(value) => setForm({ ...form, policies: value })}
+        />
+        <TextField
+          label="TTL"
+          hint="Such as 20m, 8h or 30d. If empty, the server's default applies."
+          value={form.ttl}
+          onInput={(ttl) => setForm({ ...form, ttl })}
+        />
         {can(ORPHAN_PATH, "update") && (
-          <Checkbox label="Orphan" hint="Otherwise the token is valid only as long as yours is." checked={form.orphan} onChange={(orphan) => setForm({ ...form, orphan })} />
+          <Checkbox
+            label="Orphan"
+            hint="Otherwise the token is valid only as long as yours is."
+            checked={form.orphan}
+            onChange={(orphan) => setForm({ ...form, orphan })}
+          />
         )}
         <CliCommand command={[command, ...policies.map((name) => `-policy=${quote(name)}`)].join(" ")} />
         <ErrorNotice error={task.error} />
         <div class="row end">
           <Button onClick={cancel}>Cancel</Button>
-          <Button submit variant="primary" busy={task.busy}>Create</Button>
+          <Button submit variant="primary" busy={task.busy}>
+            Create
+          </Button>
         </div>
       </Form>
     </Dialog>

@@ -23,15 +23,28 @@ import { TokenTree } from "./tree";
 const POLL_MILLISECONDS = 15_000;
 
 function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolean }) {
-  const seconds = (label: string, value?: { seconds: bigint }) => value !== undefined && ([label, formatDuration(Number(value.seconds))] as const);
+  const seconds = (label: string, value?: { seconds: bigint }) =>
+    value !== undefined && ([label, formatDuration(Number(value.seconds))] as const);
   const parent = <code>{token.parentAccessor}</code>;
-  const metadata = Object.entries(token.meta).map(([key, value]) => <div key={key}><code>{key}={value}</code></div>);
+  const metadata = Object.entries(token.meta).map(([key, value]) => (
+    <div key={key}>
+      <code>
+        {key}={value}
+      </code>
+    </div>
+  ));
   return (
     <div class="grid">
       <Card title="Identity" flush>
         <Facts
           facts={[
-            token.accessor !== "" && ["Accessor", <div class="value"><code>{token.accessor}</code><CopyButton text={token.accessor} label="Copy accessor" /></div>],
+            token.accessor !== "" && [
+              "Accessor",
+              <div class="value">
+                <code>{token.accessor}</code>
+                <CopyButton text={token.accessor} label="Copy accessor" />
+              </div>,
+            ],
             ["Policies", <PolicyLinks names={token.policies} />],
             token.identityPolicies.length > 0 && ["Entity's policies", <PolicyLinks names={token.identityPolicies} />],
             ["Issued by", token.path],
@@ -46,11 +59,19 @@ function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolean }) {
           facts={[
             ["Expires in", <Countdown until={localTime(token.expireTime)} />],
             ["Created", <Time value={localTime(token.issueTime) ?? NaN} />],
-            token.lastRenewalTime !== undefined && ["Renewed", <Time value={localTime(token.lastRenewalTime) ?? NaN} />],
+            token.lastRenewalTime !== undefined && [
+              "Renewed",
+              <Time value={localTime(token.lastRenewalTime) ?? NaN} />,
+            ],
             seconds("Period", token.period),
             seconds("Maximum TTL", token.explicitMaxTtl),
             token.numUses !== undefined && ["Uses left", token.numUses],
-            token.orphan ? ["Parent", <span class="muted">None</span>] : token.parentAccessor !== "" && ["Parent", linked ? <a href={href("tokens", token.parentAccessor)}>{parent}</a> : parent],
+            token.orphan
+              ? ["Parent", <span class="muted">None</span>]
+              : token.parentAccessor !== "" && [
+                  "Parent",
+                  linked ? <a href={href("tokens", token.parentAccessor)}>{parent}</a> : parent,
+                ],
           ]}
         />
       </Card>
@@ -63,21 +84,32 @@ function Descendants({ token, onEnded }: { token: TokenInfo; onEnded: () => void
   const ended = live.forest.byAccessor.get(token.accessor)?.ending !== undefined;
   useEffect(() => void (ended && onEnded()), [ended]);
   useEffect(() => void (live.list.complete && live.list.reload()), [token.expireTime?.seconds]);
-  return live.forest.byAccessor.size === 1 ? <p class="muted">This token has no descendants.</p> : <TokenTree live={live} />;
+  return live.forest.byAccessor.size === 1 ? (
+    <p class="muted">This token has no descendants.</p>
+  ) : (
+    <TokenTree live={live} />
+  );
 }
 
 /** Shows the token with this accessor, or the caller's own if it is undefined. */
 export function TokenDetail({ accessor: requested, description }: { accessor?: string; description?: string }) {
   const own = useStore(tokenInfo)?.accessor;
   const accessor = requested === own ? undefined : requested;
-  const [renewPath, revokePath] = accessor ? ["auth/token/renew-accessor", REVOKE_PATH] : ["auth/token/renew-self", "auth/token/revoke-self"];
+  const [renewPath, revokePath] = accessor
+    ? ["auth/token/renew-accessor", REVOKE_PATH]
+    : ["auth/token/renew-self", "auth/token/revoke-self"];
   const can = useCan([LIST_PATH, renewPath, revokePath, "sys/capabilities-accessor"]);
   const [dialog, setDialog] = useState<"renew" | "revoke">();
-  const state = useLoad(async (signal) => {
-    const { token } = await (accessor ? tokens.lookupAccessor({ accessor }, { signal }) : tokens.lookupSelf({}, { signal }));
-    observeClock(token ? [token] : []);
-    return token;
-  }, [accessor]);
+  const state = useLoad(
+    async (signal) => {
+      const { token } = await (accessor
+        ? tokens.lookupAccessor({ accessor }, { signal })
+        : tokens.lookupSelf({}, { signal }));
+      observeClock(token ? [token] : []);
+      return token;
+    },
+    [accessor],
+  );
   useInterval(state.reload, POLL_MILLISECONDS);
   const token = state.data;
   const stored = token?.type === TokenType.SERVICE;
@@ -87,15 +119,29 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
       title={token?.displayName ?? "Token"}
       crumbs={requested ? [["Tokens", href("tokens")]] : undefined}
       description={description}
-      badges={<>{!accessor && <Badge tone="accent">Your token</Badge>}{token && !stored && <Badge>Batch</Badge>}</>}
-      commands={[["Look up the token", cli("token lookup", { accessor })], stored && can(LIST_PATH, "sudo") && ["Print its tree", cli("token tree", {}, token.accessor)]]}
+      badges={
+        <>
+          {!accessor && <Badge tone="accent">Your token</Badge>}
+          {token && !stored && <Badge>Batch</Badge>}
+        </>
+      }
+      commands={[
+        ["Look up the token", cli("token lookup", { accessor })],
+        stored && can(LIST_PATH, "sudo") && ["Print its tree", cli("token tree", {}, token.accessor)],
+      ]}
       actions={
         token && (
           <>
             {stored && <Button href={href("leases", "", { search: token.accessor })}>Leases</Button>}
-            {(!accessor || can("sys/capabilities-accessor", "update")) && <Button href={href("policies", "", { view: "access", accessor })}>Test access</Button>}
+            {(!accessor || can("sys/capabilities-accessor", "update")) && (
+              <Button href={href("policies", "", { view: "access", accessor })}>Test access</Button>
+            )}
             {token.renewable && can(renewPath, "update") && <Button onClick={() => setDialog("renew")}>Renew</Button>}
-            {stored && can(revokePath, "update") && <Button icon="trash" onClick={() => setDialog("revoke")}>Revoke</Button>}
+            {stored && can(revokePath, "update") && (
+              <Button icon="trash" onClick={() => setDialog("revoke")}>
+                Revoke
+              </Button>
+            )}
           </>
         )
       }
@@ -110,7 +156,9 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
           )
         }
       </Async>
-      {token && dialog === "revoke" && <RevokeToken token={token} onClose={close} onRevoked={() => navigate(href("tokens"))} />}
+      {token && dialog === "revoke" && (
+        <RevokeToken token={token} onClose={close} onRevoked={() => navigate(href("tokens"))} />
+      )}
       {token && dialog === "renew" && (
         <RenewDialog
           name={token.displayName}

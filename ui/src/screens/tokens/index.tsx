@@ -22,7 +22,13 @@ function AllTokens({ policy, canCreate }: { policy?: string; canCreate: boolean 
       badges={policy && <Badge>With the policy {policy}</Badge>}
       description="A token is valid only as long as its parent is. Batch tokens are not stored, so they are not listed."
       commands={[policy ? ["List the tokens", cli("token list", { policy })] : ["Print the trees", cli("token tree")]]}
-      actions={canCreate && <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>Create token</Button>}
+      actions={
+        canCreate && (
+          <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
+            Create token
+          </Button>
+        )
+      }
     >
       <TokenTree live={live} />
       {creating && <CreateToken onClose={() => setCreating(false)} onCreated={live.list.reload} />}
@@ -34,6 +40,7 @@ export function Tokens({ route }: { route: Route }) {
   const can = useCan([LIST_PATH, CREATE_PATH]);
   if (route.path !== "") return <TokenDetail key={route.path} accessor={route.path} />;
   if (!can.ready) return <Loading />;
-  if (!can(LIST_PATH, "sudo")) return <TokenDetail description="Listing other tokens requires list and sudo on auth/token/accessors." />;
+  if (!can(LIST_PATH, "sudo"))
+    return <TokenDetail description="Listing other tokens requires list and sudo on auth/token/accessors." />;
   return <AllTokens policy={route.query.get("policy") ?? undefined} canCreate={can(CREATE_PATH, "update")} />;
 }

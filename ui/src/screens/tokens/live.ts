@@ -7,7 +7,15 @@ import type { TokenSummary } from "../../gen/tenure/v1/token_pb";
 import { useInterval, useThrottled } from "../../lib/hooks";
 import { type Progressive, useProgressive } from "../../lib/progressive";
 import { leases, watchPath } from "../leases/model";
-import { buildForest, type Ending, findToken, type Forest, listTokens, type TokenFilter, type TokenList } from "./model";
+import {
+  buildForest,
+  type Ending,
+  findToken,
+  type Forest,
+  listTokens,
+  type TokenFilter,
+  type TokenList,
+} from "./model";
 
 /** A list up to this size is read again periodically. A longer one would burden the server and its audit log. */
 const POLL_ROWS_MAX = 2000;
@@ -34,7 +42,10 @@ export function useLiveTokens(filter: TokenFilter): LiveTokens {
   const rechecked = useMemo(() => new WeakSet<TokenSummary>(), inputs);
   const [version, setVersion] = useState(0);
   const changed = useThrottled(() => setVersion((previous) => previous + 1), RENDER_MILLISECONDS);
-  const forest = useMemo(() => buildForest([...(list.data?.rows ?? []), ...renewed.values()], endings), [list.data, version]);
+  const forest = useMemo(
+    () => buildForest([...(list.data?.rows ?? []), ...renewed.values()], endings),
+    [list.data, version],
+  );
   useInterval(() => list.complete && forest.byAccessor.size <= POLL_ROWS_MAX && list.reload(), POLL_MILLISECONDS);
 
   const end = (accessor: string, ending: Ending) => {
@@ -56,7 +67,8 @@ export function useLiveTokens(filter: TokenFilter): LiveTokens {
   };
   const can = useCan([watchPath("")]);
   const watcher = {
-    open: (startRevision: bigint | undefined, signal: AbortSignal) => leases.watch({ endsOnly: true, startRevision }, { signal }),
+    open: (startRevision: bigint | undefined, signal: AbortSignal) =>
+      leases.watch({ endsOnly: true, startRevision }, { signal }),
     onMessage: (message: WatchResponse) => message.events.forEach((event) => void onEvent(event).catch(list.reload)),
     onReset: list.reload,
   };

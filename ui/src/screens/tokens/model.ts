@@ -23,7 +23,11 @@ export interface TokenFilter {
   policy?: string;
 }
 
-export async function listTokens(filter: TokenFilter, signal: AbortSignal, publish?: Publish<TokenList>): Promise<TokenList> {
+export async function listTokens(
+  filter: TokenFilter,
+  signal: AbortSignal,
+  publish?: Publish<TokenList>,
+): Promise<TokenList> {
   const rows: TokenSummary[] = [];
   for await (const page of pages((position) => tokens.listAccessors({ ...filter, ...position }, { signal }))) {
     observeClock(page.tokens);
@@ -73,14 +77,21 @@ function byNameAndAge({ token: left }: TokenNode, { token: right }: TokenNode): 
 export function buildForest(rows: Iterable<TokenSummary>, endings: ReadonlyMap<string, Ending>): Forest {
   const byAccessor = new Map<string, TokenNode>();
   for (const token of rows) {
-    byAccessor.set(token.accessor, { token, children: [], descendants: 0, expiresWith: token, ending: endings.get(token.accessor) });
+    byAccessor.set(token.accessor, {
+      token,
+      children: [],
+      descendants: 0,
+      expiresWith: token,
+      ending: endings.get(token.accessor),
+    });
   }
   const roots: TokenNode[] = [];
   for (const node of byAccessor.values()) (byAccessor.get(node.token.parentAccessor)?.children ?? roots).push(node);
   const parentsFirst = [...roots.sort(byNameAndAge)];
   for (const parent of parentsFirst) {
     for (const child of parent.children.sort(byNameAndAge)) {
-      if ((expiry(parent.expiresWith) ?? Infinity) < (expiry(child.token) ?? Infinity)) child.expiresWith = parent.expiresWith;
+      if ((expiry(parent.expiresWith) ?? Infinity) < (expiry(child.token) ?? Infinity))
+        child.expiresWith = parent.expiresWith;
       if (parent.ending?.withDescendants) child.ending = parent.ending;
       parentsFirst.push(child);
     }

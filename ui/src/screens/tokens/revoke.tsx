@@ -43,10 +43,22 @@ async function preview(token: Target, signal: AbortSignal): Promise<Preview> {
     !listed && "The leases could not be listed at all.",
     (tree?.truncated || listed?.truncated) && "There are too many tokens or leases to count them all.",
   ];
-  return { tokens: ending, leases: listed?.rows.filter((lease) => accessors.has(lease.owner)) ?? [], gaps: gaps.filter((gap) => typeof gap === "string") };
+  return {
+    tokens: ending,
+    leases: listed?.rows.filter((lease) => accessors.has(lease.owner)) ?? [],
+    gaps: gaps.filter((gap) => typeof gap === "string"),
+  };
 }
 
-export function RevokeToken({ token, onClose, onRevoked }: { token: Target; onClose: () => void; onRevoked: () => void }) {
+export function RevokeToken({
+  token,
+  onClose,
+  onRevoked,
+}: {
+  token: Target;
+  onClose: () => void;
+  onRevoked: () => void;
+}) {
   const state = useLoad((signal) => preview(token, signal), [token.accessor]);
   const own = tokenInfo.value?.accessor;
   const isOwn = token.accessor === own;
@@ -74,14 +86,20 @@ export function RevokeToken({ token, onClose, onRevoked }: { token: Target; onCl
       <Async state={state}>
         {(found) => (
           <>
-            <p>This revokes <strong>{plural(count, "token")}</strong> and <strong>{plural(found.leases.length, "lease")}</strong> at once, and cannot be undone.</p>
-            {found.tokens.some((each) => each.accessor === own) && <Notice tone="danger">This includes your own token, so you will be signed out.</Notice>}
+            <p>
+              This revokes <strong>{plural(count, "token")}</strong> and{" "}
+              <strong>{plural(found.leases.length, "lease")}</strong> at once, and cannot be undone.
+            </p>
+            {found.tokens.some((each) => each.accessor === own) && (
+              <Notice tone="danger">This includes your own token, so you will be signed out.</Notice>
+            )}
             <div class="grid">
               <Impact title="Tokens" names={found.tokens.map((each) => each.displayName)} />
               <Impact title="Leases" names={found.leases.map((lease) => directoryOf(lease.id))} />
             </div>
             <Notice>
-              Batch tokens, and leases that your token cannot list, are missing from this preview. They are revoked too if they depend on this token. {found.gaps.join(" ")}
+              Batch tokens, and leases that your token cannot list, are missing from this preview. They are revoked too
+              if they depend on this token. {found.gaps.join(" ")}
             </Notice>
           </>
         )}

@@ -29,7 +29,16 @@ function Expiry({ node, recheck }: { node: TokenNode; recheck: LiveTokens["reche
   useEffect(() => void (until !== undefined && until < now && recheck(node.expiresWith)));
   const capped = (expiry(node.token) ?? Infinity) - (until ?? Infinity) > CAP_NOTE_MILLISECONDS;
   const note = `Expires with its ancestor ${node.expiresWith.displayName}`;
-  return <><Countdown until={until} /> {capped && <span class="muted" role="img" aria-label={note} title={note}>↑</span>}</>;
+  return (
+    <>
+      <Countdown until={until} />{" "}
+      {capped && (
+        <span class="muted" role="img" aria-label={note} title={note}>
+          ↑
+        </span>
+      )}
+    </>
+  );
 }
 
 function searchText({ token }: TokenNode): string {
@@ -38,7 +47,10 @@ function searchText({ token }: TokenNode): string {
 
 export function TokenTree({ live }: { live: LiveTokens }) {
   const { list, forest } = live;
-  const { search, setSearch, matches } = useSearch(useMemo(() => [...forest.byAccessor.values()], [forest]), searchText);
+  const { search, setSearch, matches } = useSearch(
+    useMemo(() => [...forest.byAccessor.values()], [forest]),
+    searchText,
+  );
   const own = useStore(tokenInfo)?.accessor;
   const can = useCan([REVOKE_PATH]);
   const [revoking, setRevoking] = useState<TokenSummary>();
@@ -52,36 +64,104 @@ export function TokenTree({ live }: { live: LiveTokens }) {
   );
   const columns: (Column<TokenNode> | false)[] = [
     { title: "Name", cell: name },
-    { title: "Policies", width: "22%", optional: true, cell: ({ token }) => <span title={token.policies.join(", ")}>{token.policies.join(", ")}</span> },
-    { title: "Issued by", width: "21%", optional: true, cell: ({ token }) => <span class="muted" title={token.path}>{token.path}</span> },
-    { title: "Accessor", width: "104px", optional: true, cell: ({ token }) => <code class="muted" title={token.accessor}>{token.accessor.slice(0, 8)}</code> },
-    { title: "Expires in", width: "108px", cell: (node) => (node.ending ? <Badge tone="danger">{node.ending.label}</Badge> : <Expiry node={node} recheck={live.recheck} />) },
+    {
+      title: "Policies",
+      width: "22%",
+      optional: true,
+      cell: ({ token }) => <span title={token.policies.join(", ")}>{token.policies.join(", ")}</span>,
+    },
+    {
+      title: "Issued by",
+      width: "21%",
+      optional: true,
+      cell: ({ token }) => (
+        <span class="muted" title={token.path}>
+          {token.path}
+        </span>
+      ),
+    },
+    {
+      title: "Accessor",
+      width: "104px",
+      optional: true,
+      cell: ({ token }) => (
+        <code class="muted" title={token.accessor}>
+          {token.accessor.slice(0, 8)}
+        </code>
+      ),
+    },
+    {
+      title: "Expires in",
+      width: "108px",
+      cell: (node) =>
+        node.ending ? <Badge tone="danger">{node.ending.label}</Badge> : <Expiry node={node} recheck={live.recheck} />,
+    },
     can(REVOKE_PATH, "update") && {
       title: "Actions",
       width: "44px",
       actions: true,
-      cell: ({ token, ending }) => !ending && <Button variant="quiet" icon="trash" label={`Revoke ${token.displayName}`} onClick={() => setRevoking(token)} />,
+      cell: ({ token, ending }) =>
+        !ending && (
+          <Button
+            variant="quiet"
+            icon="trash"
+            label={`Revoke ${token.displayName}`}
+            onClick={() => setRevoking(token)}
+          />
+        ),
     },
   ];
-  const shared = { label: "Tokens", columns, rowKey: (node: TokenNode) => node.token.accessor, rowClass: (node: TokenNode) => node.ending && "ended" };
-  const tree = { roots: forest.roots, childrenOf: (node: TokenNode) => node.children, nodeName: (node: TokenNode) => node.token.displayName };
+  const shared = {
+    label: "Tokens",
+    columns,
+    rowKey: (node: TokenNode) => node.token.accessor,
+    rowClass: (node: TokenNode) => node.ending && "ended",
+  };
+  const tree = {
+    roots: forest.roots,
+    childrenOf: (node: TokenNode) => node.children,
+    nodeName: (node: TokenNode) => node.token.displayName,
+  };
   return (
     <>
       <Async state={list}>
         {({ truncated }) => (
           <>
-            <ListToolbar noun="token" searchLabel="Search names, policies, accessors" search={search} onSearch={setSearch} total={valid} matches={matches?.length} list={list} watch={live.watch} />
-            {truncated && <Notice tone="warning">Only {plural(MAX_TOKENS, "token")} are shown and searched. To narrow the list, open a token, or a policy's tokens.</Notice>}
+            <ListToolbar
+              noun="token"
+              searchLabel="Search names, policies, accessors"
+              search={search}
+              onSearch={setSearch}
+              total={valid}
+              matches={matches?.length}
+              list={list}
+              watch={live.watch}
+            />
+            {truncated && (
+              <Notice tone="warning">
+                Only {plural(MAX_TOKENS, "token")} are shown and searched. To narrow the list, open a token, or a
+                policy's tokens.
+              </Notice>
+            )}
             {matches ? (
               <Table {...shared} rows={matches} empty={<Empty title="No token matches" />} />
             ) : (
-              <Tree {...shared} {...tree} expandedLevels={forest.byAccessor.size <= SMALL_TREE ? Infinity : 1} empty={<Empty icon="token" title="No tokens" />} />
+              <Tree
+                {...shared}
+                {...tree}
+                expandedLevels={forest.byAccessor.size <= SMALL_TREE ? Infinity : 1}
+                empty={<Empty icon="token" title="No tokens" />}
+              />
             )}
           </>
         )}
       </Async>
       {revoking && (
-        <RevokeToken token={revoking} onClose={() => setRevoking(undefined)} onRevoked={() => live.end(revoking.accessor, { label: "Revoked", withDescendants: true })} />
+        <RevokeToken
+          token={revoking}
+          onClose={() => setRevoking(undefined)}
+          onRevoked={() => live.end(revoking.accessor, { label: "Revoked", withDescendants: true })}
+        />
       )}
     </>
   );
