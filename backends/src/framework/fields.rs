@@ -1,6 +1,6 @@
 //! Declarations of request fields. `values` parses their values.
 
-use tenure_core::types::ClusterVersion;
+use tenure_core::{policy::EntryKind, types::ClusterVersion};
 
 use super::{comparison::Comparison, exposure::Content};
 
@@ -33,12 +33,37 @@ pub struct Field {
     pub min_cluster_version: ClusterVersion,
     /// The declared fields of a nested object.
     pub members: &'static [Field],
+    /// Whether a form may display the value although it is secret.
+    pub unmasked: bool,
+    pub(super) text_format: TextFormat,
     pub(super) blanks: BlankEntries,
     pub(super) empty_values: EmptyValues,
     pub(super) splits_entries: bool,
     pub(super) is_shown_joined: bool,
     pub(crate) merges_objects: bool,
     pub(crate) compared_as: Option<Comparison>,
+}
+
+/// How a form takes a string. It does not affect parsing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextFormat {
+    /// One line.
+    Line,
+    /// A file or a document, whose line ends matter.
+    Multiline,
+    /// Any data, which the client encodes as base64.
+    Base64,
+}
+
+/// What a comma means within an entry that a user types into a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Commas {
+    /// It is part of the value.
+    Literal,
+    /// It separates entries.
+    Separate,
+    /// It separates the entries of a string, but is part of an entry of a JSON list.
+    Ambiguous,
 }
 
 /// What `null` and an empty string mean.
@@ -114,6 +139,8 @@ impl Field {
             restricts: false,
             min_cluster_version: ClusterVersion::V1,
             members: &[],
+            unmasked: false,
+            text_format: TextFormat::Line,
             empty_values: EmptyValues::ByType,
             splits_entries: false,
             is_shown_joined: false,
@@ -160,6 +187,52 @@ impl Field {
     /// Returns whether the field is a list that rejects a value with only blank entries.
     pub fn rejects_blank_entries(&self) -> bool {
         self.blanks != BlankEntries::Dropped
+    }
+
+    /// Returns how a form takes the value, or each entry of a list.
+    pub fn text_format(&self) -> TextFormat {
+        let is_sql = self.entry_kind() == EntryKind::Statement;
+        match is_sql || self.content == Content::KeyFile {
+            true => TextFormat::Multiline,
+            false => self.text_format,
+        }
+    }
+
+    /// Returns what a comma means within an entry of the list.
+    pub fn commas(&self) -> Commas {
+        match self.kind {
+            FieldKind::Networks | FieldKind::Numbers => Commas::Separate,
+            _ if self.splits_entries || self.is_shown_joined || self.has_policy_names() => {
+                Commas::Separate
+            }
+            FieldKind::StringList if self.text_format() == TextFormat::Line => Commas::Ambiguous,
+            _ => Commas::Literal,
+        }
+    }
+
+    /// Marks a string that can have several lines, such as a PEM key. Key files and SQL statements
+    /// need no such mark.
+    pub const fn multiline(self) -> Self {
+        Self {
+            text_format: TextFormat::Multiline,
+            ..self
+        }
+    }
+
+    /// Marks a string that is the base64 encoding of any data.
+    pub const fn base64(self) -> Self {
+        Self {
+            text_format: TextFormat::Base64,
+            ..self.compared_as(Comparison::BASE64)
+        }
+    }
+
+    /// Marks a value that is kept out of logs, but is of no use to someone who sees the screen.
+    pub const fn unmasked(self) -> Self {
+        Self {
+            unmasked: true,
+            ..self
+        }
     }
 
     /// Marks the field as required.

@@ -73,7 +73,7 @@ record! {
         /// rule for each character set.
         #[prost(string, tag = 1)]
         policy: String =
-            Text.compared_as(Comparison::DOCUMENT).required(),
+            Text.multiline().compared_as(Comparison::DOCUMENT).required(),
             check(|_, text| Ok(decode_base64(&text).unwrap_or(text)));
     }
 }

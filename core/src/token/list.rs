@@ -17,6 +17,8 @@ pub struct TokenFilter {
     pub role: Option<RoleName>,
     /// The token has this policy.
     pub policy: Option<PolicyName>,
+    /// Whether `policy` also matches the policies of the token's entity and groups.
+    pub include_identity_policies: bool,
     /// The token's display name starts with this prefix.
     pub name_prefix: String,
     /// Whether the token is an orphan.
@@ -28,11 +30,12 @@ pub struct TokenFilter {
 impl TokenFilter {
     pub(super) fn matches(&self, token: &TokenInfo) -> bool {
         let expires_earlier = |before: UnixMillis| token.expiry.at().is_some_and(|at| at < before);
+        let has_policy = |name: &PolicyName| {
+            token.policies.contains(name)
+                || (self.include_identity_policies && token.identity_policies.contains(name))
+        };
         (self.role.is_none() || self.role == token.role)
-            && self
-                .policy
-                .as_ref()
-                .is_none_or(|name| token.policies.contains(name))
+            && self.policy.as_ref().is_none_or(has_policy)
             && token.display_name.as_str().starts_with(&self.name_prefix)
             && self.orphan.is_none_or(|orphan| orphan == token.orphan)
             && self.expires_before.is_none_or(expires_earlier)

@@ -17,6 +17,18 @@ fn role(info: &TokenInfo) -> String {
     role.map_or_else(String::new, |role| role.as_str().to_owned())
 }
 
+/// Returns the role with which the token logged in, as its auth method recorded it.
+fn login_role(info: &TokenInfo) -> String {
+    // The creator of any other token chooses its metadata.
+    if info.path.starts_with("auth/token/") {
+        return String::new();
+    }
+    // `role` is last, because an AppRole secret ID's own metadata can have that key.
+    let mut keys = ["role_name", "cert_name", "role"].into_iter();
+    let found = keys.find_map(|wanted| info.meta.iter().find(|(key, _)| *key == wanted));
+    found.map_or_else(String::new, |(_, role)| role.to_owned())
+}
+
 fn kind(info: &TokenInfo) -> i32 {
     match info.kind {
         token::TokenType::Service => v1::TokenType::Service.into(),
@@ -86,6 +98,7 @@ pub(super) fn info(info: TokenInfo) -> v1::TokenInfo {
         renewable: info.renewable,
         entity_id: entity_id(&info),
         role: role(&info),
+        login_role: login_role(&info),
         bound_cidrs: info.bound_cidrs.to_strings().collect(),
         creation_time: Some(timestamp(info.creation_time)),
         issue_time: Some(timestamp(info.creation_time)),
@@ -107,6 +120,9 @@ pub(super) fn summary(info: TokenInfo) -> v1::TokenSummary {
         policies: policies(&info.policies),
         path: info.path.clone(),
         role: role(&info),
+        login_role: login_role(&info),
+        entity_id: entity_id(&info),
+        identity_policies: policies(&info.identity_policies),
         r#type: kind(&info),
         orphan: info.orphan,
         renewable: info.renewable,

@@ -92,6 +92,7 @@ fn token_filter(call: &v1::ListAccessorsRequest) -> Result<TokenFilter, Error> {
     Ok(TokenFilter {
         role,
         policy,
+        include_identity_policies: call.include_identity_policies,
         name_prefix: call.display_name_prefix.clone(),
         orphan: call.orphan,
         expires_before: before,

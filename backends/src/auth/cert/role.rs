@@ -27,7 +27,8 @@ record! {
         /// PEM-encoded CA certificates to trust, or the one client certificate to accept. Required
         /// for a new role.
         #[prost(string, tag = 1)]
-        pub certificate: String = Text.holds(Content::KeyFile).secret().restricts(), readable();
+        pub certificate: String = Text.holds(Content::KeyFile).secret().unmasked().restricts(),
+            readable();
         /// Display name of issued tokens. Defaults to the role's name.
         #[prost(string, tag = 2)]
         pub display_name: String = Text;

@@ -114,6 +114,7 @@ record! {
         /// provider_config.
         #[prost(message, required, tag = 17)]
         pub google_key: SecretBytes = Text.named("gsuite_service_account")
+            .multiline()
             .secret()
             .write_only()
             .since(ClusterVersion::V5),

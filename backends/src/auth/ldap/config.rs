@@ -57,7 +57,7 @@ record! {
         pub client_tls_cert: String = Text.holds(Content::KeyFile).write_only();
         /// PEM-encoded key of the client certificate.
         #[prost(message, required, tag = 8)]
-        pub client_tls_key: SecretBytes = Text.secret().write_only();
+        pub client_tls_key: SecretBytes = Text.multiline().secret().write_only();
         /// Time limit for connecting to one server. 0 selects the default.
         #[prost(uint64, tag = 9)]
         pub connection_timeout: u64 = Duration.default("30");

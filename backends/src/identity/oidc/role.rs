@@ -50,7 +50,8 @@ record! {
         /// Additional claims: a JSON object in which `{{parameters}}` stand for values. It can be
         /// base64-encoded.
         #[prost(string, tag = 2)]
-        pub template: String = Text.compared_as(Comparison::DOCUMENT), check(template::check);
+        pub template: String =
+            Text.multiline().compared_as(Comparison::DOCUMENT), check(template::check);
         /// TTL of the tokens. At most the key's `verification_ttl`.
         #[prost(uint64, tag = 3)]
         pub ttl: u64 = Duration.default("86400");

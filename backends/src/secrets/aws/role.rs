@@ -40,7 +40,8 @@ record! {
         /// Inline IAM policy as a JSON string. It applies like the policies in policy_arns.
         #[prost(string, tag = 4)]
         pub policy_document: String =
-            Text.compared_as(Comparison::Converted(|text| compact(text).unwrap_or(text.into())))
+            Text.multiline()
+                .compared_as(Comparison::Converted(|text| compact(text).unwrap_or(text.into())))
                 .restricts(),
             check(|_, text| compact(&text));
         /// IAM groups to add users to. Only for iam_user.

@@ -26,7 +26,9 @@ pub(super) const CSR: Field = Field::new(
     "The certificate signing request, in PEM.",
 )
 .required()
-.secret();
+.secret()
+.multiline()
+.unmasked();
 pub(super) const LABEL: &str = "CERTIFICATE REQUEST";
 
 fn invalid(problem: impl std::fmt::Display) -> RequestError {

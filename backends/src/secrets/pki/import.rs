@@ -42,14 +42,17 @@ const BUNDLE: Field = Field::new(
     "The PEM blocks to import. Private keys are unencrypted PKCS #1, SEC 1 or PKCS #8.",
 )
 .required()
-.secret();
+.secret()
+.multiline();
 const CERTIFICATE: Field = Field::new(
     "certificate",
     FieldKind::Text,
     "The signed CA certificate in PEM, optionally with its chain.",
 )
 .required()
-.secret();
+.secret()
+.multiline()
+.unmasked();
 
 const CRL_IGNORED: &str = "the CRL in the bundle was not imported, so this mount does not report its \
      certificates as revoked; send each of them to the revoke endpoint";

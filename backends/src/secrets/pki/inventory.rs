@@ -9,6 +9,8 @@ use super::{
     certificate::Certificate,
     names::{AltNames, Names},
     public_key::PublicKey,
+    revocation::Revocation,
+    serial::Serial,
     store::{MALFORMED, StoredCertificate},
     validity::format_time,
 };
@@ -47,7 +49,7 @@ fn list_detailed(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let kind = PublicKey::parse(certificate.public_key).map(|key| key.kind);
         let (mut alt, _) = AltNames::decode(&certificate.extensions).unwrap_or_default();
         alt.dns.truncate(DNS_NAMES_LISTED);
-        let info = json!({
+        let mut info = json!({
             "common_name": Names::from_subject(certificate.subject).unwrap_or_default().common_name,
             "dns_names": alt.dns,
             "issuer": Name::from_der(certificate.issuer).unwrap_or_default().to_string(),
@@ -56,6 +58,10 @@ fn list_detailed(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "not_before": format_time(certificate.not_before.unwrap_or(0)),
             "not_after": format_time(certificate.not_after),
         });
+        let number = Serial::parse(serial).ok_or(MALFORMED)?;
+        if let Some(revocation) = Revocation::load(request, &number)? {
+            info["revocation_time"] = (revocation.revoked_at_ms / 1_000).into();
+        }
         reply.key_info.insert(serial.clone(), info.to_string());
     }
     Ok(reply)

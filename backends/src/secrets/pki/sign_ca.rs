@@ -56,7 +56,9 @@ const CERTIFICATE: Field = Field::new(
     "The self-issued CA certificate, in PEM.",
 )
 .required()
-.secret();
+.secret()
+.multiline()
+.unmasked();
 const MATCH_ALGORITHMS: Field = Field::new(
     "require_matching_certificate_algorithms",
     FieldKind::Bool,

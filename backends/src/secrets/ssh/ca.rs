@@ -32,7 +32,8 @@ const PRIVATE_KEY: Field = Field::new(
     "The key to import, in OpenSSH or PEM format, without a passphrase.",
 )
 .secret()
-.write_only();
+.write_only()
+.multiline();
 const PUBLIC_KEY: Field = Field::new(
     "public_key",
     FieldKind::Text,

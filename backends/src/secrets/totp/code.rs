@@ -18,7 +18,8 @@ use crate::{
 
 const CODE: Field = Field::new("code", FieldKind::Text, "Code to validate.")
     .required()
-    .secret();
+    .secret()
+    .unmasked();
 
 pub(super) const FIELDS: [Field; 1] = [CODE];
 

@@ -5,7 +5,6 @@ use tenure_core::{request_error::RequestError, token::ErrorKind};
 
 use super::material::SecretBytes;
 use crate::{
-    Comparison,
     backend::Reply,
     fields::{Field, FieldKind},
     json::{Object, base64, inner_object},
@@ -15,14 +14,14 @@ use crate::{
 };
 
 pub(super) const INPUT: Field = Field::new("input", FieldKind::Text, "Base64-encoded input.")
-    .compared_as(Comparison::BASE64)
+    .base64()
     .secret();
 pub(super) const CONTEXT: Field = Field::new(
     "context",
     FieldKind::Text,
     "Base64-encoded context for key derivation. Required if the key is `derived`.",
 )
-.compared_as(Comparison::BASE64)
+.base64()
 .secret();
 pub(super) const KEY_VERSION: Field = Field::new(
     "key_version",

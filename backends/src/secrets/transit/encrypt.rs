@@ -15,7 +15,6 @@ use super::{
     unsupported,
 };
 use crate::{
-    Comparison,
     backend::Reply,
     fields::{Field, FieldKind},
     json::base64,
@@ -25,7 +24,7 @@ use crate::{
 
 pub(super) const PLAINTEXT: Field =
     Field::new("plaintext", FieldKind::Text, "Base64-encoded plaintext.")
-        .compared_as(Comparison::BASE64)
+        .base64()
         .secret();
 pub(super) const CIPHERTEXT: Field = Field::new(
     "ciphertext",
@@ -33,13 +32,14 @@ pub(super) const CIPHERTEXT: Field = Field::new(
     "Ciphertext returned by encrypt, in the form `vault:v1:…`.",
 )
 .compared_as(super::key::VERSIONED)
-.secret();
+.secret()
+.unmasked();
 pub(super) const ASSOCIATED_DATA: Field = Field::new(
     "associated_data",
     FieldKind::Text,
     "Base64-encoded associated data. The same value is required for decryption.",
 )
-.compared_as(Comparison::BASE64)
+.base64()
 .secret();
 pub(super) const PADDING_SCHEME: Field = Field::new(
     "padding_scheme",

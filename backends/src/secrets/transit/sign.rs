@@ -73,14 +73,16 @@ pub(super) const SIGNATURE: Field = Field::new(
     "Signature returned by the sign endpoint.",
 )
 .compared_as(super::key::VERSIONED)
-.secret();
+.secret()
+.unmasked();
 pub(super) const HMAC: Field = Field::new(
     "hmac",
     FieldKind::Text,
     "HMAC returned by the hmac endpoint.",
 )
 .compared_as(super::key::VERSIONED)
-.secret();
+.secret()
+.unmasked();
 
 /// The signature options of a request, which apply to all of its items.
 struct SignatureOptions {

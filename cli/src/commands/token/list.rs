@@ -74,13 +74,12 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     });
     let mut request = ListAccessorsRequest {
         page_size: PAGE_ROWS,
-        page_token: String::new(),
         role: args.role,
         policy: args.policy,
         display_name_prefix: args.display_name,
         orphan: args.orphan,
         expires_before: before,
-        ancestor: String::new(),
+        ..ListAccessorsRequest::default()
     };
     let mut tokens = Vec::new();
     let progress = Progress::start("Listing tokens", Unit::Rows);

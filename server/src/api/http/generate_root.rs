@@ -29,7 +29,8 @@ const PGP_KEY: Field = Field::new(
     Text,
     "OpenPGP public key to encrypt the token with, instead of a one-time password.",
 )
-.restricts();
+.restricts()
+.multiline();
 
 fn root_fields(status: Option<v1::GenerateRootStatus>) -> Value {
     let status = status.unwrap_or_default();

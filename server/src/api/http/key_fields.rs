@@ -43,7 +43,8 @@ pub const PGP_KEYS: Field = Field::new(
     "OpenPGP public keys, ASCII-armored or in base64, one to encrypt each share.",
 )
 .compared_as(Comparison::DeniedAs(|key| join_lines(key).to_string()))
-.restricts();
+.restricts()
+.multiline();
 
 /// The fields that submit a key share to an attempt.
 pub const SUBMISSION: &[Field] = &[KEY.required(), NONCE.required()];

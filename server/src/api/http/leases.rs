@@ -43,7 +43,7 @@ const PAYLOAD: Field = Field::new(
     Text,
     "Base64-encoded data to store with the lease, at most 64 KiB.",
 )
-.compared_as(Comparison::BASE64)
+.base64()
 .secret();
 const TTL: Field = Field::new(
     "ttl",

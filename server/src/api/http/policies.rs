@@ -38,7 +38,8 @@ const TEXT: Field = Field::new(
 .compared_as(Comparison::DOCUMENT)
 .legacy(&["rules"])
 .required()
-.ignored_if_empty();
+.ignored_if_empty()
+.multiline();
 const ALLOW_SLASHES: Field = Field::new(
     "allow_slashes_in_identity_templates",
     Bool,

@@ -56,13 +56,15 @@ pub mod init {
         Statements,
         "Like `pgp_keys`, for the recovery key shares.",
     )
-    .restricts();
+    .restricts()
+    .multiline();
     pub const ROOT_TOKEN_PGP_KEY: Field = Field::new(
         "root_token_pgp_key",
         Text,
         "OpenPGP public key to encrypt the root token with.",
     )
-    .restricts();
+    .restricts()
+    .multiline();
 
     pub const ALL: &[Field] = &[
         SECRET_SHARES,

@@ -69,7 +69,7 @@ record! {
         pub tls_ca: String = Text.holds(Content::KeyFile);
         /// PEM-encoded client certificate and private key to present to the database.
         #[prost(string, tag = 9)]
-        pub tls_certificate: String = Text.secret().write_only();
+        pub tls_certificate: String = Text.multiline().secret().write_only();
         /// MySQL only. Name that the server's certificate must have. Defaults to the host in
         /// connection_url.
         #[prost(string, tag = 17)]
@@ -78,10 +78,11 @@ record! {
     inputs {
         /// MySQL only. Another name for tls_certificate.
         tls_certificate_key =
-            Text.compared_as(Comparison::AliasOf("tls_certificate")).secret().write_only();
+            Text.compared_as(Comparison::AliasOf("tls_certificate"))
+                .multiline().secret().write_only();
         /// The key of tls_certificate in PEM, if that field holds only the certificate. Send both
         /// in the same request.
-        private_key = Text.secret().write_only();
+        private_key = Text.multiline().secret().write_only();
         /// Maximum number of open connections to the database. If 0, the default of 4 applies.
         /// Tenure opens at most 64, also if the value is higher or negative, which in Vault means
         /// no limit.

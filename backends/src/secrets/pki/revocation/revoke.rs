@@ -40,14 +40,17 @@ const CERTIFICATE: Field = Field::new(
     FieldKind::Text,
     "The certificate in PEM, instead of `serial_number`. It need not be stored.",
 )
-.secret();
+.secret()
+.multiline()
+.unmasked();
 const PRIVATE_KEY: Field = Field::new(
     "private_key",
     FieldKind::Text,
     "The certificate's private key in PEM.",
 )
 .secret()
-.required();
+.required()
+.multiline();
 
 const NO_CRL_WARNING: &str = "no CRL lists this certificate, because the mount has no issuer \
      that can sign its CRL";

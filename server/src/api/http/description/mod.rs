@@ -11,7 +11,7 @@ mod schema;
 #[cfg(test)]
 mod tests;
 
-use tenure_backends::{Endpoint, EndpointAuth, Verb, fields::Field};
+use tenure_backends::{Endpoint, EndpointAuth, Verb, fields::Field, resource::Resource};
 
 pub use self::{help::route_help, openapi::openapi_document};
 use super::{Operation, route::LIST_WINDOW};
@@ -29,6 +29,8 @@ struct EndpointDescription {
     requires_sudo: bool,
     /// Whether a backend's write needs `create` for a new object. Routes do not declare this.
     supports_create: bool,
+    /// The stored object, if this is a backend's write whose result a read of the path returns.
+    resource: Option<Resource>,
 }
 
 impl From<&Endpoint> for EndpointDescription {
@@ -51,6 +53,7 @@ impl From<&Endpoint> for EndpointDescription {
             requires_token: endpoint.caller != EndpointAuth::Unauthenticated,
             requires_sudo: endpoint.caller == EndpointAuth::Sudo,
             supports_create: endpoint.exists.is_some(),
+            resource: None,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 use tenure_backends::{
-    Backend, MountKind,
+    ALL, Backend, MountKind, Verb,
     fields::{Field, FieldKind},
 };
 use tenure_core::types::ClusterVersion;
@@ -63,12 +63,36 @@ pub fn openapi_document(
     let help = "The endpoints under sys/ and auth/token/.";
     document.add_tag("system".to_owned(), help, ClusterVersion::V1);
     for (prefix, backend) in prefixes {
-        let endpoints: Vec<_> = backend.endpoints.iter().map(Into::into).collect();
         let tag = backend_name(backend);
-        document.add_endpoints(&prefix, &tag, &endpoints);
+        document.add_endpoints(&prefix, &tag, &describe_endpoints(backend));
         document.add_tag(tag, backend.help, backend.min_cluster_version);
     }
     Ok(document.into_json().to_string())
+}
+
+fn describe_endpoints(backend: &Backend) -> Vec<EndpointDescription> {
+    let resources: Vec<_> = backend.resources().collect();
+    let endpoints = backend.endpoints.iter().map(|endpoint| {
+        let resource = resources.iter().find(|one| one.path == endpoint.path);
+        EndpointDescription {
+            resource: resource.filter(|_| endpoint.verb == Verb::Write).copied(),
+            ..endpoint.into()
+        }
+    });
+    endpoints.collect()
+}
+
+/// Returns the backends that can be mounted, with the `type` that selects each.
+fn mount_types() -> Vec<Value> {
+    let mountable = ALL.iter().filter(|backend| !backend.built_in);
+    let types = mountable.map(|backend| {
+        let (kind, name) = match backend.kind {
+            MountKind::Auth => ("auth", backend.name.to_owned()),
+            MountKind::Secrets => ("secret", backend_name(backend)),
+        };
+        json!({ "kind": kind, "type": name, "description": routes::first_sentence(backend.help) })
+    });
+    types.collect()
 }
 
 /// Returns a name that identifies a backend, such as `kv-v2` or `auth-aws`.
@@ -192,7 +216,13 @@ impl Document {
         let name = identifier(&[tag, operation_name(endpoint.operation), endpoint.path]);
         let schema = reference("schemas", &name);
         let stored = self.schemas.entry(name);
-        stored.or_insert_with(|| object_schema(endpoint.fields));
+        stored.or_insert_with(|| {
+            let mut body = object_schema(endpoint.fields);
+            if let Some(resource) = &endpoint.resource {
+                body["x-tenure-object"] = schema::object_description(resource);
+            }
+            body
+        });
         let media_type = match endpoint.operation {
             Operation::Patch => "application/merge-patch+json",
             _ => "application/json",
@@ -225,6 +255,7 @@ impl Document {
             "servers": [{ "url": "/v1" }],
             "security": [{ "token": [] }],
             "tags": Vec::from_iter(self.tags.into_values()),
+            "x-tenure-mount-types": mount_types(),
             "paths": self.paths,
             "components": {
                 "schemas": self.schemas,

@@ -42,6 +42,7 @@ fn describe(pool: &DescriptorPool, entry: &'static RouteEntry) -> EndpointDescri
         requires_token: !matches!(entry.handler, Handler::Unauthenticated(_)),
         requires_sudo: false,
         supports_create: false,
+        resource: None,
     }
 }
 
@@ -61,6 +62,6 @@ fn comment(file: &FileDescriptor, path: &[i32]) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn first_sentence(text: &str) -> &str {
+pub(super) fn first_sentence(text: &str) -> &str {
     text.split_inclusive(". ").next().unwrap_or(text).trim_end()
 }

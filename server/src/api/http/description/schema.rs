@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 use tenure_backends::{
-    fields::{Field, FieldKind},
+    fields::{Commas, Field, FieldKind, TextFormat},
     help::released_version,
+    resource::Resource,
 };
 use tenure_core::types::ClusterVersion;
 
@@ -80,6 +81,20 @@ pub(super) fn default_value(field: &Field) -> Option<Value> {
     })
 }
 
+/// Returns what a client must know to edit a stored object, without the members that are empty.
+pub(super) fn object_description(resource: &Resource) -> Value {
+    let map = |pairs: &[(&str, &str)]| Value::from_iter(pairs.iter().copied());
+    let members = [
+        ("secrets", resource.secrets.map_or(Value::Null, map)),
+        ("references", map(resource.references)),
+        ("inputs", json!(resource.inputs)),
+        ("fixed", json!(resource.fixed)),
+        ("absentError", json!(resource.absent_error)),
+    ];
+    let is_empty = |value: &Value| [Value::Null, json!([]), json!({})].contains(value);
+    Value::from_iter(members.into_iter().filter(|(_, value)| !is_empty(value)))
+}
+
 fn field_schema(field: &Field) -> Value {
     let list = |item_type: &str| json!({ "type": "array", "items": { "type": item_type } });
     let mut schema = match field.kind {
@@ -95,9 +110,19 @@ fn field_schema(field: &Field) -> Value {
         FieldKind::Object | FieldKind::Others => object_schema(field.members),
     };
     schema["description"] = field.help.into();
+    match field.commas() {
+        Commas::Literal => {}
+        Commas::Separate => schema["x-tenure-commas"] = "separate".into(),
+        Commas::Ambiguous => schema["x-tenure-commas"] = "ambiguous".into(),
+    }
+    let format = field.text_format();
     for (key, is_set) in [
         ("writeOnly", field.write_only),
         ("x-tenure-sensitive", !field.public),
+        ("x-tenure-unmasked", field.unmasked),
+        ("x-tenure-multiline", format == TextFormat::Multiline),
+        ("x-tenure-base64", format == TextFormat::Base64),
+        ("x-tenure-policy-names", field.has_policy_names()),
         ("x-tenure-restricts-access", field.restricts),
         ("x-tenure-rejects-blank", field.rejects_blank_entries()),
     ] {

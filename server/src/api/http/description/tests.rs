@@ -67,6 +67,27 @@ fn declarations_become_keywords_and_extensions() {
     );
 }
 
+#[test]
+fn forms_learn_how_to_take_each_value() {
+    let mounts = [
+        ("auth/ldap", backend("ldap", None)),
+        ("pki", backend("pki", None)),
+    ];
+    let document = document(&mounts, false);
+    let ldap = &body(&document, "/auth/ldap/config")["properties"];
+    assert_eq!(ldap["client_tls_key"]["x-tenure-multiline"], true);
+    assert!(ldap["bindpass"]["x-tenure-multiline"].is_null());
+    assert_eq!(ldap["token_policies"]["x-tenure-commas"], "separate");
+    let role = &body(&document, "/pki/roles/{role}")["properties"];
+    assert_eq!(role["ou"]["x-tenure-commas"], "ambiguous");
+    let object = |path: &str| &body(&document, path)["x-tenure-object"];
+    assert_eq!(object("/auth/ldap/config")["secrets"]["bindpass"], "binddn");
+    assert!(object("/pki/issue/{role}").is_null());
+    let types = document["x-tenure-mount-types"].as_array().unwrap();
+    let has = |name| types.iter().any(|one| one["type"] == name);
+    assert!(has("ssh") && has("kv-v2") && !has("cubbyhole"));
+}
+
 /// OpenAPI requires a default to be valid under its schema, and names to be unique.
 #[test]
 fn declarations_are_valid() {
