@@ -16,7 +16,10 @@ export default [
         forbid("MemberExpression[property.name=/^(innerHTML|outerHTML|insertAdjacentHTML)$/]", "Render data as text."),
         forbid("MemberExpression[object.name='document'][property.name='cookie']", "The console uses no cookies."),
       ],
-      "no-restricted-globals": ["error", { name: "localStorage", message: "Only the theme is stored there." }],
+      "no-restricted-globals": [
+        "error",
+        { name: "localStorage", message: "Use browserStorage, and never for a token or server data." },
+      ],
     },
   },
 ];

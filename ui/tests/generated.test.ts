@@ -3,15 +3,21 @@ import { X509Certificate } from "node:crypto";
 import type { Page } from "playwright-core";
 import { CATALOG, shapeOf } from "../src/screens/generated/catalog";
 import { type OpenApi, operations } from "../src/screens/generated/openapi";
-import { clipboard, commandIn, control, everythingIn, field, gone, MARKUP, see } from "./harness/browser";
+import {
+  clipboard,
+  commandIn,
+  control,
+  declining,
+  everythingIn,
+  field,
+  fill,
+  gone,
+  MARKUP,
+  see,
+  submit,
+  tab,
+} from "./harness/browser";
 import { test } from "./harness/runner";
-
-const tab = (page: Page, name: string) => control(page.locator(".tabs"), name).click();
-const submit = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).last().click();
-
-async function fill(page: Page, values: Record<string, string>): Promise<void> {
-  for (const [label, value] of Object.entries(values)) await field(page, label).fill(value);
-}
 
 async function copy(page: Page, name: string): Promise<string> {
   await control(page, `Copy ${name}`).click();
@@ -160,6 +166,15 @@ test("forms: a CA issues and revokes a certificate, and editing a role resets no
   assert.equal(new X509Certificate(await copy(page, "certificate")).subject.includes("CN=www.example.com"), true);
   assert.doesNotMatch(await everythingIn(page), /PRIVATE KEY/);
   await t.inspect(page, "pki-issue");
+  for (const leave of [
+    () => tab(page, "Details"),
+    () => submit(page, "Issue certificate"),
+    () => control(page, "Sign out").click(),
+  ]) {
+    assert.match(await declining(page, leave), /private key/);
+  }
+  assert.match(await copy(page, "private_key"), /PRIVATE KEY/);
+  await gone(page.getByText("It is shown only once"));
   await control(page, "pki").click();
   await tab(page, "Certificates");
   await page.getByRole("row", { name: "www.example.com" }).waitFor();
@@ -171,6 +186,10 @@ test("forms: a CA issues and revokes a certificate, and editing a role resets no
   await see(page, "Revocation time");
   assert.equal((await t.cluster.read<{ keys: string[] }>("pki/certs/revoked?list=true")).keys.length, 1);
   await control(page, "pki").click();
+  await tab(page, "Certificates");
+  await see(page.getByRole("row", { name: "www.example.com" }), "Revoked");
+  await gone(page.getByRole("row", { name: "Example Root" }).getByText("Revoked"));
+  await t.inspect(page, "pki-revoked");
   await tab(page, "All operations");
   await page.getByRole("searchbox").fill("ca/pem");
   await t.inspect(page, "operations");
@@ -377,7 +396,7 @@ test("forms: editing one field keeps the others, also where a write replaces the
 
 test("forms: every tab of every backend opens", {}, async (t) => {
   const mounts = [
-    ...["kv-v2", "database", "aws", "pki", "transit", "totp"].map((type) => ["mounts", "engines", type]),
+    ...["kv-v2", "database", "aws", "pki", "ssh", "transit", "totp"].map((type) => ["mounts", "engines", type]),
     ...["approle", "aws", "cert", "github", "jwt", "kubernetes", "ldap", "oidc"].map((type) => ["auth", "auth", type]),
   ];
   for (const [table, , type] of mounts) await t.cluster.write(`sys/${table}/tour-${type}`, { type });
@@ -456,5 +475,19 @@ test("forms: the catalog names only endpoints and fields that the server declare
     inUrls.filter((field) => field.name === "token" || field["x-tenure-sensitive"]),
     [],
   );
-  assert.deepEqual(missing, []);
+  const all = operations(document, "/").flatMap(({ template, fields }) =>
+    fields.map((field) => ({ ...field, template })),
+  );
+  const files = all.filter(
+    ({ type, items, enum: choices, description = "" }) =>
+      (items?.type ?? type) === "string" && !choices && /PEM-encoded|in PEM|OpenPGP|in HCL/.test(description),
+  );
+  assert.deepEqual(
+    files.filter((field) => !field["x-tenure-multiline"]).map(({ template, name }) => `${template} ${name}`),
+    [],
+  );
+  const uncataloged = (document["x-tenure-mount-types"] ?? [])
+    .map(({ kind, type }) => (kind === "auth" ? `auth/${type}` : type.replace(/-v\d$/, "")))
+    .filter((kind) => !(kind in CATALOG));
+  assert.deepEqual([uncataloged, missing], [[], []]);
 });

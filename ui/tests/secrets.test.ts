@@ -1,6 +1,18 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import type { Page, Route } from "playwright-core";
-import { clipboard, commandIn, control, everythingIn, field, gone, MARKUP, see, setHidden } from "./harness/browser";
+import {
+  clipboard,
+  commandIn,
+  control,
+  everythingIn,
+  field,
+  gone,
+  MARKUP,
+  paste,
+  see,
+  setHidden,
+} from "./harness/browser";
 import { type Context, test } from "./harness/runner";
 import { until } from "./harness/servers";
 
@@ -226,9 +238,9 @@ test("secrets: pasted JSON creates a cubbyhole secret", {}, async (t) => {
   await t.inspect(page, "folder-empty");
   await control(page, "New secret").click();
   await field(page, "Name").fill("note");
-  await control(page, "Paste JSON").click();
-  await field(page, "JSON object").fill('{ "n": 18446744073709551616, "s": "x" }');
-  await confirm(page, "Add fields");
+  await control(page, "Import .env or JSON").click();
+  await field(page, ".env or JSON").fill('{ "n": 18446744073709551616, "s": "x" }');
+  await confirm(page, "Import 2 fields");
   await control(page, "Create secret").click();
   await control(page, "Reveal n").waitFor();
   assert.match(
@@ -315,4 +327,91 @@ test("secrets: an edit and its watch survive the loss of the leader", { cluster:
   await see(page, "Version 3");
   await t.cluster.heal();
   await see(onLeader, "Version 3");
+});
+
+test("secrets: a token with patch changes fields, with or without read", {}, async (t) => {
+  await put(t, "patched/db", { host: "db", password: "one", old: "1" });
+  const patcher = (name: string, capabilities: string) =>
+    t.cluster.tokenWith(name, `path "secret/data/patched/*" { capabilities = [${capabilities}] }`);
+  const page = await t.signIn(await patcher("rotator", '"read", "patch"'), "secrets/secret/patched/db");
+  await control(page, "Edit").click();
+  await editValue(page, "password", () => "two");
+  await control(page, "Remove old").click();
+  await save(page);
+  assert.deepEqual(await get(t, "patched/db"), { host: "db", password: "two" });
+  const blind = await t.signIn(await patcher("blind-rotator", '"update", "patch"'), "secrets/secret/patched/db");
+  await control(blind, "Change fields").click();
+  await field(blind, "Key 1").fill("password");
+  await field(blind, "Value of password").fill("three");
+  await save(blind);
+  assert.deepEqual(await get(t, "patched/db"), { host: "db", password: "three" });
+});
+
+test("secrets: a pasted .env file is previewed, and an export has the same values", {}, async (t) => {
+  const page = await t.admin("secrets/secret/?new=1");
+  await field(page, "Name").fill("imported");
+  await paste(page, "Key 1", 'HOST=old\r\nHOST=db\r\nexport PASSWORD="it\'s hunter2 "\r\n');
+  await see(page, "The value of PASSWORD ends with a space");
+  await see(page, "the last value applies: HOST");
+  await t.inspect(page, "secret-import");
+  await confirm(page, "Import 2 fields");
+  assert.doesNotMatch(await everythingIn(page), /hunter2/);
+  await control(page, "Import .env or JSON").click();
+  await field(page, "Or open a file").setInputFiles({
+    name: "more.json",
+    mimeType: "application/json",
+    buffer: Buffer.from('\uFEFF{"a b": 1, "PORT": 5432}', "utf16le"),
+  });
+  await confirm(page, "Import 2 fields");
+  await control(page, "Create secret").click();
+  await control(page, "Export").click();
+  assert.deepEqual(await get(t, "imported"), { HOST: "db", PASSWORD: "it's hunter2 ", "a b": 1, PORT: 5432 });
+  await see(page, 'not valid variable names: "a b"');
+  assert.doesNotMatch(await everythingIn(page), /hunter2/);
+  await t.inspect(page, "secret-export");
+  const downloaded = async () =>
+    readFileSync(
+      await (await Promise.all([page.waitForEvent("download"), control(page, "Download").click()]))[0].path(),
+      "utf8",
+    );
+  assert.equal(await downloaded(), 'HOST=db\nPASSWORD="it\'s hunter2 "\nPORT=5432\n');
+  await control(page.getByRole("group", { name: "Format" }), "JSON").click();
+  assert.deepEqual(JSON.parse(await downloaded()), await get(t, "imported"));
+});
+
+test("secrets: Enter saves nothing, stray white space is pointed out, and pasted line ends are kept", {}, async (t) => {
+  const page = await t.admin("secrets/secret/?new=1");
+  await field(page, "Name").click();
+  await page.keyboard.type("typed\nuser \nann\n", { delay: 10 });
+  await see(page, "The key ends with a space");
+  await see(page, "The value ends with a line break");
+  await control(page, "Add field").click();
+  await field(page, "Key 2").fill("file");
+  await paste(page, "Value of file", "a\r\nb\r\n");
+  await see(page, "saved as CRLF");
+  await t.inspect(page, "secret-whitespace");
+  await control(page, "Trim it").first().click();
+  await control(page, "Create secret").click();
+  await control(page, "Reveal user").click();
+  await see(page, "The value ends with a line break");
+  assert.deepEqual(await get(t, "typed"), { user: "ann\n", file: "a\r\nb\r\n" });
+});
+
+test("secrets: a metadata edit is merged with another person's, also with only patch", {}, async (t) => {
+  await put(t, "labeled", { a: "b" });
+  await t.cluster.write("secret/metadata/labeled", { custom_metadata: { owner: "ann", team: "a" } });
+  const page = await t.signIn(
+    await t.cluster.tokenWith("labeler", 'path "secret/metadata/labeled" { capabilities = ["read", "patch"] }'),
+    "secrets/secret/labeled?tab=metadata",
+  );
+  await control(page, "Edit metadata").click();
+  await control(page, "Remove Custom metadata 1").click();
+  await field(page, "Versions to keep").fill("3");
+  await t.cluster.write("secret/metadata/labeled", { max_versions: 4, custom_metadata: { owner: "ann", team: "b" } });
+  await control(page, "Save").click();
+  await see(page, "Someone else changed the same setting");
+  await t.inspect(page, "secret-metadata-conflict");
+  await confirm(page, "Save");
+  const stored = await t.cluster.read("secret/metadata/labeled");
+  assert.deepEqual([stored.max_versions, stored.custom_metadata], [3, { team: "b" }]);
 });

@@ -98,10 +98,10 @@ test("tokens: an administrator creates, inspects and renews a token", {}, async 
   await control(page, "Done").click();
   assert(!(await page.content()).includes(token));
 
-  await field(page, "Search names, policies, accessors").fill(token);
+  await field(page, "Search names, roles, entities, policies, accessors").fill(token);
   await see(page, "No token matches");
   assert(!page.url().includes(token));
-  await field(page, "Search names, policies, accessors").fill("injected");
+  await field(page, "Search names, roles, entities, policies, accessors").fill("injected");
   await page.waitForURL(/search=injected/);
   await page.getByRole("link", { name: "token-it-s-mine" }).click();
   await see(page, "This token has no descendants.");
@@ -148,7 +148,7 @@ async function openLargeTree(
   await gone(page.getByText("so far"));
   await page.getByRole("button", { name: "Children of token-fleet" }).click();
   const revoke = async () => {
-    await field(page, "Search names, policies, accessors").fill("token-fleet");
+    await field(page, "Search names, roles, entities, policies, accessors").fill("token-fleet");
     await control(page, "Revoke token-fleet").click();
     await see(page, `This revokes ${count.toLocaleString("en-US")} tokens`);
     await field(page, "Type revoke to confirm").fill("revoke");
@@ -163,7 +163,7 @@ test("tokens: a tree of several pages is complete, and renders only its visible 
   await see(row(page, "fleet"), "699 descendants");
   await row(page, "host-00000").waitFor();
   assert((await page.getByRole("row").count()) < 100);
-  await field(page, "Search names, policies, accessors").fill("host-00698");
+  await field(page, "Search names, roles, entities, policies, accessors").fill("host-00698");
   await row(page, "host-00698").getByRole("link").click();
   await page.getByRole("definition").getByRole("link").last().click();
   await see(row(page, "fleet"), "699 descendants");
@@ -178,4 +178,43 @@ test("benchmark: a tree of 10,000 tokens", { only: "benchmark" }, async (t) => {
   );
   await revoke();
   assert(milliseconds < 1000, "the first rows took longer than a second");
+});
+
+test("tokens: a token is found by its role, its entity, a group's policy or its value", {}, async (t) => {
+  await t.cluster.write("sys/auth/machines", { type: "approle" });
+  await t.cluster.write("auth/machines/role/nightly-backup", { role_id: "nightly" });
+  const { secret_id } = (
+    await t.cluster.write("auth/machines/role/nightly-backup/secret-id", { metadata: '{"role":"forged"}' })
+  ).data;
+  const { auth } = await t.cluster.write("auth/machines/login", { role_id: "nightly", secret_id });
+  await create(t, "impostor", undefined, { meta: { role_name: "nightly-backup" } });
+  const id = (await t.cluster.write("auth/token/lookup", { token: auth.client_token })).data.entity_id as string;
+  await t.cluster.write(`identity/entity/id/${id}`, { name: "backup-robot" });
+  await t.cluster.write("identity/group/name/robots", { policies: ["archive"], member_entity_ids: [id] });
+  const page = await t.admin("tokens?policy=archive");
+  const found = page.getByRole("row").filter({ hasText: auth.accessor.slice(0, 8) });
+  await see(found, "+ archive");
+  await control(page, "All tokens").click();
+  await control(found, "backup-robot").waitFor();
+  await t.inspect(page, "tokens-roles");
+  for (const search of ["nightly-backup", "backup-robot"]) {
+    await page.reload();
+    await page.getByRole("searchbox").fill(search);
+    await see(page, /^1 of /);
+    await see(found, "nightly-backup");
+  }
+  const urls: string[] = [];
+  page.on("request", (request) => urls.push(request.url()));
+  await page.getByRole("searchbox").fill(auth.client_token);
+  await control(page, "Look it up as a token").click();
+  await control(page.getByRole("dialog"), "backup-robot").waitFor();
+  await t.inspect(page, "token-lookup");
+  await control(page, "Open token").click();
+  await page.waitForURL(new RegExp(auth.accessor));
+  assert(!urls.join().includes(auth.client_token));
+  await control(page, "Tokens").first().click();
+  await control(page, "Look up token").click();
+  await field(page.getByRole("dialog"), "Token").fill("hvs.unknown");
+  await control(page, "Look up").click();
+  await see(page.getByRole("alert"), "unknown, expired or revoked");
 });

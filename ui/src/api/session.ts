@@ -1,51 +1,79 @@
-// Holds the token. It is stored only in this tab's sessionStorage, so that a reload keeps it.
+// Holds the token, and shares it with the origin's other tabs. It is stored only in each tab's
+// sessionStorage, so that a reload keeps it and closing the last tab forgets it.
+import { randomId } from "../lib/async";
+import { browserStorage, tabStorage } from "../lib/storage";
 import { Store } from "../lib/store";
 
-const STORAGE_KEY = "tenure.token";
+const TOKEN_KEY = "tenure.token";
+/** A random value that each sign-out replaces. It tells a tab that was asleep or unloaded that it missed one. */
+const EPOCH_KEY = "tenure.epoch";
 
 export interface Session {
+  /** Distinguishes the sessions of one page. */
+  id: number;
   token: string;
   /** Aborts when the session ends, which cancels its requests and streams. */
   signal: AbortSignal;
 }
 
+type Message =
+  /** A new tab asks for the session, and the others offer theirs. */
+  | { type: "request" }
+  | { type: "offer" | "sign-in"; token: string; epoch: string }
+  | { type: "sign-out"; notice: string };
+
+const channel = new BroadcastChannel("tenure.session");
+const post = (message: Message) => channel.postMessage(message);
+const currentEpoch = () => browserStorage(EPOCH_KEY) ?? "";
+
 let controller = new AbortController();
-
-/** Reads, writes or with null deletes an item. Browsers can disable storage, which only costs a sign-in. */
-export function tabStorage(key: string, value?: string | null): string | undefined {
-  try {
-    if (value === null) sessionStorage.removeItem(key);
-    else if (value !== undefined) sessionStorage.setItem(key, value);
-    return sessionStorage.getItem(key) ?? undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-const stored = tabStorage(STORAGE_KEY);
+let lastId = 0;
+let epoch = "";
 
 /** The current session. Any cache of server data must subscribe, and empty itself on a change. */
-export const session = new Store<Session | undefined>(
-  stored ? { token: stored, signal: controller.signal } : undefined,
-);
+export const session = new Store<Session | undefined>(undefined);
 
 /** Why the last session ended, for the sign-in page. */
 export const signOutNotice = new Store("");
 
-export function startSession(token: string): void {
+/** Counts the times that the user has signed out, in any tab. */
+export const signOuts = new Store(0);
+
+function adopt(token: string): void {
   controller.abort();
   controller = new AbortController();
-  tabStorage(STORAGE_KEY, token);
+  epoch = currentEpoch();
+  tabStorage(TOKEN_KEY, token);
+  tabStorage(EPOCH_KEY, epoch);
   signOutNotice.set("");
-  session.set({ token, signal: controller.signal });
+  session.set({ id: ++lastId, token, signal: controller.signal });
 }
 
-/** Forgets the token. The shell then unmounts every view, with its dialogs and data. */
+/** Starts a session in every tab. */
+export function startSession(token: string): void {
+  adopt(token);
+  post({ type: "sign-in", token, epoch });
+}
+
+/** Forgets a token that is no longer valid. The shell then unmounts every view, with its dialogs and data. */
 export function endSession(notice = ""): void {
   controller.abort();
-  tabStorage(STORAGE_KEY, null);
+  tabStorage(TOKEN_KEY, null);
   signOutNotice.set(notice);
   session.set(undefined);
+}
+
+function signOutHere(notice = ""): void {
+  endSession(notice);
+  epoch = currentEpoch();
+  signOuts.set(signOuts.value + 1);
+}
+
+/** Ends the session in every tab, and erases their drafts. */
+export function signOut(notice = ""): void {
+  browserStorage(EPOCH_KEY, randomId());
+  post({ type: "sign-out", notice });
+  signOutHere(notice);
 }
 
 /** Ends the session if `token`, which the server rejected, is still its token. */
@@ -53,5 +81,26 @@ export function tokenRejected(token: string | undefined): void {
   if (token && token === session.value?.token) endSession("Your token has expired or was revoked. Sign in again.");
 }
 
+function catchUp(): void {
+  if (epoch !== currentEpoch()) signOutHere();
+}
+
+channel.onmessage = ({ data }: MessageEvent<Message>) => {
+  if (data.type === "sign-out") return signOutHere(data.notice);
+  catchUp();
+  const token = session.value?.token;
+  if (data.type === "request") return token && post({ type: "offer", token, epoch });
+  if (data.epoch === epoch && data.token !== token && (data.type === "sign-in" || !token)) adopt(data.token);
+};
+
+const stored = tabStorage(TOKEN_KEY);
+if (stored && (tabStorage(EPOCH_KEY) ?? "") === currentEpoch()) {
+  adopt(stored);
+} else {
+  signOutHere();
+  post({ type: "request" });
+}
+
+document.addEventListener("visibilitychange", catchUp);
 // A page restored from the back-forward cache may hold secrets of a session that has since ended.
 addEventListener("pageshow", (event) => event.persisted && location.reload());

@@ -11,6 +11,7 @@ const GRACE_MILLISECONDS = 2000;
 interface Lookup {
   accessor: string;
   display_name: string;
+  entity_id: string;
   policies: string[];
   identity_policies?: string[];
   expire_time: string | null;
@@ -24,6 +25,8 @@ interface Lookup {
 export interface TokenInfo {
   accessor: string;
   name: string;
+  /** Empty if the token has no entity. */
+  entityId: string;
   policies: string[];
   /** By this browser's clock, in milliseconds. Undefined if the token does not expire. */
   expiresAt?: number;
@@ -57,6 +60,7 @@ function record(lookup: Lookup): void {
   tokenInfo.set({
     accessor: lookup.accessor,
     name: lookup.display_name,
+    entityId: lookup.entity_id,
     policies: [...new Set([...lookup.policies, ...(lookup.identity_policies ?? [])])],
     expiresAt: lookup.expire_time ? Date.now() + remaining : undefined,
     creationTtlSeconds: lookup.creation_ttl,
@@ -76,6 +80,11 @@ export function refreshToken(): void {
     },
     () => undefined, // The next refresh tries again.
   );
+}
+
+/** Returns the ID of the session's entity, or an empty string if it has none or may not look it up. */
+export async function lookUpEntity(): Promise<string> {
+  return (await lookUp())?.entity_id ?? "";
 }
 
 /** Verifies a token and starts a session with it. */
@@ -100,7 +109,8 @@ export async function signIn(token: string): Promise<void> {
   if (lookup) record(lookup);
 }
 
+/** Renews the token by its TTL at creation. The server's default is the last increment, which can be tiny. */
 export async function renewToken(): Promise<void> {
-  await write("auth/token/renew-self", {}, { idempotent: true });
+  await write("auth/token/renew-self", { increment: tokenInfo.value?.creationTtlSeconds }, { idempotent: true });
   refreshToken();
 }

@@ -1,6 +1,7 @@
 // Buttons, form fields, badges and tabs.
 import type { ComponentChildren } from "preact";
-import { useId, useState } from "preact/hooks";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { strayWhitespace } from "../lib/whitespace";
 import { Icon, type IconName } from "./icon";
 
 interface ButtonProps {
@@ -61,6 +62,8 @@ export function Button({
 export function Form({ onSubmit, children }: { onSubmit: () => void; children: ComponentChildren }) {
   const submit = (event: Event) => {
     event.preventDefault();
+    // A dialog's form can be within another form.
+    event.stopPropagation();
     onSubmit();
   };
   return (
@@ -72,6 +75,58 @@ export function Form({ onSubmit, children }: { onSubmit: () => void; children: C
 
 /** Keeps the browser from storing what is typed, or sending it to a spelling service. */
 export const PRIVATE_INPUT = { autocomplete: "off", autocapitalize: "off", spellcheck: false } as const;
+
+/** Browsers ignore autocomplete="off" for a password and the field before it, and fill in the user's own login. */
+const NOT_A_LOGIN = {
+  autocomplete: "new-password",
+  "data-1p-ignore": true,
+  "data-bwignore": true,
+  "data-lpignore": true,
+} as const;
+
+/** Returns the text that a paste would produce if the control kept line ends. */
+function textAfterPaste(event: ClipboardEvent, control: HTMLInputElement): string {
+  const { value, selectionStart, selectionEnd } = control;
+  return (
+    value.slice(0, selectionStart ?? 0) +
+    (event.clipboardData?.getData("text/plain") ?? "") +
+    value.slice(selectionEnd ?? value.length)
+  );
+}
+
+/** Returns a paste handler for a one-line input, which would otherwise join several lines. */
+export function keepPastedLines(onInput: (value: string) => void) {
+  return (event: ClipboardEvent) => {
+    const text = textAfterPaste(event, event.currentTarget as HTMLInputElement);
+    if (!text.trim().includes("\n")) return;
+    event.preventDefault();
+    onInput(text.replaceAll("\r\n", "\n"));
+  };
+}
+
+/** Warns of white space around a text, which is easy to paste and hard to see. */
+export function SpaceWarning({
+  subject,
+  text,
+  onTrim,
+}: {
+  subject: string;
+  text: string;
+  onTrim?: (text: string) => void;
+}) {
+  const problem = strayWhitespace(text);
+  if (!problem) return null;
+  return (
+    <div class="hint warning-text">
+      {subject} {problem}.{" "}
+      {onTrim && (
+        <button type="button" class="link" onClick={() => onTrim(text.trim())}>
+          Trim it
+        </button>
+      )}
+    </div>
+  );
+}
 
 interface FieldProps {
   label: string;
@@ -122,41 +177,72 @@ interface TextFieldProps extends Omit<FieldProps, "children"> {
   rows?: number;
   autocomplete?: string;
   suggestions?: readonly Option[];
+  /** For a value that is stored as it is: warns of white space around it, and keeps pasted line ends. */
+  checkSpaces?: boolean;
 }
 
-export function TextField({ label, hint, error, onInput, secret, rows, suggestions, ...rest }: TextFieldProps) {
+export function TextField({
+  label,
+  hint,
+  error,
+  onInput,
+  secret,
+  rows,
+  suggestions,
+  checkSpaces,
+  ...rest
+}: TextFieldProps) {
   const [revealed, setRevealed] = useState(false);
   const masked = secret && !revealed;
+  const multiline = rows !== undefined || rest.value.includes("\n");
+  const textarea = useRef<HTMLTextAreaElement>(null);
+  const wasMultiline = useRef(multiline);
+  // A paste can replace the input with a textarea, which must then stay and get the focus.
+  useLayoutEffect(() => {
+    if (multiline && !wasMultiline.current) textarea.current?.focus();
+    wasMultiline.current ||= multiline;
+  }, [multiline]);
+  const onPaste = checkSpaces ? keepPastedLines(onInput) : undefined;
   const shared = {
     ...PRIVATE_INPUT,
+    ...(secret && !multiline && !rest.autocomplete ? NOT_A_LOGIN : {}),
     ...rest,
     onInput: (event: { currentTarget: { value: string } }) => onInput(event.currentTarget.value),
   };
   return (
     <Field label={label} hint={hint} error={error}>
       {(attributes) => (
-        <div class="input-row">
-          {rows ? (
-            <textarea {...shared} {...attributes} rows={rows} class={masked ? "masked" : ""} />
-          ) : masked ? (
-            <input {...shared} {...attributes} type="password" />
-          ) : (
-            <input {...shared} {...attributes} type="text" list={suggestions && `${attributes.id}-list`} />
-          )}
-          {suggestions && (
-            <datalist id={`${attributes.id}-list`}>
-              <Options options={suggestions} />
-            </datalist>
-          )}
-          {secret && (
-            <Button
-              variant="quiet"
-              icon={revealed ? "eyeOff" : "eye"}
-              label={revealed ? "Hide input" : "Show input"}
-              onClick={() => setRevealed(!revealed)}
-            />
-          )}
-        </div>
+        <>
+          <div class="input-row">
+            {multiline || wasMultiline.current ? (
+              <textarea {...shared} {...attributes} ref={textarea} rows={rows ?? 5} class={masked ? "masked" : ""} />
+            ) : masked ? (
+              <input {...shared} {...attributes} type="password" onPaste={onPaste} />
+            ) : (
+              <input
+                {...shared}
+                {...attributes}
+                type="text"
+                onPaste={onPaste}
+                list={suggestions && `${attributes.id}-list`}
+              />
+            )}
+            {suggestions && (
+              <datalist id={`${attributes.id}-list`}>
+                <Options options={suggestions} />
+              </datalist>
+            )}
+            {secret && (
+              <Button
+                variant="quiet"
+                icon={revealed ? "eyeOff" : "eye"}
+                label={revealed ? "Hide input" : "Show input"}
+                onClick={() => setRevealed(!revealed)}
+              />
+            )}
+          </div>
+          {checkSpaces && rows === undefined && <SpaceWarning subject="The value" text={rest.value} onTrim={onInput} />}
+        </>
       )}
     </Field>
   );

@@ -1,7 +1,8 @@
 // Fields for lists and maps of strings. Each ends with a blank row, in which an entry is added.
-import type { ComponentChildren } from "preact";
+import { type ComponentChildren, Fragment } from "preact";
 import { useId } from "preact/hooks";
-import { Button, type Option, Options, PRIVATE_INPUT } from "./controls";
+import type { Pair } from "../lib/pairs";
+import { Button, keepPastedLines, type Option, Options, PRIVATE_INPUT, SpaceWarning } from "./controls";
 
 interface Props<Entry> {
   label: string;
@@ -15,6 +16,7 @@ type Input = { currentTarget: { value: string } };
 function Rows<Entry>(
   props: Props<Entry> & {
     blank: Entry;
+    warnings?: ComponentChildren;
     row: (entry: Entry, index: number, set: (entry: Entry) => void) => ComponentChildren;
   },
 ) {
@@ -35,6 +37,7 @@ function Rows<Entry>(
           )}
         </div>
       ))}
+      {props.warnings}
       <div class="hint">{hint}</div>
     </fieldset>
   );
@@ -56,7 +59,11 @@ export function ListField({
       onInput: (event: Input) => set(event.currentTarget.value),
     };
     if (multiline || value.includes("\n")) return <textarea {...shared} rows={index > 0 && value === "" ? 1 : 4} />;
-    return <input {...shared} type="text" list={id} />;
+    // Each pasted line becomes an entry.
+    const paste = keepPastedLines((text) =>
+      props.onInput(props.entries.toSpliced(index, 1, ...text.trim().split(/\s*\n\s*/))),
+    );
+    return <input {...shared} type="text" list={id} onPaste={paste} />;
   };
   return (
     <>
@@ -67,8 +74,6 @@ export function ListField({
     </>
   );
 }
-
-export type Pair = readonly [key: string, value: string];
 
 export function PairsField(props: Props<Pair>) {
   const row = ([key, value]: Pair, index: number, set: (pair: Pair) => void) => (
@@ -81,9 +86,10 @@ export function PairsField(props: Props<Pair>) {
         value={key}
         onInput={(event) => set([event.currentTarget.value, value])}
       />
-      <input
+      <textarea
         {...PRIVATE_INPUT}
-        type="text"
+        class="plain"
+        rows={Math.min(6, value.split("\n").length)}
         placeholder="Value"
         aria-label={`${props.label} value ${index + 1}`}
         value={value}
@@ -91,10 +97,14 @@ export function PairsField(props: Props<Pair>) {
       />
     </>
   );
-  return <Rows {...props} blank={["", ""] as Pair} row={row} />;
-}
-
-/** Returns the entries that are not blank. */
-export function filledPairs(pairs: readonly Pair[]): Pair[] {
-  return pairs.filter(([key, value]) => key !== "" || value !== "");
+  const warnings = props.entries.map(([key, value], index) => {
+    const set = (pair: Pair) => props.onInput(props.entries.with(index, pair));
+    return (
+      <Fragment key={index}>
+        <SpaceWarning subject={`Key ${index + 1}`} text={key} onTrim={(trimmed) => set([trimmed, value])} />
+        <SpaceWarning subject={`Value ${index + 1}`} text={value} onTrim={(trimmed) => set([key, trimmed])} />
+      </Fragment>
+    );
+  });
+  return <Rows {...props} blank={["", ""] as Pair} row={row} warnings={warnings} />;
 }

@@ -1,5 +1,6 @@
 // Loading, empty, error and live states.
 import type { ComponentChildren } from "preact";
+import { useEffect, useRef } from "preact/hooks";
 import type { ApiError } from "../api/errors";
 import type { WatchState } from "../api/grpc";
 import type { Loaded } from "../lib/hooks";
@@ -53,7 +54,13 @@ export function Notice({
 
 /** The error of an action, if there is one. */
 export function ErrorNotice({ error }: { error?: ApiError }) {
-  return error ? <Notice tone="danger">{error.message}</Notice> : null;
+  const element = useRef<HTMLDivElement>(null);
+  useEffect(() => void element.current?.scrollIntoView({ block: "nearest" }), [error]);
+  return error ? (
+    <div ref={element}>
+      <Notice tone="danger">{error.message}</Notice>
+    </div>
+  ) : null;
 }
 
 const TITLES = {

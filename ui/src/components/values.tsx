@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { formatDuration } from "../lib/format";
 import { useNow } from "../lib/hooks";
-import { Button } from "./controls";
+import { Button, SpaceWarning } from "./controls";
 import { toast } from "./toast";
 
 async function copyText(text: string): Promise<void> {
@@ -19,10 +19,11 @@ async function copyText(text: string): Promise<void> {
   if (!copied) throw new Error("copy failed");
 }
 
-export function CopyButton({ text, label }: { text: string; label: string }) {
+export function CopyButton({ text, label, onCopied }: { text: string; label: string; onCopied?: () => void }) {
   const [copied, setCopied] = useState(false);
   const confirmCopy = () => {
     setCopied(true);
+    onCopied?.();
     setTimeout(() => setCopied(false), 1500);
   };
   const copy = () =>
@@ -54,16 +55,27 @@ export function SecretValue({
   value,
   revealed: initially = false,
   badge,
+  onCopied,
 }: {
   name: string;
   value: string;
   revealed?: boolean;
   badge?: ComponentChildren;
+  onCopied?: () => void;
 }) {
   const [revealed, setRevealed] = useState(initially);
   return (
     <div class="value">
-      {!revealed ? <Mask /> : value === "" ? <span class="muted">Empty</span> : <code translate={false}>{value}</code>}
+      {!revealed ? (
+        <Mask />
+      ) : value === "" ? (
+        <span class="muted">Empty</span>
+      ) : (
+        <div>
+          <code translate={false}>{value}</code>
+          <SpaceWarning subject="The value" text={value} />
+        </div>
+      )}
       {badge}
       <Button
         variant="quiet"
@@ -71,7 +83,7 @@ export function SecretValue({
         label={`${revealed ? "Hide" : "Reveal"} ${name}`}
         onClick={() => setRevealed(!revealed)}
       />
-      <CopyButton text={value} label={`Copy ${name}`} />
+      <CopyButton text={value} label={`Copy ${name}`} onCopied={onCopied} />
     </div>
   );
 }

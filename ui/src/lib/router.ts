@@ -1,5 +1,5 @@
 // Maps URLs under /ui/ to views. A URL may contain names, but never a token or a secret value.
-import { useEffect } from "preact/hooks";
+import { useLayoutEffect } from "preact/hooks";
 import { Store, useStore } from "./store";
 
 const BASE = "/ui/";
@@ -29,7 +29,8 @@ function currentRoute(): Route {
 
 const route = new Store(currentRoute());
 let routeUrl = location.href;
-let unsavedForms = 0;
+/** What leaving the view would lose. `question` is set for something that cannot be entered again. */
+const unsaved = new Set<{ question?: string }>();
 
 export function useRoute(): Route {
   return useStore(route);
@@ -70,18 +71,23 @@ export function setQuery(changes: Query): void {
   });
 }
 
-/** While `unsaved` is true, asks before a link, the back button or a reload leaves the view. */
-export function useUnsavedWarning(unsaved: boolean): void {
-  useEffect(() => {
-    if (!unsaved) return;
-    unsavedForms += 1;
-    return () => void (unsavedForms -= 1);
-  }, [unsaved]);
+/** While `active` is true, asks before a link, the back button or a reload leaves the view. */
+export function useUnsavedWarning(active: boolean, question?: string): void {
+  useLayoutEffect(() => {
+    if (!active) return;
+    const entry = { question };
+    unsaved.add(entry);
+    return () => void unsaved.delete(entry);
+  }, [active, question]);
 }
 
-const mayLeave = () => unsavedForms === 0 || confirm("Discard your unsaved changes?");
+/** Asks before something is lost that cannot be entered again, such as an issued private key. */
+export const mayLose = () => [...unsaved].every(({ question }) => question === undefined || confirm(question));
 
-addEventListener("beforeunload", (event) => unsavedForms > 0 && event.preventDefault());
+const mayLeave = () =>
+  mayLose() && ([...unsaved].every(({ question }) => question) || confirm("Discard your unsaved changes?"));
+
+addEventListener("beforeunload", (event) => unsaved.size > 0 && event.preventDefault());
 addEventListener("popstate", () => (mayLeave() ? publish() : history.pushState(null, "", routeUrl)));
 
 // Plain <a href> elements navigate without a page load.

@@ -42,6 +42,8 @@ export const SCREENS: readonly Screen[] = [
     needs: [
       ["identity/entity/name/", "list"],
       ["identity/group/name/", "list"],
+      ["identity/oidc/role/", "list"],
+      ["identity/oidc/key/", "list"],
     ],
   },
 

@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { useCan } from "../api/capabilities";
 import { write } from "../api/http";
-import { endSession } from "../api/session";
+import { signOut } from "../api/session";
 import { refreshToken, renewToken, tokenInfo } from "../api/token";
 import { Badge, Button, SelectField } from "../components/controls";
 import { ConfirmDialog, Dialog } from "../components/dialog";
@@ -11,6 +11,7 @@ import { ErrorNotice, Notice } from "../components/states";
 import { CliCommand, Countdown, Facts } from "../components/values";
 import { cli } from "../lib/command";
 import { useAction, useInterval, useNow } from "../lib/hooks";
+import { mayLose } from "../lib/router";
 import { useStore } from "../lib/store";
 import { theme } from "./theme";
 
@@ -29,7 +30,7 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
   const renewal = useAction();
   const [revoking, setRevoking] = useState(false);
   if (revoking) {
-    const revoke = () => write("auth/token/revoke-self").then(() => endSession("Your token was revoked."));
+    const revoke = () => write("auth/token/revoke-self").then(() => signOut("Your token was revoked."));
     return (
       <ConfirmDialog
         title="Revoke your token?"
@@ -99,13 +100,13 @@ export function Account() {
           )}
         </span>
       </button>
-      <Button variant="quiet" icon="auth" label="Sign out" onClick={() => endSession()} />
+      <Button variant="quiet" icon="auth" label="Sign out" onClick={() => mayLose() && signOut()} />
       {open && <AccountDialog onClose={() => setOpen(false)} />}
     </div>
   );
 }
 
-/** Warns shortly before the token expires. The console never renews it unasked. */
+/** Warns shortly before the token expires, which an active user sees only if it cannot be renewed any further. */
 export function ExpiryWarning() {
   const info = useStore(tokenInfo);
   const now = useNow();
@@ -122,7 +123,11 @@ export function ExpiryWarning() {
         )
       }
     >
-      Your token is about to expire, which signs you out and discards unsaved changes. {renewal.error?.message}
+      Your token is about to expire, which signs you out.{" "}
+      {info.entityId
+        ? "Unsaved changes return if you sign in again as the same user."
+        : "Unsaved changes are then lost."}{" "}
+      {renewal.error?.message}
     </Notice>
   );
 }

@@ -6,6 +6,7 @@ import { session } from "../api/session";
 import { refreshToken, tokenInfo } from "../api/token";
 import { ErrorState, Loading } from "../components/states";
 import { Toasts } from "../components/toast";
+import { checkingAuthor } from "../lib/drafts";
 import { useInterval } from "../lib/hooks";
 import { useStore } from "../lib/store";
 import { Sealed } from "../screens/entry/sealed";
@@ -17,6 +18,7 @@ const SEAL_POLL_MILLISECONDS = 3000;
 function Content() {
   const { seal, unreachable } = useStore(node);
   const current = useStore(session);
+  const checking = useStore(checkingAuthor);
   const refresh = () => void refreshNode();
   useEffect(refresh, []);
   useInterval(refresh, SEAL_POLL_MILLISECONDS);
@@ -26,7 +28,14 @@ function Content() {
   );
   if (!seal) return <main>{unreachable ? <ErrorState error={networkError()} retry={refresh} /> : <Loading />}</main>;
   if (seal.sealed || !seal.initialized) return <Sealed seal={seal} />;
-  return current ? <Layout /> : <SignIn />;
+  if (!current) return <SignIn />;
+  return checking ? (
+    <main>
+      <Loading />
+    </main>
+  ) : (
+    <Layout key={current.id} />
+  );
 }
 
 export function App() {

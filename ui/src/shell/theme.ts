@@ -1,25 +1,14 @@
-// The color theme, which is the only thing that the console keeps in localStorage.
+// The color theme.
+import { browserStorage } from "../lib/storage";
 import { Store } from "../lib/store";
 
 const STORAGE_KEY = "tenure.theme";
 
-function stored(): string {
-  try {
-    return window.localStorage.getItem(STORAGE_KEY) ?? "system";
-  } catch {
-    return "system";
-  }
-}
-
 /** "system", "light" or "dark". */
-export const theme = new Store(stored());
+export const theme = new Store(browserStorage(STORAGE_KEY) ?? "system");
 document.documentElement.dataset.theme = theme.value;
 
 theme.subscribe(() => {
   document.documentElement.dataset.theme = theme.value;
-  try {
-    window.localStorage.setItem(STORAGE_KEY, theme.value);
-  } catch {
-    // Without storage, the choice lasts until the next reload.
-  }
+  browserStorage(STORAGE_KEY, theme.value);
 });

@@ -75,6 +75,32 @@ export function field(scope: Page | Locator, label: string): Locator {
   return scope.getByLabel(label, { exact: true });
 }
 
+export const tab = (page: Page, name: string) => control(page.locator(".tabs"), name).click();
+export const submit = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).last().click();
+
+export async function fill(page: Page, values: Record<string, string>): Promise<void> {
+  for (const [label, value] of Object.entries(values)) await field(page, label).fill(value);
+}
+
+/** Pastes as a person does, so that the control treats line ends in its own way. */
+export async function paste(page: Page, label: string, text: string): Promise<void> {
+  await page.evaluate((value) => navigator.clipboard.writeText(value), text);
+  await field(page, label).click();
+  await page.keyboard.press("Control+A");
+  await page.keyboard.press("Control+V");
+}
+
+/** Runs `action`, declines the confirmation that it must cause, and returns the question. */
+export async function declining(page: Page, action: () => Promise<unknown>): Promise<string> {
+  await page.evaluate(
+    "window.realConfirm ??= confirm; window.asked = ''; window.confirm = (text) => !(window.asked = text); 0",
+  );
+  await action();
+  const question = await until("the page asks", () => page.evaluate<string>("window.asked"));
+  await page.evaluate("window.confirm = realConfirm; 0");
+  return question;
+}
+
 export function clipboard(page: Page): Promise<string> {
   return page.evaluate(() => navigator.clipboard.readText());
 }

@@ -1,14 +1,18 @@
 import type { ComponentChildren } from "preact";
 import { node } from "../../api/node";
-import { endSession, session } from "../../api/session";
+import { session, signOut, signOutNotice } from "../../api/session";
 import { Button } from "../../components/controls";
 import { Card } from "../../components/page";
 import { Notice } from "../../components/states";
+import { hasHeldDrafts } from "../../lib/drafts";
 import { useStore } from "../../lib/store";
 
 /** The frame of the pages that need no token. */
 export function EntryFrame({ title, children }: { title: string; children: ComponentChildren }) {
   const { seal, unreachable } = useStore(node);
+  const signedIn = useStore(session) !== undefined;
+  const notice = useStore(signOutNotice);
+  const held = useStore(hasHeldDrafts);
   return (
     <main class="entry">
       <div class="brand">
@@ -23,11 +27,18 @@ export function EntryFrame({ title, children }: { title: string; children: Compo
             This connection has no TLS. Anyone on the network path can read what you enter.
           </Notice>
         )}
+        {notice && <Notice>{notice}</Notice>}
+        {held && (
+          <Notice tone="accent">
+            This tab keeps your unsaved changes until{" "}
+            {signedIn ? "the node is unsealed" : "you sign in as the same user"}. Do not reload it.
+          </Notice>
+        )}
         {children}
       </Card>
-      {useStore(session) && (
-        <Button variant="quiet" icon="auth" onClick={() => endSession()}>
-          Sign out
+      {(signedIn || held) && (
+        <Button variant="quiet" icon="auth" onClick={() => signOut()}>
+          {held ? "Discard changes and sign out" : "Sign out"}
         </Button>
       )}
       <p class="hint">

@@ -1,9 +1,9 @@
 // The OIDC authorization code flow, with Vault's callback path.
 import { ApiError } from "../../api/errors";
 import { type Envelope, request, write } from "../../api/http";
-import { tabStorage } from "../../api/session";
 import { randomId } from "../../lib/async";
 import { href, navigate } from "../../lib/router";
+import { tabStorage } from "../../lib/storage";
 
 const STORAGE_KEY = "tenure.oidc";
 

@@ -3,13 +3,14 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { ApiError } from "../../api/errors";
 import { type Envelope, write } from "../../api/http";
 import { type Mount, visibleMounts } from "../../api/mounts";
-import { signOutNotice } from "../../api/session";
 import { signIn } from "../../api/token";
 import { Button, Form, Segments, TextField } from "../../components/controls";
-import { ErrorNotice, Loading, Notice } from "../../components/states";
+import { ErrorNotice, Loading } from "../../components/states";
 import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
+import { hasHeldDrafts } from "../../lib/drafts";
 import { type Action, useAction, useLoad } from "../../lib/hooks";
+import { href } from "../../lib/router";
 import { useStore } from "../../lib/store";
 import { EntryFrame } from "./frame";
 import { startOidcLogin, takeOidcCallback } from "./oidc";
@@ -48,10 +49,19 @@ function MethodForm({ method, mounts, action }: { method: Method; mounts: Mount[
       throw unknownPath ? new ApiError("invalid", `${error.message}\nCheck the mount path, auth/${mount}/.`) : error;
     }
   };
+  // Leaving the page for the provider would lose the drafts. This tab gets the session of the new one.
+  if (useStore(hasHeldDrafts) && method === "oidc")
+    return (
+      <a class="button primary" href={href("secrets")} target="_blank" rel="noopener">
+        Sign in from a new tab
+      </a>
+    );
   const parameters = name === "" ? [] : [`${method === "oidc" ? "role" : "username"}=${name}`];
   return (
     <Form onSubmit={() => action.run(submit)}>
-      {method === "token" && <TextField label="Token" value={secret} onInput={setSecret} secret required autofocus />}
+      {method === "token" && (
+        <TextField label="Token" autocomplete="off" value={secret} onInput={setSecret} secret required autofocus />
+      )}
       {method === "oidc" && (
         <TextField label="Role" value={name} onInput={setName} placeholder="The default role" autofocus />
       )}
@@ -92,7 +102,6 @@ function MethodForm({ method, mounts, action }: { method: Method; mounts: Mount[
 }
 
 export function SignIn() {
-  const notice = useStore(signOutNotice);
   const advertised = useLoad(
     (signal) =>
       visibleMounts(signal).then(
@@ -119,7 +128,6 @@ export function SignIn() {
   };
   return (
     <EntryFrame title="Sign in">
-      {notice && <Notice>{notice}</Notice>}
       {advertised ? (
         <>
           <Segments label="Sign-in method" value={method} options={METHODS} onInput={choose} />

@@ -1,28 +1,21 @@
 // The tabs of a mount or of a system area, and the routing between their views.
 import type { ComponentChildren } from "preact";
-import { Badge, Button, SearchBox, Tabs } from "../../components/controls";
+import { Button, Tabs } from "../../components/controls";
 import { type Crumb, Page } from "../../components/page";
 import { Empty, Loading } from "../../components/states";
-import { Table } from "../../components/table";
 import { cli } from "../../lib/command";
 import { href, type Query, type Route } from "../../lib/router";
-import { useSearch } from "../../lib/search";
 import { type Call, useAllowed } from "./access";
-import { type Section, sections, type Task } from "./catalog";
+import { type Section, sections } from "./catalog";
 import { createCall, ItemList, NewItem } from "./collection";
 import { Item } from "./item";
 import { SettingCard } from "./settings";
 import type { Backend } from "./backend";
-import type { Operation } from "./openapi";
+import { Operations } from "./operations";
 import { slug, type TabContext } from "./tab-context";
-import { callOf, TaskView } from "./task";
+import { callOf, TaskPage, TaskView } from "./task";
 
 const ALL_OPERATIONS = "All operations";
-const VERBS = { GET: "Read", LIST: "List", POST: "Write", PATCH: "Patch", DELETE: "Delete" };
-/** Writes that are confirmed first, like every delete. */
-const DESTRUCTIVE = /revoke|destroy|^seal$|step-down|remove-peer|rotate-root|trim|raise|restore/;
-/** Logins have their own page, and snapshots are too large for a form. */
-const UNLISTED = /(^|\/)login|^oidc\/|snapshot|^internal\//;
 
 /** Returns the calls of which the token must be allowed one to see the section. */
 function callsOf(backend: Backend, section: Section): Call[] {
@@ -36,97 +29,6 @@ function callsOf(backend: Backend, section: Section): Call[] {
     ...readAndWrite(section.item),
     ...(section.itemTasks ?? []).map((task) => callOf(backend, task)),
   ];
-}
-
-function TaskPage({
-  tab,
-  task,
-  operation,
-  title = task.title,
-}: {
-  tab: TabContext;
-  task: Task;
-  operation: Operation;
-  title?: string;
-}) {
-  return (
-    <Page title={title} crumbs={tab.crumbs}>
-      <TaskView key={title} backend={tab.backend} operation={operation} task={task} />
-    </Page>
-  );
-}
-
-function Operations({ tab }: { tab: TabContext }) {
-  const { backend, query, link } = tab;
-  const listed = backend.operations.filter(({ template }) => !UNLISTED.test(template));
-  const allowed = useAllowed(
-    backend,
-    listed.map((operation) => [operation]),
-  );
-  const offered = listed.filter((operation) => allowed([operation]));
-  const { search, setSearch, matches } = useSearch(
-    offered,
-    ({ method, template, summary }) => `${VERBS[method]} ${template} ${summary}`,
-  );
-  const id = ({ method, template }: Operation) => `${method} ${template}`;
-  const selected = listed.find((operation) => id(operation) === query.get("operation"));
-  if (selected) {
-    const { method, shape, template } = selected;
-    const task = {
-      title: VERBS[method],
-      path: shape,
-      method,
-      danger: method === "DELETE" || (method === "POST" && DESTRUCTIVE.test(template)),
-    };
-    return <TaskPage tab={tab} task={task} operation={selected} title={`${task.title} ${backend.prefix}${template}`} />;
-  }
-  const content = (
-    <>
-      <SearchBox label="Filter operations" value={search} onInput={setSearch} />
-      <Table
-        label="Operations"
-        rows={matches ?? offered}
-        rowKey={id}
-        columns={[
-          {
-            title: "Action",
-            width: "84px",
-            cell: ({ method }) => <Badge tone={method === "DELETE" ? "danger" : "neutral"}>{VERBS[method]}</Badge>,
-          },
-          {
-            title: "Path",
-            cell: (operation) => (
-              <a
-                class="name mono"
-                href={link({ operation: id(operation) })}
-                aria-label={`${VERBS[operation.method]} ${operation.template}`}
-              >
-                {operation.template || "/"}
-              </a>
-            ),
-          },
-          {
-            title: "Description",
-            width: "55%",
-            optional: true,
-            cell: ({ summary }) => (
-              <span class="muted" title={summary}>
-                {summary.replaceAll("`", "")}
-              </span>
-            ),
-          },
-        ]}
-        empty={
-          allowed.ready ? (
-            <Empty title={search ? "Nothing matches" : "Your token allows no operations here"} />
-          ) : (
-            <Loading />
-          )
-        }
-      />
-    </>
-  );
-  return <>{tab.frame(content, cli("path-help", {}, backend.prefix))}</>;
 }
 
 function SectionView({
@@ -237,5 +139,5 @@ export function BackendView({ route, backend, kind, withoutOperations, mountTab,
   };
   const section = shown.find(({ title }) => title === current);
   if (section) return <SectionView key={current} tab={tab} section={section} allowed={allowed} />;
-  return current === ALL_OPERATIONS ? <Operations tab={tab} /> : <>{mountTab?.(tab)}</>;
+  return current === ALL_OPERATIONS ? <Operations tab={tab} sections={all} /> : <>{mountTab?.(tab)}</>;
 }

@@ -2,7 +2,7 @@ import { ApiError } from "../../api/errors";
 import { request } from "../../api/http";
 import { ANY } from "../../api/rules";
 import { session } from "../../api/session";
-import { type OpenApi, type Operation, operations } from "./openapi";
+import { type MountType, type OpenApi, type Operation, operations } from "./openapi";
 
 let cached: OpenApi | undefined;
 session.subscribe(() => (cached = undefined));
@@ -13,6 +13,8 @@ export class Backend {
     /** The API path that templates are relative to. */
     readonly prefix: string,
     readonly operations: readonly Operation[],
+    /** The secrets engines and auth methods that the server can enable. */
+    readonly mountTypes: readonly MountType[],
   ) {}
 
   /** `documented` is the backend's prefix in the document, which describes each type of mount once. */
@@ -24,7 +26,7 @@ export class Backend {
         signal,
       });
     }
-    return new Backend(prefix, operations(cached, documented));
+    return new Backend(prefix, operations(cached, documented), cached["x-tenure-mount-types"] ?? []);
   }
 
   find(method: Operation["method"], shape: string): Operation | undefined {

@@ -14,6 +14,8 @@ export interface Task {
   danger?: boolean;
   /** Of a setting: a write resets the omitted fields. */
   replaces?: boolean;
+  /** Of a setting: only its tasks change it. */
+  readOnly?: boolean;
   /** Shows the response-wrapping TTL as a required field. */
   wraps?: boolean;
 }
@@ -31,6 +33,8 @@ export interface Collection {
   update?: string | false;
   /** Whether an update resets the omitted fields. */
   replaces?: boolean;
+  /** Returns why an item is no longer valid, given its entry in the list or its read. */
+  status?: (item: Record<string, unknown>) => string | undefined;
   itemTasks?: Task[];
   tasks?: Task[];
 }
@@ -139,6 +143,12 @@ export const CATALOG: Record<string, Section[]> = {
       list: "certs/detailed/",
       item: "cert/*",
       columns: "common_name not_after",
+      status: (certificate) =>
+        certificate.revocation_time
+          ? "Revoked"
+          : Date.parse(String(certificate.not_after)) < Date.now()
+            ? "Expired"
+            : undefined,
       itemTasks: [{ title: "Revoke", path: "revoke", fields: "serial_number", danger: true }],
       tasks: [{ title: "Tidy", path: "tidy", fields: "tidy_cert_store tidy_revoked_certs safety_buffer" }],
     },
@@ -177,6 +187,28 @@ export const CATALOG: Record<string, Section[]> = {
           path: "config/auto-tidy",
           fields: "enabled interval_duration tidy_cert_store tidy_revoked_certs",
         },
+      ],
+    },
+  ],
+  ssh: [
+    roles(
+      "roles",
+      "key_type allow_user_certificates allowed_users default_user allow_host_certificates allowed_domains ttl max_ttl",
+      {
+        columns: "allowed_users allowed_domains max_ttl",
+        replaces: true,
+        itemTasks: [
+          { title: "Sign key", path: "sign/*", fields: "public_key valid_principals cert_type ttl" },
+          { title: "Issue key", path: "issue/*", fields: "key_type valid_principals cert_type ttl" },
+        ],
+      },
+    ),
+    {
+      title: "Configuration",
+      settings: [{ title: "CA key", path: "config/ca", readOnly: true }],
+      tasks: [
+        { title: "Create CA key", path: "config/ca", fields: "key_type private_key" },
+        { title: "Delete CA key", path: "config/ca", method: "DELETE", danger: true },
       ],
     },
   ],
@@ -289,6 +321,20 @@ export const CATALOG: Record<string, Section[]> = {
     },
     aliases("Entity aliases", "entity"),
     aliases("Group aliases", "group"),
+    roles("oidc/role", "key ttl template", {
+      title: "Token roles",
+      columns: "key ttl",
+      itemTasks: [{ title: "Generate token", path: "oidc/token/*", method: "GET" }],
+    }),
+    {
+      title: "Token keys",
+      noun: "key",
+      list: "oidc/key/",
+      item: "oidc/key/*",
+      columns: "algorithm rotation_period",
+      itemTasks: [{ title: "Rotate", path: "oidc/key/*/rotate" }],
+    },
+    { title: "Token issuer", settings: [{ title: "Token issuer", path: "oidc/config" }] },
   ],
   tools: [
     { title: "Wrap", tasks: [{ title: "Wrap", path: "wrapping/wrap", wraps: true }] },

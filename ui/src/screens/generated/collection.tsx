@@ -3,30 +3,26 @@ import { useMemo, useState } from "preact/hooks";
 import { confirmBlindWrite } from "../../api/capabilities";
 import { ApiError, orElse } from "../../api/errors";
 import { list, read } from "../../api/http";
-import { Button, SearchBox } from "../../components/controls";
+import { Badge, Button, SearchBox } from "../../components/controls";
 import { OpenByName } from "../../components/open-by-name";
 import { Page } from "../../components/page";
 import { Async, Empty, Loading, Notice } from "../../components/states";
 import { Table } from "../../components/table";
-import { toast } from "../../components/toast";
-import { mapLimited } from "../../lib/async";
+import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
 import { useSearch } from "../../lib/search";
 import { type Call, useAllowed } from "./access";
 import type { Collection } from "./catalog";
 import { Brief } from "./data-view";
+import { useDetails } from "./details";
+import { type Outcome, reportSaved } from "./execute";
 import { Help } from "./field-input";
 import { commandFor, label, plainText } from "./field-values";
-import { OperationForm, type Outcome } from "./operation-form";
+import { OperationForm } from "./operation-form";
 import type { Operation } from "./openapi";
 import { slug, type TabContext } from "./tab-context";
 import { callOf, parametersOf, Result } from "./task";
-
-/** Unless a list includes them, columns cost one audited read per row. Longer lists have only names. */
-const MAX_DETAILED_ROWS = 50;
-
-type Details = Record<string, Record<string, unknown> | undefined>;
 
 interface Props {
   tab: TabContext;
@@ -37,10 +33,6 @@ export function createCall({ tab, collection }: Props): Call {
   return collection.create === false
     ? [undefined]
     : callOf(tab.backend, { path: collection.create ?? collection.item });
-}
-
-export function reportWarnings({ response }: Outcome): void {
-  for (const warning of response.warnings ?? []) toast(warning, "warning");
 }
 
 export function NewItem({ tab, collection, operation }: Props & { operation: Operation }) {
@@ -56,10 +48,9 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
   };
   const finish = (outcome: Outcome) => {
     const name = outcome.parameters[0] ?? plainText(outcome.response.data?.id);
-    toast(`Saved the ${collection.noun}`);
+    reportSaved(outcome, `Saved the ${collection.noun}`);
     // A generated TOTP key is returned only once.
     if (outcome.response.data?.url) return setCreated({ outcome, name });
-    reportWarnings(outcome);
     navigate(link({ item: name }), { replace: true });
   };
   return (
@@ -99,27 +90,30 @@ export function ItemList(props: Props) {
   const tasks = collection.tasks ?? [];
   const allowed = useAllowed(backend, [createCall(props), ...tasks.map((task) => callOf(backend, task))]);
   const listing = useLoad((signal) => orElse(list(backend.prefix + collection.list, { signal }), null, "denied"), []);
-  const details = useLoad(
-    async (signal): Promise<Details | undefined> => {
-      const { keys = [], key_info: included } = listing.data ?? {};
-      if (included && columns.every((name) => Object.values(included).some((info) => name in info))) return included;
-      if (columns.length === 0 || keys.length > MAX_DETAILED_ROWS) return included;
-      const readItem = (name: string) =>
-        orElse(
-          read(backend.prefix + collection.item.replace("*", () => name), { signal }),
-          undefined,
-          "denied",
-          "not-found",
-        );
-      return Object.fromEntries(await mapLimited(keys, 4, async (name) => [name, await readItem(name)] as const));
-    },
-    [listing.data],
-  ).data;
+  const [searched, setSearched] = useState(false);
+  const {
+    byName: details,
+    loading,
+    expected,
+    missing,
+  } = useDetails(listing.data, columns, (name) => backend.prefix + collection.item.replace("*", () => name), searched);
   const names = useMemo(() => [...(listing.data?.keys ?? [])], [listing.data, details]);
+  const status = (name: string) => collection.status?.(details?.[name] ?? {});
   const { search, setSearch, matches } = useSearch(names, (name) =>
-    [name, ...columns.map((column) => plainText(details?.[name]?.[column]))].join(" "),
+    [name, status(name), ...columns.map((column) => plainText(details?.[name]?.[column]))].join(" "),
   );
+  if (matches && !searched) setSearched(true);
   const rows = matches ?? names;
+  const noMatch = loading ? (
+    <Loading label="Searching" />
+  ) : (
+    <Empty title="Nothing matches">
+      <p>The filter covers only the columns of this list: {[collection.noun, ...columns].map(label).join(", ")}.</p>
+    </Empty>
+  );
+  const gap = loading
+    ? `Only names have been searched so far. Reading ${plural(names.length, "entry", "entries")}…`
+    : missing > 0 && `${plural(missing, "entry was", "entries were")} not read, and can match only by name.`;
 
   const [lister] = callOf(backend, { path: collection.list, method: "LIST" });
   const actions = (
@@ -144,6 +138,7 @@ export function ItemList(props: Props) {
       label={collection.title}
       rows={rows}
       rowKey={(name) => name}
+      rowClass={(name) => status(name) && "invalid"}
       columns={[
         {
           title: label(collection.noun),
@@ -153,15 +148,20 @@ export function ItemList(props: Props) {
             </a>
           ),
         },
-        ...(details || rows.length <= MAX_DETAILED_ROWS ? columns : []).map((column, index) => ({
+        ...(expected ? columns : []).map((column, index) => ({
           title: label(column),
           optional: index > 0,
           cell: (name: string) => details && <Brief name={column} value={details[name]?.[column]} />,
         })),
+        collection.status !== undefined && {
+          title: "Status",
+          width: "100px",
+          cell: (name) => status(name) && <Badge tone="danger">{status(name)}</Badge>,
+        },
       ]}
       empty={
-        search ? (
-          <Empty title="Nothing matches" />
+        matches ? (
+          noMatch
         ) : (
           <Empty icon="file" title={`No ${collection.title.toLowerCase()} yet`}>
             <p>
@@ -182,6 +182,7 @@ export function ItemList(props: Props) {
         )}
         <div class="row">{actions}</div>
       </div>
+      {matches && gap && <Notice tone={loading ? "neutral" : "warning"}>{gap}</Notice>}
       {allowed.ready ? (
         <Async state={listing}>
           {(data) =>

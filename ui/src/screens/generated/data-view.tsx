@@ -4,12 +4,12 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { Badge, Button } from "../../components/controls";
 import { CopyButton, Countdown, download, Facts, SecretValue, Time } from "../../components/values";
 import { isObject } from "../../lib/json";
-import { durationText, isSensitive, label, plainText } from "./field-values";
+import { durationText, isEmpty, isMasked, label, plainText } from "./field-values";
 import type { FieldSpec } from "./openapi";
 
 /** An operation's result is masked, except for these fields. */
 const PUBLIC_RESULT =
-  /^(certificate|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace)_(id|name|path)|id|alias_identifiers|.*_(time|type|accessor|rotation))$/;
+  /^(certificate|signed_key|public_key|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace)_(id|name|path)|id|alias_identifiers|.*_(time|type|accessor|rotation))$/;
 /** Stored settings are shown, except for these fields and those declared as sensitive. */
 const SECRET_SETTING = /(^|_)(password|secret|secret_key|private_key|token|jwt)$/;
 const DURATION = /(^|_)(ttl|period|duration|interval|leeway)$/;
@@ -18,24 +18,19 @@ const UNIX_TIME = /^(expiration|generated|not_before|not_after|.*_time)$/;
 export interface Display {
   /** The request fields of the same object. Undefined for the result of an operation. */
   declared?: readonly FieldSpec[];
+  /** Called with a secret value that the user has copied or downloaded. */
+  onTaken?: (text: string) => void;
 }
+
+export const hasPrivateKey = (key: string, value: unknown) =>
+  typeof value === "string" && (key === "private_key" ? value !== "" : value.includes("PRIVATE KEY-----"));
 
 function isSecret(key: string, { declared }: Display, siblings: Record<string, unknown>): boolean {
+  // A PEM bundle has the key next to the certificate.
+  if (hasPrivateKey(key, siblings[key])) return true;
   // A token lookup returns the token as `id`.
   if (!declared) return !PUBLIC_RESULT.test(key) || (key === "id" && "accessor" in siblings);
-  return (
-    key !== "certificate" &&
-    (SECRET_SETTING.test(key) || declared.some((field) => field.name === key && isSensitive(field)))
-  );
-}
-
-export function isEmpty(value: unknown): boolean {
-  return (
-    value === null ||
-    value === undefined ||
-    value === "" ||
-    (Array.isArray(value) ? value.length === 0 : isObject(value) && Object.keys(value).length === 0)
-  );
+  return SECRET_SETTING.test(key) || declared.some((field) => field.name === key && isMasked(field));
 }
 
 /** Renders a value that is not secret on one line. */
@@ -121,19 +116,19 @@ function Value({
     );
   const text = plainText(value);
   if (name === "barcode" && text.startsWith("iVBOR")) return <QrCode png={text} />;
+  const taken = () => display.onTaken?.(text);
+  const saveFile = () => {
+    download(`${name}.pem`, `${text}\n`);
+    taken();
+  };
   const save = text.startsWith("-----BEGIN ") && (
-    <Button
-      variant="quiet"
-      icon="download"
-      label={`Download ${name}`}
-      onClick={() => download(`${name}.pem`, `${text}\n`)}
-    />
+    <Button variant="quiet" icon="download" label={`Download ${name}`} onClick={saveFile} />
   );
   if (
     secret &&
     (typeof value === "string" || !(DURATION.test(name) || UNIX_TIME.test(name) || name.endsWith("_version")))
   )
-    return <SecretValue name={name} value={text} badge={save} />;
+    return <SecretValue name={name} value={text} badge={save} onCopied={taken} />;
   if (typeof value !== "string" || text.length < 20 || /^\d{4}-\d\d-\d\dT/.test(text))
     return <Brief name={name} value={value} />;
   return (

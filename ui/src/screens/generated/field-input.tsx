@@ -1,50 +1,15 @@
-// The control for one declared field.
+// The control for one declared field. Its type comes from the declaration, never from its name.
 import { useState } from "preact/hooks";
-import { list, read } from "../../api/http";
-import { visibleMounts } from "../../api/mounts";
 import { Checkbox, type Option, SelectField, TextField } from "../../components/controls";
 import { ListField, PairsField } from "../../components/list-fields";
-import { mapLimited } from "../../lib/async";
 import { useLoad } from "../../lib/hooks";
-import { type Control, isSensitive, label, plainText } from "./field-values";
+import { ambiguousEntry, type Control, isMasked, label, listEntries, plainText, splitAtCommas } from "./field-values";
 import type { FieldSpec } from "./openapi";
-
-/** Suggesting an entity or a group costs a read, because their lists have no IDs. */
-const MAX_IDENTITY_SUGGESTIONS = 50;
-const MULTILINE =
-  /(pem|_cert|certificate|csr|_statements|_document|pubkeys|_bundle|^crl|^policy|^tls_ca|^private_key|^tls_certificate_key|_json)$/;
-/** Marked as sensitive to keep them out of logs, but useless to an onlooker. */
-const READABLE = /^(certificate|csr|ciphertext|signature|hmac|code)$/;
+import { suggest } from "./suggestions";
 
 /** Renders a help text, in which backticks mark code. */
 export function Help({ text }: { text: string }) {
   return <>{text.split("`").map((part, index) => (index % 2 === 1 ? <code key={index}>{part}</code> : part))}</>;
-}
-
-async function identities(kind: string, signal: AbortSignal): Promise<Option[]> {
-  const { keys } = await list(`identity/${kind}/name/`, { signal });
-  return mapLimited(
-    keys.slice(0, MAX_IDENTITY_SUGGESTIONS),
-    4,
-    async (name) => [(await read<{ id: string }>(`identity/${kind}/name/${name}`, { signal })).id, name] as const,
-  );
-}
-
-/** Returns existing objects that the field can refer to. `path` is the form's API path. */
-async function suggest(name: string, prefix: string, path: string, signal: AbortSignal): Promise<Option[]> {
-  const names = async (directory: string) => (await list(directory, { signal })).keys;
-  if (/(^|_)policies$/.test(name)) return (await names("sys/policies/acl/")).filter((policy) => policy !== "root");
-  if (name === "db_name") return names(`${prefix}config/`);
-  if (name === "default_role") return names(`${prefix}role/`);
-  if (name === "password_policy") return names("sys/policies/password/");
-  if (name === "plugin_name") return ["postgresql-database-plugin", "mysql-database-plugin"];
-  if (name === "mount_accessor")
-    return (await visibleMounts(signal)).auth.flatMap(({ accessor, path }) =>
-      accessor ? [[accessor, path] as const] : [],
-    );
-  if (/_(entity|group)_ids?$|^canonical_id$/.test(name))
-    return identities((name === "canonical_id" ? path : name).includes("group") ? "group" : "entity", signal);
-  return [];
 }
 
 interface Props {
@@ -53,6 +18,9 @@ interface Props {
   onInput: (control: Control) => void;
   /** Follows the field's description. */
   note?: string;
+  warning?: string;
+  /** The directory of the objects that the field names. */
+  reference?: string;
   prefix: string;
   path: string;
 }
@@ -60,8 +28,8 @@ interface Props {
 function Input({ field, control, onInput, note = "", suggestions }: Props & { suggestions?: Option[] }) {
   const common = { label: label(field.name), hint: <Help text={`${field.description ?? ""} ${note}`.trim()} /> };
   const { required } = field;
-  const secret = isSensitive(field) && !READABLE.test(field.name);
-  const multiline = MULTILINE.test(field.name) && field.name !== "password_policy";
+  const secret = isMasked(field);
+  const multiline = field["x-tenure-multiline"];
   switch (control.kind) {
     case "boolean":
       return <Checkbox {...common} checked={control.value} onChange={(value) => onInput({ ...control, value })} />;
@@ -129,7 +97,8 @@ function Input({ field, control, onInput, note = "", suggestions }: Props & { su
         <TextField
           {...text}
           secret={secret}
-          rows={multiline || control.value.includes("\n") ? 5 : undefined}
+          rows={multiline ? 5 : undefined}
+          checkSpaces
           placeholder={placeholder}
           suggestions={suggestions}
         />
@@ -138,15 +107,50 @@ function Input({ field, control, onInput, note = "", suggestions }: Props & { su
   }
 }
 
+/** Asks whether a list entry with a comma is one value or several. */
+function CommaQuestion({ field, control, onInput }: Props) {
+  const entry = control.kind === "list" ? ambiguousEntry(field, control) : undefined;
+  if (control.kind !== "list" || entry === undefined) return null;
+  const split = () =>
+    onInput({ ...control, value: control.value.flatMap((each) => (each === entry ? splitAtCommas(each) : each)) });
+  return (
+    <div class="hint warning-text">
+      An entry contains a comma.{" "}
+      <button type="button" class="link" onClick={split}>
+        Split it at commas
+      </button>{" "}
+      or{" "}
+      <button type="button" class="link" onClick={() => onInput({ ...control, whole: [...control.whole, entry] })}>
+        keep it as one entry
+      </button>
+      .
+    </div>
+  );
+}
+
 export function FieldInput(props: Props) {
+  const { field, control, reference, prefix, path, warning } = props;
   const [focused, setFocused] = useState(false);
-  const suggestions = useLoad(
-    async (signal) => (focused ? suggest(props.field.name, props.prefix, props.path, signal) : []),
+  const known = useLoad(
+    async (signal) => (focused ? suggest(field, reference, prefix, path, signal) : undefined),
     [focused],
   ).data;
+  const exists = (name: string) => name.includes("*") || name === "root" || known?.options.includes(name.toLowerCase());
+  const unknown =
+    known && field["x-tenure-policy-names"] && control.kind === "list"
+      ? listEntries(field, control).filter((name) => !exists(name))
+      : [];
+  const note = [props.note, known?.partial && `Only the first ${known.options.length} are suggested.`]
+    .filter(Boolean)
+    .join(" ");
   return (
-    <div onFocusIn={() => setFocused(true)}>
-      <Input {...props} suggestions={suggestions?.length ? suggestions : undefined} />
+    <div class="field" onFocusIn={() => setFocused(true)}>
+      <Input {...props} note={note} suggestions={known?.options.length ? known.options : undefined} />
+      {warning && <div class="hint warning-text">{warning}</div>}
+      {unknown.length > 0 && (
+        <div class="hint warning-text">No policy is named {unknown.map((name) => `"${name}"`).join(" or ")}.</div>
+      )}
+      <CommaQuestion {...props} />
     </div>
   );
 }

@@ -1,16 +1,23 @@
 // Converts between a form's controls, the values of the API and a CLI command.
 import { ApiError } from "../../api/errors";
-import { filledPairs, type Pair } from "../../components/list-fields";
 import { cli, type Flags, quote } from "../../lib/command";
 import { isObject, jsonProblem, parseJson, stringifyJson } from "../../lib/json";
+import { fromPairs, type Pair } from "../../lib/pairs";
 import type { FieldSpec, Operation } from "./openapi";
+
+interface ListControl {
+  kind: "list";
+  value: string[];
+  /** The entries that are never split at commas: the stored ones, and those that the user has confirmed. */
+  whole: string[];
+}
 
 export type Control =
   | { kind: "text" | "json"; value: string }
   /** Text that is encoded before it is sent, unless it is `encoded` already. */
   | { kind: "base64"; value: string; encoded: boolean }
   | { kind: "boolean"; value: boolean }
-  | { kind: "list"; value: string[] }
+  | ListControl
   | { kind: "pairs"; value: Pair[] };
 
 const ACRONYMS =
@@ -27,8 +34,48 @@ export function label(name: string): string {
 
 export const isSensitive = (field: FieldSpec) => field["x-tenure-sensitive"] === true;
 
-const takesBase64 = (field: FieldSpec) =>
-  /^(plaintext|input|context|associated_data)$/.test(field.name) && /base64/i.test(field.description ?? "");
+export const isMasked = (field: FieldSpec) => isSensitive(field) && !field["x-tenure-unmasked"];
+
+const takesBase64 = (field: FieldSpec) => field["x-tenure-base64"] === true;
+
+export function isEmpty(value: unknown): boolean {
+  return (
+    value === null ||
+    value === undefined ||
+    value === "" ||
+    (Array.isArray(value) ? value.length === 0 : isObject(value) && Object.keys(value).length === 0)
+  );
+}
+
+const UNIT_SECONDS: Record<string, number> = { "": 1, s: 1, m: 60, h: 3600, d: 86400 };
+
+/** Parses a duration such as "90" or "1h30m". */
+export function toSeconds(text: string): number | undefined {
+  if (!/^(\d+(\.\d+)?[smhd])*\d*$/.test(text)) return undefined;
+  return [...text.matchAll(/([\d.]+)([smhd]?)/g)].reduce(
+    (sum, [, count, unit = ""]) => sum + Number(count) * (UNIT_SECONDS[unit] ?? 1),
+    0,
+  );
+}
+
+export const splitAtCommas = (text: string) =>
+  text
+    .split(",")
+    .map((part) => part.trim())
+    .filter(Boolean);
+
+/** Returns the entries of a list as they are sent. */
+export function listEntries(field: FieldSpec, { value, whole }: ListControl): string[] {
+  const splits = (entry: string) => field["x-tenure-commas"] === "separate" && !whole.includes(entry);
+  return value.flatMap((entry) => (splits(entry) ? splitAtCommas(entry) : entry.trim() === "" ? [] : entry));
+}
+
+/** Returns a new entry that could be one value, such as "Example, Inc.", or several. */
+export function ambiguousEntry(field: FieldSpec, { value, whole }: ListControl): string | undefined {
+  return field["x-tenure-commas"] === "ambiguous"
+    ? value.find((entry) => entry.includes(",") && !whole.includes(entry))
+    : undefined;
+}
 
 /** Formats seconds exactly, such as "1h30m". */
 export function durationText(seconds: number): string {
@@ -47,8 +94,14 @@ export function plainText(value: unknown): string {
 /** Returns the control for a field that currently has `value`. */
 export function toControl(field: FieldSpec, value: unknown): Control {
   if (field.type === "boolean") return { kind: "boolean", value: (value ?? field.default) === true };
-  if (field.type === "array" && field.items?.type !== "object")
-    return { kind: "list", value: [value ?? []].flat().map(plainText) };
+  if (field.type === "array" && field.items?.type !== "object") {
+    // Some reads return a list as one string.
+    const entries =
+      typeof value === "string" && field["x-tenure-commas"]
+        ? splitAtCommas(value)
+        : [value ?? []].flat().map(plainText);
+    return { kind: "list", value: entries, whole: entries };
+  }
   if (field.type === "object" && isObject(field.additionalProperties)) {
     return {
       kind: "pairs",
@@ -67,15 +120,20 @@ export function toControl(field: FieldSpec, value: unknown): Control {
 const toBase64 = (text: string) =>
   btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
 
-/** Returns the API value of a control. Throws if its JSON is invalid. */
+/** Returns the API value of a control. Throws if it is invalid or ambiguous. */
 export function fromControl(field: FieldSpec, control: Control): unknown {
   switch (control.kind) {
     case "boolean":
       return control.value;
     case "list":
-      return control.value.filter((entry) => entry.trim() !== "");
+      if (ambiguousEntry(field, control))
+        throw new ApiError(
+          "invalid",
+          `${label(field.name)} has an entry with a comma. Split it, or keep it as one entry.`,
+        );
+      return listEntries(field, control);
     case "pairs":
-      return Object.fromEntries(filledPairs(control.value));
+      return fromPairs(label(field.name), control.value);
     case "base64":
       return control.encoded ? control.value.trim() : toBase64(control.value);
     case "json": {

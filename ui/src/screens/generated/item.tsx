@@ -1,34 +1,27 @@
 // One object of a collection: its settings, its edit form and its tasks.
 import { useState } from "preact/hooks";
-import { orElse } from "../../api/errors";
-import { read, remove } from "../../api/http";
-import { Button, Tabs } from "../../components/controls";
+import { ApiError, orElse } from "../../api/errors";
+import { remove } from "../../api/http";
+import { Badge, Button, Tabs } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
 import { Card, Page } from "../../components/page";
 import { Async, Empty, Loading } from "../../components/states";
 import { toast } from "../../components/toast";
 import { useLoad } from "../../lib/hooks";
-import { isObject } from "../../lib/json";
 import { navigate } from "../../lib/router";
 import { type Call, useAllowed } from "./access";
 import type { Collection, Task } from "./catalog";
-import { reportWarnings } from "./collection";
 import { SettingsView } from "./data-view";
+import type { Data } from "./edits";
 import { Help } from "./field-input";
 import { commandFor } from "./field-values";
-import { OperationForm, type Outcome } from "./operation-form";
+import { ObjectForm, readObject } from "./object-form";
 import { slug, type TabContext } from "./tab-context";
 import { callOf, TaskView } from "./task";
 
-type Data = Record<string, unknown>;
-
-/** A database connection returns some of its request fields in a nested object. */
-function flattenDetails({ connection_details: nested, ...data }: Data): Data {
-  return { ...data, ...(isObject(nested) ? nested : {}) };
-}
-
-/** Leaves out what a transit key's type does not support. */
-function applies({ path }: Task, data: Data | null | undefined): boolean {
+/** Leaves out what a transit key's type does not support, and a second revocation. */
+function applies({ path }: Task, data: Data | undefined): boolean {
+  if (path === "revoke") return !data?.revocation_time;
   if (/^(encrypt|decrypt|rewrap|datakey)\//.test(path)) return data?.supports_encryption !== false;
   return !path.startsWith("sign/") || data?.supports_signing !== false;
 }
@@ -37,22 +30,32 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const { backend, link, query } = tab;
   const reading = callOf(backend, { path: collection.item, method: "GET" }, name);
   const deleting = callOf(backend, { path: collection.item, method: "DELETE" }, name);
-  const updating: Call =
-    collection.update === false ? [undefined] : callOf(backend, { path: collection.update ?? collection.item }, name);
+  const update = (method: "POST" | "PATCH"): Call =>
+    collection.update === false
+      ? [undefined]
+      : callOf(backend, { path: collection.update ?? collection.item, method }, name);
+  const [writing, patching] = [update("POST"), update("PATCH")];
   const allowed = useAllowed(backend, [
     deleting,
-    updating,
+    writing,
+    patching,
     ...(collection.itemTasks ?? []).map((task) => callOf(backend, task, name)),
   ]);
+  const updating = allowed(patching) && !allowed(writing) ? patching : writing;
   const path = backend.prefix + collection.item.replace("*", () => name);
-  const editing = query.has("edit");
+  const editing = query.has("edit") && updating[0] !== undefined;
   const load = async (signal?: AbortSignal) => {
     if (reading[0]) backend.checkParameters(reading[0], [name]);
-    return flattenDetails(await read(path, { signal }));
+    const data = await readObject(path, writing[0], signal);
+    if (!data) throw new ApiError("not-found", "Nothing exists at this path.");
+    return data;
   };
-  const stored = useLoad((signal) => orElse(load(signal), null, "denied"), [editing, query.get("task")]);
-  const [lastRead, setLastRead] = useState<Data | null>();
-  if (stored.data !== undefined && stored.data !== lastRead) setLastRead(stored.data);
+  const stored = useLoad(
+    async (signal) => (editing ? null : orElse(load(signal), null, "denied")),
+    [editing, query.get("task")],
+  );
+  const [lastRead, setLastRead] = useState<Data>();
+  if (stored.data && stored.data !== lastRead) setLastRead(stored.data);
   const [confirming, setConfirming] = useState(false);
 
   const tasks = (collection.itemTasks ?? []).filter(
@@ -63,11 +66,6 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const [updater] = updating;
   const [deleter] = deleting;
   const here = link({ item: name });
-  const saved = (outcome: Outcome) => {
-    toast(`Saved the ${collection.noun}`);
-    reportWarnings(outcome);
-    navigate(here, { replace: true });
-  };
   const runDelete = async () => {
     await remove(path);
     toast(`Deleted the ${collection.noun}`);
@@ -75,23 +73,6 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   };
   const details = (data: Data | null) => {
     if (!data) return <Empty icon="lock" title={`Your token cannot read this ${collection.noun}`} />;
-    if (editing && updater) {
-      return (
-        <div class="narrow">
-          <OperationForm
-            backend={backend}
-            operation={updater}
-            parameters={[name]}
-            first={collection.fields}
-            current={data}
-            reread={collection.replaces ? load : undefined}
-            submit="Save"
-            cancel={here}
-            onDone={saved}
-          />
-        </div>
-      );
-    }
     return (
       <Card flush>
         <SettingsView
@@ -109,13 +90,32 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
           Delete
         </Button>
       )}
-      {allowed(updating) && stored.data && (
+      {allowed(updating) && (
         <Button variant="primary" icon="edit" href={link({ item: name, edit: 1 })}>
           Edit
         </Button>
       )}
     </>
   );
+  const content = () => {
+    if (!allowed.ready) return <Loading />;
+    if (task && taskOperation)
+      return <TaskView key={task.title} backend={backend} operation={taskOperation} task={task} item={name} />;
+    if (!editing || !updater) return <Async state={stored}>{details}</Async>;
+    return (
+      <ObjectForm
+        backend={backend}
+        writer={updater}
+        values={[name]}
+        readPath={path}
+        replaces={collection.replaces && updating === writing}
+        first={collection.fields}
+        success={`Saved the ${collection.noun}`}
+        back={here}
+      />
+    );
+  };
+  const status = lastRead && collection.status?.(lastRead);
   const taskTab = (each: Task) => ({
     label: each.title,
     href: link({ item: name, task: slug(each.title) }),
@@ -125,6 +125,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
     <Page
       title={name}
       crumbs={tab.crumbs}
+      badges={status && <Badge tone="danger">{status}</Badge>}
       actions={actions}
       commands={[reading[0] !== undefined && [`Read this ${collection.noun}`, commandFor(reading[0], path)]]}
     >
@@ -134,13 +135,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
           tabs={[{ label: "Details", href: here, current: !task }, ...tasks.map(taskTab)]}
         />
       )}
-      {!allowed.ready ? (
-        <Loading />
-      ) : task && taskOperation ? (
-        <TaskView key={task.title} backend={backend} operation={taskOperation} task={task} item={name} />
-      ) : (
-        <Async state={stored}>{details}</Async>
-      )}
+      {content()}
       {confirming && deleter && (
         <ConfirmDialog
           title={`Delete the ${collection.noun} ${name}?`}

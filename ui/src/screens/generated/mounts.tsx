@@ -10,15 +10,16 @@ import { Async, Empty } from "../../components/states";
 import { Table } from "../../components/table";
 import { toast } from "../../components/toast";
 import { cli, type Flags } from "../../lib/command";
+import { compareText } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
 import { isObject } from "../../lib/json";
 import { href, navigate, type Route, setQuery } from "../../lib/router";
 import { useSearch } from "../../lib/search";
 import { useAllowed } from "./access";
 import { BackendView } from "./backend-view";
-import { reportWarnings } from "./collection";
+import { type Outcome, reportSaved } from "./execute";
 import { type Entry, plainText } from "./field-values";
-import { OperationForm, type Outcome } from "./operation-form";
+import { OperationForm } from "./operation-form";
 import { SettingCard } from "./settings";
 import { Backend } from "./backend";
 import type { TabContext } from "./tab-context";
@@ -37,15 +38,8 @@ const ENGINES = {
   fields: `description ${TTLS}`,
   move: "Its data moves with it.",
   loss: "deletes all of its data and revokes its leases",
-  types: {
-    "kv-v2": "Static secrets, with history",
-    kv: "Static secrets, without history",
-    database: "PostgreSQL, MySQL and MariaDB users",
-    aws: "AWS credentials",
-    pki: "X.509 certificates",
-    transit: "Encryption and signing",
-    totp: "One-time passwords",
-  } as Record<string, string>,
+  /** Selects its types among those that the server declares. */
+  declared: "secret",
 };
 
 type MountKind = typeof ENGINES;
@@ -60,17 +54,7 @@ const AUTH_METHODS: MountKind = {
   fields: `description listing_visibility ${TTLS}`,
   move: "The tokens that it issued are revoked.",
   loss: "deletes all of its data and revokes the tokens that it issued",
-  types: {
-    userpass: "People, with a password",
-    ldap: "People, with a directory password",
-    oidc: "People, through single sign-on",
-    github: "People, with a GitHub token",
-    approle: "Services, with a role ID and a secret ID",
-    kubernetes: "Pods, with a service account",
-    jwt: "Services, with a signed token",
-    aws: "Services, with an IAM identity",
-    cert: "Clients, with a TLS certificate",
-  },
+  declared: "auth",
 };
 
 /** These have their own screens. */
@@ -82,13 +66,22 @@ interface Context {
   system: Backend;
 }
 
-const typeName = ({ type, options }: Mount) => (type === "kv" && options?.version === "2" ? "kv-v2" : type);
+const typeName = ({ type, options }: Mount) => (type === "kv" ? `kv-v${options?.version ?? 1}` : type);
 const bare = (path: string) => path.replace(/^\/+|\/+$/g, "");
 
-async function loadMounts(kind: MountKind, signal: AbortSignal): Promise<Mount[]> {
+/** Returns the types that the server can enable, each with its description. */
+function typesOf({ kind, system }: Context): Map<string, string> {
+  const types = system.mountTypes
+    .filter((each) => each.kind === kind.declared)
+    .sort((a, b) => compareText(a.type, b.type));
+  return new Map(types.map(({ type, description }) => [type, description]));
+}
+
+/** `partial` is set if the token can list only the mounts to which it has access. */
+async function loadMounts(kind: MountKind, signal: AbortSignal): Promise<{ mounts: Mount[]; partial: boolean }> {
   const table = await orElse(read<MountTable>(`sys/${kind.table}`, { signal }), undefined, "denied");
   const mounts = table ? sortedMounts(table) : (await visibleMounts(signal))[kind === ENGINES ? "secret" : "auth"];
-  return mounts.filter(({ type }) => !SYSTEM_TYPES.includes(type));
+  return { mounts: mounts.filter(({ type }) => !SYSTEM_TYPES.includes(type)), partial: !table };
 }
 
 /** The CLI has a flag for each field of a mount. */
@@ -108,8 +101,7 @@ function Enable({ kind, route, system }: Context) {
   const operation = system.find("POST", `${kind.table}/{}`);
   const done = (outcome: Outcome) => {
     const path = `${bare(outcome.parameters[0] ?? "")}/`;
-    toast(`Enabled ${path}`);
-    reportWarnings(outcome);
+    reportSaved(outcome, `Enabled ${path}`);
     navigate(href(kind.section, path), { replace: true });
   };
   return (
@@ -118,7 +110,7 @@ function Enable({ kind, route, system }: Context) {
       crumbs={[[kind.title, href(kind.section)]]}
     >
       <div class="choices" role="group" aria-label="Type">
-        {Object.entries(kind.types).map(([name, purpose]) => (
+        {[...typesOf({ kind, route, system })].map(([name, purpose]) => (
           <button key={name} type="button" aria-pressed={name === type} onClick={() => setQuery({ type: name })}>
             <strong>{name}</strong> <span class="hint">{purpose}</span>
           </button>
@@ -130,7 +122,7 @@ function Enable({ kind, route, system }: Context) {
             key={type}
             backend={system}
             operation={operation}
-            parameters={[{ initial: type.replace("-v2", "") }]}
+            parameters={[{ initial: type.replace(/-v\d$/, "") }]}
             first={kind.fields.replaceAll(" ", " config.")}
             fixed={{ type }}
             submit={`Enable ${kind.noun}`}
@@ -144,7 +136,9 @@ function Enable({ kind, route, system }: Context) {
   );
 }
 
-function MountList({ kind, system, mounts }: Context & { mounts: Mount[] }) {
+function MountList({ mounts, partial, ...context }: Context & { mounts: Mount[]; partial: boolean }) {
+  const { kind, system } = context;
+  const types = typesOf(context);
   const enabling = callOf(system, { path: `${kind.table}/{}` });
   const allowed = useAllowed(system, [enabling]);
   const { search, setSearch, matches } = useSearch(
@@ -154,6 +148,7 @@ function MountList({ kind, system, mounts }: Context & { mounts: Mount[] }) {
   return (
     <Page
       title={kind.title}
+      description={partial && `This list has only the ${kind.noun}s to which your token has access.`}
       commands={[[`List the ${kind.noun}s`, cli(`${kind.subcommand} list`)]]}
       actions={
         allowed(enabling) && (
@@ -182,7 +177,7 @@ function MountList({ kind, system, mounts }: Context & { mounts: Mount[] }) {
             title: "Description",
             width: "50%",
             optional: true,
-            cell: (mount) => <span class="muted">{mount.description || kind.types[typeName(mount)]}</span>,
+            cell: (mount) => <span class="muted">{mount.description || types.get(typeName(mount))}</span>,
           },
         ]}
         empty={
@@ -325,10 +320,14 @@ function Mounts({ kind, route }: Omit<Context, "system">) {
   );
   return (
     <Async state={state}>
-      {([system, mounts]) => {
+      {([system, { mounts, partial }]) => {
         const context = { kind, route, system };
         if (route.path === "")
-          return route.query.has("new") ? <Enable {...context} /> : <MountList {...context} mounts={mounts} />;
+          return route.query.has("new") ? (
+            <Enable {...context} />
+          ) : (
+            <MountList {...context} mounts={mounts} partial={partial} />
+          );
         const mount = mounts.find(({ path }) => bare(path) === bare(route.path));
         if (mount) return <MountView {...context} mount={mount} />;
         return (

@@ -15,6 +15,34 @@ export interface Schema {
   deprecated?: boolean;
   writeOnly?: boolean;
   "x-tenure-sensitive"?: boolean;
+  "x-tenure-unmasked"?: boolean;
+  "x-tenure-multiline"?: boolean;
+  "x-tenure-base64"?: boolean;
+  "x-tenure-policy-names"?: boolean;
+  /** What a comma means within an entry of a list. If absent, it is part of the value. */
+  "x-tenure-commas"?: "separate" | "ambiguous";
+  /** Only on a request body. */
+  "x-tenure-object"?: StoredObject;
+}
+
+/** Describes the object that a write stores. */
+interface StoredObject {
+  /** The write-only fields, each with the key of a read that shows whether it is set, or "" if it always is. */
+  secrets?: Record<string, string>;
+  /** The fields that name another object, each with that object's directory. */
+  references?: Record<string, string>;
+  /** The fields that affect a write, but are not stored. */
+  inputs?: string[];
+  /** The fields that cannot change after creation. */
+  fixed?: string[];
+  /** The error with which a read reports that the object does not exist, if it is not a 404. */
+  absentError?: string;
+}
+
+export interface MountType {
+  kind: "secret" | "auth";
+  type: string;
+  description: string;
 }
 
 interface OperationObject {
@@ -31,6 +59,7 @@ export interface OpenApi {
       parameters?: { name: string; "x-tenure-multi-segment"?: boolean }[];
     }
   >;
+  "x-tenure-mount-types"?: MountType[];
   components: { schemas: Record<string, Schema> };
 }
 
@@ -54,6 +83,7 @@ export interface Operation {
   /** Whether the body is any JSON object instead of declared fields. */
   freeform: boolean;
   sudo: boolean;
+  object?: StoredObject;
 }
 
 const PARAMETER = /\{([^}]*)\}/g;
@@ -107,6 +137,7 @@ export function operations(document: OpenApi, prefix: string): Operation[] {
           fields: fields.filter(({ name }) => !parameters.includes(name)),
           freeform: body.additionalProperties === true && !body.properties,
           sudo: item["x-vault-sudo"] ?? false,
+          object: body["x-tenure-object"],
         },
       ];
     });

@@ -2,41 +2,34 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { ApiError } from "../../api/errors";
-import { type Envelope, send } from "../../api/http";
 import { Button, Form, SelectField, TextField } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
 import { ErrorNotice } from "../../components/states";
-import { CliCommand, download } from "../../components/values";
+import { CliCommand } from "../../components/values";
+import { useDraft } from "../../lib/drafts";
 import { useAction } from "../../lib/hooks";
-import { isObject, jsonProblem, parseJson } from "../../lib/json";
+import { jsonProblem } from "../../lib/json";
+import { sameJson } from "../../lib/merge";
 import { useUnsavedWarning } from "../../lib/router";
-import { FieldInput } from "./field-input";
-import {
-  commandFor,
-  type Control,
-  type Entry,
-  fromControl,
-  isSensitive,
-  label,
-  plainText,
-  toBody,
-  toControl,
-  valueAt,
-} from "./field-values";
 import type { Backend } from "./backend";
-import type { FieldSpec, Operation } from "./openapi";
-
-/** A form with at most this many fields folds none away. */
-const SHORT_FORM_FIELDS = 6;
+import { type Change, type Data, findChanges, planWrite, unchangedFields } from "./edits";
+import { execute, type Outcome } from "./execute";
+import { commandFor, type Control, type Entry, isSensitive, label, toBody, valueAt } from "./field-values";
+import { FormFields } from "./form-fields";
+import type { Operation } from "./openapi";
+import { FieldChanges, hasLosses, LossDialog, type Losses } from "./save-review";
 
 /** A path parameter: a fixed value, a list of choices, or text that the user enters. */
 export type Parameter = string | string[] | { initial: string };
 
-export interface Outcome {
-  response: Partial<Envelope>;
-  parameters: string[];
-  /** The response's text, which has its numbers and key order intact. */
-  text: string;
+/** The stored object that a form edits. */
+export interface Target {
+  /** Undefined if the object does not exist yet, or cannot be read. */
+  current?: Data;
+  /** Returns undefined if the object does not exist. Not set if the token may not read it. */
+  reread?: () => Promise<Data | undefined>;
+  /** Whether a write resets the omitted fields. */
+  replaces: boolean;
 }
 
 interface Props {
@@ -45,214 +38,228 @@ interface Props {
   parameters: readonly Parameter[];
   /** The names of the fields to show first. */
   first?: string;
-  /** The stored object that the form edits. */
-  current?: Record<string, unknown>;
-  /** Set if a write resets omitted fields. The form then reads the object again, and sends its other values too. */
-  reread?: () => Promise<Record<string, unknown>>;
+  target?: Target;
   /** Values that are sent without being shown as fields. */
-  fixed?: Record<string, unknown>;
+  fixed?: Data;
   wraps?: boolean;
   /** Asks for confirmation. */
   danger?: boolean;
   submit: string;
+  /** Set if the form stores an object, rather than running a task. */
   cancel?: string;
   /** Runs before the request, and throws to prevent it. */
-  check?: (parameters: string[]) => Promise<void>;
+  check?: (parameters: string[]) => Promise<void> | void;
   /** Returns a CLI command that is more specific than `tenure write`. */
   command?: (parameters: string[], entries: Entry[]) => string;
-  onStart?: () => void;
   onDone: (outcome: Outcome) => void;
   children?: ComponentChildren;
 }
 
-async function execute(
-  { method }: Operation,
-  path: string,
-  body: Record<string, unknown> | string,
-  wrapTtl: string,
-): Promise<Omit<Outcome, "parameters">> {
-  const headers = wrapTtl ? { "X-Vault-Wrap-TTL": wrapTtl } : undefined;
-  const hasBody = method === "POST" || method === "PATCH";
-  const query = hasBody
-    ? {}
-    : Object.fromEntries(Object.entries(body).map(([name, value]) => [name, [value].flat().map(plainText).join(",")]));
-  // A GET can issue credentials, so it is not repeated either.
-  const options = {
-    headers,
-    body: hasBody ? body : undefined,
-    idempotent: method === "LIST",
-    allowNotFound: method === "LIST",
-  };
-  const response = await send(method === "LIST" ? "GET" : method, path, {
-    ...options,
-    query: method === "LIST" ? { ...query, list: "true" } : query,
-  });
-  if (response.status === 404) return { response: { data: { keys: [] } }, text: "" };
-  if (response.status !== 204 && !response.headers.get("Content-Type")?.includes("json")) {
-    download(path.replace(/\W+/g, "-"), await response.blob());
-    return { response: {}, text: "" };
-  }
-  const text = await response.text();
-  const parsed = text === "" ? {} : parseJson(text);
-  return {
-    text,
-    response:
-      isObject(parsed) && "request_id" in parsed ? parsed : { data: isObject(parsed) ? parsed : { value: parsed } },
-  };
+interface Input {
+  /** The object as it was when the form opened. */
+  base?: Data;
+  values: string[];
+  edits: Record<string, Control>;
+  /** The body of an operation that declares no fields. */
+  json: string;
+  wrapTtl: string;
 }
 
-function arrange(fields: readonly FieldSpec[], first: string | undefined): [shown: FieldSpec[], folded: FieldSpec[]] {
-  if (first === undefined && fields.length <= SHORT_FORM_FIELDS)
-    return [fields.toSorted((a, b) => Number(b.required) - Number(a.required)), []];
-  const named = (first ?? "").split(" ").flatMap((name) => fields.filter((field) => field.name === name));
-  const shown = [...new Set([...named, ...fields.filter((field) => field.required)])];
-  return shown.length === 0 && first === undefined
-    ? [[...fields], []]
-    : [shown, fields.filter((field) => !shown.includes(field))];
+function fixedEntries({ operation, fixed = {} }: Props): Entry[] {
+  return operation.fields.flatMap((field) => (field.name in fixed ? [[field, fixed[field.name]] as const] : []));
 }
 
-export function OperationForm(props: Props) {
-  const { backend, operation, current, fixed, wraps } = props;
-  const [values, setValues] = useState(() =>
-    props.parameters.map((each) =>
-      typeof each === "string" ? each : Array.isArray(each) ? (each[0] ?? "") : each.initial,
-    ),
+/** Rereads the object and sends the request, unless it would lose more than `accepted`. Returns those losses. */
+async function submit(
+  props: Props,
+  { base, values, json, wrapTtl }: Input,
+  changes: Change[],
+  accepted?: Losses,
+): Promise<Losses | undefined> {
+  const { backend, operation, target } = props;
+  backend.checkParameters(operation, values);
+  await props.check?.(values);
+  const latest = await target?.reread?.();
+  if (base && !latest)
+    throw new ApiError(
+      "invalid",
+      "Someone else deleted this object, or your token can no longer read it. Nothing was saved.",
+    );
+  const replaces = target?.replaces ?? false;
+  const { entries, ...plan } = planWrite(operation, changes, latest, replaces);
+  const redacted = entries.find(
+    ([field, value]) =>
+      isSensitive(field) &&
+      [value, valueAt(latest, field.name)].every((text) => typeof text === "string" && text.includes("***")),
   );
-  const [edits, setEdits] = useState<Record<string, Control>>({});
-  const [json, setJson] = useState("");
-  const [wrapTtl, setWrapTtl] = useState(wraps ? "30m" : "");
-  const [confirming, setConfirming] = useState(false);
-  const action = useAction();
-  const path = backend.path(operation, values);
-  const stored = (field: FieldSpec, object = current) => valueAt(object, field.name) ?? valueAt(fixed, field.name);
-  const isEdited = (field: FieldSpec) =>
-    field.name in edits &&
-    JSON.stringify(edits[field.name]?.value) !== JSON.stringify(toControl(field, stored(field)).value);
-  useUnsavedWarning(props.cancel !== undefined && operation.fields.some(isEdited));
-
-  const entries = (latest = current): Entry[] =>
-    operation.fields.flatMap((field): Entry[] => {
-      const edit = edits[field.name];
-      if (edit && (isEdited(field) || (edit.kind === "boolean" && !current)))
-        return [[field, fromControl(field, edit)]];
-      const resend = !current || field.required || props.reread;
-      return resend && stored(field, latest) !== undefined ? [[field, stored(field, latest)]] : [];
-    });
-  const command = () => {
-    const shown = backend.path(
-      operation,
-      operation.parameters.map((name, index) => values[index] || name.toUpperCase()),
+  if (redacted)
+    throw new ApiError(
+      "invalid",
+      `${label(redacted[0].name)} still has the *** with which the server hides credentials. Enter the complete value.`,
     );
-    try {
-      return props.command?.(values, entries()) ?? commandFor(operation, shown, entries(), { "wrap-ttl": wrapTtl });
-    } catch {
-      return commandFor({ ...operation, freeform: true }, shown); // A JSON field is incomplete.
-    }
-  };
-  const run = async () => {
-    props.onStart?.();
-    const problem = operation.freeform && jsonProblem(json);
-    if (problem) throw new ApiError("invalid", problem);
-    backend.checkParameters(operation, values);
-    await props.check?.(values);
-    const sent = entries(await props.reread?.());
-    const redacted = sent.find(([field, value]) =>
-      [value, stored(field)].every((text) => typeof text === "string" && isSensitive(field) && text.includes("***")),
-    );
-    if (redacted)
-      throw new ApiError(
-        "invalid",
-        `${label(redacted[0].name)} still has the *** with which the server hides credentials. Enter the complete value.`,
-      );
-    const body = operation.freeform ? json : toBody(sent);
-    props.onDone({ ...(await execute(operation, path, body, wrapTtl)), parameters: values });
-  };
+  const losses = { ...plan, blind: replaces && !target?.reread };
+  if (hasLosses(losses) && !sameJson(losses, accepted)) return losses;
+  const body = operation.freeform ? json : toBody([...fixedEntries(props), ...entries]);
+  const result = await execute(operation, backend.path(operation, values), body, wrapTtl);
+  // The write has succeeded, even if it renamed the object or this read fails.
+  const stored = latest && (await target?.reread?.().catch(() => undefined));
+  props.onDone({
+    ...result,
+    parameters: values,
+    unchanged: latest && stored && unchangedFields(operation, changes, latest, stored),
+  });
+  return undefined;
+}
 
-  const parameterInput = (name: string, index: number) => {
-    const parameter = props.parameters[index];
+function describeCommand(
+  props: Props,
+  { base, values, wrapTtl }: Input,
+  changes: Change[],
+  incomplete: boolean,
+): string {
+  const { backend, operation } = props;
+  const path = backend.path(
+    operation,
+    operation.parameters.map((name, index) => values[index] || name.toUpperCase()),
+  );
+  if (incomplete) return commandFor({ ...operation, freeform: true }, path);
+  const entries = [
+    ...fixedEntries(props),
+    ...planWrite(operation, changes, base, props.target?.replaces ?? false).entries,
+  ];
+  return props.command?.(values, entries) ?? commandFor(operation, path, entries, { "wrap-ttl": wrapTtl });
+}
+
+export function ParameterFields({
+  names,
+  parameters,
+  values,
+  onInput,
+}: {
+  names: string[];
+  parameters: readonly Parameter[];
+  values: string[];
+  onInput: (values: string[]) => void;
+}) {
+  const input = (name: string, index: number) => {
+    const parameter = parameters[index];
     const field = {
       label: label(name.replace(/^role(_name)?$/, "name")),
       required: true,
       value: values[index] ?? "",
-      onInput: (value: string) => setValues(values.with(index, value)),
+      onInput: (value: string) => onInput(values.with(index, value)),
     };
     return typeof parameter === "string" ? null : Array.isArray(parameter) ? (
       <SelectField key={name} {...field} options={parameter} />
     ) : (
-      <TextField key={name} {...field} autofocus={index === 0} />
+      <TextField key={name} {...field} checkSpaces autofocus={index === 0} />
     );
   };
-  const fieldInput = (field: FieldSpec) => {
-    const hidden = current && field.writeOnly && stored(field) === undefined;
-    const note = hidden
-      ? !props.reread
-        ? "Leave it empty to keep the stored value."
-        : "The stored value is not shown, and saving removes it unless you enter it again."
-      : undefined;
-    const control = edits[field.name] ?? toControl(field, stored(field));
-    return (
-      <FieldInput
-        key={field.name}
-        field={field}
-        control={control}
-        note={note}
-        prefix={backend.prefix}
-        path={path}
-        onInput={(changed) => setEdits({ ...edits, [field.name]: changed })}
-      />
-    );
-  };
-  const [shown, folded] = arrange(
-    operation.fields.filter(({ name }) => valueAt(fixed, name) === undefined),
-    props.first,
+  return <>{names.map(input)}</>;
+}
+
+export function OperationForm(props: Props) {
+  const { backend, operation, parameters, target, fixed = {}, wraps } = props;
+  const [input, setInput] = useDraft<Input>(
+    JSON.stringify(["form", operation.method, backend.path(operation), parameters, fixed]),
+    () => ({
+      base: target?.current,
+      values: parameters.map((each) =>
+        typeof each === "string" ? each : Array.isArray(each) ? (each[0] ?? "") : each.initial,
+      ),
+      edits: {},
+      json: "",
+      wrapTtl: wraps ? "30m" : "",
+    }),
   );
-  // A write-only value that saving would remove must not be out of sight.
-  const atRisk = folded.filter((field) => current && field.writeOnly && props.reread);
+  const update = (changed: Partial<Input>) => setInput({ ...input, ...changed });
+  const [confirming, setConfirming] = useState(false);
+  const [losses, setLosses] = useState<Losses>();
+  const action = useAction();
+  const path = backend.path(operation, input.values);
+  const fields = operation.fields.filter(
+    ({ name }) => !(name in fixed) && !(input.base && operation.object?.fixed?.includes(name)),
+  );
+  const { changes, problems } = findChanges(fields, input.edits, input.base);
+  const edited = changes.length + problems.length > 0;
+  const stores = props.cancel !== undefined;
+  useUnsavedWarning(stores && edited);
+
+  const command = describeCommand(props, input, changes, problems.length > 0);
+  const run = async () => {
+    const problem = problems[0] ?? (operation.freeform && jsonProblem(input.json));
+    if (problem) throw new ApiError("invalid", problem);
+    const found = await submit(props, input, changes, losses);
+    if (found) setLosses(found);
+    if (found && losses) throw new ApiError("invalid", "The object has changed again. Nothing was saved.");
+  };
   const wrapping = (
     <TextField
       label="Wrapping TTL"
       hint="Returns a single-use token for the response, which is valid for this long."
       required={wraps}
-      value={wrapTtl}
-      onInput={setWrapTtl}
+      value={input.wrapTtl}
+      onInput={(wrapTtl) => update({ wrapTtl })}
     />
   );
-  const mayWrap =
-    !wraps && props.cancel === undefined && operation.method !== "DELETE" && !path.startsWith("sys/wrapping/");
+  const mayWrap = !wraps && !stores && operation.method !== "DELETE" && !path.startsWith("sys/wrapping/");
   return (
     <>
       <Form onSubmit={() => (props.danger ? setConfirming(true) : action.run(run))}>
         {props.children}
-        {operation.parameters.map(parameterInput)}
+        <ParameterFields
+          names={operation.parameters}
+          parameters={parameters}
+          values={input.values}
+          onInput={(values) => update({ values })}
+        />
         {operation.freeform && (
-          <TextField label="Data" hint="A JSON object." rows={6} secret required value={json} onInput={setJson} />
+          <TextField
+            label="Data"
+            hint="A JSON object."
+            rows={6}
+            secret
+            required
+            value={input.json}
+            onInput={(json) => update({ json })}
+          />
         )}
-        {[...shown, ...atRisk].map(fieldInput)}
-        {wraps && wrapping}
-        {(folded.length > atRisk.length || mayWrap) && (
-          <details>
-            <summary>More options</summary>
-            <div class="stack">
-              {folded.filter((field) => !atRisk.includes(field)).map(fieldInput)}
-              {mayWrap && wrapping}
-            </div>
-          </details>
-        )}
+        <FormFields
+          operation={operation}
+          fields={fields}
+          first={props.first}
+          base={input.base}
+          replaces={target?.replaces ?? false}
+          edits={input.edits}
+          onInput={(edits) => update({ edits })}
+          prefix={backend.prefix}
+          path={path}
+          more={mayWrap && wrapping}
+        >
+          {wraps && wrapping}
+        </FormFields>
+        {stores && <FieldChanges title="Your changes" changes={changes} />}
         <ErrorNotice error={action.error} />
         <div class="row">
-          <Button submit variant={props.danger ? "danger" : "primary"} busy={action.busy}>
+          <Button
+            submit
+            variant={props.danger ? "danger" : "primary"}
+            busy={action.busy}
+            disabled={input.base !== undefined && !edited}
+          >
             {props.submit}
           </Button>
-          {props.cancel !== undefined && <Button href={props.cancel}>Cancel</Button>}
+          {stores && <Button href={props.cancel}>Cancel</Button>}
         </div>
-        <CliCommand command={command()} />
+        <CliCommand command={command} />
       </Form>
+      {losses && <LossDialog losses={losses} command={command} run={run} onClose={() => setLosses(undefined)} />}
       {confirming && (
         <ConfirmDialog
           title={`${props.submit}?`}
           action={props.submit}
           danger
-          command={command()}
+          command={command}
           run={run}
           onClose={() => setConfirming(false)}
         >

@@ -1,17 +1,13 @@
 // Objects that are read and written at one path, such as a backend's configuration.
-import { orElse } from "../../api/errors";
-import { read } from "../../api/http";
 import { Button } from "../../components/controls";
 import { Card } from "../../components/page";
-import { Async, Notice } from "../../components/states";
-import { toast } from "../../components/toast";
+import { Async } from "../../components/states";
 import { useLoad } from "../../lib/hooks";
-import { navigate } from "../../lib/router";
 import { useAllowed } from "./access";
 import type { Task } from "./catalog";
-import { reportWarnings } from "./collection";
-import { isEmpty, SettingsView } from "./data-view";
-import { OperationForm, type Outcome } from "./operation-form";
+import { SettingsView } from "./data-view";
+import { isEmpty } from "./field-values";
+import { ObjectForm, readObject } from "./object-form";
 import type { Backend } from "./backend";
 import { slug, type TabContext } from "./tab-context";
 import { callOf } from "./task";
@@ -29,56 +25,44 @@ export function SettingCard({ tab, backend, setting, item }: Props) {
   const writing = callOf(backend, setting, item);
   const allowed = useAllowed(backend, [reading, writing]);
   const [[reader, values], [writer]] = [reading, writing];
-  const editing = tab.query.get("edit") === slug(setting.title) && allowed(writing);
+  const mayEdit = allowed(writing) && !setting.readOnly;
+  const editing = tab.query.get("edit") === slug(setting.title) && mayEdit;
   const mayRead = allowed(reading);
-  const load = async (signal?: AbortSignal) => (reader ? read(backend.path(reader, values), { signal }) : {});
+  const path = reader ? backend.path(reader, values) : "";
   const stored = useLoad(
-    async (signal) => (mayRead ? orElse(load(signal), null, "not-found") : null),
+    async (signal) => (mayRead && !editing && (await readObject(path, writer, signal))) || null,
     [editing, mayRead],
   );
-  if (!mayRead && !allowed(writing)) return null;
-  const saved = (outcome: Outcome) => {
-    toast("Saved");
-    reportWarnings(outcome);
-    navigate(tab.link(), { replace: true });
-  };
-  const edit = allowed(writing) && !editing && (
+  if (!mayRead && !mayEdit) return null;
+  const edit = mayEdit && !editing && (
     <Button variant="quiet" icon="edit" label={`Edit ${setting.title}`} href={tab.link({ edit: slug(setting.title) })}>
       Edit
     </Button>
   );
   const content = (data: Record<string, unknown> | null) => {
-    if (editing && writer) {
-      const form = (
-        <OperationForm
-          backend={backend}
-          operation={writer}
-          parameters={item === undefined ? [] : [item]}
-          first={setting.fields}
-          current={data ?? undefined}
-          reread={data && setting.replaces ? load : undefined}
-          submit="Save"
-          cancel={tab.link()}
-          onDone={saved}
-        />
-      );
-      const blind = !mayRead && setting.replaces && (
-        <Notice tone="warning">Your token cannot read these settings. Saving replaces all of them.</Notice>
-      );
-      return (
-        <div class="card-body narrow stack">
-          {blind}
-          {form}
-        </div>
-      );
-    }
     if (data && !isEmpty(data))
       return <SettingsView data={data} declared={writer?.fields ?? []} first={setting.fields} />;
     return <p class="card-body muted">{mayRead ? "Not configured." : "Your token cannot read these settings."}</p>;
   };
   return (
     <Card flush title={setting.title} actions={edit}>
-      <Async state={stored}>{content}</Async>
+      {editing && writer ? (
+        <div class="card-body">
+          <ObjectForm
+            backend={backend}
+            writer={writer}
+            values={item === undefined ? [] : [item]}
+            readPath={path}
+            replaces={setting.replaces}
+            creates
+            first={setting.fields}
+            success="Saved"
+            back={tab.link()}
+          />
+        </div>
+      ) : (
+        <Async state={stored}>{content}</Async>
+      )}
     </Card>
   );
 }

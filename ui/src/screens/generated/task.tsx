@@ -1,17 +1,23 @@
 // Runs one operation, and shows its result beside the form.
 import { useEffect, useRef, useState } from "preact/hooks";
+import { ApiError } from "../../api/errors";
 import { Badge } from "../../components/controls";
-import { Card } from "../../components/page";
+import { Card, Page } from "../../components/page";
 import { Notice } from "../../components/states";
 import { Facts, SecretValue } from "../../components/values";
+import { useDraft } from "../../lib/drafts";
 import { indentJson, splitObject } from "../../lib/json";
+import { mayLose, useUnsavedWarning } from "../../lib/router";
 import type { Call } from "./access";
 import { shapeOf, type Task } from "./catalog";
-import { DataView, isEmpty } from "./data-view";
+import { DataView, hasPrivateKey } from "./data-view";
+import type { Outcome } from "./execute";
 import { Help } from "./field-input";
-import { OperationForm, type Outcome, type Parameter } from "./operation-form";
+import { isEmpty } from "./field-values";
+import { OperationForm, type Parameter } from "./operation-form";
 import type { Backend } from "./backend";
 import type { Operation } from "./openapi";
+import type { TabContext } from "./tab-context";
 
 /** The fields of a result that the user most likely came for. */
 const LEADING_FIELDS = ["token", "client_token", "username", "password", "certificate", "private_key"];
@@ -46,7 +52,14 @@ function Unwrapped({ text }: { text: string }) {
   );
 }
 
-export function Result({ outcome: { response, text }, operation }: { outcome: Outcome; operation: Operation }) {
+interface ResultProps {
+  outcome: Outcome;
+  operation: Operation;
+  warning?: string;
+  onTaken?: (text: string) => void;
+}
+
+export function Result({ outcome: { response, text }, operation, warning, onTaken }: ResultProps) {
   const card = useRef<HTMLDivElement>(null);
   useEffect(() => card.current?.scrollIntoView({ block: "nearest" }), []);
   const lease = response.lease_id ? { lease_id: response.lease_id, lease_duration: response.lease_duration } : {};
@@ -62,11 +75,14 @@ export function Result({ outcome: { response, text }, operation }: { outcome: Ou
     !response.wrap_info;
   return (
     <div ref={card} class="stack" role="region" aria-label="Result">
-      {response.warnings?.map((warning) => (
-        <Notice key={warning} tone="warning">
-          {warning}
-        </Notice>
-      ))}
+      {[warning, ...(response.warnings ?? [])].map(
+        (each) =>
+          each && (
+            <Notice key={each} tone="warning">
+              {each}
+            </Notice>
+          ),
+      )}
       {isEmpty(data) ? (
         <Notice tone="success">{operation.method === "LIST" ? "The list is empty." : "The request succeeded."}</Notice>
       ) : (
@@ -75,7 +91,7 @@ export function Result({ outcome: { response, text }, operation }: { outcome: Ou
             {hasUserData ? (
               <Unwrapped text={text} />
             ) : (
-              <DataView data={data} display={operation.method === "LIST" ? { declared: [] } : {}} />
+              <DataView data={data} display={operation.method === "LIST" ? { declared: [] } : { onTaken }} />
             )}
           </div>
         </Card>
@@ -92,7 +108,26 @@ interface Props {
 }
 
 export function TaskView({ backend, operation, task, item }: Props) {
-  const [outcome, setOutcome] = useState<Outcome>();
+  // Only a private key that the user has not taken is worth keeping through a seal.
+  const [untaken, setUntaken] = useDraft<Outcome | undefined>(
+    JSON.stringify(["result", backend.path(operation), item]),
+    () => undefined,
+  );
+  const [outcome, setOutcome] = useState(untaken);
+  const keysOf = (result?: Outcome) =>
+    Object.entries(result?.response.data ?? {}).flatMap(([key, value]) => (hasPrivateKey(key, value) ? [value] : []));
+  const show = (result?: Outcome) => {
+    setOutcome(result);
+    setUntaken(keysOf(result).length > 0 ? result : undefined);
+  };
+  const start = () => {
+    if (!mayLose()) throw new ApiError("invalid", "Nothing was sent. Copy or download the private key first.");
+    show(undefined);
+  };
+  useUnsavedWarning(
+    untaken !== undefined,
+    "You have not copied or downloaded the private key, and it cannot be shown again. Discard it?",
+  );
   // An item's task without the item in its path takes it as its first field.
   const fixed = item !== undefined && !task.path.includes("*") ? { [task.fields ?? ""]: item } : undefined;
   return (
@@ -106,14 +141,39 @@ export function TaskView({ backend, operation, task, item }: Props) {
         wraps={task.wraps}
         danger={task.danger}
         submit={task.title}
-        onStart={() => setOutcome(undefined)}
-        onDone={setOutcome}
+        check={start}
+        onDone={show}
       >
         <p class="muted">
           <Help text={operation.summary} />
         </p>
       </OperationForm>
-      {outcome && <Result outcome={outcome} operation={operation} />}
+      {outcome && (
+        <Result
+          outcome={outcome}
+          operation={operation}
+          warning={untaken && "Copy or download the private key. It is shown only once."}
+          onTaken={(text) => keysOf(outcome).includes(text) && setUntaken(undefined)}
+        />
+      )}
     </div>
+  );
+}
+
+export function TaskPage({
+  tab,
+  task,
+  operation,
+  title = task.title,
+}: {
+  tab: TabContext;
+  task: Task;
+  operation: Operation;
+  title?: string;
+}) {
+  return (
+    <Page title={title} crumbs={tab.crumbs}>
+      <TaskView key={title} backend={tab.backend} operation={operation} task={task} />
+    </Page>
   );
 }

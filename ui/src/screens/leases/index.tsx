@@ -7,7 +7,7 @@ import { Dialog } from "../../components/dialog";
 import { Icon } from "../../components/icon";
 import { ListToolbar } from "../../components/list-toolbar";
 import { Page } from "../../components/page";
-import { Async, Empty, Notice } from "../../components/states";
+import { Async, Empty, Loading, Notice } from "../../components/states";
 import { type Column, Tree } from "../../components/table";
 import { CopyButton, Countdown } from "../../components/values";
 import { cli } from "../../lib/command";
@@ -152,7 +152,9 @@ function LeaseTree({ live, can }: { live: LiveLeases; can: Can }) {
         rowClass={({ lease }) => (lease?.ending && lease.ending !== "Revoking" ? "ended" : undefined)}
         columns={columns}
         empty={
-          search ? (
+          !live.list.complete ? (
+            <Loading label="Searching" />
+          ) : search ? (
             <Empty title="No lease matches" />
           ) : (
             <Empty icon="clock" title="No leases">

@@ -2,6 +2,7 @@
 import { useId, useRef, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { ApiError, orElse } from "../../api/errors";
+import { Changes } from "../../components/changes";
 import { Badge, Button, Checkbox, TextField } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
 import { Page } from "../../components/page";
@@ -9,6 +10,7 @@ import { Async, Empty, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import type { PolicyDiagnostic } from "../../gen/tenure/v1/policy_pb";
 import { cli } from "../../lib/command";
+import { useDraft } from "../../lib/drafts";
 import { useLoad } from "../../lib/hooks";
 import { href, navigate, useUnsavedWarning } from "../../lib/router";
 import { LIST_PATH as TOKEN_LIST_PATH } from "../tokens/model";
@@ -113,8 +115,30 @@ function Diagnostic({
   );
 }
 
-function Editor({ saved, onSaved }: { saved?: Draft; onSaved: (draft: Draft) => void }) {
-  const [draft, setDraft] = useState(saved ?? NEW_POLICY);
+function PolicyChanges({ saved, draft }: { saved: Draft; draft: Draft }) {
+  const changes = [
+    { label: "Rules", before: saved.policy, after: draft.policy },
+    {
+      label: "Slashes in identity values",
+      before: saved.allowSlashesInIdentityTemplates,
+      after: draft.allowSlashesInIdentityTemplates,
+    },
+    {
+      label: "Wildcards in identity values",
+      before: saved.allowWildcardsInIdentityTemplates,
+      after: draft.allowWildcardsInIdentityTemplates,
+    },
+  ];
+  return <Changes title="Your changes" changes={changes.filter(({ before, after }) => before !== after)} />;
+}
+
+function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) => void }) {
+  // A restored draft keeps the text that it started from, so that a change in the meantime is a conflict.
+  const [{ saved, draft }, setState] = useDraft(`policy ${stored?.name ?? ""}`, () => ({
+    saved: stored,
+    draft: stored ?? NEW_POLICY,
+  }));
+  const setDraft = (changed: Draft) => setState({ saved, draft: changed });
   const [dialog, setDialog] = useState<"save" | "delete">();
   const [textarea, statusId] = [useRef<HTMLTextAreaElement>(null), useId()];
   const path = policyPath(saved?.name ?? "");
@@ -209,10 +233,18 @@ function Editor({ saved, onSaved }: { saved?: Draft; onSaved: (draft: Draft) => 
               />
             </>
           )}
+          {saved && <PolicyChanges saved={saved} draft={draft} />}
         </div>
         <DraftTester draft={named} editable={editable} saved={fixed ? undefined : saved} onSelectLine={select} />
       </div>
-      {dialog === "save" && <SaveDialog draft={named} saved={saved} onSaved={() => onSaved(named)} onClose={close} />}
+      {dialog === "save" && (
+        <SaveDialog
+          draft={named}
+          saved={saved}
+          onSaved={() => (onSaved ? onSaved(named) : setState({ saved: named, draft }))}
+          onClose={close}
+        />
+      )}
       {dialog === "delete" && (
         <ConfirmDialog
           title={`Delete ${draft.name}?`}
@@ -235,8 +267,7 @@ export function NewPolicy() {
 
 export function EditPolicy({ name }: { name: string }) {
   const state = useLoad((signal) => readPolicy(name, signal), [name]);
-  const [written, setWritten] = useState<Draft>();
-  if (state.data && state.data.name !== "root") return <Editor saved={written ?? state.data} onSaved={setWritten} />;
+  if (state.data && state.data.name !== "root") return <Editor stored={state.data} />;
   return (
     <Page title={name} crumbs={CRUMBS}>
       <Async state={state}>

@@ -175,7 +175,13 @@ function FolderField({
   const known = [...(children.data ?? []), ...territory.grants.map(({ path }) => path.full)].filter((full) =>
     full.endsWith("/"),
   );
-  return <TextField {...field} required suggestions={[...new Set(known)].slice(0, 200)} />;
+  return (
+    <TextField
+      {...field}
+      required
+      suggestions={[...new Set(known)].filter((full) => full.includes(field.value)).slice(0, 200)}
+    />
+  );
 }
 
 function Comparison({ territory, query }: { territory: Territory; query: URLSearchParams }) {

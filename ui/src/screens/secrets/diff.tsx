@@ -74,7 +74,10 @@ export function Diff({
         </tbody>
       </table>
       <div class="row spread">
-        <span class="hint">{plural(all.length - changes.length, "other field is", "other fields are")} identical.</span>
+        <span class="hint">
+          {all.length > changes.length &&
+            `${plural(all.length - changes.length, "other field is", "other fields are")} identical.`}
+        </span>
         <Button variant="quiet" icon={revealed ? "eyeOff" : "eye"} onClick={() => setRevealed(!revealed)}>
           {revealed ? "Hide values" : "Reveal values"}
         </Button>

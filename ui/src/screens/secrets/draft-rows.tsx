@@ -1,30 +1,77 @@
-// The rows of the secret editor, and its JSON import.
+// The rows of the secret editor.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { Button, Form, PRIVATE_INPUT, TextField } from "../../components/controls";
-import { Dialog } from "../../components/dialog";
+import { Button, PRIVATE_INPUT, SpaceWarning } from "../../components/controls";
 import { Mask } from "../../components/values";
-import { jsonProblem, splitObject } from "../../lib/json";
-import { blankDraft, type Draft, draftProblem, toDraft } from "./fields";
+import { blankDraft, type Draft, draftProblem, type Fields, fromDrafts, toDraft } from "./fields";
+import { ImportDialog } from "./import-dialog";
 
 const MAX_TEXTAREA_ROWS = 14;
 
-function Row({
-  draft,
-  number,
-  problem,
-  onChange,
-}: {
+/** Makes Enter in a one-line input move to the next one, instead of submitting an unfinished secret. */
+export function enterMovesOn(event: KeyboardEvent): void {
+  if (event.key !== "Enter" || event.isComposing || !(event.target instanceof HTMLInputElement)) return;
+  event.preventDefault();
+  const controls = [...document.querySelectorAll<HTMLElement>("main input, main textarea")];
+  controls[controls.indexOf(event.target) + 1]?.focus();
+}
+
+interface RowProps {
   draft: Draft;
   number: number;
   problem?: string;
   onChange: (draft?: Draft) => void;
-}) {
+  /** Called with a file or an assignment that was pasted as the key. */
+  onPasteFields: (text: string) => void;
+}
+
+function RowNotes({ draft, problem, onChange }: RowProps) {
+  const edit = (changes: Partial<Draft>) => onChange({ ...draft, ...changes, source: undefined });
+  const showsText = draft.revealed && draft.format === "text";
+  return (
+    <>
+      {problem && <div class="hint danger-text">{problem}</div>}
+      <SpaceWarning subject="The key" text={draft.key} onTrim={(key) => onChange({ ...draft, key })} />
+      {draft.format === "text" && (
+        <SpaceWarning subject="The value" text={draft.text} onTrim={(text) => edit({ text })} />
+      )}
+      {showsText && draft.crlf && (
+        <div class="hint">
+          Line ends are saved as CRLF.{" "}
+          <button type="button" class="link" onClick={() => edit({ crlf: false })}>
+            Use LF
+          </button>
+        </div>
+      )}
+    </>
+  );
+}
+
+function Row(props: RowProps) {
+  const { draft, number, problem, onChange, onPasteFields } = props;
   const name = draft.key || `field ${number}`;
   const textarea = useRef<HTMLTextAreaElement>(null);
   useLayoutEffect(() => void (draft.source !== undefined && textarea.current?.focus()), [draft.revealed]);
   const edit = (changes: Partial<Draft>) => onChange({ ...draft, ...changes, source: undefined });
+  // A key is not masked, so it must not receive values.
+  const pasteKey = (event: ClipboardEvent) => {
+    const text = event.clipboardData?.getData("text/plain") ?? "";
+    if (!/[=\n]|^\{/.test(text.trim())) return;
+    event.preventDefault();
+    onPasteFields(text);
+  };
+  // A textarea turns each CR into LF. A text that already has several lines keeps its own line ends.
+  const pasteValue = (event: ClipboardEvent) => {
+    const pasted = event.clipboardData?.getData("text/plain") ?? "";
+    const { selectionStart, selectionEnd } = event.currentTarget as HTMLTextAreaElement;
+    const [before, after] = [draft.text.slice(0, selectionStart), draft.text.slice(selectionEnd)];
+    if (draft.format !== "text" || !/[\r\n]/.test(pasted) || (before + after).includes("\n")) return;
+    if (!pasted.includes("\r") && !draft.crlf) return;
+    event.preventDefault();
+    const { format, text, crlf } = toDraft([draft.key, JSON.stringify(before + pasted + after)]);
+    edit({ format, text, crlf });
+  };
   return (
-    <div class="draft">
+    <div class="draft" onKeyDown={enterMovesOn}>
       <input
         {...PRIVATE_INPUT}
         type="text"
@@ -32,6 +79,7 @@ function Row({
         placeholder="Key"
         aria-label={`Key ${number}`}
         value={draft.key}
+        onPaste={pasteKey}
         onInput={(event) => onChange({ ...draft, key: event.currentTarget.value })}
       />
       {draft.revealed ? (
@@ -43,6 +91,7 @@ function Row({
           aria-invalid={Boolean(problem)}
           rows={Math.min(MAX_TEXTAREA_ROWS, draft.text.split("\n").length)}
           value={draft.text}
+          onPaste={pasteValue}
           onInput={(event) => edit({ text: event.currentTarget.value })}
         />
       ) : (
@@ -67,51 +116,16 @@ function Row({
         />
         <Button variant="quiet" icon="trash" label={`Remove ${name}`} onClick={() => onChange()} />
       </div>
-      <div class={problem ? "hint danger-text" : "hint"}>
-        {problem ??
-          (draft.revealed && draft.crlf && draft.format === "text" ? "Line ends are saved as CRLF." : undefined)}
-      </div>
+      <RowNotes {...props} />
     </div>
   );
 }
 
-function ImportDialog({ onImport, onClose }: { onImport: (drafts: Draft[]) => void; onClose: () => void }) {
-  const [text, setText] = useState("");
-  const [error, setError] = useState<string>();
-  const submit = () => {
-    const problem = jsonProblem(text) ?? (text.trimStart().startsWith("{") ? undefined : "Enter a JSON object.");
-    if (problem) return setError(problem);
-    onImport([...new Map(splitObject(text))].map(toDraft));
-    onClose();
-  };
-  return (
-    <Dialog title="Paste JSON" onClose={onClose}>
-      <Form onSubmit={submit}>
-        <TextField
-          label="JSON object"
-          hint="Its fields are added, and replace those with the same key."
-          error={error}
-          rows={10}
-          value={text}
-          onInput={setText}
-          autofocus
-        />
-        <div class="row end">
-          <Button submit variant="primary">
-            Add fields
-          </Button>
-        </div>
-      </Form>
-    </Dialog>
-  );
-}
-
 export function DraftRows({ drafts, onChange }: { drafts: readonly Draft[]; onChange: (drafts: Draft[]) => void }) {
-  const [importing, setImporting] = useState(false);
-  const add = (added: Draft[]) => {
-    const isKept = (draft: Draft) =>
-      (draft.key !== "" || draft.text !== "") && !added.some(({ key }) => key === draft.key);
-    onChange([...drafts.filter(isKept), ...added]);
+  const [importing, setImporting] = useState<string>();
+  const add = (added: Fields) => {
+    const isKept = (draft: Draft) => (draft.key !== "" || draft.text !== "") && !added.has(draft.key);
+    onChange([...drafts.filter(isKept), ...[...added].map(toDraft)]);
   };
   return (
     <>
@@ -122,6 +136,7 @@ export function DraftRows({ drafts, onChange }: { drafts: readonly Draft[]; onCh
             draft={draft}
             number={index + 1}
             problem={draftProblem(draft, drafts)}
+            onPasteFields={setImporting}
             onChange={(changed) => onChange(drafts.toSpliced(index, 1, ...(changed ? [changed] : [])))}
           />
         ))}
@@ -130,11 +145,18 @@ export function DraftRows({ drafts, onChange }: { drafts: readonly Draft[]; onCh
         <Button icon="plus" onClick={() => onChange([...drafts, blankDraft()])}>
           Add field
         </Button>
-        <Button variant="quiet" onClick={() => setImporting(true)}>
-          Paste JSON
+        <Button variant="quiet" onClick={() => setImporting("")}>
+          Import .env or JSON
         </Button>
       </div>
-      {importing && <ImportDialog onImport={add} onClose={() => setImporting(false)} />}
+      {importing !== undefined && (
+        <ImportDialog
+          initial={importing}
+          current={fromDrafts(drafts)}
+          onImport={add}
+          onClose={() => setImporting(undefined)}
+        />
+      )}
     </>
   );
 }

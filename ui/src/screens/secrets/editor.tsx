@@ -9,10 +9,11 @@ import { ErrorNotice, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
+import { useDraft } from "../../lib/drafts";
 import { useAction } from "../../lib/hooks";
 import { navigate, useUnsavedWarning } from "../../lib/router";
 import { Diff } from "./diff";
-import { DraftRows } from "./draft-rows";
+import { DraftRows, enterMovesOn } from "./draft-rows";
 import {
   blankDraft,
   diffFields,
@@ -25,15 +26,19 @@ import {
 } from "./fields";
 import { type KvPath, sameState, type Secret, writeSecret } from "./kv";
 
-const putCommand = (path: KvPath, version: number | undefined) =>
-  cli("kv put", { cas: path.versioned && version }, path.full, "@secret.json");
+const putCommand = (path: KvPath, version: number | undefined, patches = false) =>
+  cli(
+    patches ? "kv patch" : "kv put",
+    { cas: path.versioned && version },
+    path.full,
+    patches ? "@changes.json" : "@secret.json",
+  );
 const isConflict = (error: unknown) => error instanceof ApiError && error.reason === "CAS_MISMATCH";
 const toDrafts = (fields?: Fields) => (fields?.size ? [...fields].map(toDraft) : [blankDraft()]);
 const isValid = (drafts: Draft[]) => !drafts.some((draft) => draftProblem(draft, drafts));
 
 export function NewSecret({ folder }: { folder: KvPath }) {
-  const [name, setName] = useState("");
-  const [drafts, setDrafts] = useState(toDrafts);
+  const [{ name, drafts }, setState] = useDraft(`new secret ${folder.full}`, () => ({ name: "", drafts: toDrafts() }));
   const action = useAction();
   const path = folder.child(name);
   const fields = fromDrafts(drafts);
@@ -54,19 +59,20 @@ export function NewSecret({ folder }: { folder: KvPath }) {
   return (
     <Page title="New secret" crumbs={folder.child("new").crumbs()}>
       <Form onSubmit={() => valid && action.run(create)}>
-        <div class="narrow">
+        <div class="narrow" onKeyDown={enterMovesOn}>
           <TextField
             label="Name"
             hint={`Under ${folder.full}. Slashes create folders.`}
             error={nameProblem}
             value={name}
-            onInput={setName}
+            onInput={(changed) => setState({ name: changed, drafts })}
+            checkSpaces
             required
             autofocus
           />
         </div>
         <Card title="Fields">
-          <DraftRows drafts={drafts} onChange={setDrafts} />
+          <DraftRows drafts={drafts} onChange={(changed) => setState({ name, drafts: changed })} />
         </Card>
         <ErrorNotice error={action.error} />
         <div class="row">
@@ -86,12 +92,16 @@ interface EditorProps {
   /** The secret's current state, which changes while the editor is open if someone else saves. */
   latest: Secret;
   mayRead: boolean;
+  /** Whether to send only the changes, which needs `patch` instead of `update`. */
+  patches: boolean;
   reload: () => void;
 }
 
-export function Editor({ path, latest, mayRead, reload }: EditorProps) {
-  const [base, setBase] = useState(latest);
-  const [drafts, setDrafts] = useState(() => toDrafts(latest.fields));
+export function Editor({ path, latest, mayRead, patches, reload }: EditorProps) {
+  const [{ base, drafts }, setState] = useDraft(`secret ${path.full}`, () => ({
+    base: latest,
+    drafts: toDrafts(latest.fields),
+  }));
   const [step, setStep] = useState<"editing" | "reviewing" | "saving">("editing");
   const fields = fromDrafts(drafts);
   const changed = diffFields(base.fields, fields).some(({ change }) => change !== "same");
@@ -102,14 +112,13 @@ export function Editor({ path, latest, mayRead, reload }: EditorProps) {
   // A token that can read neither data nor metadata knows no version to check.
   const expected = mayRead || base.version > 0 ? base : undefined;
   const rebase = (onto?: Fields) => {
-    setDrafts(toDrafts(onto));
-    setBase(latest);
+    setState({ base: latest, drafts: toDrafts(onto) });
     setStep("editing");
   };
   const save = async () => {
     setStep("saving");
     try {
-      await writeSecret(path, fields, expected);
+      await writeSecret(path, fields, expected, patches ? "PATCH" : "POST");
     } catch (error) {
       setStep("reviewing");
       throw error;
@@ -122,7 +131,10 @@ export function Editor({ path, latest, mayRead, reload }: EditorProps) {
   const ready = changed && isValid(drafts) && !outdated;
   return (
     <div class="stack">
-      {!mayRead && (
+      {!mayRead && patches && (
+        <Notice>Your token cannot read this secret. Saving sets the fields below, and keeps the others.</Notice>
+      )}
+      {!mayRead && !patches && (
         <Notice tone="warning">
           Your token cannot read this secret. Saving replaces all of its fields
           {!expected && ", including anyone else's recent changes"}.
@@ -154,7 +166,7 @@ export function Editor({ path, latest, mayRead, reload }: EditorProps) {
         </Card>
       )}
       <Card title={base.fields && path.versioned ? `Editing version ${base.version}` : "Fields"}>
-        <DraftRows drafts={drafts} onChange={setDrafts} />
+        <DraftRows drafts={drafts} onChange={(changed) => setState({ base, drafts: changed })} />
       </Card>
       <div class="row">
         <Button variant="primary" disabled={!ready} onClick={() => setStep("reviewing")}>
@@ -167,7 +179,7 @@ export function Editor({ path, latest, mayRead, reload }: EditorProps) {
           wide
           title={`Save ${path.title}?`}
           action="Save"
-          command={putCommand(path, expected?.version)}
+          command={putCommand(path, expected?.version, patches)}
           run={save}
           onClose={() => setStep("editing")}
         >

@@ -14,9 +14,9 @@ import { PathLink, useNameSearch } from "./search";
 import { SecretPage } from "./secret";
 import "./secrets.css";
 
-function access({ capabilities }: Grant): string {
+function access({ path, capabilities }: Grant): string {
   const has = (...anyOf: string[]) => ["root", ...anyOf].some((each) => capabilities.has(each));
-  const [reads, writes] = [has("read"), has("create", "update", "patch")];
+  const [reads, writes] = [has("read"), has("create", "update") || (path.versioned && has("patch"))];
   return reads && writes ? "Read and write" : reads ? "Read" : writes ? "Write" : has("list") ? "List" : "";
 }
 

@@ -1,11 +1,12 @@
 // Reads and writes kv secrets of both versions, and cubbyhole secrets.
 import { ApiError } from "../../api/errors";
-import { list, read, send, write } from "../../api/http";
+import { list, read, request, send } from "../../api/http";
 import type { Mount } from "../../api/mounts";
 import { nodeTime } from "../../api/node";
 import { joinObject, parseJson, splitObject } from "../../lib/json";
 import { href, type Query } from "../../lib/router";
 import { diffFields, type Fields } from "./fields";
+import { mergePatch } from "./patch";
 
 /** A secret, or a folder if its name is empty or ends with a slash. */
 export class KvPath {
@@ -131,17 +132,19 @@ export const conflict = () =>
 /**
  * Replaces a secret if it is still as `base` describes it, and otherwise fails with CAS_MISMATCH.
  * Without versions there is no check-and-set, so the secret is read again just before the write.
- * Without `base`, the write is unconditional.
+ * Without `base`, the write is unconditional. A PATCH sends only the differences from `base`.
  */
-export async function writeSecret(path: KvPath, fields: Fields, base: Secret | undefined): Promise<void> {
-  const data = joinObject(fields);
+export async function writeSecret(
+  path: KvPath,
+  fields: Fields,
+  base: Secret | undefined,
+  method: "POST" | "PATCH" = "POST",
+): Promise<void> {
+  const data = method === "PATCH" ? mergePatch(base?.fields, fields) : joinObject(fields);
   if (!path.versioned && base && !sameState(base, await readSecret(path))) throw conflict();
   try {
-    await write(
-      path.api("data"),
-      path.versioned ? `{"options":${JSON.stringify({ cas: base?.version })},"data":${data}}` : data,
-      { deduplicate: true },
-    );
+    const body = path.versioned ? `{"options":${JSON.stringify({ cas: base?.version })},"data":${data}}` : data;
+    await request(method, path.api("data"), { body, deduplicate: true });
   } catch (error) {
     throw error instanceof ApiError && error.message.includes("check-and-set parameter did not match")
       ? conflict()

@@ -1,71 +1,11 @@
 // A secret's settings and custom metadata.
-import { useState } from "preact/hooks";
 import type { Can } from "../../api/capabilities";
-import { write } from "../../api/http";
-import { Button, Checkbox, TextField } from "../../components/controls";
-import { ConfirmDialog } from "../../components/dialog";
-import { filledPairs, type Pair, PairsField } from "../../components/list-fields";
+import { Button } from "../../components/controls";
 import { Card } from "../../components/page";
-import { toast } from "../../components/toast";
 import { Facts, Time } from "../../components/values";
-import { cli } from "../../lib/command";
+import { useDraft } from "../../lib/drafts";
 import type { KvPath, Metadata } from "./kv";
-
-function EditDialog({ path, metadata, onClose }: { path: KvPath; metadata: Metadata; onClose: () => void }) {
-  const [base] = useState(metadata);
-  const [maxVersions, setMaxVersions] = useState(String(base.max_versions));
-  const [deleteAfter, setDeleteAfter] = useState(base.delete_version_after);
-  const [casRequired, setCasRequired] = useState(base.cas_required);
-  const [pairs, setPairs] = useState<Pair[]>(Object.entries(base.custom_metadata ?? {}));
-  const custom = filledPairs(pairs);
-  const settings = {
-    max_versions: maxVersions,
-    delete_version_after: deleteAfter,
-    cas_required: casRequired,
-    custom_metadata: Object.fromEntries(custom),
-  };
-  const flags = {
-    "max-versions": maxVersions,
-    "delete-version-after": deleteAfter,
-    "cas-required": String(casRequired),
-    "custom-metadata": custom.map((pair) => pair.join("=")),
-  };
-  const run = () =>
-    write(
-      path.api("metadata"),
-      { ...settings, metadata_cas: base.current_metadata_version },
-      { deduplicate: true },
-    ).then(() => toast("Saved the metadata"));
-  return (
-    <ConfirmDialog
-      title="Edit metadata"
-      action="Save"
-      command={cli("kv metadata put", flags, path.full)}
-      run={run}
-      onClose={onClose}
-    >
-      <PairsField
-        label="Custom metadata"
-        hint="Not secret: anyone who can read the metadata sees it."
-        entries={pairs}
-        onInput={setPairs}
-      />
-      <TextField
-        label="Versions to keep"
-        hint="0 uses the mount's setting."
-        value={maxVersions}
-        onInput={setMaxVersions}
-      />
-      <TextField
-        label="Delete versions after"
-        hint="A duration such as 720h. 0s uses the mount's setting."
-        value={deleteAfter}
-        onInput={setDeleteAfter}
-      />
-      <Checkbox label="Require check-and-set" checked={casRequired} onChange={setCasRequired} />
-    </ConfirmDialog>
-  );
-}
+import { MetadataDialog } from "./metadata-dialog";
 
 interface Props {
   path: KvPath;
@@ -76,11 +16,11 @@ interface Props {
 }
 
 export function MetadataTab({ path, metadata, can, reload, onRemove }: Props) {
-  const [editing, setEditing] = useState(false);
+  const [editing, setEditing] = useDraft<true | undefined>(`metadata dialog ${path.full}`, () => undefined);
   const custom = Object.entries(metadata.custom_metadata ?? {});
   const inherited = <span class="muted">The mount's setting</span>;
   const close = () => {
-    setEditing(false);
+    setEditing(undefined);
     reload();
   };
   return (
@@ -89,7 +29,7 @@ export function MetadataTab({ path, metadata, can, reload, onRemove }: Props) {
         flush
         title="Settings"
         actions={
-          can(path.api("metadata"), "update") && (
+          can(path.api("metadata"), "update", "patch") && (
             <Button variant="quiet" icon="edit" onClick={() => setEditing(true)}>
               Edit metadata
             </Button>
@@ -119,7 +59,14 @@ export function MetadataTab({ path, metadata, can, reload, onRemove }: Props) {
           </Button>
         </div>
       )}
-      {editing && <EditDialog path={path} metadata={metadata} onClose={close} />}
+      {editing && (
+        <MetadataDialog
+          path={path}
+          metadata={metadata}
+          patches={!can(path.api("metadata"), "update")}
+          onClose={close}
+        />
+      )}
     </>
   );
 }

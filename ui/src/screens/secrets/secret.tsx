@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { type Can, loadCan } from "../../api/capabilities";
 import { orElse } from "../../api/errors";
-import { Badge, Button, Tabs } from "../../components/controls";
+import { Badge, Button, SpaceWarning, Tabs } from "../../components/controls";
 import { Card, Page } from "../../components/page";
 import { Async, Empty, LiveBadge, Notice } from "../../components/states";
 import { CopyButton, Facts, SecretValue, Time } from "../../components/values";
@@ -11,6 +11,7 @@ import { plural } from "../../lib/format";
 import { useLoad, useThrottled } from "../../lib/hooks";
 import { indentJson, joinObject } from "../../lib/json";
 import { Editor } from "./editor";
+import { ExportDialog } from "./export-dialog";
 import { displayText, type Fields, isString } from "./fields";
 import { History } from "./history";
 import { type KvPath, type Metadata, readMetadata, readSecret, type Secret } from "./kv";
@@ -40,7 +41,8 @@ async function loadState(path: KvPath, version: number | undefined, signal: Abor
   return { can, secret, metadata };
 }
 
-function FieldList({ fields }: { fields: Fields }) {
+function FieldList({ path, fields }: { path: KvPath; fields: Fields }) {
+  const [exporting, setExporting] = useState(false);
   const [revealed, setRevealed] = useState(false);
   const value = (key: string, source: string) => (
     <SecretValue
@@ -56,6 +58,9 @@ function FieldList({ fields }: { fields: Fields }) {
       <Button variant="quiet" icon={revealed ? "eyeOff" : "eye"} onClick={() => setRevealed(!revealed)}>
         {revealed ? "Hide all" : "Reveal all"}
       </Button>
+      <Button variant="quiet" icon="download" onClick={() => setExporting(true)}>
+        Export
+      </Button>
       <CopyButton text={indentJson(joinObject(fields))} label="Copy all as JSON" />
     </>
   );
@@ -68,6 +73,7 @@ function FieldList({ fields }: { fields: Fields }) {
       ) : (
         <Empty icon="key" title="This secret has no fields" />
       )}
+      {exporting && <ExportDialog name={path.title} fields={fields} onClose={() => setExporting(false)} />}
     </Card>
   );
 }
@@ -119,7 +125,10 @@ function FieldsTab({
         </Notice>
       )}
       {/* Changed values start masked again. */}
-      <FieldList key={joinObject(fields)} fields={fields} />
+      <FieldList key={joinObject(fields)} path={path} fields={fields} />
+      {[...fields.keys()].map((key) => (
+        <SpaceWarning key={key} subject={`The key "${key}"`} text={key} />
+      ))}
       {info && (
         <p class="hint">
           Saved <Time value={info.created_time} />
@@ -165,15 +174,24 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
         ? { kind: "delete", version }
         : { kind: "delete-latest", version };
   const exists = secret ? Boolean(secret.fields ?? secret.info ?? metadata) : true;
+  // A patch needs a current version, which a token that cannot read can only assume.
+  const mayPatch = path.versioned && can?.(data, "patch") === true && (!secret || secret.fields !== undefined);
+  const mayPut = can?.(data, exists ? "update" : "create") === true;
+  const mayDelete = can?.(data, "delete") || (path.versioned && can?.(path.api("delete"), "update"));
   const showsLatest = tab === "fields" && version === undefined;
   const actions = showsLatest && can && (
     <>
-      {secret?.fields && can(data, "delete") && (
+      {secret?.fields && mayDelete && (
         <Button icon="trash" onClick={() => setAction(deletion(secret, can))}>
           Delete
         </Button>
       )}
-      {can(data, exists ? "update" : "create") && (
+      {!secret && mayPatch && (
+        <Button variant={mayPut ? undefined : "primary"} icon="edit" href={path.href({ tab: "edit", patch: 1 })}>
+          Change fields
+        </Button>
+      )}
+      {(mayPut || (secret && mayPatch)) && (
         <Button variant="primary" icon="edit" href={path.href({ tab: "edit" })}>
           {secret?.fields ? "Edit" : exists ? "Replace" : "Create"}
         </Button>
@@ -183,7 +201,15 @@ export function SecretPage({ path, query }: { path: KvPath; query: URLSearchPara
   const content = (state: State) => {
     if (tab === "edit") {
       const latest = { ...state.secret, version: state.secret?.version || (state.metadata?.current_version ?? 0) };
-      return <Editor path={path} latest={latest} mayRead={state.secret !== undefined} reload={loaded.reload} />;
+      return (
+        <Editor
+          path={path}
+          latest={latest}
+          mayRead={state.secret !== undefined}
+          patches={mayPatch && (!mayPut || query.has("patch"))}
+          reload={loaded.reload}
+        />
+      );
     }
     if (tab === "history" && state.metadata)
       return <History path={path} metadata={state.metadata} query={query} can={state.can} start={setAction} />;

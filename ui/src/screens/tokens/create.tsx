@@ -7,6 +7,7 @@ import { Dialog } from "../../components/dialog";
 import { ErrorNotice, Notice } from "../../components/states";
 import { CliCommand, Facts, SecretValue } from "../../components/values";
 import { cli, quote } from "../../lib/command";
+import { useDraft } from "../../lib/drafts";
 import { useAction } from "../../lib/hooks";
 import { splitNames } from "../policies/model";
 
@@ -16,7 +17,7 @@ const ORPHAN_PATH = "auth/token/create-orphan";
 export function CreateToken({ onClose, onCreated }: { onClose: () => void; onCreated: () => void }) {
   const can = useCan([ORPHAN_PATH]);
   const task = useAction();
-  const [form, setForm] = useState({ name: "", policies: "", ttl: "1h", orphan: false });
+  const [form, setForm] = useDraft("new token", () => ({ name: "", policies: "", ttl: "1h", orphan: false }));
   const [created, setCreated] = useState<Envelope>();
   const policies = useMemo(() => splitNames(form.policies), [form.policies]);
   const create = async () => {

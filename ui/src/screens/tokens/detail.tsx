@@ -1,90 +1,32 @@
 // One token: its details, renewal and revocation, and its descendants.
 import { useEffect, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
-import { localTime, observeClock } from "../../api/clock";
+import { observeClock } from "../../api/clock";
 import { refreshToken, tokenInfo } from "../../api/token";
 import { Badge, Button } from "../../components/controls";
-import { Card, Page } from "../../components/page";
+import { Page } from "../../components/page";
 import { Async } from "../../components/states";
-import { CopyButton, Countdown, Facts, Time } from "../../components/values";
 import { type TokenInfo, TokenType } from "../../gen/tenure/v1/token_pb";
 import { cli } from "../../lib/command";
-import { formatDuration } from "../../lib/format";
 import { useInterval, useLoad } from "../../lib/hooks";
 import { href, navigate } from "../../lib/router";
 import { useStore } from "../../lib/store";
 import { RenewDialog } from "../leases/renew";
-import { PolicyLinks } from "../policies/links";
+import { TokenFacts } from "./facts";
 import { useLiveTokens } from "./live";
+import { LookUpButton } from "./lookup";
 import { LIST_PATH, tokens } from "./model";
 import { REVOKE_PATH, RevokeToken } from "./revoke";
 import { TokenTree } from "./tree";
 
 const POLL_MILLISECONDS = 15_000;
 
-function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolean }) {
-  const seconds = (label: string, value?: { seconds: bigint }) =>
-    value !== undefined && ([label, formatDuration(Number(value.seconds))] as const);
-  const parent = <code>{token.parentAccessor}</code>;
-  const metadata = Object.entries(token.meta).map(([key, value]) => (
-    <div key={key}>
-      <code>
-        {key}={value}
-      </code>
-    </div>
-  ));
-  return (
-    <div class="grid">
-      <Card title="Identity" flush>
-        <Facts
-          facts={[
-            token.accessor !== "" && [
-              "Accessor",
-              <div class="value">
-                <code>{token.accessor}</code>
-                <CopyButton text={token.accessor} label="Copy accessor" />
-              </div>,
-            ],
-            ["Policies", <PolicyLinks names={token.policies} />],
-            token.identityPolicies.length > 0 && ["Entity's policies", <PolicyLinks names={token.identityPolicies} />],
-            ["Issued by", token.path],
-            token.entityId !== "" && ["Entity", <code>{token.entityId}</code>],
-            token.boundCidrs.length > 0 && ["Networks", token.boundCidrs.join(", ")],
-            metadata.length > 0 && ["Metadata", metadata],
-          ]}
-        />
-      </Card>
-      <Card title="Lifetime" flush>
-        <Facts
-          facts={[
-            ["Expires in", <Countdown until={localTime(token.expireTime)} />],
-            ["Created", <Time value={localTime(token.issueTime) ?? NaN} />],
-            token.lastRenewalTime !== undefined && [
-              "Renewed",
-              <Time value={localTime(token.lastRenewalTime) ?? NaN} />,
-            ],
-            seconds("Period", token.period),
-            seconds("Maximum TTL", token.explicitMaxTtl),
-            token.numUses !== undefined && ["Uses left", token.numUses],
-            token.orphan
-              ? ["Parent", <span class="muted">None</span>]
-              : token.parentAccessor !== "" && [
-                  "Parent",
-                  linked ? <a href={href("tokens", token.parentAccessor)}>{parent}</a> : parent,
-                ],
-          ]}
-        />
-      </Card>
-    </div>
-  );
-}
-
 function Descendants({ token, onEnded }: { token: TokenInfo; onEnded: () => void }) {
   const live = useLiveTokens({ ancestor: token.accessor });
   const ended = live.forest.byAccessor.get(token.accessor)?.ending !== undefined;
   useEffect(() => void (ended && onEnded()), [ended]);
   useEffect(() => void (live.list.complete && live.list.reload()), [token.expireTime?.seconds]);
-  return live.forest.byAccessor.size === 1 ? (
+  return live.list.complete && live.forest.byAccessor.size === 1 ? (
     <p class="muted">This token has no descendants.</p>
   ) : (
     <TokenTree live={live} />
@@ -132,6 +74,7 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
       actions={
         token && (
           <>
+            {!requested && <LookUpButton />}
             {stored && <Button href={href("leases", "", { search: token.accessor })}>Leases</Button>}
             {(!accessor || can("sys/capabilities-accessor", "update")) && (
               <Button href={href("policies", "", { view: "access", accessor })}>Test access</Button>

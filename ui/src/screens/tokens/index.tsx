@@ -1,37 +1,45 @@
 // The tokens screen: all trees at /ui/tokens, and one token at /ui/tokens/<accessor>.
-import { useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { Badge, Button } from "../../components/controls";
 import { Page } from "../../components/page";
 import { Loading } from "../../components/states";
 import { cli } from "../../lib/command";
+import { useDraft } from "../../lib/drafts";
 import { href, type Route } from "../../lib/router";
 import { CREATE_PATH, CreateToken } from "./create";
 import { TokenDetail } from "./detail";
 import { useLiveTokens } from "./live";
+import { LookUpButton } from "./lookup";
 import { LIST_PATH } from "./model";
 import { TokenTree } from "./tree";
 
 function AllTokens({ policy, canCreate }: { policy?: string; canCreate: boolean }) {
   const live = useLiveTokens({ policy });
-  const [creating, setCreating] = useState(false);
+  const [creating, setCreating] = useDraft<true | undefined>("token dialog", () => undefined);
   return (
     <Page
       title="Tokens"
       crumbs={policy ? [["All tokens", href("tokens")]] : undefined}
       badges={policy && <Badge>With the policy {policy}</Badge>}
-      description="A token is valid only as long as its parent is. Batch tokens are not stored, so they are not listed."
-      commands={[policy ? ["List the tokens", cli("token list", { policy })] : ["Print the trees", cli("token tree")]]}
+      description={`${policy ? "This includes tokens that have the policy through their entity or its groups." : "A token is valid only as long as its parent is."} Batch tokens are not stored, so they are not listed.`}
+      commands={[
+        policy
+          ? ["List the tokens that have the policy directly", cli("token list", { policy })]
+          : ["Print the trees", cli("token tree")],
+      ]}
       actions={
-        canCreate && (
-          <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
-            Create token
-          </Button>
-        )
+        <>
+          <LookUpButton />
+          {canCreate && (
+            <Button variant="primary" icon="plus" onClick={() => setCreating(true)}>
+              Create token
+            </Button>
+          )}
+        </>
       }
     >
       <TokenTree live={live} />
-      {creating && <CreateToken onClose={() => setCreating(false)} onCreated={live.list.reload} />}
+      {creating && <CreateToken onClose={() => setCreating(undefined)} onCreated={live.list.reload} />}
     </Page>
   );
 }

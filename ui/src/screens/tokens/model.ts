@@ -11,6 +11,9 @@ export const LIST_PATH = "auth/token/accessors/";
 
 export const tokens = client(TokenService);
 
+/** Returns the token role that created a token, or else the role with which it logged in. */
+export const roleOf = (token: { role: string; loginRole: string }) => token.role || token.loginRole;
+
 export interface TokenList {
   rows: readonly TokenSummary[];
   /** Whether there are more than `MAX_TOKENS`. */
@@ -29,7 +32,9 @@ export async function listTokens(
   publish?: Publish<TokenList>,
 ): Promise<TokenList> {
   const rows: TokenSummary[] = [];
-  for await (const page of pages((position) => tokens.listAccessors({ ...filter, ...position }, { signal }))) {
+  for await (const page of pages((position) =>
+    tokens.listAccessors({ ...filter, includeIdentityPolicies: true, ...position }, { signal }),
+  )) {
     observeClock(page.tokens);
     rows.push(...page.tokens);
     if (page.nextPageToken === "") break;

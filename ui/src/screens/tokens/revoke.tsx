@@ -1,7 +1,7 @@
 // Confirms the revocation of a token, with a preview of the tokens and leases that depend on it.
 import { loadCan } from "../../api/capabilities";
 import { orElse } from "../../api/errors";
-import { endSession } from "../../api/session";
+import { signOut } from "../../api/session";
 import { refreshToken, tokenInfo } from "../../api/token";
 import { ConfirmDialog } from "../../components/dialog";
 import { Async, Notice } from "../../components/states";
@@ -65,7 +65,7 @@ export function RevokeToken({
   const count = state.data?.tokens.length ?? 0;
   const revoke = async () => {
     const { warnings } = await (isOwn ? tokens.revokeSelf({}) : tokens.revokeAccessor({ accessor: token.accessor }));
-    if (isOwn) return endSession(["Your token was revoked.", ...warnings].join("\n"));
+    if (isOwn) return signOut(["Your token was revoked.", ...warnings].join("\n"));
     toast([`Revoked ${token.displayName}.`, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
     onRevoked();
     // The session's token may have been a descendant.

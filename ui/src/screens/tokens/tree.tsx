@@ -4,7 +4,7 @@ import { useCan } from "../../api/capabilities";
 import { tokenInfo } from "../../api/token";
 import { Badge, Button } from "../../components/controls";
 import { ListToolbar } from "../../components/list-toolbar";
-import { Async, Empty, Notice } from "../../components/states";
+import { Async, Empty, Loading, Notice } from "../../components/states";
 import { type Column, Table, Tree } from "../../components/table";
 import { Countdown } from "../../components/values";
 import type { TokenSummary } from "../../gen/tenure/v1/token_pb";
@@ -13,8 +13,10 @@ import { useNow } from "../../lib/hooks";
 import { href } from "../../lib/router";
 import { useSearch } from "../../lib/search";
 import { useStore } from "../../lib/store";
+import { Entity, useEntityNames, useSearchedNames } from "./entities";
 import type { LiveTokens } from "./live";
-import { expiry, MAX_TOKENS, type TokenNode } from "./model";
+import { LookUpButton } from "./lookup";
+import { expiry, MAX_TOKENS, roleOf, type TokenNode } from "./model";
 import { REVOKE_PATH, RevokeToken } from "./revoke";
 import "./tokens.css";
 
@@ -41,23 +43,57 @@ function Expiry({ node, recheck }: { node: TokenNode; recheck: LiveTokens["reche
   );
 }
 
-function searchText({ token }: TokenNode): string {
-  return [token.displayName, token.accessor, token.path, ...token.policies].join(" ");
+/** Searches the tokens. `pending` is set while more can match, and `unnamed` counts the entities that are matched only by ID. */
+function useTokenSearch({ forest, list }: LiveTokens) {
+  const names = useEntityNames();
+  const [searching, setSearching] = useState(false);
+  const entities = useMemo(
+    () => [...new Set(Array.from(forest.byAccessor.values(), ({ token }) => token.entityId))].filter(Boolean),
+    [forest],
+  );
+  const { loading, missing } = useSearchedNames(names, entities, searching);
+  const textOf = ({ token }: TokenNode) =>
+    [
+      token.displayName,
+      token.accessor,
+      token.path,
+      roleOf(token),
+      token.entityId,
+      names.known.get(token.entityId),
+      ...token.policies,
+      ...token.identityPolicies,
+    ].join(" ");
+  const found = useSearch(
+    useMemo(() => [...forest.byAccessor.values()], [forest, loading, missing]),
+    textOf,
+  );
+  if (searching !== (found.matches !== undefined)) setSearching(!searching);
+  return { ...found, names, pending: loading || !list.complete, unnamed: missing };
+}
+
+function Policies({ token: { policies, identityPolicies } }: TokenNode) {
+  const inherited = identityPolicies.filter((name) => !policies.includes(name)).join(", ");
+  return (
+    <span title={policies.join(", ") + (inherited && `; through its entity: ${inherited}`)}>
+      {policies.join(", ")} {inherited && <span class="muted">+ {inherited}</span>}
+    </span>
+  );
 }
 
 export function TokenTree({ live }: { live: LiveTokens }) {
   const { list, forest } = live;
-  const { search, setSearch, matches } = useSearch(
-    useMemo(() => [...forest.byAccessor.values()], [forest]),
-    searchText,
-  );
+  const { search, setSearch, matches, names, pending, unnamed } = useTokenSearch(live);
   const own = useStore(tokenInfo)?.accessor;
   const can = useCan([REVOKE_PATH]);
   const [revoking, setRevoking] = useState<TokenSummary>();
   const valid = forest.roots.reduce((sum, root) => sum + root.descendants + (root.ending ? 0 : 1), 0);
 
   const name = ({ token, descendants }: TokenNode) => (
-    <a class="name token-name" href={href("tokens", token.accessor)}>
+    <a
+      class="name token-name"
+      href={href("tokens", token.accessor)}
+      title={`${token.displayName}, issued by ${token.path}`}
+    >
       {token.displayName} {token.accessor === own && <Badge tone="accent">You</Badge>}{" "}
       {descendants > 0 && <small class="muted optional">{plural(descendants, "descendant")}</small>}
     </a>
@@ -65,24 +101,22 @@ export function TokenTree({ live }: { live: LiveTokens }) {
   const columns: (Column<TokenNode> | false)[] = [
     { title: "Name", cell: name },
     {
-      title: "Policies",
-      width: "22%",
+      title: "Role",
+      width: "13%",
       optional: true,
-      cell: ({ token }) => <span title={token.policies.join(", ")}>{token.policies.join(", ")}</span>,
+      cell: ({ token }) => <span title={roleOf(token)}>{roleOf(token) || <span class="muted">–</span>}</span>,
     },
     {
-      title: "Issued by",
-      width: "21%",
+      title: "Entity",
+      width: "14%",
       optional: true,
-      cell: ({ token }) => (
-        <span class="muted" title={token.path}>
-          {token.path}
-        </span>
-      ),
+      cell: ({ token }) =>
+        token.entityId ? <Entity id={token.entityId} names={names} short /> : <span class="muted">–</span>,
     },
+    { title: "Policies", width: "19%", optional: true, cell: (node) => <Policies {...node} /> },
     {
       title: "Accessor",
-      width: "104px",
+      width: "96px",
       optional: true,
       cell: ({ token }) => (
         <code class="muted" title={token.accessor}>
@@ -92,7 +126,7 @@ export function TokenTree({ live }: { live: LiveTokens }) {
     },
     {
       title: "Expires in",
-      width: "108px",
+      width: "96px",
       cell: (node) =>
         node.ending ? <Badge tone="danger">{node.ending.label}</Badge> : <Expiry node={node} recheck={live.recheck} />,
     },
@@ -129,7 +163,7 @@ export function TokenTree({ live }: { live: LiveTokens }) {
           <>
             <ListToolbar
               noun="token"
-              searchLabel="Search names, policies, accessors"
+              searchLabel="Search names, roles, entities, policies, accessors"
               search={search}
               onSearch={setSearch}
               total={valid}
@@ -143,8 +177,24 @@ export function TokenTree({ live }: { live: LiveTokens }) {
                 policy's tokens.
               </Notice>
             )}
+            {matches && !pending && unnamed > 0 && (
+              <Notice>{plural(unnamed, "entity was", "entities were")} not read, and can match only by ID.</Notice>
+            )}
+            {matches && pending && matches.length > 0 && <Notice>Still searching, so more tokens may match.</Notice>}
             {matches ? (
-              <Table {...shared} rows={matches} empty={<Empty title="No token matches" />} />
+              <Table
+                {...shared}
+                rows={matches}
+                empty={
+                  pending ? (
+                    <Loading label="Searching" />
+                  ) : (
+                    <Empty title="No token matches">
+                      {/^\S{20,}$/.test(search.trim()) && <LookUpButton token={search} />}
+                    </Empty>
+                  )
+                }
+              />
             ) : (
               <Tree
                 {...shared}

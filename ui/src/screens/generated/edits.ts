@@ -1,0 +1,129 @@
+// Turns a form's edits into a request: what changed, how that merges with a fresh read, and what was stored.
+import { toApiError } from "../../api/errors";
+import { isObject } from "../../lib/json";
+import { merge, sameJson } from "../../lib/merge";
+import {
+  type Control,
+  type Entry,
+  fromControl,
+  isEmpty,
+  plainText,
+  toControl,
+  toSeconds,
+  valueAt,
+} from "./field-values";
+import type { FieldSpec, Operation } from "./openapi";
+
+export type Data = Record<string, unknown>;
+
+export interface Change {
+  field: FieldSpec;
+  before: unknown;
+  after: unknown;
+}
+
+/** Returns a stored value as an untouched control would send it. */
+function storedValue(field: FieldSpec, data: Data | undefined): unknown {
+  return fromControl(field, toControl(field, valueAt(data, field.name)));
+}
+
+/** The server ignores an empty string for some fields, so an emptied one is reset explicitly. */
+function resetValue(field: FieldSpec): unknown {
+  return field.default ?? (field.format === "duration" || field.type === "integer" ? 0 : "");
+}
+
+/** Returns how `edits` differ from `base`, and why those that are invalid cannot be sent. */
+export function findChanges(
+  fields: readonly FieldSpec[],
+  edits: Record<string, Control>,
+  base: Data | undefined,
+): { changes: Change[]; problems: string[] } {
+  const changes = [];
+  const problems = [];
+  for (const field of fields) {
+    const edit = edits[field.name];
+    if (!edit) continue;
+    try {
+      const [before, after] = [storedValue(field, base), fromControl(field, edit)];
+      // The default of a new object's flag can depend on other fields, so a choice is always sent.
+      const isChoice = edit.kind === "boolean" && !base;
+      if (isChoice || !sameJson(before, after))
+        changes.push({ field, before: base && before, after: after === "" ? resetValue(field) : after });
+    } catch (error) {
+      problems.push(toApiError(error).message);
+    }
+  }
+  return { changes, problems };
+}
+
+/** Returns whether the stored object has a value for a field that reads leave out. */
+export function hasHiddenValue({ object }: Operation, field: FieldSpec, data: Data): boolean {
+  if (!field.writeOnly || valueAt(data, field.name) !== undefined) return false;
+  const indicator = object?.secrets ? object.secrets[field.name] : "";
+  return indicator === "" || (indicator !== undefined && Boolean(data[indicator]));
+}
+
+export interface Plan {
+  entries: Entry[];
+  /** The fields that someone else changed too. `before` is their value, and `after` would replace it. */
+  conflicts: Change[];
+  /** The write-only fields whose stored values the request would erase. */
+  erased: FieldSpec[];
+}
+
+/** Merges `changes` into `latest`. If the write `replaces` the object, the plan sends its other values too. */
+export function planWrite(
+  operation: Operation,
+  changes: readonly Change[],
+  latest: Data | undefined,
+  replaces: boolean,
+): Plan {
+  const plan: Plan = { entries: [], conflicts: [], erased: [] };
+  for (const field of operation.fields) {
+    const change = changes.find((each) => each.field.name === field.name);
+    const stored = valueAt(latest, field.name);
+    if (change && latest) {
+      const theirs = storedValue(field, latest);
+      const { value, conflict } = merge(
+        change.before ?? storedValue(field, undefined),
+        change.after,
+        theirs,
+        field["x-tenure-commas"] === undefined,
+      );
+      plan.entries.push([field, value]);
+      if (conflict) plan.conflicts.push({ field, before: theirs, after: value });
+    } else if (change) {
+      plan.entries.push([field, change.after]);
+    } else if (stored !== undefined && (replaces || field.required)) {
+      plan.entries.push([field, stored]);
+    } else if (replaces && latest && hasHiddenValue(operation, field, latest)) {
+      plan.erased.push(field);
+    }
+  }
+  return plan;
+}
+
+/** Returns a form of the value in which the spellings that the server treats alike are equal. */
+function canonical(field: FieldSpec, value: unknown): unknown {
+  if (isEmpty(value) || isObject(value)) return isEmpty(value) ? "" : value;
+  if (Array.isArray(value)) return [...new Set(value.map((entry) => canonical(field, entry)))].sort();
+  const text = plainText(value).trim().toLowerCase();
+  return field.format === "duration" ? (toSeconds(text) ?? text) : text;
+}
+
+/** Returns the edited fields that a successful write left as they were. */
+export function unchangedFields(
+  operation: Operation,
+  changes: readonly Change[],
+  before: Data,
+  after: Data,
+): FieldSpec[] {
+  return changes.flatMap(({ field, before: base, after: sent }) => {
+    if (valueAt(after, field.name) === undefined || operation.object?.inputs?.includes(field.name)) return [];
+    const stored = storedValue(field, after);
+    const theirs = storedValue(field, before);
+    // Someone else may have made the same change first.
+    const wanted = merge(base, sent, theirs).value;
+    return sameJson(stored, theirs) && !sameJson(canonical(field, stored), canonical(field, wanted)) ? [field] : [];
+  });
+}

@@ -1,0 +1,61 @@
+// Exports a secret as a .env file or as JSON, after a preview.
+import { useState } from "preact/hooks";
+import { Button, Segments } from "../../components/controls";
+import { Dialog } from "../../components/dialog";
+import { Notice } from "../../components/states";
+import { CopyButton, download } from "../../components/values";
+import { indentJson, joinObject } from "../../lib/json";
+import { formatDotenv } from "./dotenv";
+import { type Fields, isString } from "./fields";
+
+const FORMATS = [
+  ["env", ".env"],
+  ["json", "JSON"],
+] as const;
+
+export function ExportDialog({ name, fields, onClose }: { name: string; fields: Fields; onClose: () => void }) {
+  const [format, setFormat] = useState<"env" | "json">("env");
+  const [revealed, setRevealed] = useState(false);
+  const render = (shown: Fields) =>
+    format === "env" ? formatDotenv(shown) : { text: `${indentJson(joinObject(shown))}\n`, skipped: [] };
+  const { text, skipped } = render(fields);
+  const preview = revealed ? text : render(new Map([...fields.keys()].map((key) => [key, '"••••••••"']))).text;
+  const converted =
+    format === "env"
+      ? [...fields].filter(([key, source]) => !isString(source) && !skipped.includes(key)).map(([key]) => key)
+      : [];
+  return (
+    <Dialog wide title={`Export ${name}`} onClose={onClose}>
+      <div class="row spread">
+        <Segments label="Format" value={format} options={FORMATS} onInput={setFormat} />
+        <Button variant="quiet" icon={revealed ? "eyeOff" : "eye"} onClick={() => setRevealed(!revealed)}>
+          {revealed ? "Hide values" : "Reveal values"}
+        </Button>
+      </div>
+      <pre class="export-preview" role="region" aria-label="Preview" tabIndex={0} translate={false}>
+        {preview}
+      </pre>
+      {skipped.length > 0 && (
+        <Notice tone="warning">
+          Left out, because they are not valid variable names: {skipped.map((key) => `"${key}"`).join(", ")}. JSON keeps
+          every key.
+        </Notice>
+      )}
+      {converted.length > 0 && (
+        <Notice>A .env file has only text, so these lose their JSON type: {converted.join(", ")}</Notice>
+      )}
+      <div class="row end">
+        <span class="hint">The file is not encrypted.</span>
+        <CopyButton text={text} label="Copy the file's content" />
+        <Button
+          variant="primary"
+          icon="download"
+          disabled={text === ""}
+          onClick={() => download(`${name}.${format}`, text)}
+        >
+          Download
+        </Button>
+      </div>
+    </Dialog>
+  );
+}

@@ -1,0 +1,69 @@
+// The details of a token.
+import { localTime } from "../../api/clock";
+import { Card } from "../../components/page";
+import { CopyButton, Countdown, Facts, Time } from "../../components/values";
+import type { TokenInfo } from "../../gen/tenure/v1/token_pb";
+import { formatDuration } from "../../lib/format";
+import { href } from "../../lib/router";
+import { PolicyLinks } from "../policies/links";
+import { Entity, useEntityNames } from "./entities";
+import { roleOf } from "./model";
+
+export function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolean }) {
+  const names = useEntityNames();
+  const seconds = (label: string, value?: { seconds: bigint }) =>
+    value !== undefined && ([label, formatDuration(Number(value.seconds))] as const);
+  const parent = <code>{token.parentAccessor}</code>;
+  const metadata = Object.entries(token.meta).map(([key, value]) => (
+    <div key={key}>
+      <code>
+        {key}={value}
+      </code>
+    </div>
+  ));
+  return (
+    <div class="grid">
+      <Card title="Identity" flush>
+        <Facts
+          facts={[
+            token.accessor !== "" && [
+              "Accessor",
+              <div class="value">
+                <code>{token.accessor}</code>
+                <CopyButton text={token.accessor} label="Copy accessor" />
+              </div>,
+            ],
+            ["Policies", <PolicyLinks names={token.policies} />],
+            token.identityPolicies.length > 0 && ["Identity policies", <PolicyLinks names={token.identityPolicies} />],
+            ["Issued by", token.path],
+            roleOf(token) !== "" && ["Role", roleOf(token)],
+            token.entityId !== "" && ["Entity", <Entity id={token.entityId} names={names} />],
+            token.boundCidrs.length > 0 && ["Networks", token.boundCidrs.join(", ")],
+            metadata.length > 0 && ["Metadata", metadata],
+          ]}
+        />
+      </Card>
+      <Card title="Lifetime" flush>
+        <Facts
+          facts={[
+            ["Expires in", <Countdown until={localTime(token.expireTime)} />],
+            ["Created", <Time value={localTime(token.issueTime) ?? NaN} />],
+            token.lastRenewalTime !== undefined && [
+              "Renewed",
+              <Time value={localTime(token.lastRenewalTime) ?? NaN} />,
+            ],
+            seconds("Period", token.period),
+            seconds("Maximum TTL", token.explicitMaxTtl),
+            token.numUses !== undefined && ["Uses left", token.numUses],
+            token.orphan
+              ? ["Parent", <span class="muted">None</span>]
+              : token.parentAccessor !== "" && [
+                  "Parent",
+                  linked ? <a href={href("tokens", token.parentAccessor)}>{parent}</a> : parent,
+                ],
+          ]}
+        />
+      </Card>
+    </div>
+  );
+}
