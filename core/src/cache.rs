@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
-    barrier::TokenHash,
+    barrier::{NameChain, TokenHash},
     policy::AclCache,
     sized_lru::SizedLru,
     state::{
@@ -100,33 +100,43 @@ impl<T: Table<Key: Hash + Eq>> fmt::Debug for RowCache<T> {
 
 /// Decoded token records, each with the ciphertext that it came from. It says nothing about whether
 /// a token is valid.
-pub(crate) struct TokenCache(Mutex<SizedLru<TokenHash, (Bytes, Arc<TokenRecord>)>>);
+pub(crate) struct TokenCache(Mutex<SizedLru<TokenHash, (Bytes, DecodedToken)>>);
+
+/// A token's record, with the hashes that every request would otherwise compute from it.
+#[derive(Clone)]
+pub(crate) struct DecodedToken {
+    pub record: Arc<TokenRecord>,
+    /// The stored form of the path that issued the token.
+    pub path: NameChain,
+}
 
 impl TokenCache {
-    /// Returns a token's record as of `view` and the revision that created it, and adds the key to
-    /// the view's read set. Unlike [`RowCache::row`], a miss reads storage only once.
-    pub(crate) fn record(
+    /// Returns a token as of `view` and the revision that created it, and adds the key to the view's
+    /// read set. Unlike [`RowCache::row`], a miss reads storage only once.
+    pub(crate) fn token(
         &self,
         view: &View<'_>,
         hash: &TokenHash,
-    ) -> Result<Option<(Arc<TokenRecord>, u64)>, ReadError> {
+    ) -> Result<Option<(DecodedToken, u64)>, ReadError> {
         /// The approximate memory of an entry, besides its ciphertext and its strings.
         const ENTRY_BYTES: usize = 1 << 10;
-        let records = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let tokens = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(stored) = view.get_stored::<Tokens>(hash)? else {
             return Ok(None);
         };
-        if let Some((ciphertext, record)) = records().get(hash)
+        if let Some((ciphertext, token)) = tokens().get(hash)
             && *ciphertext == stored.value
         {
-            return Ok(Some((Arc::clone(record), stored.create_revision)));
+            return Ok(Some((token.clone(), stored.create_revision)));
         }
         let record = Arc::new(view.decode::<Tokens>(hash, &stored)?);
+        let path = view.barrier().name_chain(record.path.split('/'));
+        let token = DecodedToken { record, path };
         if view.is_committed(stored.mod_revision) {
             let bytes = ENTRY_BYTES + 2 * stored.value.len();
-            records().insert(*hash, (stored.value, Arc::clone(&record)), bytes);
+            tokens().insert(*hash, (stored.value, token.clone()), bytes);
         }
-        Ok(Some((record, stored.create_revision)))
+        Ok(Some((token, stored.create_revision)))
     }
 }
 

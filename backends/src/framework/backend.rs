@@ -19,7 +19,7 @@ use super::{
     fields::{Field, FieldKind},
     hooks::CredentialHooks,
     names::CaseInsensitive,
-    pattern::{Capture, match_pattern},
+    pattern::{self, Capture},
     request::{Request, Scope},
     resource::Configuration,
     unsupported::{SNAPSHOT_PARAMETERS, Unsupported, check_unused_fields},
@@ -172,9 +172,10 @@ impl Backend {
         verb: Verb,
         relative_path: &[&'p str],
     ) -> Result<(&'static Endpoint, Vec<Capture<'p>>), RequestError> {
-        let (path, captures) = self
+        let path = self
             .pattern(relative_path)
             .ok_or_else(|| self.no_such_path.clone())?;
+        let captures = pattern::captures(path, relative_path);
         for capture in &captures {
             capture.check()?;
         }
@@ -192,18 +193,10 @@ impl Backend {
         Ok((found.ok_or(UNSUPPORTED)?, captures))
     }
 
-    /// Returns the best matching pattern. Segments are compared in order, and a literal beats a
-    /// variable.
-    pub(crate) fn pattern<'p>(
-        &self,
-        relative_path: &[&'p str],
-    ) -> Option<(&'static str, Vec<Capture<'p>>)> {
-        let matching = self.endpoints.iter().filter_map(|endpoint| {
-            let (rank, captures) = match_pattern(endpoint.path, relative_path)?;
-            Some((rank, endpoint.path, captures))
-        });
-        let best = matching.max_by(|(one, ..), (other, ..)| one.cmp(other));
-        best.map(|(_, path, captures)| (path, captures))
+    /// Returns the most specific pattern that matches a path.
+    pub(crate) fn pattern(&self, relative_path: &[&str]) -> Option<&'static str> {
+        let patterns = self.endpoints.iter().map(|endpoint| endpoint.path);
+        pattern::best_match(patterns, relative_path)
     }
 }
 

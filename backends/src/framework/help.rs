@@ -92,7 +92,7 @@ impl Backend {
     /// endpoint matches.
     pub fn path_help_text(&self, path: &str) -> Option<String> {
         let segments: Vec<_> = path.split('/').filter(|part| !part.is_empty()).collect();
-        let (pattern, _) = self.pattern(&segments)?;
+        let pattern = self.pattern(&segments)?;
         let mut out = format!("Request:        {path}\nMatching Route: {pattern}\n\n");
         for endpoint in self.endpoints_at(pattern) {
             let text = format!("{}: {}", endpoint.verb.name(), endpoint.help);

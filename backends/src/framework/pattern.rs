@@ -31,63 +31,87 @@ impl Capture<'_> {
     }
 }
 
-/// How a pattern segment matches, from least to most specific.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SegmentMatch {
-    Rest,
-    Variable,
-    Literal,
-    End,
+/// One segment of a pattern.
+#[derive(Clone, Copy)]
+enum Segment {
+    Literal(&'static str),
+    /// `{name}`
+    Variable(&'static str),
+    /// `{name...}`, which also matches zero segments, so that the root can be listed.
+    Rest(&'static str),
 }
 
-/// Returns how each pattern segment matches and the captured variables, or `None` if the path does
-/// not match. `{x...}` also matches zero segments, so that the root can be listed.
-pub(crate) fn match_pattern<'p>(
-    pattern: &'static str,
-    relative_path: &[&'p str],
-) -> Option<(Vec<SegmentMatch>, Vec<Capture<'p>>)> {
-    // Reject most patterns by their first segment, without splitting them.
-    let is_first_segment = |first: &str| {
-        let rest = pattern.strip_prefix(first);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    if !pattern.starts_with('{')
-        && relative_path
-            .first()
-            .is_some_and(|first| !is_first_segment(first))
-    {
-        return None;
-    }
-    let (mut rank, mut captures, mut rest) = (Vec::new(), Vec::new(), relative_path);
-    for part in pattern.split('/').filter(|part| !part.is_empty()) {
+fn segments(pattern: &'static str) -> impl Iterator<Item = Segment> {
+    let parts = pattern.split('/').filter(|part| !part.is_empty());
+    parts.map(|part| {
         let variable = part.strip_prefix('{');
-        let variable = variable.and_then(|part| part.strip_suffix('}'));
-        if let Some(name) = variable.and_then(|name| name.strip_suffix("...")) {
-            rank.push(SegmentMatch::Rest);
-            captures.push(Capture {
-                name,
-                segments: rest.to_vec(),
-                normalized: None,
-            });
-            return Some((rank, captures));
+        match variable.and_then(|part| part.strip_suffix('}')) {
+            None => Segment::Literal(part),
+            Some(name) => (name.strip_suffix("...")).map_or(Segment::Variable(name), Segment::Rest),
         }
-        let (segment, others) = rest.split_first()?;
-        rest = others;
-        match variable {
-            Some(name) => {
-                rank.push(SegmentMatch::Variable);
-                captures.push(Capture {
-                    name,
-                    segments: vec![segment],
-                    normalized: None,
-                });
-            }
-            None if part == *segment => rank.push(SegmentMatch::Literal),
-            None => return None,
+    })
+}
+
+/// Returns the most specific pattern that matches a path. Segments are compared in order: a literal
+/// beats a variable, and the end of a pattern beats a variable that matches zero segments.
+pub(crate) fn best_match(
+    patterns: impl Iterator<Item = &'static str>,
+    relative_path: &[&str],
+) -> Option<&'static str> {
+    let specificity = |pattern| {
+        let ranks = segments(pattern).map(|segment| match segment {
+            Segment::Rest(_) => 0,
+            Segment::Variable(_) => 1,
+            Segment::Literal(_) => 2,
+        });
+        ranks.chain([3])
+    };
+    let mut best = None;
+    for pattern in patterns {
+        // Each verb of a path repeats its pattern.
+        if best != Some(pattern)
+            && is_match(pattern, relative_path)
+            && best.is_none_or(|best| specificity(pattern).ge(specificity(best)))
+        {
+            best = Some(pattern);
         }
     }
-    rank.push(SegmentMatch::End);
-    rest.is_empty().then_some((rank, captures))
+    best
+}
+
+fn is_match(pattern: &'static str, relative_path: &[&str]) -> bool {
+    // Reject most patterns by their first segment, without splitting them.
+    let first = relative_path.first();
+    if !pattern.starts_with('{') && first.is_some_and(|first| !pattern.starts_with(first)) {
+        return false;
+    }
+    let mut path = relative_path.iter();
+    for segment in segments(pattern) {
+        match (segment, path.next()) {
+            (Segment::Rest(_), _) => return true,
+            (Segment::Variable(_), Some(_)) => {}
+            (Segment::Literal(literal), Some(found)) if literal == *found => {}
+            _ => return false,
+        }
+    }
+    path.next().is_none()
+}
+
+/// Returns the variables of a pattern that matches `relative_path`.
+pub(crate) fn captures<'p>(pattern: &'static str, relative_path: &[&'p str]) -> Vec<Capture<'p>> {
+    let capture = |(index, segment)| {
+        let (name, segments) = match segment {
+            Segment::Literal(_) => return None,
+            Segment::Variable(name) => (name, relative_path.get(index..=index)?),
+            Segment::Rest(name) => (name, relative_path.get(index..)?),
+        };
+        Some(Capture {
+            name,
+            segments: segments.to_vec(),
+            normalized: None,
+        })
+    };
+    segments(pattern).enumerate().filter_map(capture).collect()
 }
 
 #[cfg(test)]
@@ -97,11 +121,8 @@ mod tests {
     /// Returns the best matching pattern and its captures.
     fn best(patterns: &[&'static str], path: &str) -> Option<(&'static str, String)> {
         let relative_path: Vec<_> = path.split('/').filter(|part| !part.is_empty()).collect();
-        let matching = patterns
-            .iter()
-            .filter_map(|pattern| Some((match_pattern(pattern, &relative_path)?, pattern)));
-        let ((_, captures), pattern) =
-            matching.max_by(|((one, _), _), ((other, _), _)| one.cmp(other))?;
+        let pattern = best_match(patterns.iter().copied(), &relative_path)?;
+        let captures = captures(pattern, &relative_path);
         let formatted = captures
             .iter()
             .map(|one| format!("{}={}", one.name, one.segments.join("/")));
@@ -127,6 +148,7 @@ mod tests {
             ("creds/a", "creds/{role}/{rest...}", "role=a rest="),
             ("creds/a/b/c", "creds/{role}/{rest...}", "role=a rest=b/c"),
             ("creds", "{path...}", "path=creds"),
+            ("role/a", "{path...}", "path=role/a"),
             ("", "{path...}", "path="),
         ] {
             let expected = Some((pattern, captures.to_owned()));

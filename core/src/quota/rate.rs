@@ -67,6 +67,11 @@ impl RateRules {
         }
     }
 
+    /// Returns whether there are no limits.
+    pub fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
     /// Returns whether the limit for `path` can depend on a case-insensitive name in it.
     pub fn depends_on_case(&self, path: &str) -> bool {
         !self.rules.is_empty()

@@ -114,11 +114,12 @@ pub(super) fn validate(
     context: Context<'_>,
     batch: &BatchOwner,
 ) -> Result<Option<ValidAncestry>, TokenError> {
+    let hashes = context.view.barrier().name_chain(batch.path.split('/'));
     // No renewal can extend this expiry time, so it is never pending. The second check only makes a
     // transaction depend on it.
     if batch.expires <= context.now
         || context.view.has_expired(batch.expires, context.now)
-        || is_revoked_by_path(context, &batch.path, batch.created_revision)?
+        || is_revoked_by_path(context, (&batch.path, &hashes), batch.created_revision)?
     {
         return Ok(None);
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::{Context, TokenError, batch};
 use crate::{
-    barrier::TokenHash,
+    barrier::{NameChain, TokenHash},
+    cache::DecodedToken,
     identity::{self, ResolvedEntity},
     policy::{Acl, Identity, template_identity},
     state::{ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones, ViewId},
@@ -319,7 +320,8 @@ pub(crate) fn find_by_hash(
     hash: &TokenHash,
 ) -> Result<Option<TokenEntry>, TokenError> {
     let view = context.view;
-    let Some((record, created)) = context.cache.tokens.record(view, hash)? else {
+    let Some((DecodedToken { record, path }, created)) = context.cache.tokens.token(view, hash)?
+    else {
         return Ok(None);
     };
     view.depend_on::<Tombstones>(hash);
@@ -333,7 +335,7 @@ pub(crate) fn find_by_hash(
         .effective_ancestors(&record.ancestors, created)
         .to_vec();
     if context.revocations.revokes_token(hash, &ancestors, created)
-        || is_revoked_by_path(context, &record.path, created)?
+        || is_revoked_by_path(context, (&record.path, &path), created)?
         || has_expired(context, &record)
     {
         return Ok(None);
@@ -364,15 +366,15 @@ fn validate_ancestors(
 ) -> Result<Option<ValidAncestry>, TokenError> {
     let (mut parent, mut expires) = (None, None);
     for ancestor in ancestors {
-        let Some((record, ancestor_created)) =
-            context.cache.tokens.record(context.view, ancestor)?
+        let Some((DecodedToken { record, path }, ancestor_created)) =
+            context.cache.tokens.token(context.view, ancestor)?
         else {
             return Ok(None);
         };
         // An ancestor newer than its descendant is a different token that reuses the same custom
         // ID.
         let is_valid = ancestor_created < created
-            && !is_revoked_by_path(context, &record.path, ancestor_created)?
+            && !is_revoked_by_path(context, (&record.path, &path), ancestor_created)?
             && !has_expired(context, &record);
         if !is_valid {
             return Ok(None);
@@ -388,7 +390,7 @@ fn validate_ancestors(
 /// generate-root are exempt, so that operators keep access after revoking everyone else.
 pub(super) fn is_revoked_by_path(
     context: Context<'_>,
-    path: &str,
+    (path, hashes): (&str, &NameChain),
     created: u64,
 ) -> Result<bool, ReadError> {
     if path == ROOT_PATH {
@@ -397,7 +399,7 @@ pub(super) fn is_revoked_by_path(
     let view = context.view;
     // A token newer than the latest path revocation needs no lookups.
     let may_be_revoked = context.revocations.may_revoke_by_path(created);
-    for chain in view.barrier().name_chain(path.split('/')).prefixes() {
+    for chain in hashes.prefixes() {
         // Depend only on these rows, so that revocations of other paths cause no conflict.
         view.depend_on::<TokenPathTombstones>(&chain);
         if may_be_revoked {

@@ -125,7 +125,7 @@ impl Pipeline {
     ) -> Result<Response<CallResponse>, Status> {
         // A sealed node reports that it is sealed, even if the token is malformed.
         self.state.check_unsealed()?;
-        let rate_limits = self.check_rate_limit(&request, &request.get_ref().path())?;
+        let rate_limits = self.check_rate_limit(&request, &**request.get_ref())?;
         self.mark_authenticated(&request);
         let context = Context::from_request(&request, options)?;
         match self.serve(&**request.get_ref(), &context).await {

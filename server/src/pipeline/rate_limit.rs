@@ -18,7 +18,7 @@ impl Pipeline {
     /// # Errors
     /// The rate limit is exceeded.
     pub fn admit<T>(&self, request: &Request<T>, call: &dyn AnyCall) -> Result<(), Status> {
-        self.check_rate_limit(request, &call.path())?;
+        self.check_rate_limit(request, call)?;
         self.mark_authenticated(request);
         Ok(())
     }
@@ -28,13 +28,17 @@ impl Pipeline {
     pub(super) fn check_rate_limit<T>(
         &self,
         request: &Request<T>,
-        path: &str,
+        call: &dyn AnyCall,
     ) -> Result<RateLimitHeaders, Status> {
         let is_limited = request.extensions().get::<RateLimitExempt>().is_none();
         let Some(keys) = self.state.keys.get().filter(|_| is_limited) else {
             return Ok(RateLimitHeaders::default());
         };
         let limits = self.rates.limits(&keys, &self.state.node)?;
+        if limits.rules.is_empty() {
+            return Ok(RateLimitHeaders::default());
+        }
+        let path = &call.path();
         let name = limits
             .rules
             .depends_on_case(path)

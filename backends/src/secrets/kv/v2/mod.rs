@@ -273,7 +273,7 @@ const METADATA: &[Field] = &[
 
 /// Returns whether the secret exists, which makes a write an update.
 fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
-    Ok(VersionedSecret::load(scope)?.is_some())
+    Ok(VersionedSecret::exists(scope)?)
 }
 
 /// Returns the mount's configuration.

@@ -45,6 +45,13 @@ impl VersionedSecret {
         Self::load_by_key(scope, secret_path(scope).key())
     }
 
+    /// Returns whether the secret at the request's path exists, without decrypting it.
+    pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, ReadError> {
+        let (view, key) = (scope.context.view, secret_path(scope).key());
+        Ok(view.get_stored::<KvMetadatas>(&key)?.is_some()
+            || view.get_stored::<Secrets>(&key)?.is_some())
+    }
+
     /// Returns the secret with this key, if it exists.
     pub(super) fn load_by_key(
         scope: &Scope<'_>,
@@ -76,8 +83,9 @@ impl VersionedSecret {
 
     /// Returns the secret at the request's path, or a new one.
     pub(super) fn load_or_new(scope: &Scope<'_>) -> Result<Self, ReadError> {
-        let new = || Self::new(secret_path(scope).key(), scope.context.now);
-        Ok(Self::load(scope)?.unwrap_or_else(new))
+        let key = secret_path(scope).key();
+        let new = || Self::new(key, scope.context.now);
+        Ok(Self::load_by_key(scope, key)?.unwrap_or_else(new))
     }
 
     fn new(key: SecretKey, now: UnixMillis) -> Self {
