@@ -9,7 +9,7 @@ PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --profile=dist -q -p tenure-bench --
 .DEFAULT_GOAL := help
 .PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build dist-image dist-chart dist-sbom test-dist demo demo-agent test stress test-features t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
-	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
+	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-replicas bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 24
@@ -213,8 +213,8 @@ check: lint ## formatting, lints, licences and advisories
 	cargo fmt --all --check
 	.ci/deny
 
-bench-compare: bench-build #: B=compare common workloads beside OpenBao, and Vault and etcd if installed; rewrites docs/benchmarks.md (over 15 minutes)
-	$(BENCH) compare --page docs/benchmarks.md --openbao "$$(.ci/bao)" \
+bench-compare: bench-build #: B=compare common workloads beside OpenBao, and Vault and etcd if installed (over 15 minutes)
+	$(BENCH) compare --openbao "$$(.ci/bao)" \
 	  $(addprefix --vault=,$(shell command -v vault)) $(addprefix --etcd=,$(shell command -v etcd))
 
 bench-growth: bench-build #: B=growth a million tokens: throughput, memory, disk, recovery; rewrites docs/operations/sizing.md (about 5 minutes)
@@ -249,6 +249,9 @@ bench-agent: bench-build #: B=agent `tenure agent` beside `bao agent`: latency, 
 
 bench-transit: bench-build #: B=transit encryptions by one node and by three: fails if a request is forwarded
 	$(BENCH) transit
+
+bench-replicas: bench-build #: B=replicas the leader's CPU time for reads that one and three non-voters serve
+	$(BENCH) replicas
 
 bench-pki: bench-build #: B=pki P-256 certificates issued beside OpenBao, and a CRL of 100,000 entries (about 3 minutes)
 	$(BENCH) pki --openbao "$$(.ci/bao)"

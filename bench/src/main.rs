@@ -79,6 +79,8 @@ enum Run {
     Database(runs::database::Arguments),
     /// Measure transit encryption on one and three nodes, and check that nothing is forwarded
     Transit(runs::transit::Arguments),
+    /// Measure the leader's CPU time for reads that non-voters serve
+    Replicas(runs::replicas::Arguments),
     /// Compare certificate issuance with OpenBao's, and measure a large CRL
     Pki(runs::pki::Arguments),
     /// Compare `tenure agent` with `bao agent`
@@ -132,6 +134,7 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
         Run::Expiry(arguments) => runs::expiry::run(arguments, &dir).await,
         Run::Database(arguments) => runs::database::run(arguments, &dir).await,
         Run::Transit(arguments) => runs::transit::run(arguments, &dir).await,
+        Run::Replicas(arguments) => runs::replicas::run(arguments, &dir).await,
         Run::Pki(arguments) => runs::pki::run(arguments, &dir).await,
         Run::Agent(arguments) => runs::agent::run(arguments, &dir).await,
         Run::Steady(arguments) => runs::steady::run(arguments, &dir).await,

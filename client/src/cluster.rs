@@ -76,7 +76,36 @@ impl Client {
         peer_addresses: &[String],
         join_token: Option<&Secret>,
     ) -> Result<Option<u64>, Error> {
+        self.send_join(peer_addresses, join_token, false).await
+    }
+
+    /// Like [`Self::join`], but the node becomes a non-voter (a read replica).
+    pub async fn join_as_non_voter(
+        &self,
+        peer_addresses: &[String],
+        join_token: Option<&Secret>,
+    ) -> Result<Option<u64>, Error> {
+        // An earlier release would ignore the role, and join as a voter.
+        let version = self.seal_status().await?.version;
+        if ["0.1.", "0.2.", "0.3."]
+            .iter()
+            .any(|old| version.starts_with(old))
+        {
+            return Err(Error::config(format!(
+                "the node runs Tenure {version}, but non-voters require 0.4.0 or later"
+            )));
+        }
+        self.send_join(peer_addresses, join_token, true).await
+    }
+
+    async fn send_join(
+        &self,
+        peer_addresses: &[String],
+        join_token: Option<&Secret>,
+        non_voter: bool,
+    ) -> Result<Option<u64>, Error> {
         let request = v1::JoinRequest {
+            non_voter,
             peer_addresses: peer_addresses.to_vec(),
             join_token: join_token.map_or("", Secret::expose).to_owned(),
             ..v1::JoinRequest::default()
@@ -93,6 +122,28 @@ impl Client {
                 Peer::Name(name) => WirePeer::Name(name),
             }),
         };
+        self.invoke(Idempotency::Once, request).await?;
+        Ok(())
+    }
+
+    /// Makes a non-voter a voter.
+    pub async fn promote_peer(&self, peer: Peer) -> Result<(), Error> {
+        let peer = Some(match peer {
+            Peer::Id(id) => v1::promote_peer_request::Peer::NodeId(id),
+            Peer::Name(name) => v1::promote_peer_request::Peer::Name(name),
+        });
+        let request = v1::PromotePeerRequest { peer };
+        self.invoke(Idempotency::Once, request).await?;
+        Ok(())
+    }
+
+    /// Makes a voter a non-voter (a read replica).
+    pub async fn demote_peer(&self, peer: Peer) -> Result<(), Error> {
+        let peer = Some(match peer {
+            Peer::Id(id) => v1::demote_peer_request::Peer::NodeId(id),
+            Peer::Name(name) => v1::demote_peer_request::Peer::Name(name),
+        });
+        let request = v1::DemotePeerRequest { peer };
         self.invoke(Idempotency::Once, request).await?;
         Ok(())
     }

@@ -18,7 +18,8 @@ use thiserror::Error;
 use crate::{
     limits::{CLUSTER_VERSION, FORMAT},
     types::{
-        Command, Entry, LogId, Member, Membership, NodeId, SnapshotMeta, StoredMembership, Vote,
+        Command, Entry, LogId, Member, Membership, NodeId, Role, SnapshotMeta, StoredMembership,
+        Vote,
     },
 };
 
@@ -140,6 +141,7 @@ pub fn member_to_proto(member: &Member) -> internal::Node {
         peer_address: member.peer_address.clone(),
         api_address: member.api_address.clone(),
         public_key: member.public_key.clone(),
+        non_voter: member.role.is_non_voter(),
     }
 }
 
@@ -150,6 +152,7 @@ pub fn member_from_proto(node: &internal::Node) -> Member {
         peer_address: node.peer_address.clone(),
         api_address: node.api_address.clone(),
         public_key: node.public_key.clone(),
+        role: Role::from_non_voter(node.non_voter),
     }
 }
 
@@ -291,6 +294,7 @@ mod tests {
             name: name.into(),
             peer_address: format!("{name}:8201"),
             api_address: format!("https://{name}:8200"),
+            role: Role::Voter,
             public_key: Bytes::copy_from_slice(name.as_bytes()),
         };
         Membership::new(

@@ -8,6 +8,11 @@ pub const BASELINE_CLUSTER_VERSION: u32 = 1;
 /// The highest cluster version that this build supports. The cluster version is a replicated number
 /// that only increases; a build that does not support it refuses to use the data.
 pub const CLUSTER_VERSION: u32 = 6;
+/// The cluster version from which members can be non-voters.
+pub const NON_VOTER_CLUSTER_VERSION: u32 = 6;
+/// The `format` of a non-voter's join request. An earlier release rejects it, where it would otherwise
+/// ignore the role and make the node a voter.
+pub const NON_VOTER_JOIN_FORMAT: u32 = 2;
 /// How long raising the cluster version waits for the members' status, before and after the commit.
 pub const RAISE_MEMBER_WAIT_MS: u64 = 3_000;
 /// Maximum transactions in one log entry.

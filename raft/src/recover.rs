@@ -31,7 +31,7 @@ use crate::{
     node::INITIAL_MEMBERS_FILE,
     state::{AppliedInfo, NoObserver, State, StateError, StateMachine},
     txn::Op,
-    types::{Command, Entry, LogId, Member, Membership, NodeId, Revision, TypeConfig, Vote},
+    types::{Command, Entry, LogId, Member, Membership, NodeId, Revision, Role, TypeConfig, Vote},
 };
 
 /// An error from quorum recovery.
@@ -49,6 +49,12 @@ pub enum RecoverError {
     /// The node is not in the membership.
     #[error("this node is not a cluster member: it was removed or never joined")]
     NotMember,
+    /// The node is a non-voter.
+    #[error(
+        "this node is a non-voter, and a cluster cannot be recovered from one: recover a voter, or \
+         initialize a new cluster and run `tenure operator raft snapshot restore`"
+    )]
+    NonVoter,
     /// The node is already the only member.
     #[error("this node is already the only member of its cluster: start it normally")]
     AlreadySoleMember,
@@ -118,8 +124,10 @@ impl SurvivingNode {
             .nodes()
             .map(|(id, member)| (*id, member.clone()))
             .collect();
-        if !members.contains_key(&identity.node_id) {
-            return Err(RecoverError::NotMember);
+        let own_member = (members.get(&identity.node_id)).ok_or(RecoverError::NotMember)?;
+        let mut voters = membership.effective().membership().voter_ids();
+        if own_member.role.is_non_voter() && !voters.any(|voter| voter == identity.node_id) {
+            return Err(RecoverError::NonVoter);
         }
         if members.len() == 1 {
             return Err(RecoverError::AlreadySoleMember);
@@ -181,10 +189,12 @@ impl SurvivingNode {
         let own_id = self.identity.node_id;
         let voted_term = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
         let term = self.last_term().max(voted_term) + 1;
-        let own_member = self
+        let mut own_member = self
             .members
             .remove(&own_id)
             .ok_or(RecoverError::NotMember)?;
+        // The quorum may have been lost during this node's demotion.
+        own_member.role = Role::Voter;
         let nodes = BTreeMap::from([(own_id, own_member)]);
         let membership = Membership::new(vec![BTreeSet::from([own_id])], nodes);
         let first_revision = batch::first_restored_revision(self.revision);

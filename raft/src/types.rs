@@ -4,6 +4,8 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use crate::limits::{FORMAT, NON_VOTER_JOIN_FORMAT};
+
 openraft::declare_raft_types!(
     /// Tenure's openraft types. The leader ID is standard Raft's, with at most one leader per term;
     /// openraft's default allows several.
@@ -45,6 +47,41 @@ pub struct Member {
     pub api_address: String,
     /// DER SubjectPublicKeyInfo of its TLS key. Only this key can authenticate as this node.
     pub public_key: Bytes,
+    /// The role that it has, or will have once it has caught up.
+    pub role: Role,
+}
+
+/// A member's intended role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum Role {
+    /// A voter, or a learner that the leader promotes once it has caught up.
+    #[default]
+    Voter,
+    /// A read replica, which only an operator can promote.
+    NonVoter,
+}
+
+impl Role {
+    /// Converts the `non_voter` flag of a message or of the configuration.
+    pub fn from_non_voter(is_non_voter: bool) -> Self {
+        match is_non_voter {
+            true => Self::NonVoter,
+            false => Self::Voter,
+        }
+    }
+
+    /// Returns the `format` of a request to join in this role.
+    pub fn join_format(self) -> u32 {
+        match self {
+            Self::Voter => FORMAT,
+            Self::NonVoter => NON_VOTER_JOIN_FORMAT,
+        }
+    }
+
+    /// Returns whether this is [`Self::NonVoter`].
+    pub fn is_non_voter(self) -> bool {
+        self == Self::NonVoter
+    }
 }
 
 /// An encoded [`tenure_proto::internal::Command`]. It is encoded once, when proposed, and passes

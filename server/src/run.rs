@@ -222,6 +222,7 @@ async fn run_server(
         Arc::clone(&keys),
         cluster_name.clone(),
         config.storage.retry_join.clone(),
+        config.storage.role,
         Arc::clone(&seals),
     ));
     sealer

@@ -216,7 +216,10 @@ impl BareService for Service {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let request = request.into_inner();
         let credential = JoinCredential::Token(Arc::new(request.token.into()));
-        let joined = self.node.join(&[request.peer_address], &credential).await;
+        let joined = self
+            .node
+            .join(&[request.peer_address], &credential, Default::default())
+            .await;
         joined.map_err(unavailable)?;
         self.node.set_unsealed(true).await;
         Ok(Response::new(JoinResponse {}))

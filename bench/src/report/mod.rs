@@ -1,8 +1,6 @@
 //! Collects results as Markdown tables, and writes them into a page. A missed target fails the run,
 //! and never appears in a table.
 
-pub mod chart;
-
 use std::{fs, path::Path};
 
 use tenure_tests::server_cluster::Outcome;

@@ -10,6 +10,7 @@ pub mod growth;
 pub mod operations;
 pub mod pki;
 pub mod ready;
+pub mod replicas;
 pub mod steady;
 pub mod transit;
 pub mod tree;

@@ -195,6 +195,23 @@ impl Tenure {
         Ok((sample, counts))
     }
 
+    /// Measures token lookups on several nodes at once, with `clients` clients for each.
+    ///
+    /// # Errors
+    /// Fails if no request completed.
+    pub async fn look_up_tokens(
+        &self,
+        nodes: &[usize],
+        clients: usize,
+        window: Window,
+    ) -> Outcome<Sample> {
+        let mut all = Vec::new();
+        for node in nodes {
+            all.extend(self.clients(*node, clients).await?);
+        }
+        measure_operation(all, Operation::LookupSelf, &self.pool, Vec::new(), window).await
+    }
+
     /// Returns the metrics of all nodes.
     ///
     /// # Errors

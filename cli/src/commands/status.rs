@@ -72,6 +72,8 @@ pub(crate) struct StatusBody {
     pending_cluster_version: Option<u32>,
     #[serde(skip_serializing_if = "String::is_empty")]
     join_error: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    non_voter: bool,
     no_quorum: bool,
     removed_from_cluster: bool,
     problems: Vec<ProblemBody>,
@@ -112,6 +114,7 @@ pub(crate) fn seal_report(status: &SealStatus) -> Result<Report<StatusBody>, Fai
         cluster_version: Some(ha.cluster_version).filter(|version| *version != 0),
         pending_cluster_version: Some(ha.pending_cluster_version).filter(|version| *version != 0),
         join_error: status.join_error.clone(),
+        non_voter: ha.non_voter,
         no_quorum: ha.no_quorum,
         removed_from_cluster: ha.removed,
         problems: status.problems.iter().map(problem_body).collect(),
@@ -182,6 +185,9 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
         };
         rows.push(("HA Cluster", cluster.to_owned()));
         rows.push(("HA Mode", mode.to_owned()));
+        if ha.non_voter {
+            rows.push(("Raft Role", "non-voter (read replica)".to_owned()));
+        }
         rows.push(("Active Node Address", leader.to_owned()));
     }
     if status.initialized {

@@ -312,6 +312,7 @@ impl Fake {
                 expiration_held: false,
                 no_quorum: false,
                 removed: false,
+                non_voter: false,
                 cluster_version: 2,
                 pending_cluster_version: 0,
             }),
@@ -850,6 +851,8 @@ impl v1::cluster_service_server::ClusterService for Fake {
     stubs! {
         empty_response:
         raise_cluster_version(RaiseClusterVersionRequest),
+        promote_peer(PromotePeerRequest),
+        demote_peer(DemotePeerRequest),
         step_down(StepDownRequest),
     }
 }

@@ -30,6 +30,10 @@ pub enum Administer {
     MintJoinToken,
     /// Remove a member.
     RemoveMember,
+    /// Make a member a voter.
+    PromoteMember,
+    /// Make a member a non-voter.
+    DemoteMember,
     /// Save a snapshot of the state.
     SaveSnapshot,
     /// Restore a snapshot.
@@ -127,6 +131,12 @@ impl Action for Administer {
             Self::RemoveMember => {
                 RequiredAccess::new(Operation::Update, "sys/storage/raft/remove-peer")
                     .root_protected()
+            }
+            Self::PromoteMember => {
+                RequiredAccess::new(Operation::Update, "sys/storage/raft/promote").root_protected()
+            }
+            Self::DemoteMember => {
+                RequiredAccess::new(Operation::Update, "sys/storage/raft/demote").root_protected()
             }
             Self::SaveSnapshot => {
                 RequiredAccess::new(Operation::Read, "sys/storage/raft/snapshot").root_protected()

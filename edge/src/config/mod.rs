@@ -32,4 +32,4 @@ pub use settings::{
     ProxyTrust, TlsFiles, TlsVersion,
 };
 pub use units::{ApiUrl, HostPort, NodeName, parse_duration};
-pub use values::{Value, as_bool, as_duration, as_string};
+pub use values::{Value, as_bool, as_duration, as_string, parse_bool};

@@ -52,12 +52,17 @@ pub fn as_bool(value: &Value) -> Result<bool, String> {
             Some(Scalar::Integer(number)) => Ok(number != 0),
             _ => Err("must be true or false".into()),
         },
-        NodeKind::Text(word) => match word.text.as_str() {
-            "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
-            "" | "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
-            _ => Err("must be true or false".into()),
-        },
+        NodeKind::Text(word) => parse_bool(word.text.as_str()),
         _ => Err(mismatch("true or false", value)),
+    }
+}
+
+/// Parses a boolean in one of Vault's spellings.
+pub fn parse_bool(text: &str) -> Result<bool, String> {
+    match text {
+        "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
+        "" | "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
+        _ => Err("must be true or false".into()),
     }
 }
 

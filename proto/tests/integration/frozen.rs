@@ -25,6 +25,7 @@ fn log_id() -> Option<LogId> {
 
 fn membership() -> Membership {
     let node = |name: &str| Node {
+        non_voter: false,
         name: name.into(),
         peer_address: "p".into(),
         api_address: "a".into(),

@@ -8,6 +8,7 @@ use openraft::{
     network::RPCOption,
 };
 use tenure_proto::internal::raft_service_client::RaftServiceClient;
+use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status};
 
 use super::heartbeat::HeartbeatStream;
@@ -26,6 +27,7 @@ pub struct Network {
     /// Whether the peer's last response permitted several heartbeats on one stream.
     pub(super) keeps_heartbeat_stream: bool,
     pub(super) heartbeats: Option<HeartbeatStream>,
+    pub(super) heartbeat_sent_at: Option<Instant>,
 }
 
 impl Network {

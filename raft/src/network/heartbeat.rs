@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use openraft::{RPCTypes, raft::AppendEntriesRequest};
 use tenure_proto::internal::{AppendRequest, AppendResponse};
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep_until, timeout},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
@@ -27,6 +30,7 @@ impl Network {
         heartbeat: &AppendEntriesRequest<TypeConfig>,
         limit: Duration,
     ) -> AppendResult {
+        self.pace_non_voter(limit).await;
         // In a heartbeat, openraft sets `prev_log_id` to the follower's last acknowledged entry.
         let progress = self.peers.progress();
         progress.acknowledge(self.target, heartbeat.vote, heartbeat.prev_log_id);
@@ -36,6 +40,18 @@ impl Network {
             Ok(Err(status)) => Err(self.rpc_error(RPCTypes::AppendEntries, limit, &status)),
             Err(_) => Err(self.timed_out(RPCTypes::AppendEntries, limit).into()),
         }
+    }
+
+    /// Keeps a non-voter's heartbeats an eighth of their timeout apart, and openraft merges those that
+    /// it requests meanwhile. It requests one for every member in each round of read confirmation, so
+    /// the leader's work would otherwise grow with the square of the number of non-voters.
+    async fn pace_non_voter(&mut self, limit: Duration) {
+        if let Some(sent_at) = self.heartbeat_sent_at
+            && self.peers.is_non_voter(self.target)
+        {
+            sleep_until(sent_at + limit / 8).await;
+        }
+        self.heartbeat_sent_at = Some(Instant::now());
     }
 
     async fn exchange(&mut self, request: AppendRequest) -> Result<AppendResponse, Status> {

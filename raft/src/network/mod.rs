@@ -56,6 +56,7 @@ impl NetworkFactory {
             append_class,
             keeps_heartbeat_stream: false,
             heartbeats: None,
+            heartbeat_sent_at: None,
         }
     }
 }

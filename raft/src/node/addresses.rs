@@ -6,14 +6,14 @@
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use futures_util::future::join_all;
-use openraft::{ChangeMembers, async_runtime::watch::WatchReceiver};
+use openraft::ChangeMembers;
 use tokio::time::sleep;
 
 use super::{Core, Node};
 use crate::{
     limits::PEER_SEARCH_INTERVAL_MS,
     peers::is_valid_name_or_address,
-    types::{Member, Membership, NodeId},
+    types::{Member, NodeId, StoredMembership},
 };
 
 impl Node {
@@ -48,8 +48,7 @@ impl Node {
     }
 
     fn has_unreachable_member(&self, core: &Core) -> bool {
-        let metrics = core.raft.server_metrics();
-        let stored = metrics.borrow_watched().membership_config.clone();
+        let stored = core.membership();
         let mut others = stored.membership().nodes().map(|(id, _)| *id);
         others.any(|id| id != core.identity.node_id && self.recent_sample(core, id).is_none())
     }
@@ -82,8 +81,13 @@ impl Node {
     }
 
     /// On the leader, writes changed addresses to the membership. Returns `false` if none changed.
-    pub(super) async fn update_moved_members(&self, core: &Core, membership: &Membership) -> bool {
-        let moved: BTreeMap<NodeId, Member> = membership
+    pub(super) async fn update_moved_members(
+        &self,
+        core: &Core,
+        stored: &StoredMembership,
+    ) -> bool {
+        let moved: BTreeMap<NodeId, Member> = stored
+            .membership()
             .nodes()
             .map(|(id, listed)| (*id, listed, self.with_current_addresses(core, *id, listed)))
             .filter(|(_, listed, current)| *listed != current)
@@ -96,8 +100,8 @@ impl Node {
         // Nodes identify each other by key, and keys do not change, so this cannot split the
         // cluster.
         let change = ChangeMembers::SetNodes(moved);
-        match core.raft.change_membership(change, false).await {
-            Ok(_) => tracing::info!(nodes = ?ids, "updated member addresses"),
+        match core.commit_change(stored, change, false).await {
+            Ok(()) => tracing::info!(nodes = ?ids, "updated member addresses"),
             Err(error) => tracing::warn!(%error, "failed to update member addresses"),
         }
         true

@@ -23,7 +23,7 @@ use crate::{
     limits::{FORMAT, NODE_ADDRESS_BYTES_MAX},
     peers::is_valid_name_or_address,
     txn::{Op, ReadSet, Record, Txn},
-    types::{Member, NodeId},
+    types::{Member, NodeId, Role},
     view::{View, ViewError},
 };
 
@@ -54,7 +54,7 @@ impl Node {
             }
             return self.forward_join(core, peer_key, request).await;
         }
-        if request.format > FORMAT {
+        if request.format > Role::from_non_voter(request.non_voter).join_format() {
             return Err(Status::failed_precondition(format!(
                 "the joining node uses peer protocol version {}, but this cluster uses {FORMAT}",
                 request.format
@@ -87,17 +87,29 @@ impl Node {
             }
         };
         check_joining_node(core, &request)?;
+        (core.check_role_is_supported(member.role))
+            .map_err(|error| Status::failed_precondition(error.to_string()))?;
         self.check_name(core, &member).await?;
         let id = self.allocate(&member, token).await?;
         let _guard = self.shared.membership_lock.lock().await;
         // The cluster version may have been raised while this call waited for the lock.
         check_joining_node(core, &request)?;
+        let failed = |error| Status::unavailable(format!("failed to add the node: {error}"));
+        let stored = core.settled_membership().await.map_err(failed)?;
+        // A retry gets its earlier ID, and that member may have been promoted since.
+        if stored.membership().voter_ids().any(|voter| voter == id) {
+            return Err(Status::unavailable("the membership has changed; try again"));
+        }
         // Store the current addresses: the node may have joined earlier from another address.
-        let change = ChangeMembers::SetNodes(BTreeMap::from([(id, member.clone())]));
-        core.raft
-            .change_membership(change, false)
-            .await
-            .map_err(|error| Status::unavailable(format!("failed to add the node: {error}")))?;
+        let add = ChangeMembers::SetNodes(BTreeMap::from([(id, member.clone())]));
+        // A non-voter gets a new ID for each attempt, so drop those of its earlier ones.
+        let membership = stored.membership();
+        let has_same_key = |other: &NodeId| {
+            (membership.get_node(other)).is_some_and(|known| known.public_key == member.public_key)
+        };
+        let earlier = membership.learner_ids().filter(has_same_key).collect();
+        let change = ChangeMembers::Batch(vec![ChangeMembers::RemoveNodes(earlier), add]);
+        (core.commit_change(&stored, change, false).await).map_err(failed)?;
         if let Some(Proof::Challenge(proof)) = &request.proof {
             self.shared.join_gate.admitted(&member, proof);
         }
@@ -192,11 +204,14 @@ impl Node {
         let stored = Arc::clone(&metrics.borrow_watched().membership_config);
         let mut known = stored.membership().nodes();
         // A known key means a retry after a lost response. A voter's ID is never handed out again,
-        // because a node that lost its log must not vote under its old ID.
+        // because a node that lost its log must not vote under its old ID. Neither is a non-voter's,
+        // which may have been a voter.
         let is_voter = |id: NodeId| stored.membership().voter_ids().any(|voter| voter == id);
         if token.is_none()
-            && let Some((id, _)) = known.find(|(_, known)| known.public_key == member.public_key)
+            && let Some((id, known)) =
+                known.find(|(_, known)| known.public_key == member.public_key)
             && !is_voter(*id)
+            && !known.role.is_non_voter()
         {
             return Ok((None, *id));
         }
@@ -285,6 +300,7 @@ fn joining_member(request: &wire::JoinRequest, public_key: Bytes) -> Result<Memb
         peer_address: request.peer_address.clone(),
         api_address: request.api_address.clone(),
         public_key,
+        role: Role::from_non_voter(request.non_voter),
     })
 }
 
@@ -297,7 +313,7 @@ mod tests {
     use super::*;
     use crate::{
         clock::SystemClock,
-        node::{NodeConfig, TokensOnly, join_token::JoinToken},
+        node::{ChangeMemberError, NodeConfig, TokensOnly, join_token::JoinToken},
         options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES, Timing},
         state::NoObserver,
         tls::PeerTlsOptions,
@@ -336,8 +352,16 @@ mod tests {
 
     /// Sends a join request and returns the allocated ID.
     async fn join(node: &Node, name: &str, key: &'static str, secret: &[u8]) -> Result<u64, Code> {
-        let request = wire::JoinRequest {
+        let joined = node.admit(key.into(), None, request(name, secret)).await;
+        joined
+            .map(|joined| joined.node_id)
+            .map_err(|status| status.code())
+    }
+
+    fn request(name: &str, secret: &[u8]) -> wire::JoinRequest {
+        wire::JoinRequest {
             format: FORMAT,
+            non_voter: false,
             name: name.to_owned(),
             peer_address: "127.0.0.1:3".to_owned(),
             api_address: "http://127.0.0.1:4".to_owned(),
@@ -345,11 +369,57 @@ mod tests {
             forwarded_public_key: Bytes::new(),
             // As in a release without cluster versions.
             supported_cluster_version: 0,
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn non_voters_need_the_cluster_version() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = single_node(dir.path()).await;
+        let deadline = Instant::now() + TIMEOUT;
+        let minted = node.mint_join_token(TIMEOUT, deadline).await;
+        let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
+        let request = wire::JoinRequest {
+            format: Role::NonVoter.join_format(),
+            non_voter: true,
+            supported_cluster_version: crate::limits::CLUSTER_VERSION,
+            ..request("replica", secret.as_slice())
         };
-        let joined = node.admit(key.into(), None, request).await;
-        joined
-            .map(|joined| joined.node_id)
-            .map_err(|status| status.code())
+        let join = |request| node.admit("a".into(), None, request);
+        let rejected = join(request.clone()).await.unwrap_err();
+        assert!(
+            rejected.message().contains("cluster version 6"),
+            "{rejected}"
+        );
+        let demoted = node.set_role(1, Role::NonVoter).await;
+        assert!(matches!(demoted, Err(ChangeMemberError::VersionTooLow(1))));
+
+        let raised = node.raise_cluster_version(Default::default(), deadline);
+        raised.await.unwrap();
+        // A member that runs an earlier release drops the role when it forwards the request.
+        let without_role = wire::JoinRequest {
+            non_voter: false,
+            ..request.clone()
+        };
+        let rejected = join(without_role).await.unwrap_err();
+        assert_eq!(rejected.code(), Code::FailedPrecondition);
+        assert_eq!(join(request.clone()).await.unwrap().node_id, 2);
+        assert!(node.status().unwrap().members[1].is_non_voter());
+        // The node starts over under the same name. Until the old entry is gone, the name is ambiguous.
+        let minted = node.mint_join_token(TIMEOUT, deadline).await;
+        let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
+        let again = wire::JoinRequest {
+            proof: Some(Proof::JoinToken(Bytes::copy_from_slice(secret.as_slice()))),
+            ..request
+        };
+        node.admit("b".into(), None, again).await.unwrap();
+        let demoted = node.set_role(2, Role::NonVoter).await;
+        assert!(matches!(demoted, Err(ChangeMemberError::NameInUse)));
+        node.remove(3).await.unwrap();
+        // It has never responded, so as a voter it would stop the cluster.
+        let promoted = node.set_role(2, Role::Voter).await;
+        assert!(matches!(promoted, Err(ChangeMemberError::NotCaughtUp)));
+        node.shutdown().await;
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,30 +1,23 @@
-//! A node's background tasks: tracking leadership and membership, polling peers, correcting cluster
-//! time, triggering snapshots and elections, promoting learners, and giving up leadership that the
-//! node cannot use.
+//! A node's background tasks: tracking leadership and membership, correcting cluster time,
+//! triggering snapshots and elections, promoting learners, and giving up leadership that the node
+//! cannot use.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
 use openraft::{ServerState, async_runtime::watch::WatchReceiver};
-use tenure_platform::{pause_point, replica::report_leader};
-use tenure_proto::internal as wire;
+use tenure_platform::{pause_point, reached, replica::report_leader};
 use tokio::{
     sync::broadcast::error::RecvError,
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
-use tonic::Status;
 
-use super::{Core, Leadership, Node, sample::PeerSample};
+use super::{Core, Leadership, Node};
 use crate::{
     clock::SKEW_STEP_DOWN_MS,
     limits::{LOG_BYTES_MAX, TRAILING_LOG_BYTES},
-    peer_server::reports_removal,
     types::NodeId,
 };
 
-/// Interval between peer status polls.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Timeout of a peer status request.
-const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of the remaining periodic tasks.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 /// The voter with the lowest ID campaigns this long after a dead leader's lease has expired.
@@ -39,13 +32,14 @@ const SKEW_TRANSFER_INTERVAL: Duration = Duration::from_secs(60);
 impl Node {
     /// Spawns the background tasks. They stop with the node.
     pub(super) fn start_background_tasks(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 13] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 14] = [
             |node| Box::pin(async move { node.send_heartbeats().await }),
             |node| Box::pin(async move { node.watchdog().await }),
             |node| Box::pin(async move { node.watch_for_duplicate().await }),
             |node| Box::pin(async move { node.watch_raft_metrics().await }),
             |node| Box::pin(async move { node.advance_clock_on_apply().await }),
-            |node| Box::pin(async move { node.poll_peers().await }),
+            |node| Box::pin(async move { node.poll_voters().await }),
+            |node| Box::pin(async move { node.poll_non_voters().await }),
             |node| Box::pin(async move { node.probe_reads().await }),
             |node| Box::pin(async move { node.search_for_members().await }),
             |node| Box::pin(async move { node.sample_disk_space().await }),
@@ -193,84 +187,6 @@ impl Node {
         }
     }
 
-    async fn poll_peers(self) {
-        let Some(core) = self.core() else { return };
-        let mut ticks = interval(POLL_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            self.refresh_peer_samples(core).await;
-        }
-    }
-
-    /// Polls every peer's status, caches the responses as samples, and corrects the cluster clock
-    /// from them.
-    pub(super) async fn refresh_peer_samples(&self, core: &Core) {
-        let members: Vec<NodeId> = {
-            let metrics = core.raft.server_metrics();
-            let stored = metrics.borrow_watched().membership_config.clone();
-            stored.membership().nodes().map(|(id, _)| *id).collect()
-        };
-        let own_id = core.identity.node_id;
-        let polls = members
-            .iter()
-            .filter(|id| **id != own_id)
-            .map(|id| async move {
-                let response = self.sample_peer(core, *id).await;
-                // Store each sample as it arrives, so that a paused peer does not delay the others.
-                if let Ok(sample) = &response {
-                    self.shared.samples().insert(*id, sample.clone());
-                }
-                response
-            });
-        let responses = futures_util::future::join_all(polls).await;
-        let removed = responses
-            .iter()
-            .any(|response| response.as_ref().is_err_and(reports_removal));
-        // A node that ran `recover` reports everyone else as removed. Ignore that if a leader with
-        // a quorum still counts this node as a member.
-        let has_quorum_leader = self.leads_quorum()
-            || responses
-                .iter()
-                .any(|response| response.as_ref().is_ok_and(|peer| peer.leads == Some(true)));
-        self.record_removal_report(core, removed && !has_quorum_leader);
-        self.shared.samples().retain(|id, _| members.contains(id));
-        self.correct_clock(core);
-    }
-
-    async fn sample_peer(&self, core: &Core, id: NodeId) -> Result<PeerSample, Status> {
-        let client = self.shared.peers.raft_client(id);
-        let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
-        let request = wire::PeerStatusRequest {
-            peer_address: self.address_to_announce(core, id),
-        };
-        let response = timeout(POLL_TIMEOUT, client.status(request)).await;
-        let response = response.map_err(|_| {
-            // Heartbeats to a frozen peer are cancelled by openraft, so nothing else logs this.
-            let node = self.shared.peers.member(id).map(|member| member.name);
-            tracing::warn!(node, "a Raft peer did not respond within {POLL_TIMEOUT:?}");
-            Status::deadline_exceeded("the peer did not respond")
-        })??;
-        let response = response.into_inner();
-        self.shared.peers.record_address_hints(&response.found);
-        Ok(PeerSample {
-            own_addresses: self.own_addresses_in(&response),
-            disk_stalled: response.disk_stalled,
-            wall_ms: response.wall_clock_ms,
-            at: core.clock.boottime(),
-            unsealed: response.unsealed,
-            applied_index: response.applied_index,
-            last_log_index: response.last_log_index,
-            version: response.version,
-            supported_cluster_version: response.supported_cluster_version,
-            disk_free: response.disk_free_bytes,
-            leads: response.leads,
-            peer_address: response.peer_address,
-            api_address: response.api_address,
-            snapshot_schedules: response.snapshot_schedules,
-        })
-    }
-
     /// Corrects cluster time from the voters' wall clocks. Returns whether the clocks of a majority
     /// of the voters were known.
     pub(super) fn correct_clock(&self, core: &Core) -> bool {
@@ -319,6 +235,11 @@ impl Node {
             }
             if !self.shared.unsealed.load(Ordering::Acquire) {
                 // A sealed leader cannot become active, so transfer to an unsealed voter.
+                let _ = self.transfer_leadership(None).await;
+                continue;
+            }
+            if core.is_leaving_voters() {
+                reached("leader is leaving the voters");
                 let _ = self.transfer_leadership(None).await;
                 continue;
             }

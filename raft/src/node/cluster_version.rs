@@ -154,6 +154,7 @@ impl Node {
         loop {
             let request = wire::PeerStatusRequest {
                 peer_address: self.shared.config.peer_address.clone(),
+                omit_non_voters: true,
             };
             if let Ok(mut client) = self.shared.peers.raft_client(id)
                 && let Ok(response) = client.status(request).await

@@ -21,10 +21,10 @@ use super::{Node, StartError, join_token::JoinToken};
 use crate::{
     codec, files,
     identity::NodeIdentity,
-    limits::{CLUSTER_VERSION, FORMAT},
+    limits::CLUSTER_VERSION,
     peer_server::async_trait,
     peers::JoinPin,
-    types::{Member, NodeId},
+    types::{Member, NodeId, Role},
 };
 
 /// The joining node's side of the challenge. Handles one exchange at a time.
@@ -107,6 +107,7 @@ impl Node {
         &self,
         addresses: &[String],
         credential: &JoinCredential,
+        role: Role,
     ) -> Result<(), JoinError> {
         let _guard = self.shared.initializing.lock().await;
         if self.is_initialized() {
@@ -114,7 +115,7 @@ impl Node {
         }
         let mut last_error = JoinError::Unreachable("no address was given".to_owned());
         for address in addresses {
-            match self.join_through(address, credential).await {
+            match self.join_through(address, credential, role).await {
                 Ok(response) => return self.complete_join(response).await,
                 Err(JoinError::Malformed) => return Err(JoinError::Malformed),
                 Err(error) => last_error = last_error.most_informative(error),
@@ -158,6 +159,7 @@ impl Node {
         &self,
         address: &str,
         credential: &JoinCredential,
+        role: Role,
     ) -> Result<wire::JoinResponse, JoinError> {
         let token = match credential {
             JoinCredential::Token(text) => {
@@ -197,7 +199,8 @@ impl Node {
         };
         let member = self.shared.own_member();
         let request = wire::JoinRequest {
-            format: FORMAT,
+            format: role.join_format(),
+            non_voter: role.is_non_voter(),
             name: member.name,
             peer_address: member.peer_address,
             api_address: member.api_address,
@@ -205,10 +208,8 @@ impl Node {
             forwarded_public_key: Bytes::new(),
             supported_cluster_version: CLUSTER_VERSION,
         };
-        let joined = client
-            .join(with_join_timeout(request))
-            .await
-            .map_err(to_join_error)?;
+        let joined = client.join(with_join_timeout(request)).await;
+        let joined = joined.map_err(|status| explain_rejection(status, role))?;
         let joined = joined.into_inner();
         if let Some(token) = &token
             && joined.cluster_id != token.cluster_id.as_slice()
@@ -300,6 +301,18 @@ pub(super) fn with_join_timeout<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.set_timeout(JOIN_CALL_TIMEOUT);
     request
+}
+
+/// Like [`to_join_error`], but explains an earlier release's rejection of a non-voter.
+fn explain_rejection(status: Status, role: Role) -> JoinError {
+    match role.is_non_voter() && status.message().contains("peer protocol version") {
+        true => JoinError::Refused(
+            "a member runs a release without non-voters: upgrade every node, then run `tenure \
+             operator cluster-version raise`"
+                .to_owned(),
+        ),
+        false => to_join_error(status),
+    }
 }
 
 fn to_join_error(status: Status) -> JoinError {

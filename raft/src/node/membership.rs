@@ -1,179 +1,162 @@
-//! Membership changes on the leader: promoting learners and removing members.
+//! Membership changes on the leader: the steps that all of them share, and the changes that it makes
+//! by itself. `roles` has those that an operator requests.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
-use openraft::{ChangeMembers, async_runtime::watch::WatchReceiver};
+use openraft::{ChangeMembers, Precondition, async_runtime::watch::WatchReceiver};
+use tenure_platform::reached;
 use tenure_proto::internal as wire;
 
-use super::{Core, Node};
+use super::{ChangeMemberError, Core, Node};
 use crate::{
     codec,
-    types::{Membership, NodeId},
+    types::{Member, Membership, NodeId, StoredMembership},
 };
 
 /// A learner is promoted once it is within this many entries of the leader's log.
 const CAUGHT_UP_ENTRIES: u64 = 64;
 
+impl Core {
+    /// Returns the latest membership in this node's log.
+    pub(super) fn membership(&self) -> Arc<StoredMembership> {
+        let metrics = self.raft.server_metrics();
+        Arc::clone(&metrics.borrow_watched().membership_config)
+    }
+
+    /// Completes a change of voters that was interrupted after its first step, and returns the
+    /// membership. Every change starts with this, under the membership lock, because openraft would
+    /// otherwise complete the old change with the options of the new one.
+    pub(super) async fn settled_membership(
+        &self,
+    ) -> Result<Arc<StoredMembership>, ChangeMemberError> {
+        let stored = self.membership();
+        let [old, new] = stored.membership().get_joint_config().as_slice() else {
+            return Ok(stored);
+        };
+        if !new.contains(&self.identity.node_id) {
+            // This node is about to transfer leadership: see `is_leaving_voters`.
+            return Err(ChangeMemberError::NotLeader);
+        }
+        // The first step of a demotion has stored the new role.
+        let is_demotion = (old.difference(new)).any(|id| is_non_voter(stored.membership(), *id));
+        if is_demotion {
+            reached("interrupted demotion completed");
+        }
+        let change = ChangeMembers::ReplaceAllVoters(new.clone());
+        self.commit_change(&stored, change, is_demotion).await?;
+        Ok(self.membership())
+    }
+
+    /// Returns whether an unfinished change takes this node's vote away. It can still be elected, but
+    /// must leave that change to a successor: openraft would keep it as the leader afterwards.
+    pub(super) fn is_leaving_voters(&self) -> bool {
+        let stored = self.membership();
+        let voters = stored.membership().get_joint_config().last();
+        voters.is_some_and(|voters| !voters.contains(&self.identity.node_id))
+    }
+
+    /// Commits a change, unless the membership is no longer `base`. Voters that it drops leave the
+    /// cluster, unless `retain` is set.
+    pub(super) async fn commit_change(
+        &self,
+        base: &StoredMembership,
+        change: ChangeMembers<NodeId, Member>,
+        retain: bool,
+    ) -> Result<(), ChangeMemberError> {
+        let is_unchanged = Precondition::LastMembershipLogId {
+            last_membership_log_id: *base.log_id(),
+        };
+        let changed = (self.raft).change_membership_if(change, retain, [is_unchanged]);
+        let changed = changed.await.map(drop);
+        changed.map_err(|error| ChangeMemberError::Failed(error.to_string()))
+    }
+
+    /// Returns whether a member has nearly all of this leader's log.
+    fn has_caught_up(&self, id: NodeId) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let matched = (metrics.replication.as_ref()).and_then(|all| *all.get(&id)?);
+        let last_index = metrics.last_log_index.unwrap_or(0);
+        matched.is_some_and(|at| at.index() + CAUGHT_UP_ENTRIES >= last_index)
+    }
+}
+
+fn is_non_voter(membership: &Membership, id: NodeId) -> bool {
+    (membership.get_node(&id)).is_some_and(|member| member.role.is_non_voter())
+}
+
+/// Returns the older members that have the name of the member `id`, which replaces them.
+fn predecessors(membership: &Membership, id: NodeId) -> BTreeSet<NodeId> {
+    let name = membership.get_node(&id).map(|member| &member.name);
+    let older = membership.nodes().filter(|(other, _)| **other < id);
+    let namesakes = older.filter(|(_, member)| Some(&member.name) == name);
+    namesakes.map(|(other, _)| *other).collect()
+}
+
 impl Node {
-    /// Completes a membership change that a previous leader left unfinished, and promotes learners
-    /// that have caught up. A learner with the name of an older member replaces that member in the
-    /// same change.
+    /// Makes the next change that is due: completes an interrupted one, updates addresses, promotes
+    /// a learner that has caught up, or removes a member that has been replaced.
     pub(super) async fn reconcile_membership(&self, core: &Core) {
         let Ok(_guard) = self.shared.membership_lock.try_lock() else {
             return;
         };
-        let metrics = core.raft.metrics();
-        let (stored, replication, last_log_index) = {
-            let now = metrics.borrow_watched();
-            (
-                now.membership_config.clone(),
-                now.replication.clone().unwrap_or_default(),
-                now.last_log_index.unwrap_or(0),
-            )
-        };
-        let membership = stored.membership();
-        if let [_, target] = membership.get_joint_config().as_slice() {
-            let target = target.clone();
-            if let Err(error) = core.raft.change_membership(target, false).await {
-                tracing::warn!(%error, "failed to complete an unfinished membership change");
+        let stored = match core.settled_membership().await {
+            Ok(stored) => stored,
+            Err(error) => {
+                return tracing::warn!(%error, "failed to complete an unfinished membership change");
             }
-            return;
-        }
-        if self.update_moved_members(core, membership).await {
-            return;
-        }
-        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
-        let ready = membership.nodes().find(|(id, member)| {
-            let matched = replication.get(*id).cloned().flatten();
-            !voters.contains(*id)
-                && matched.is_some_and(|at| at.index() + CAUGHT_UP_ENTRIES >= last_log_index)
-                && !self.is_promotion_blocked(core, membership, **id, member)
-        });
-        let Some((id, member)) = ready else { return };
-        let replaced: BTreeSet<NodeId> = membership
-            .nodes()
-            .filter(|(other, known)| *other < id && known.name == member.name)
-            .map(|(other, _)| *other)
-            .collect();
-        let mut target: BTreeSet<NodeId> = voters.difference(&replaced).copied().collect();
-        target.insert(*id);
-        tracing::info!(
-            node = id,
-            name = member.name,
-            ?replaced,
-            "promoting a learner to voter"
-        );
-        let changed = core.raft.change_membership(target, false).await;
-        if let Err(error) = changed {
-            tracing::warn!(%error, node = id, "failed to promote the learner");
-            return;
-        }
-        // Remove older learners of the same name that were never promoted.
-        let stale: BTreeSet<NodeId> = replaced.difference(&voters).copied().collect();
-        if !stale.is_empty() {
-            let change = ChangeMembers::RemoveNodes(stale);
-            let _ = core.raft.change_membership(change, false).await;
-        }
-    }
-
-    /// Removes a member from the cluster. To remove the leader, transfer leadership first.
-    ///
-    /// # Errors
-    /// See [`RemoveError`].
-    pub async fn remove(&self, id: NodeId) -> Result<(), RemoveError> {
-        let core = self.core().ok_or(RemoveError::NotLeader)?;
-        core.leadership().ok_or(RemoveError::NotLeader)?;
-        if id == core.identity.node_id {
-            return Err(RemoveError::Leader);
-        }
-        let _guard = self.shared.membership_lock.lock().await;
-        let stored = core
-            .raft
-            .server_metrics()
-            .borrow_watched()
-            .membership_config
-            .clone();
-        let membership = stored.membership();
-        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
-        if !membership.nodes().any(|(known, _)| *known == id) {
-            return Err(RemoveError::Unknown);
-        }
-        if voters.contains(&id) {
-            self.check_quorum_without(core, membership, id).await?;
-        }
-        let failed = |error: String| RemoveError::Failed(error);
-        // Delete the member's join tokens, so that it cannot use them to rejoin.
-        let deleted = self.delete_join_tokens(id).await;
-        deleted.map_err(|error| failed(error.to_string()))?;
-        if voters.contains(&id) {
-            let remaining_voters: BTreeSet<NodeId> =
-                voters.into_iter().filter(|voter| *voter != id).collect();
-            let change = core.raft.change_membership(remaining_voters, false);
-            change.await.map_err(|error| failed(error.to_string()))?;
-        } else {
-            let change = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
-            let change = core.raft.change_membership(change, false);
-            change.await.map_err(|error| failed(error.to_string()))?;
-        }
-        Ok(())
-    }
-
-    /// Fails unless a majority of the remaining voters responds to a status poll now. A membership
-    /// change that they cannot commit would stop the cluster and could not be undone.
-    async fn check_quorum_without(
-        &self,
-        core: &Core,
-        membership: &Membership,
-        removed: NodeId,
-    ) -> Result<(), RemoveError> {
-        let poll_start = core.clock.boottime();
-        self.refresh_peer_samples(core).await;
-        let is_healthy = |id: &NodeId| {
-            let peer_status = self.recent_sample(core, *id);
-            *id == core.identity.node_id
-                || peer_status.is_some_and(|peer| peer.at >= poll_start && !peer.disk_stalled)
         };
-        let remaining = membership.voter_ids().filter(|id| *id != removed);
-        let (healthy, down): (Vec<_>, Vec<_>) = remaining.partition(is_healthy);
-        if healthy.len() > down.len() {
-            return Ok(());
+        if !self.update_moved_members(core, &stored).await
+            && !self.promote_learner(core, &stored).await
+        {
+            self.remove_replaced_member(core, &stored).await;
         }
-        let members = down.iter().filter_map(|id| membership.get_node(id));
-        let names: Vec<_> = members.map(|member| member.name.as_str()).collect();
-        Err(RemoveError::LosesQuorum(names.join(", ")))
+    }
+
+    /// Promotes a learner that has caught up, and drops the voters that it replaces in the same
+    /// change. Returns `false` if there is none.
+    async fn promote_learner(&self, core: &Core, stored: &StoredMembership) -> bool {
+        let membership = stored.membership();
+        let mut learners = (membership.learner_ids()).filter(|id| !is_non_voter(membership, *id));
+        let Some(id) = learners.find(|id| self.may_take_over(core, membership, *id)) else {
+            return false;
+        };
+        let replaced = predecessors(membership, id);
+        let voters = (membership.voter_ids()).filter(|voter| !replaced.contains(voter));
+        let change = ChangeMembers::ReplaceAllVoters(voters.chain([id]).collect());
+        let name = membership.get_node(&id).map(|member| &member.name);
+        tracing::info!(node = id, name, ?replaced, "promoting a learner to voter");
+        if let Err(error) = core.commit_change(stored, change, false).await {
+            tracing::warn!(%error, node = id, "failed to promote the learner");
+        }
+        true
+    }
+
+    /// Removes one member whose name a newer one has taken over. If that is a non-voter and the older
+    /// one a voter, the cluster would lose a voter, which only an operator may decide.
+    async fn remove_replaced_member(&self, core: &Core, stored: &StoredMembership) {
+        let membership = stored.membership();
+        let replaced = membership.nodes().find_map(|(id, member)| {
+            let mut older = predecessors(membership, *id).into_iter();
+            let old = older.find(|old| membership.learner_ids().any(|other| other == *old))?;
+            (self.may_take_over(core, membership, *id)).then_some((old, &member.name))
+        });
+        let Some((id, name)) = replaced else { return };
+        match self.drop_member(core, stored, id).await {
+            Ok(()) => tracing::info!(node = id, name, "removed a member that has been replaced"),
+            Err(error) => tracing::warn!(%error, node = id, "failed to remove a replaced member"),
+        }
+    }
+
+    /// Returns whether a member has caught up, and no older member with its name is running.
+    fn may_take_over(&self, core: &Core, membership: &Membership, id: NodeId) -> bool {
+        let member = membership.get_node(&id).filter(|_| core.has_caught_up(id));
+        member.is_some_and(|member| !self.is_promotion_blocked(core, membership, id, member))
     }
 
     /// Returns the membership as a protobuf message.
     pub fn membership(&self) -> Option<wire::Membership> {
-        let core = self.core()?;
-        let stored = core
-            .raft
-            .server_metrics()
-            .borrow_watched()
-            .membership_config
-            .clone();
+        let stored = self.core()?.membership();
         Some(codec::membership_to_proto(stored.membership()))
     }
-}
-
-/// An error from removing a member.
-#[derive(Debug, thiserror::Error)]
-pub enum RemoveError {
-    /// Only the leader changes membership.
-    #[error("this node is not the leader")]
-    NotLeader,
-    /// The member is the leader; transfer leadership first.
-    #[error("the leader cannot be removed: step it down first")]
-    Leader,
-    /// No such member.
-    #[error("no member has this ID")]
-    Unknown,
-    /// Too many of the remaining voters, named here, are down. Nothing was changed.
-    #[error(
-        "removing this member would leave the cluster without a quorum, because these voters are unavailable: {0}. Remove or restart them first"
-    )]
-    LosesQuorum(String),
-    /// The change failed.
-    #[error("{0}")]
-    Failed(String),
 }

@@ -19,8 +19,10 @@ mod leadership_transfer;
 mod membership;
 mod names;
 mod peer;
+mod polling;
 mod quorum;
 mod restore;
+mod roles;
 mod sample;
 mod stale_snapshot;
 mod start;
@@ -52,9 +54,9 @@ pub use self::{
     join::{ChallengeSolver, JoinCredential, JoinError},
     join_gate::{JoinGate, TokensOnly},
     leadership_transfer::TransferLeadershipError,
-    membership::RemoveError,
     quorum::{QUORUM_SILENCE_MAX, Quorum},
     restore::{Restore, RestoreError, VerifiedBackup},
+    roles::ChangeMemberError,
     sample::SAMPLE_AGE_MAX,
     status::{MemberStatus, NodeStatus},
     writer::{Sequenced, Writer},
@@ -70,7 +72,7 @@ use crate::{
     reads::{Consistency, ReadError, Reads, to_read_error},
     state::{AppliedInfo, ApplyObserver, State, StateError, StateMachine},
     tls::PeerTlsOptions,
-    types::{Member, NodeId, TypeConfig},
+    types::{Member, NodeId, Role, TypeConfig},
     view::View,
 };
 
@@ -394,6 +396,7 @@ impl Shared {
             peer_address: self.config.peer_address.clone(),
             api_address: self.config.api_address.clone(),
             public_key: self.key.public_key(),
+            role: Role::Voter,
         }
     }
 

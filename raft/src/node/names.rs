@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -22,8 +21,7 @@ impl Node {
     pub(super) async fn check_name(&self, core: &Core, joining: &Member) -> Result<(), Status> {
         let began = core.clock.boottime();
         loop {
-            let metrics = core.raft.server_metrics();
-            let stored = metrics.borrow_watched().membership_config.clone();
+            let stored = core.membership();
             let Some((id, at)) =
                 self.live_member_with_same_name(core, stored.membership(), joining)
             else {
@@ -37,7 +35,7 @@ impl Node {
                     joining.name
                 )));
             }
-            self.refresh_peer_samples(core).await;
+            self.sample_peers(core, [id]).await;
             sleep(POLL_INTERVAL).await;
         }
     }

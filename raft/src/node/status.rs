@@ -11,8 +11,8 @@ use tenure_platform::blocking::spawn_blocking;
 
 use super::{
     Core, Node, Quorum,
-    background::POLL_INTERVAL,
     cluster_version::version_or_baseline,
+    polling::POLL_INTERVAL,
     sample::{PeerSample, SAMPLE_AGE_MAX},
 };
 use crate::batch::{self, ProposedCounts};
@@ -30,7 +30,7 @@ pub struct MemberStatus {
     pub id: NodeId,
     /// Its name, addresses and key. The addresses are the reported ones if it responded recently.
     pub member: Member,
-    /// Whether it is a voter rather than a learner.
+    /// Whether it is a voter rather than a learner or a non-voter.
     pub voter: bool,
     /// Whether it is the leader.
     pub leader: bool,
@@ -42,6 +42,13 @@ pub struct MemberStatus {
     pub version: Option<String>,
     /// The highest cluster version that it supports, if it responded recently.
     pub supported_cluster_version: Option<u32>,
+}
+
+impl MemberStatus {
+    /// Returns whether it is a non-voter. A member that is being demoted is still a voter.
+    pub fn is_non_voter(&self) -> bool {
+        !self.voter && self.member.role.is_non_voter()
+    }
 }
 
 /// A node's view of itself and its cluster.
@@ -87,6 +94,18 @@ pub struct NodeStatus {
     pub rows_read: u64,
     /// All members.
     pub members: Vec<MemberStatus>,
+}
+
+impl NodeStatus {
+    /// Returns this node's own entry, once its log has one.
+    pub fn own_member(&self) -> Option<&MemberStatus> {
+        self.members.iter().find(|member| member.id == self.id)
+    }
+
+    /// Returns whether this node is a non-voter.
+    pub fn is_non_voter(&self) -> bool {
+        self.own_member().is_some_and(MemberStatus::is_non_voter)
+    }
 }
 
 impl Node {

@@ -12,7 +12,10 @@ use tenure_proto::internal::{
 use tonic::{Extensions, Request, Response, Status};
 
 use super::{PeerCaller, PeerHandler, PeerIdentity, PeerKey};
-use crate::limits::{FORMAT, JOIN_CALLS_MAX};
+use crate::{
+    limits::{FORMAT, JOIN_CALLS_MAX},
+    types::Role,
+};
 
 pub(super) struct Service {
     handler: Arc<dyn PeerHandler>,
@@ -82,7 +85,8 @@ impl JoinService for Service {
             .get::<PeerIdentity>()
             .map(|identity| identity.node_id);
         let request = request.into_inner();
-        if request.format == 0 || request.format > FORMAT {
+        let role = Role::from_non_voter(request.non_voter);
+        if request.format == 0 || request.format > role.join_format() {
             return Err(Status::failed_precondition(format!(
                 "the joining node uses peer protocol version {}, but this node supports 1 \
                  to {FORMAT}: upgrade the older of the two",

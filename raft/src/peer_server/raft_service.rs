@@ -131,6 +131,19 @@ fn disk_stalled_status() -> Status {
     Status::unavailable("an fsync on this node is overdue")
 }
 
+/// Removes what a status response holds about non-voters other than the caller.
+fn omit_other_non_voters(status: &mut PeerStatusResponse, caller: NodeId) {
+    let stored = status.membership.as_mut();
+    let Some(membership) = stored.and_then(|stored| stored.membership.as_mut()) else {
+        return;
+    };
+    let configs = &membership.configs;
+    let is_voter = |id| configs.iter().any(|voters| voters.node_ids.contains(&id));
+    (membership.nodes).retain(|id, node| !node.non_voter || *id == caller || is_voter(*id));
+    let is_listed = |key: &[u8]| membership.nodes.values().any(|node| node.public_key == key);
+    status.found.retain(|found| is_listed(&found.public_key));
+}
+
 /// Yields an append stream's requests up to the first one that is invalid or arrives while
 /// `is_stalled`. Its error is sent to `failure`.
 fn accepted_requests(
@@ -303,6 +316,9 @@ impl RaftService for Service {
             stored_membership_to_proto(&stored)
         });
         status.found = self.peers.verified_addresses();
+        if request.get_ref().omit_non_voters {
+            omit_other_non_voters(&mut status, caller);
+        }
         Ok(Response::new(status))
     }
 
@@ -316,5 +332,43 @@ impl RaftService for Service {
             .handle_transfer_request(from, request.into_inner())
             .await?;
         Ok(Response::new(response))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_proto::internal::{Membership, Node, PeerAddress, StoredMembership, VoterSet};
+
+    use super::*;
+
+    #[test]
+    fn a_poll_omits_the_other_non_voters() {
+        let key = |id: u64| id.to_string().into();
+        let node = |id| Node {
+            public_key: key(id),
+            non_voter: id > 1,
+            ..Node::default()
+        };
+        let found = |id| PeerAddress {
+            public_key: key(id),
+            ..PeerAddress::default()
+        };
+        let status = |ids: &[u64]| PeerStatusResponse {
+            membership: Some(StoredMembership {
+                log_id: None,
+                membership: Some(Membership {
+                    // Node 2 is being demoted.
+                    configs: [vec![1, 2], vec![1]]
+                        .map(|node_ids| VoterSet { node_ids })
+                        .into(),
+                    nodes: ids.iter().map(|id| (*id, node(*id))).collect(),
+                }),
+            }),
+            found: ids.iter().copied().map(found).collect(),
+            ..PeerStatusResponse::default()
+        };
+        let mut response = status(&[1, 2, 3, 4, 5]);
+        omit_other_non_voters(&mut response, 4);
+        assert_eq!(response, status(&[1, 2, 4]));
     }
 }

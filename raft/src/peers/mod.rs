@@ -211,6 +211,12 @@ impl Peers {
         self.shared.trust.load().members.get(&id).cloned()
     }
 
+    /// Returns whether a member is a non-voter.
+    pub(crate) fn is_non_voter(&self, id: NodeId) -> bool {
+        let trust = self.shared.trust.load();
+        (trust.members.get(&id)).is_some_and(|member| member.role.is_non_voter())
+    }
+
     /// Returns the channel for forwarding calls to a member. It is reused until the member's
     /// address or key changes, and connects to any address at which the member was found.
     pub fn channel(&self, id: NodeId) -> Result<PeerChannel, PeerError> {

@@ -23,9 +23,10 @@ use tenure_proto::internal::{
     self, KeyRange, Operation, Put, Transaction, operation::Operation as Op,
 };
 use tenure_raft::{
+    codec,
     log::LogStore,
     state::{NoObserver, State, StateMachine},
-    types::{Command, Entry, LogId, Member, Membership, Vote},
+    types::{Command, Entry, LogId, Member, Membership, Role, Vote},
 };
 
 fn hex(bytes: &[u8]) -> String {
@@ -88,6 +89,7 @@ fn entries() -> Vec<Entry> {
         peer_address: format!("{name}:8201"),
         api_address: format!("https://{name}:8200"),
         public_key: Bytes::from_static(b"key"),
+        ..Member::default()
     };
     let membership = Membership::new(
         vec![BTreeSet::from([1]), BTreeSet::from([1, 2])],
@@ -129,6 +131,22 @@ async fn log_and_marker_bytes_are_stable() {
     log.purge(LogId::new(5.into(), 1)).await.expect("purge");
     log.close();
     assert_eq!(dump(&dir.path().join("log"))[2], PURGED);
+}
+
+/// The layout of cluster version 6.
+#[test]
+fn non_voter_bytes_are_stable() {
+    let member = |role| Member {
+        name: "a".to_owned(),
+        role,
+        ..Member::default()
+    };
+    let nodes = BTreeMap::from([(1, member(Role::Voter)), (2, member(Role::NonVoter))]);
+    let membership = Membership::new(vec![BTreeSet::from([1])], nodes).expect("a membership");
+    let message = codec::membership_to_proto(&membership);
+    let stored = "0a030a01011207080112030a01611209080212050a01612801";
+    assert_eq!(hex(&message.encode_to_vec()), stored);
+    assert_eq!(codec::membership_from_proto(&message), Ok(membership));
 }
 
 #[tokio::test]

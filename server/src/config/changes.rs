@@ -93,6 +93,7 @@ fn compare_storage(changed: &mut ChangedKeys, old: &StorageConfig, new: &Storage
         path,
         node_id,
         retry_join,
+        role,
         join_token_required,
         timing,
         read_confirmation,
@@ -107,6 +108,7 @@ fn compare_storage(changed: &mut ChangedKeys, old: &StorageConfig, new: &Storage
     changed.record(raft_key("path"), is_persistent && old.path != *path);
     changed.record(raft_key("node_id"), old.node_id != *node_id);
     changed.record(raft_key("retry_join"), old.retry_join != *retry_join);
+    changed.record(raft_key("retry_join_as_non_voter"), old.role != *role);
     let differs = old.join_token_required != *join_token_required;
     changed.record(raft_key("join_token_required"), differs);
     changed.record(raft_key("performance"), old.timing != *timing);

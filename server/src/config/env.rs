@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use tenure_edge::config::{
     ApiUrl, ConfigError, Configured, Environment, HostPort, LogFormat, LogLevel, NodeName, Origin,
-    expand_address_templates,
+    expand_address_templates, parse_bool,
 };
 
 use super::keys::{VARIABLES, Variable};
@@ -37,6 +37,9 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
                 apply_override(&mut draft.node_id_env, NodeName::parse(text), &origin)
             }
             "RAFT_PATH" => apply_override(&mut draft.path_env, path(text), &origin),
+            "RAFT_RETRY_JOIN_AS_NON_VOTER" => {
+                apply_override(&mut draft.non_voter_env, parse_bool(text), &origin)
+            }
             "K8S_NAMESPACE" => draft.registration.as_mut().map_or(Ok(()), |stanza| {
                 apply_override(&mut stanza.namespace, object_name(text), &origin)
             }),

@@ -106,6 +106,7 @@ impl Config {
                 temporary: Some(Arc::new(data)),
                 node_id,
                 retry_join: Vec::new(),
+                role: Default::default(),
                 join_token_required: false,
                 timing: RaftTiming::default(),
                 read_confirmation: ReadConfirmation::default(),

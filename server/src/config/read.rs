@@ -40,6 +40,7 @@ pub(super) struct Draft {
     pub self_init: self_init::Draft,
     pub snapshot_schedules: Vec<SnapshotSchedule>,
     pub node_id_env: Option<Configured<NodeName>>,
+    pub non_voter_env: Option<Configured<bool>>,
     pub path_env: Option<Configured<PathBuf>>,
     pub warnings: Vec<String>,
 }
@@ -124,7 +125,8 @@ impl Draft {
         };
         let path = self.path_env.take().map(|setting| setting.value);
         let node_id = self.node_id_env.take().map(|setting| setting.value);
-        let storage = storage.build(path, node_id, env)?;
+        let non_voter = self.non_voter_env.take().map(|setting| setting.value);
+        let storage = storage.build(path, node_id, non_voter, env)?;
         let service_registration =
             (self.registration).and_then(|stanza| stanza.build(&mut self.warnings));
         let (self_init, claim) = self.self_init.build(&storage, &self.seal)?;

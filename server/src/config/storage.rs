@@ -7,7 +7,10 @@ use std::sync::Arc;
 use tenure_edge::config::{
     ApiUrl, ConfigError, Environment, HostPort, NodeName, Section, as_address, as_string,
 };
-use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
+use tenure_raft::{
+    options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES},
+    types::Role,
+};
 
 use super::{defaults, keys};
 
@@ -27,6 +30,8 @@ pub struct StorageConfig {
     pub node_id: NodeName,
     /// The `retry_join` stanzas: nodes to contact until one admits this node.
     pub retry_join: Vec<RetryJoin>,
+    /// `retry_join_as_non_voter` or `non_voter`: the role in which this node joins a cluster.
+    pub role: Role,
     /// `join_token_required`: whether new nodes can join only with a join token.
     pub join_token_required: bool,
     /// `performance { heartbeat_ms, election_min_ms, election_max_ms }`.
@@ -93,6 +98,7 @@ pub(super) struct StorageDraft {
     path: Option<PathBuf>,
     node_id: Option<NodeName>,
     retry_join: Vec<RetryJoin>,
+    non_voter: bool,
     join_token_required: bool,
     timing: RaftTiming,
     read_confirmation: ReadConfirmation,
@@ -108,6 +114,7 @@ impl StorageDraft {
             path: None,
             node_id: None,
             retry_join: Vec::new(),
+            non_voter: false,
             join_token_required: false,
             timing: RaftTiming::default(),
             read_confirmation: ReadConfirmation::default(),
@@ -122,6 +129,7 @@ impl StorageDraft {
         self,
         path: Option<PathBuf>,
         node_id: Option<NodeName>,
+        non_voter: Option<bool>,
         env: &Environment,
     ) -> Result<StorageConfig, ConfigError> {
         let (path, temporary) = match (path.or(self.path), self.temporary) {
@@ -152,6 +160,7 @@ impl StorageDraft {
                      or TENURE_RAFT_NODE_ID",
             })?,
             retry_join: self.retry_join,
+            role: Role::from_non_voter(non_voter.unwrap_or(self.non_voter)),
             join_token_required: self.join_token_required,
             timing: self.timing,
             read_confirmation: self.read_confirmation,
@@ -190,6 +199,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
     let trailing = section.number("trailing_logs")?;
     let cache_size = section.number("cache_size_bytes")?;
     let join_token_required = section.flag("join_token_required")?;
+    let non_voter = section.flag("retry_join_as_non_voter")? | section.flag("non_voter")?;
     let read_confirmation =
         section.parse("read_confirmation", |v| match as_string(v)?.as_str() {
             "lease" => Ok(ReadConfirmation::Lease),
@@ -213,6 +223,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
         path: path.map(|setting| setting.value),
         node_id: node_id.map(|setting| setting.value),
         retry_join,
+        non_voter,
         join_token_required,
         timing,
         read_confirmation: read_confirmation.map_or_else(Default::default, |setting| setting.value),

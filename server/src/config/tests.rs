@@ -176,6 +176,7 @@ fn files_merge_and_the_environment_wins() {
             ("VAULT_CLUSTER_ADDR", "https://v:2"),
             ("TENURE_RAFT_NODE_ID", "n"),
             ("VAULT_RAFT_PATH", "/p"),
+            ("VAULT_RAFT_RETRY_JOIN_AS_NON_VOTER", "true"),
         ],
         None,
     );
@@ -188,6 +189,7 @@ fn files_merge_and_the_environment_wins() {
     );
     assert_eq!(config.storage.node_id.as_str(), "n");
     assert_eq!(config.storage.path, Path::new("/p"));
+    assert!(config.storage.role.is_non_voter());
     let bad = Environment::from_pairs([("TENURE_API_ADDR", "nonsense")], Some("h"));
     let error = load_in(&files, &bad).unwrap_err().to_string();
     assert!(

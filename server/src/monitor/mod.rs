@@ -3,8 +3,10 @@
 
 mod backlog;
 mod certificates;
+mod non_voters;
 mod quotas;
 mod record_counts;
+mod silence;
 mod voters;
 mod write_backlog;
 
@@ -15,8 +17,9 @@ use tenure_platform::blocking::spawn_blocking;
 use tokio::time::sleep;
 
 use self::{
-    backlog::BacklogCheck, certificates::CertificateCheck, quotas::QuotaGauges,
-    record_counts::RecordCounter, voters::VoterCheck, write_backlog::WriteBacklogCheck,
+    backlog::BacklogCheck, certificates::CertificateCheck, non_voters::NonVoterCheck,
+    quotas::QuotaGauges, record_counts::RecordCounter, voters::VoterCheck,
+    write_backlog::WriteBacklogCheck,
 };
 use crate::{
     instance::Instance,
@@ -47,12 +50,14 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
     let (metrics, problems) = (&instance.metrics.edge, &instance.problems);
     let certificates = CertificateCheck::new(metrics, listeners);
     let mut voters = VoterCheck::new(metrics);
+    let mut non_voters = NonVoterCheck::new(metrics, instance.sealer.join_role(false));
     let mut writes = WriteBacklogCheck::default();
     loop {
         certificates.check(problems);
         writes.check(instance.state.node.has_write_backlog(), problems);
         if let Some(status) = instance.state.node.status() {
             voters.check(&status, problems);
+            non_voters.check(&status, problems);
         }
         // Damaged data does not heal, so the problem lasts until the node restarts.
         if let errors @ 1.. = read_errors::counter().get() {

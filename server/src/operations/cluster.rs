@@ -9,9 +9,9 @@ use tenure_core::{
     token::{Administer, Permit},
     types::UnixMillis,
 };
-use tenure_edge::{config::ApiUrl, listen::Applied};
+use tenure_edge::config::ApiUrl;
 use tenure_proto::v1;
-use tenure_raft::node::{JoinCredential, JoinError, RemoveError, TransferLeadershipError};
+use tenure_raft::node::{JoinCredential, JoinError, MemberStatus, TransferLeadershipError};
 use tonic::Code;
 use zeroize::Zeroizing;
 
@@ -67,12 +67,16 @@ impl UnauthenticatedCall for v1::JoinRequest {
         let resolve = |member| seal::resolve_peer_addresses(field, member);
         let addresses = try_join_all(members.iter().map(String::as_str).map(resolve));
         let addresses = addresses.await?.concat();
+        let role = instance.sealer.join_role(self.non_voter);
         if self.join_token.is_empty() {
-            instance.sealer.join_by_challenge(addresses).await?;
+            instance
+                .sealer
+                .join_by_challenge(addresses, Some(role))
+                .await?;
             return Ok(v1::JoinResponse { node_id: None });
         }
         let token = JoinCredential::Token(Zeroizing::new(self.join_token).into());
-        let joined = node.join(&addresses, &token).await;
+        let joined = node.join(&addresses, &token, role).await;
         joined.map_err(|error| Error::from(&error))?;
         Ok(v1::JoinResponse { node_id: node.id() })
     }
@@ -194,14 +198,10 @@ impl Call for v1::GetClusterStatusRequest {
             let skew = status.clock_skew_ms;
             let members = status.members.into_iter().map(|entry| v1::Member {
                 node_id: entry.id,
+                role: member_role(&entry).into(),
                 name: entry.member.name,
                 peer_address: entry.member.peer_address,
                 api_address: entry.member.api_address,
-                role: if entry.voter {
-                    v1::MemberRole::Voter.into()
-                } else {
-                    v1::MemberRole::Learner.into()
-                },
                 leader: entry.leader,
                 active: entry.leader && entry.unsealed == Some(true),
                 state: entry.unsealed.map(|unsealed| v1::MemberState {
@@ -232,6 +232,14 @@ impl Call for v1::GetClusterStatusRequest {
                 without_quorum: !context.requester.is_quorum_confirmed,
             }))
         }))
+    }
+}
+
+fn member_role(member: &MemberStatus) -> v1::MemberRole {
+    match (member.voter, member.is_non_voter()) {
+        (true, _) => v1::MemberRole::Voter,
+        (false, true) => v1::MemberRole::NonVoter,
+        (false, false) => v1::MemberRole::Learner,
     }
 }
 
@@ -266,64 +274,6 @@ impl Call for v1::CreateJoinTokenRequest {
             }))
         }))
     }
-}
-
-impl Call for v1::RemovePeerRequest {
-    const ACCESS: Access = Access::Write;
-    type Action = Administer;
-
-    fn action(&self) -> Result<Administer, Error> {
-        Ok(Administer::RemoveMember)
-    }
-
-    fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
-        Some(Box::pin(async move {
-            use v1::remove_peer_request::Peer;
-            let status = context
-                .instance
-                .state
-                .node
-                .status()
-                .ok_or_else(Error::not_initialized)?;
-            let id = match &self.peer {
-                None => return Err(Error::invalid_argument("peer: is required")),
-                Some(Peer::NodeId(id)) => Some(*id),
-                Some(Peer::Name(name)) => status
-                    .members
-                    .iter()
-                    .find(|entry| entry.member.name == *name)
-                    .map(|entry| entry.id),
-            };
-            let id = id.ok_or_else(|| remove_error(&RemoveError::Unknown))?;
-            match tokio::time::timeout_at(
-                context.requester.deadline,
-                context.instance.state.node.remove(id),
-            )
-            .await
-            {
-                Ok(Ok(())) => Ok(None),
-                Ok(Err(error)) => Err(remove_error(&error)),
-                Err(_) => Err(Error::deadline(Applied::Maybe)),
-            }
-        }))
-    }
-}
-
-fn remove_error(error: &RemoveError) -> Error {
-    let (code, reason) = match error {
-        RemoveError::NotLeader => return Error::no_active_node(),
-        RemoveError::Leader => (Code::FailedPrecondition, "LEADER"),
-        RemoveError::Unknown => (Code::NotFound, "NO_SUCH_MEMBER"),
-        RemoveError::LosesQuorum(_) | RemoveError::Failed(_) => {
-            (Code::FailedPrecondition, "NOT_REMOVED")
-        }
-    };
-    let mut api_error = Error::new(code, reason, error.to_string());
-    if let RemoveError::Failed(_) = error {
-        // Removal takes two steps, and the first may have been committed.
-        api_error.applied = Applied::Maybe;
-    }
-    api_error
 }
 
 impl Call for v1::StepDownRequest {

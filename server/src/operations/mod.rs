@@ -65,6 +65,7 @@ mod key;
 mod kv_watch;
 mod lease;
 mod lease_list;
+mod members;
 mod mount;
 mod policy;
 mod quota;

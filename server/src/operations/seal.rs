@@ -177,6 +177,7 @@ fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealSta
             expiration_held: ha.expiration_held,
             no_quorum: ha.quorum == Quorum::Lost,
             removed: ha.quorum == Quorum::Removed,
+            non_voter: ha.non_voter,
             cluster_version: ha.cluster_version.unwrap_or(0),
             pending_cluster_version: match ha.cluster_version {
                 Some(version) if version < CLUSTER_VERSION => CLUSTER_VERSION,

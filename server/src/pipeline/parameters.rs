@@ -236,7 +236,9 @@ fn policy_name(message: &str, field: &str) -> Option<String> {
         | (_, "look" | "listing" | "uuid" | "prefix" | "irrevocable" | "force" | "target")
         | ("CreateTokenRequest", "role" | "orphan")
         | ("UnlockUserRequest", _) => return None,
-        ("RemovePeerRequest", "name") => "server_id".into(),
+        ("RemovePeerRequest" | "PromotePeerRequest" | "DemotePeerRequest", "name") => {
+            "server_id".into()
+        }
         (_, "name") => return None,
         ("RateLimit" | "LeaseCountQuota", "path") => "path".into(),
         (_, "path") => return None,

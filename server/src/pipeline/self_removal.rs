@@ -28,7 +28,7 @@ pub(super) fn is_requested(node: &Node, kind: CallKind, body: &Bytes) -> bool {
     let (Ok(request), Some(status)) = (request, node.status()) else {
         return false;
     };
-    let this_member = status.members.iter().find(|entry| entry.id == status.id);
+    let this_member = status.own_member();
     match request.peer {
         Some(Peer::NodeId(id)) => id == status.id,
         Some(Peer::Name(name)) => {

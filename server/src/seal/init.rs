@@ -243,6 +243,11 @@ impl Sealer {
         if self.share_config()?.is_some() || self.node.has_joined() {
             return Err(already_initialized());
         }
+        if self.configured_role.is_non_voter() {
+            let message = "this node is configured as a non-voter (retry_join_as_non_voter), so \
+                           it cannot initialize a cluster; initialize another node";
+            return Err(Error::new(Code::FailedPrecondition, "NON_VOTER", message));
+        }
         let has_provider = self.seals.provider.is_some();
         let validated_plan = plan.parse_pgp_keys(shares, threshold, has_provider).await?;
         // Call the provider before bootstrapping Raft, so that a provider failure leaves the node

@@ -10,7 +10,10 @@ use std::{
 
 use futures_util::future::join_all;
 use tenure_edge::config::{ApiUrl, HostPort};
-use tenure_raft::node::{JoinCredential, JoinError};
+use tenure_raft::{
+    node::{JoinCredential, JoinError},
+    types::Role,
+};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 use zeroize::Zeroizing;
@@ -95,6 +98,17 @@ impl Sealer {
         }
     }
 
+    /// Returns the role to join in. A request cannot make a configured non-voter a voter.
+    pub fn join_role(&self, requests_non_voter: bool) -> Role {
+        Role::from_non_voter(requests_non_voter || self.configured_role.is_non_voter())
+    }
+
+    /// Returns the role for an attempt of `retry_join`. An operator may have requested another one than
+    /// the configuration, in a join that is waiting for key shares.
+    fn retry_role(&self) -> Role {
+        (self.join_target()).map_or(self.configured_role, |target| target.role)
+    }
+
     /// Tries each target once.
     async fn try_to_join(&self) -> Result<(), Error> {
         let mut result = Ok(());
@@ -114,7 +128,11 @@ impl Sealer {
                 }
             };
             let credential = JoinCredential::Token(token.into());
-            match self.node.join(peer_addresses, &credential).await {
+            match self
+                .node
+                .join(peer_addresses, &credential, self.retry_role())
+                .await
+            {
                 Ok(()) | Err(JoinError::Initialized) => return Ok(()),
                 Err(error) => result = Err(Error::from(&error)),
             }
@@ -123,20 +141,26 @@ impl Sealer {
         if !self.retry_join.iter().any(has_no_token) {
             return result;
         }
-        self.join_by_challenge(addresses.concat()).await
+        self.join_by_challenge(addresses.concat(), None).await
     }
 
     /// Fetches a cluster's join challenge. With key shares, it stores the threshold, and the node
     /// joins once enough shares are submitted. With a seal provider, the node joins immediately.
+    /// `role` is `None` for `retry_join`.
     ///
     /// # Errors
     /// The node already belongs to a cluster, no address responds, or the cluster rejects the join.
-    pub async fn join_by_challenge(&self, addresses: Vec<String>) -> Result<(), Error> {
+    pub async fn join_by_challenge(
+        &self,
+        addresses: Vec<String>,
+        role: Option<Role>,
+    ) -> Result<(), Error> {
         if self.node.is_initialized() {
             return Err(Error::from(&JoinError::Initialized));
         }
         let challenge = self.node.fetch_challenge(&addresses).await;
         let challenge = challenge.map_err(|error| Error::from(&error))?;
+        let role = role.unwrap_or_else(|| self.retry_role());
         let requirement = JoinRequirement::from_challenge(&challenge)
             .ok_or_else(|| Error::internal(UNREADABLE_CHALLENGE))?;
         let (shares, threshold, digests) = match (requirement, &self.seals.provider) {
@@ -145,7 +169,7 @@ impl Sealer {
             }
             (JoinRequirement::Provider(_), Some(provider)) => {
                 let solver = ProviderSolver::new(Arc::clone(provider));
-                return self.join_with(&addresses, Arc::new(solver)).await;
+                return self.join_with(&addresses, Arc::new(solver), role).await;
             }
             (JoinRequirement::Shares(..), Some(_)) => {
                 return Err(seal_mismatch(
@@ -162,6 +186,7 @@ impl Sealer {
         };
         let join_target = JoinTarget {
             addresses,
+            role,
             shares,
             threshold,
             digests,

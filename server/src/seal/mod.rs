@@ -40,7 +40,10 @@ use tenure_core::{
     state::{SealConfig, SealConfigs, ShareDigests, read_plain},
     types::UnixMillis,
 };
-use tenure_raft::node::{Node, Quorum};
+use tenure_raft::{
+    node::{Node, Quorum},
+    types::Role,
+};
 use tokio::{sync::Semaphore, task::AbortHandle};
 use tonic::Code;
 
@@ -79,6 +82,8 @@ pub struct Sealer {
     keys: Arc<Keys>,
     cluster_name: String,
     retry_join: Vec<RetryJoin>,
+    /// The role that the configuration gives this node when it joins.
+    configured_role: Role,
     seals: Arc<ConfiguredSeals>,
     /// Set if this node was unsealed with `migrate`, until the migration is committed.
     approval: Mutex<Option<MigrationApproval>>,
@@ -112,6 +117,7 @@ struct UnsealProgress {
 #[derive(Clone)]
 struct JoinTarget {
     addresses: Vec<String>,
+    role: Role,
     shares: u8,
     threshold: u8,
     digests: Option<ShareDigests>,
@@ -163,6 +169,8 @@ pub struct HaStatus {
     pub applied_index: u64,
     /// Whether lease expiration is paused after a restore.
     pub expiration_held: bool,
+    /// Whether this node is a non-voter.
+    pub non_voter: bool,
     /// The quorum's state, as seen by this node.
     pub quorum: Quorum,
     /// The cluster version; `None` until this node has applied the cluster's initialization.
@@ -176,6 +184,7 @@ impl Sealer {
         keys: Arc<Keys>,
         cluster_name: String,
         retry_join: Vec<RetryJoin>,
+        configured_role: Role,
         seals: Arc<ConfiguredSeals>,
     ) -> Self {
         Self {
@@ -183,6 +192,7 @@ impl Sealer {
             keys,
             cluster_name,
             retry_join,
+            configured_role,
             seals,
             approval: Mutex::default(),
             submitted_shares: tokio::sync::Mutex::default(),
@@ -262,6 +272,7 @@ impl Sealer {
                 committed_index: status.committed_index,
                 applied_index: status.applied_index,
                 expiration_held: is_expiration_paused,
+                non_voter: status.is_non_voter(),
                 quorum: status.quorum,
                 cluster_version: has_data.then_some(status.cluster_version),
             }

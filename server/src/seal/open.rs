@@ -17,6 +17,7 @@ use tenure_core::{
 use tenure_raft::{
     node::{ChallengeSolver, JoinCredential, JoinError, Node, Quorum},
     reads::Consistency,
+    types::Role,
 };
 use tokio::{
     task::AbortHandle,
@@ -76,7 +77,7 @@ impl Sealer {
         } else {
             let join_target = self.join_target().ok_or_else(Error::not_initialized)?;
             let solver = SharesSolver::new(&combined_key).map_err(|_| wrong_shares())?;
-            self.join_with(&join_target.addresses, Arc::new(solver))
+            self.join_with(&join_target.addresses, Arc::new(solver), join_target.role)
                 .await?;
             self.catch_up_after_join().await?;
         }
@@ -167,12 +168,16 @@ impl Sealer {
         &self,
         addresses: &[String],
         solver: Arc<dyn ChallengeSolver>,
+        role: Role,
     ) -> Result<(), Error> {
         let credential = JoinCredential::Quorum(solver);
         let deadline = Instant::now() + CLUSTER_WAIT;
         loop {
-            match self.node.join(addresses, &credential).await {
-                // The node may have joined with a join token in the meantime.
+            match self.node.join(addresses, &credential, role).await {
+                // `retry_join` may have joined in the meantime, in the configured role.
+                Err(error @ JoinError::Initialized) if role != self.configured_role => {
+                    return Err(Error::from(&error));
+                }
                 Ok(()) | Err(JoinError::Initialized) => {
                     self.set_join_error("");
                     return Ok(());

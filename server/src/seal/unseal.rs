@@ -287,6 +287,7 @@ mod tests {
             Arc::default(),
             String::new(),
             vec![target],
+            Default::default(),
             Arc::default(),
         ))
     }
@@ -295,6 +296,7 @@ mod tests {
     fn find_cluster(sealer: &Sealer) {
         *sealer.join_target.lock().unwrap() = Some(JoinTarget {
             addresses: vec![UNREACHABLE.to_owned()],
+            role: Default::default(),
             shares: 5,
             threshold: 2,
             digests: None,

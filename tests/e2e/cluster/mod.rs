@@ -10,6 +10,7 @@ mod failover;
 mod liveness;
 mod membership;
 mod no_active_node;
+mod non_voters;
 mod operator_errors;
 mod partition;
 mod quorum;

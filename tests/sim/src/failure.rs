@@ -112,6 +112,8 @@ impl Target {
             | ("CancelRekey" | "UpdateRekey" | "VerifyRekey", "BEING_JUDGED")
             | ("StepDown", "NO_TARGET" | "HAND_OVER_UNDER_WAY" | "HAND_OVER_FAILED")
             | ("RemovePeer", "LEADER" | "NO_SUCH_MEMBER" | "NOT_REMOVED")
+            | ("PromotePeer" | "DemotePeer", "ROLE_NOT_CHANGED")
+            | ("DemotePeer", "LEADER")
             | ("SaveSnapshot", "SNAPSHOT_BROKEN_OFF")
             | ("RestoreSnapshot", "RESTORE_UNDER_WAY" | "RESTORE_LOST")
             | ("ResumeExpiration", "NOT_HELD") => true,

@@ -1,7 +1,10 @@
 //! Liveness runs. One condition from the supported range lasts for the whole run, and the cluster
 //! must serve all the same: no call fails or takes long, and no backlog grows.
 
-use std::{cell::Cell, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    time::Duration,
+};
 
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -92,23 +95,32 @@ impl Liveness {
         }
     }
 
-    /// Keeps the condition on for the length of the run, and enforces the promise. A standby that
-    /// goes down returns when `heal` is cancelled.
+    /// Keeps the condition on for the length of the run, and enforces the promise. If there are
+    /// several non-voters, all of them go down. Nodes return when `heal` is cancelled.
     pub async fn run(self, injector: &Injector, heal: &CancellationToken) {
         let (world, length) = (world(), world().plan.length);
         world.count("liveness", &format!("{:?}", self.condition));
         let standby = world.any_standby();
         self.condition.set(standby, true);
         world.promise.is_active.set(true);
-        let lose_standby = async {
+        let disable = |node| {
+            world.promise.disabled_nodes.borrow_mut().push(node);
+            injector.start_at(node, random().pick(Fault::DISABLING), length, heal);
+        };
+        let loses_non_voters = world.plan.non_voters > 1;
+        let lose_nodes = async {
+            sleep(random().millis(0..=length.as_millis() as u64 / 4)).await;
+            if loses_non_voters {
+                world.plan.non_voter_nodes().for_each(disable);
+            }
             if self.loses_standby {
-                sleep(random().millis(0..=length.as_millis() as u64 / 4)).await;
-                let (node, fault) = (world.any_standby(), random().pick(Fault::DISABLING));
-                world.promise.disabled_node.set(Some(node));
-                injector.start_at(node, fault, length, heal);
+                disable(world.any_standby());
             }
         };
-        tokio::join!(lose_standby, watch_backlogs(length));
+        tokio::join!(lose_nodes, watch_backlogs(length));
+        if loses_non_voters {
+            world.count("path", "non-voters lost without a failed call");
+        }
         world.promise.is_active.set(false);
         self.condition.set(standby, false);
     }
@@ -168,13 +180,13 @@ async fn watch_backlogs(length: Duration) {
 #[derive(Default)]
 pub struct Promise {
     is_active: Cell<bool>,
-    disabled_node: Cell<Option<usize>>,
+    disabled_nodes: RefCell<Vec<usize>>,
 }
 
 impl Promise {
-    /// Returns whether the node is the one that has been disabled.
+    /// Returns whether the node has been disabled.
     pub fn excludes(&self, node: usize) -> bool {
-        self.is_active.get() && self.disabled_node.get() == Some(node)
+        self.is_active.get() && self.disabled_nodes.borrow().contains(&node)
     }
 
     fn covers_node(&self, node: usize) -> bool {

@@ -7,6 +7,7 @@ use tokio::{task::spawn_local, time::sleep};
 
 use crate::{
     client::{Client, DEADLINE},
+    faults::Fault,
     machine,
     simulation::Action,
     world::{random, world},
@@ -36,7 +37,7 @@ pub async fn start_cluster(client: &'static Client) {
     }
     wait_until_serving(client, 0).await;
     (1..world().plan.nodes).for_each(|node| world().request(Action::Start(node)));
-    wait_for_all_voters(client).await;
+    wait_for_all_members(client).await;
 }
 
 async fn keep_unsealed(client: &Client, node: usize) {
@@ -67,33 +68,79 @@ pub async fn wait_until_serving(client: &Client, node: usize) {
 
 async fn members(client: &Client) -> Vec<v1::Member> {
     let request = v1::GetClusterStatusRequest::default();
-    client.insist(&request).await.members
+    let members = client.insist(&request).await.members;
+    let is_voter = |member: &v1::Member| member.role() == v1::MemberRole::Voter;
+    if let Some(leader) = members.iter().find(|one| one.leader && !is_voter(one)) {
+        world().fail(format_args!("{} leads, but is not a voter", leader.name));
+    }
+    members
 }
 
-/// Waits until every node serves and is a voter.
-pub async fn wait_for_all_voters(client: &Client) {
-    for node in 0..world().plan.nodes {
+/// Waits until every node serves, and is the only member with its name, in its configured role.
+pub async fn wait_for_all_members(client: &Client) {
+    let plan = &world().plan;
+    for node in 0..plan.nodes {
         wait_until_serving(client, node).await;
     }
-    let is_voter = |member: &&v1::Member| member.role() == v1::MemberRole::Voter;
-    while members(client).await.iter().filter(is_voter).count() != world().plan.nodes {
+    let has_role = |members: &[v1::Member], node| {
+        let role = match plan.non_voter_nodes().contains(&node) {
+            true => v1::MemberRole::NonVoter,
+            false => v1::MemberRole::Voter,
+        };
+        // A delayed request can undo the return to the configured role.
+        let may_differ = plan.faults.contains(&Fault::ChangeRole);
+        let mut named = members.iter().filter(|one| one.name == machine::name(node));
+        named.any(|member| member.role() == role || may_differ && world().is_repairing.get())
+    };
+    loop {
+        let members = members(client).await;
+        if members.len() == plan.nodes && (0..plan.nodes).all(|node| has_role(&members, node)) {
+            return;
+        }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn member(client: &Client, node: usize) -> v1::Member {
+    let name = machine::name(node);
+    let member = members(client)
+        .await
+        .into_iter()
+        .find(|one| one.name == name);
+    member.unwrap_or_else(|| {
+        world().fail(format_args!(
+            "{name} is not a member, but was never removed"
+        ))
+    })
+}
+
+/// Demotes or promotes a node. It must remain a member, however the change is interrupted.
+pub async fn set_role(client: &Client, node: usize, is_non_voter: bool) {
+    let (root, name) = (client.root(), machine::name(node));
+    let demote = v1::DemotePeerRequest {
+        peer: Some(v1::demote_peer_request::Peer::Name(name.clone())),
+    };
+    let promote = v1::PromotePeerRequest {
+        peer: Some(v1::promote_peer_request::Peer::Name(name)),
+    };
+    loop {
+        let reason = match is_non_voter {
+            true => client.send(&root, &demote).await.reason().to_owned(),
+            false => client.send(&root, &promote).await.reason().to_owned(),
+        };
+        member(client, node).await;
+        match reason.as_str() {
+            "" => return,
+            "LEADER" => drop(client.send(&root, &v1::StepDownRequest {}).await),
+            _ => sleep(POLL_INTERVAL).await,
+        }
     }
 }
 
 /// Removes a node from the cluster. It is named by its ID, so that a delayed request cannot remove
 /// its successor.
 pub async fn remove(client: &Client, node: usize) {
-    let name = machine::name(node);
-    let Some(member) = members(client)
-        .await
-        .into_iter()
-        .find(|one| one.name == name)
-    else {
-        world().fail(format_args!(
-            "{name} is not a member, but was never removed"
-        ));
-    };
+    let member = member(client, node).await;
     let request = v1::RemovePeerRequest {
         peer: Some(v1::remove_peer_request::Peer::NodeId(member.node_id)),
     };

@@ -1,7 +1,7 @@
 //! The settings that a seed chooses for its run. Each run enables only some of the faults, workloads
 //! and pause points, so that those occur densely and no other one masks them.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use crate::{
     faults::Fault,
@@ -14,10 +14,15 @@ use crate::{
 /// One seed in this many is a liveness run.
 const LIVENESS_PERIOD: u64 = 7;
 
+/// The round trip to a distant non-voter.
+const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(100);
+
 /// The settings of one run.
 #[derive(Debug)]
 pub struct Plan {
     pub nodes: usize,
+    /// How many of the nodes, the last ones, join as non-voters. A single one is in another region.
+    pub non_voters: usize,
     /// The simulated time of one step.
     pub tick: Duration,
     pub heartbeat_ms: u64,
@@ -73,10 +78,49 @@ impl Plan {
         self.liveness.map(|liveness| liveness.traffic)
     }
 
+    /// Returns the nodes that join as non-voters.
+    pub fn non_voter_nodes(&self) -> Range<usize> {
+        self.voters()..self.nodes
+    }
+
+    /// Returns the number of nodes that join as voters.
+    pub fn voters(&self) -> usize {
+        self.nodes - self.non_voters
+    }
+
+    /// Returns the shortest one-way delay between two nodes.
+    pub fn latency_min(&self, one: usize, other: usize) -> Duration {
+        match self.non_voters == 1 && one.max(other) == self.voters() {
+            true => DISTANT_ROUND_TRIP / 2,
+            false => Duration::ZERO,
+        }
+    }
+
     fn with_faults(turn: u64, random: &Random, length: Duration) -> Self {
         let mut faults = vec![Fault::ALL[turn as usize % Fault::ALL.len()]];
         let repeatable: Vec<_> = Fault::ALL.iter().filter(|one| !one.is_costly()).collect();
         faults.extend((0..random.between(2..=5)).map(|_| *random.pick(&repeatable)));
+        // A delayed demotion can leave two voters, which tolerate no lost disk and no wrong clock.
+        let needs_three_voters = |fault: &Fault| {
+            matches!(
+                fault,
+                Fault::ReplaceMember | Fault::LoseDisk | Fault::ClockJump
+            )
+        };
+        if needs_three_voters(&faults[0]) {
+            faults.retain(|fault| *fault != Fault::ChangeRole);
+        } else if faults.contains(&Fault::ChangeRole) {
+            faults.retain(|fault| !needs_three_voters(fault));
+        }
+        if faults.len() == 1 {
+            faults.push(Fault::Crash);
+        }
+        let (nodes, non_voters) = match turn % 10 {
+            2 | 7 => (4, 1),
+            4 => (5, 2),
+            9 => (5, 0),
+            _ => (3, 0),
+        };
 
         let mut workloads = vec![Workload::ALL[turn as usize % Workload::ALL.len()]];
         for _ in 0..2 {
@@ -97,7 +141,8 @@ impl Plan {
         };
         let outage = Duration::from_secs(3_600 * random.pick(&[2, 48]));
         Self {
-            nodes: if turn % 5 == 4 { 5 } else { 3 },
+            nodes,
+            non_voters,
             tick: Duration::from_millis(random.pick(&[2, 5, 5, 5, 5, 10])),
             heartbeat_ms: random.pick(&[50, 100, 200, 200, 200, 200]),
             snapshot_threshold_bytes,

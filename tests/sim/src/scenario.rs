@@ -140,6 +140,8 @@ async fn repair(client: &Client, injector: &Injector, heal: &CancellationToken) 
     step("repair the faults", injector.repaired()).await;
     let all = 0..world().plan.nodes;
     step("serve on every node", write_through(client, all)).await;
+    let members = operator::wait_for_all_members(client);
+    step("keep every member in its role", members).await;
 }
 
 /// Waits until each of these nodes has served a write and a read.

@@ -119,6 +119,9 @@ fn step_until_done(world: &'static World) -> turmoil::Result {
         scenario::run().await;
         Ok(())
     });
+    for non_voter in plan.non_voter_nodes() {
+        (0..non_voter).for_each(|node| world.request(Action::SetLatency(node, non_voter, None)));
+    }
     let mut processes: Vec<_> = (0..plan.nodes).map(Process::new).collect();
     while !sim.step()? {
         for action in world.actions.take() {
@@ -130,10 +133,12 @@ fn step_until_done(world: &'static World) -> turmoil::Result {
                 Action::PowerOff(node) => processes[node].kill(random().pick(&[0, 0, 50]))?,
                 Action::Wipe(node) => processes[node].wipe()?,
                 Action::SetLatency(one, other, latency) => {
+                    let min = latency
+                        .unwrap_or_default()
+                        .max(plan.latency_min(one, other));
                     let (one, other) = (machine::address(one), machine::address(other));
-                    sim.set_link_latency(one, other, latency.unwrap_or_default());
-                    let max = latency.unwrap_or_default() + plan.latency_max;
-                    sim.set_link_max_message_latency(one, other, max);
+                    sim.set_link_latency(one, other, min);
+                    sim.set_link_max_message_latency(one, other, min + plan.latency_max);
                 }
             }
         }

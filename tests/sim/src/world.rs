@@ -114,7 +114,7 @@ impl World {
         self.plan.nodes
     }
 
-    /// Returns a random node. The clients of a liveness run avoid the one that has been disabled.
+    /// Returns a random node. The clients of a liveness run avoid those that have been disabled.
     pub fn any_node(&self) -> usize {
         loop {
             let node = self.random.index(self.plan.nodes);

@@ -19,6 +19,8 @@ fn simulate(arguments: &str) -> String {
 const RAREST_PATHS: &[&str] = &[
     "abandoned transaction dropped",
     "graceful shutdown completed",
+    "interrupted demotion completed",
+    "leader is leaving the voters",
     "log truncated",
     "proposed entry failed",
     "replaced key share submitted",
@@ -31,7 +33,7 @@ const RAREST_PATHS: &[&str] = &[
 
 #[test]
 fn fixed_seeds_pass_and_reach_every_fault() {
-    let report = simulate("run --first-seed 0 --seeds 29");
+    let report = simulate("run --first-seed 0 --seeds 30");
     let unreached = |line: &&str| {
         line.trim_start().starts_with("0 ") && !RAREST_PATHS.iter().any(|path| line.ends_with(path))
     };

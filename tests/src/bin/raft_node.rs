@@ -470,7 +470,10 @@ impl Service {
 
     async fn join(&self, address: &str, token: &str) -> Result<String, String> {
         let credential = JoinCredential::Token(Arc::new(token.to_owned().into()));
-        let joined = self.node.join(&[address.to_owned()], &credential).await;
+        let joined = self
+            .node
+            .join(&[address.to_owned()], &credential, Default::default())
+            .await;
         joined.map_err(|error: JoinError| rejected(error))?;
         self.apply_seal_state().await?;
         Ok(self.node.id().unwrap_or(0).to_string())

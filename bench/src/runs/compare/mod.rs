@@ -1,4 +1,4 @@
-//! Compares Tenure with other servers, and writes the results into the benchmarks page.
+//! Compares Tenure with other servers.
 
 mod secrets_servers;
 mod stores;
@@ -60,9 +60,6 @@ pub struct Arguments {
     /// Number of rounds, in which the systems alternate; the median is reported
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Markdown page in which to replace the tables. The chart is written beside it
-    #[arg(long)]
-    page: Option<PathBuf>,
 }
 
 impl Arguments {
@@ -114,5 +111,5 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             Table::Stores => stores::run(&arguments, dir, report).await?,
         }
     }
-    report.finish(arguments.page.as_deref())
+    report.finish(None)
 }

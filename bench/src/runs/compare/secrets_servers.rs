@@ -1,6 +1,6 @@
 //! Runs the workloads against Tenure, over HTTP and gRPC, and against OpenBao and Vault.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use tenure_tests::server_cluster::{Outcome, ServerOptions};
 
@@ -9,7 +9,7 @@ use crate::{
     closed_loop::Sample,
     openbao::{self, Product},
     operation::TargetNode,
-    report::{Report, chart, format_sample},
+    report::{Report, format_sample},
     tenure::Tenure,
     workload::{Fixture, Workload},
 };
@@ -130,7 +130,7 @@ impl Servers {
     }
 }
 
-/// Adds the table for one setup to the report, and writes the chart of the plain one.
+/// Adds the table for one setup to the report.
 pub async fn run(
     arguments: &Arguments,
     setup: Setup,
@@ -144,7 +144,6 @@ pub async fn run(
         Setup::Secure => "secure",
     };
     report.start_table(table, &columns);
-    let mut bars = Vec::new();
     for workload in &arguments.workloads {
         // New clusters keep a row from running on the data that earlier rows wrote.
         let temp = crate::runs::temp_dir(dir)?;
@@ -159,17 +158,6 @@ pub async fn run(
         cells.extend(samples.iter().map(|sample| format_sample(sample.as_ref())));
         cells.push(compare(&name, &samples, target, report));
         report.add_row(&cells);
-        let rate = |sample: &Option<Sample>| sample.as_ref().map_or(0.0, |sample| sample.rate);
-        bars.push((name, samples.iter().map(rate).collect()));
-    }
-    if let (Setup::Plain, Some(page)) = (setup, &arguments.page) {
-        let title = format!(
-            "Requests per second: three nodes, {} clients",
-            arguments.clients
-        );
-        let path = page.with_extension("svg");
-        let written = fs::write(&path, chart::draw(&title, &names, &bars));
-        written.map_err(|error| format!("{}: {error}", path.display()))?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use super::request::{HttpRequest, Operation};
 use crate::failure::Failure;
 
 /// The paths that require `sudo`. A trailing slash matches every path under it.
-const SUDO_PATHS: [&str; 25] = [
+const SUDO_PATHS: [&str; 27] = [
     "auth/token/accessors",
     "auth/token/revoke-orphan",
     "auth/token/tidy",
@@ -29,7 +29,9 @@ const SUDO_PATHS: [&str; 25] = [
     "sys/rotate/root/",
     "sys/seal",
     "sys/step-down",
+    "sys/storage/raft/demote",
     "sys/storage/raft/join-token",
+    "sys/storage/raft/promote",
     "sys/storage/raft/remove-peer",
     "sys/storage/raft/snapshot",
     "sys/storage/raft/snapshot-force",

@@ -33,7 +33,11 @@ pub(crate) enum RaftCommand {
     /// List the Raft members and their state
     ListPeers(ListPeersArgs),
     /// Permanently remove a member from the cluster
-    RemovePeer(RemovePeerArgs),
+    RemovePeer(PeerArgs),
+    /// Make a non-voter (a read replica) a voter
+    Promote(PeerArgs),
+    /// Make a voter a non-voter (a read replica)
+    Demote(PeerArgs),
     /// Make a stopped server the only member of its cluster, after the permanent loss of quorum
     Recover(recover::RecoverArgs),
     /// Save, restore and inspect snapshots
@@ -64,6 +68,10 @@ pub(crate) struct JoinArgs {
     #[arg(long, value_name = "-|@FILE", allow_hyphen_values = true)]
     join_token: Option<String>,
 
+    /// Join as a non-voter (a read replica), which serves reads but does not count for the quorum
+    #[arg(long)]
+    non_voter: bool,
+
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -75,9 +83,9 @@ pub(crate) struct ListPeersArgs {
     common: CommonArgs,
 }
 
-/// Flags of `tenure operator raft remove-peer`.
+/// Flags of `tenure operator raft remove-peer`, `promote` and `demote`.
 #[derive(Args, Clone, Debug)]
-pub(crate) struct RemovePeerArgs {
+pub(crate) struct PeerArgs {
     /// Node name of the member
     #[arg(required_unless_present = "node_id", conflicts_with = "node_id")]
     name: Option<String>,
@@ -96,6 +104,8 @@ pub(crate) async fn run(command: RaftCommand, context: &mut Context<'_>) -> Resu
         RaftCommand::Join(args) => join(args, context).await?,
         RaftCommand::ListPeers(args) => list_peers(args, context).await?,
         RaftCommand::RemovePeer(args) => remove_peer(args, context).await?,
+        RaftCommand::Promote(args) => promote(args, context).await?,
+        RaftCommand::Demote(args) => demote(args, context).await?,
         RaftCommand::Recover(args) => recover::run(args, context).await?,
         RaftCommand::Snapshot(command) => snapshot::run(command, context).await?,
     }
@@ -138,7 +148,13 @@ async fn join(args: JoinArgs, context: &mut Context<'_>) -> Result<(), Failure> 
         }
     };
     let client = args.connection.anonymous(context.env)?;
-    let node_id = progress::wait("Joining cluster", client.join(&args.peers, token.as_ref()))
+    let join = async {
+        match args.non_voter {
+            true => client.join_as_non_voter(&args.peers, token.as_ref()).await,
+            false => client.join(&args.peers, token.as_ref()).await,
+        }
+    };
+    let node_id = progress::wait("Joining cluster", join)
         .await
         .map_err(|error| Failure::call("joining", &error))?;
     let text = match node_id {
@@ -170,6 +186,7 @@ struct PeerBody {
     leader: bool,
     active: bool,
     voter: bool,
+    non_voter: bool,
     sealed: Option<bool>,
     applied_index: Option<u64>,
     clock_skew_ms: Option<i64>,
@@ -232,6 +249,7 @@ fn peer_body(member: &Member) -> PeerBody {
         leader: member.leader,
         active: member.active,
         voter: member.role() == MemberRole::Voter,
+        non_voter: member.role() == MemberRole::NonVoter,
         sealed: state.map(|state| state.sealed),
         applied_index: state.map(|state| state.applied_index),
         clock_skew_ms: state.and_then(|state| {
@@ -245,6 +263,7 @@ fn peer_body(member: &Member) -> PeerBody {
 fn peer_row(peer: &PeerBody) -> Vec<String> {
     let state = match (peer.leader, peer.sealed) {
         (true, _) => "leader",
+        (false, Some(_)) if peer.non_voter => "replica",
         (false, Some(_)) => "follower",
         (false, None) => "unreachable",
     };
@@ -259,14 +278,35 @@ fn peer_row(peer: &PeerBody) -> Vec<String> {
     ]
 }
 
-async fn remove_peer(args: RemovePeerArgs, context: &mut Context<'_>) -> Result<(), Failure> {
-    let peer = match (args.node_id, args.name) {
-        (Some(id), _) => Peer::Id(id),
-        (None, name) => Peer::Name(name.unwrap_or_default()),
-    };
+impl PeerArgs {
+    fn peer(&self) -> Peer {
+        match self.node_id {
+            Some(id) => Peer::Id(id),
+            None => Peer::Name(self.name.clone().unwrap_or_default()),
+        }
+    }
+}
+
+async fn remove_peer(args: PeerArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let client = args.connection.client(context.env, context.console)?;
-    progress::wait("Removing peer", client.remove_peer(peer))
+    progress::wait("Removing peer", client.remove_peer(args.peer()))
         .await
         .map_err(|error| Failure::call("removing peer", &error))?;
     context.console.line("Peer removed successfully!")
+}
+
+async fn promote(args: PeerArgs, context: &mut Context<'_>) -> Result<(), Failure> {
+    let client = args.connection.client(context.env, context.console)?;
+    progress::wait("Promoting peer", client.promote_peer(args.peer()))
+        .await
+        .map_err(|error| Failure::call("promoting peer", &error))?;
+    context.console.line("Peer promoted successfully!")
+}
+
+async fn demote(args: PeerArgs, context: &mut Context<'_>) -> Result<(), Failure> {
+    let client = args.connection.client(context.env, context.console)?;
+    progress::wait("Demoting peer", client.demote_peer(args.peer()))
+        .await
+        .map_err(|error| Failure::call("demoting peer", &error))?;
+    context.console.line("Peer demoted successfully!")
 }

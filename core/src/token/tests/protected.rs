@@ -32,6 +32,8 @@ fn is_protected(action: Administer) -> bool {
         | Administer::StepDown
         | Administer::MintJoinToken
         | Administer::RemoveMember
+        | Administer::PromoteMember
+        | Administer::DemoteMember
         | Administer::RaiseClusterVersion
         | Administer::SaveSnapshot
         | Administer::RestoreSnapshot
@@ -73,6 +75,8 @@ fn administration() -> Vec<(&'static str, &'static str, Administer)> {
         ("sys/metrics", "read", ShowMetrics),
         ("sys/storage/raft/join-token", "update", MintJoinToken),
         ("sys/storage/raft/remove-peer", "update", RemoveMember),
+        ("sys/storage/raft/promote", "update", PromoteMember),
+        ("sys/storage/raft/demote", "update", DemoteMember),
         ("sys/storage/raft/snapshot", "read", SaveSnapshot),
         ("sys/storage/raft/snapshot", "update", RestoreSnapshot),
         (

@@ -203,6 +203,7 @@ impl TestNode {
             peer_address: self.address.to_string(),
             api_address: String::new(),
             public_key: self.key.public_key(),
+            ..Member::default()
         }
     }
 

@@ -35,7 +35,7 @@ const TTL: Field = Field::new("ttl", Duration, "TTL of the join token, at most 2
     .default("900")
     .ignored_if_empty()
     .restricts();
-const SERVER_ID: Field = Field::new("server_id", Text, "Name of the member to remove.").required();
+const SERVER_ID: Field = Field::new("server_id", Text, "Name of the member.").required();
 
 impl HttpCall for v1::GetClusterStatusRequest {
     const ROUTES: &'static [Route] = &[
@@ -217,18 +217,31 @@ impl HttpCall for v1::CreateJoinTokenRequest {
     }
 }
 
-impl HttpCall for v1::RemovePeerRequest {
-    const ROUTES: &'static [Route] = &[write("/v1/sys/storage/raft/remove-peer")];
-    const FIELDS: &'static [Field] = &[SERVER_ID];
-    const UNSUPPORTED: &'static [Unsupported] = unsupported::REMOVE_PEER;
+macro_rules! member_calls {
+    ($($request:ident, $module:ident, $path:literal;)*) => {$(
+        impl HttpCall for v1::$request {
+            const ROUTES: &'static [Route] = &[write($path)];
+            const FIELDS: &'static [Field] = &[SERVER_ID];
+            const UNSUPPORTED: &'static [Unsupported] = unsupported::CHANGE_PEER;
 
-    fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let name = input.fields.text(&SERVER_ID)?;
-        if name.is_empty() {
-            return Err(Error::invalid_argument("server_id: is required"));
+            fn from_http(input: &mut Input) -> Result<Self, Error> {
+                let peer = Some(v1::$module::Peer::Name(server_id(input)?));
+                Ok(Self { peer })
+            }
         }
-        let peer = Some(v1::remove_peer_request::Peer::Name(name));
-        Ok(Self { peer })
+    )*};
+}
+
+member_calls! {
+    RemovePeerRequest, remove_peer_request, "/v1/sys/storage/raft/remove-peer";
+    PromotePeerRequest, promote_peer_request, "/v1/sys/storage/raft/promote";
+    DemotePeerRequest, demote_peer_request, "/v1/sys/storage/raft/demote";
+}
+
+fn server_id(input: &Input) -> Result<String, Error> {
+    match input.fields.text(&SERVER_ID)? {
+        name if name.is_empty() => Err(Error::invalid_argument("server_id: is required")),
+        name => Ok(name),
     }
 }
 

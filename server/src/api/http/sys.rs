@@ -197,6 +197,9 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
         "removed_from_cluster": node_health == NodeHealth::Removed,
         "problems": status.problems.iter().map(problem_json).collect::<Vec<_>>(),
     });
+    if status.ha.as_ref().is_some_and(|ha| ha.non_voter) {
+        body["non_voter"] = true.into();
+    }
     add_cluster_identity(&mut body, &status);
     let reply = Reply::bare(code, body);
     // A 204 must not have a body, even if it comes from an override.
@@ -360,6 +363,7 @@ pub(super) fn join_request(fields: &Fields) -> Result<v1::JoinRequest, Error> {
         peer_addresses: Vec::new(),
         join_token: fields.text(&join::JOIN_TOKEN)?,
         leader_api_address: fields.text(&join::LEADER_API_ADDR)?,
+        non_voter: fields.flag(&join::NON_VOTER)?,
     })
 }
 

@@ -112,6 +112,8 @@ pub mod join {
         "A join token. Without one, the node authenticates with the unseal keys.",
     )
     .secret();
+    pub const NON_VOTER: Field =
+        Field::new("non_voter", Bool, "Join as a non-voter (a read replica).").default("false");
 
-    pub const ALL: &[Field] = &[LEADER_API_ADDR, JOIN_TOKEN];
+    pub const ALL: &[Field] = &[LEADER_API_ADDR, JOIN_TOKEN, NON_VOTER];
 }

@@ -97,14 +97,13 @@ pub const LIST_SECRETS: &[Unsupported] = &[Unsupported::rejected(
     "a list includes secrets whose latest version is deleted",
 )
 .with_default("false")];
-pub const REMOVE_PEER: &[Unsupported] = &[Unsupported::ignored(&["dr_operation_token"])];
+pub const CHANGE_PEER: &[Unsupported] = &[Unsupported::ignored(&["dr_operation_token"])];
 pub const START_REKEY: &[Unsupported] = &[Unsupported::ignored(&["nonce"])];
 pub const JOIN: &[Unsupported] = &[
     Unsupported::rejected(
         &["auto_join", "auto_join_scheme"],
         "cloud discovery is not implemented; set leader_api_addr",
     ),
-    Unsupported::rejected(&["non_voter"], "every member becomes a voter").with_default("false"),
     // Peers authenticate each other by their keys, not by certificates.
     Unsupported::ignored(&[
         "leader_ca_cert",

@@ -41,6 +41,19 @@ pub const RAFT: KeyTable = KeyTable {
              are tried until one admits this node.",
         ),
         key(
+            "retry_join_as_non_voter",
+            ValueType::Flag,
+            default_false,
+            "Join the cluster as a non-voter (a read replica). It does not change the role of a \
+             node that is already a member.",
+        ),
+        key(
+            "non_voter",
+            ValueType::Flag,
+            default_false,
+            "Another name for `retry_join_as_non_voter`.",
+        ),
+        key(
             "performance",
             ValueType::Stanza,
             no_default,
@@ -189,14 +202,6 @@ const UNSUPPORTED_STORAGE_KEYS: UnsupportedKeys = &[
     (
         "autopilot_redundancy_zone",
         Rejected("Tenure has no redundancy zones"),
-    ),
-    (
-        "retry_join_as_non_voter",
-        RejectedUnlessFalse("every node that joins becomes a voter"),
-    ),
-    (
-        "non_voter",
-        RejectedUnlessFalse("every node that joins becomes a voter"),
     ),
     (
         "raft_wal",

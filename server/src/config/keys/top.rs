@@ -327,6 +327,10 @@ pub const VARIABLES: &[Variable] = &[
         key: "storage \"raft\": path",
     },
     Variable {
+        name: "RAFT_RETRY_JOIN_AS_NON_VOTER",
+        key: "storage \"raft\": retry_join_as_non_voter",
+    },
+    Variable {
         name: "SEAL_TYPE",
         key: "seal",
     },

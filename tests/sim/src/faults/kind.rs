@@ -45,6 +45,8 @@ pub enum Fault {
     ReplaceMember,
     /// A node loses its disk, and joins again without having been removed.
     LoseDisk,
+    /// A voter is demoted or a non-voter promoted, often across a failover, and later changed back.
+    ChangeRole,
     /// Clients send large writes to slow disks, and give up on them.
     Flood,
 }
@@ -90,6 +92,7 @@ impl Fault {
         Self::Freeze,
         Self::RotateKey,
         Self::Rekey,
+        Self::ChangeRole,
         // Runs with a degraded standby have these two, so the fixed seeds can end before them.
         Self::CpuStarvation,
         Self::ConnectionResets,
@@ -121,7 +124,10 @@ impl Fault {
     }
 
     pub fn changes_membership(self) -> bool {
-        matches!(self, Self::ReplaceMember | Self::LoseDisk)
+        matches!(
+            self,
+            Self::ReplaceMember | Self::LoseDisk | Self::ChangeRole
+        )
     }
 
     pub(super) fn parts(self, node: usize) -> Vec<(usize, Part)> {
@@ -144,6 +150,7 @@ impl Fault {
             Self::CpuStarvation => vec![(node, Part::Cpu)],
             Self::ConnectionResets => vec![(node, Part::Connections)],
             Self::ClockDrift => vec![(node, Part::Clock)],
+            Self::ChangeRole => vec![(0, Part::Membership)],
             Self::Rekey => vec![(0, Part::Shares)],
             _ => Vec::new(),
         }

@@ -3,7 +3,7 @@
 
 mod kind;
 
-use std::{cell::RefCell, collections::BTreeSet, rc::Rc, time::Duration};
+use std::{cell::RefCell, collections::BTreeSet, pin::pin, rc::Rc, time::Duration};
 
 use futures_util::FutureExt as _;
 use tenure_proto::{Rpc, v1};
@@ -128,6 +128,19 @@ impl Injector {
         self.start_at(node, fault, duration, heal);
     }
 
+    /// Cuts the power after a leader has proposed the first step of the next change of a role.
+    async fn interrupt_role_change(&self) {
+        let (world, plan) = (world(), &world().plan);
+        let proposed = || world.counted("path", "role change proposed");
+        let before = proposed();
+        while proposed() == before {
+            sleep(plan.tick).await;
+        }
+        let step = plan.tick * 2 + plan.latency_max;
+        sleep(random().millis(0..=step.as_millis() as u64 + plan.disk_ms_max)).await;
+        self.cut_power(&CancellationToken::new());
+    }
+
     /// Waits until all faults are repaired.
     pub async fn repaired(&self) {
         self.tasks.close();
@@ -246,7 +259,17 @@ impl Injector {
                     wait.await;
                 })
                 .await;
-                operator::wait_for_all_voters(client).await;
+                operator::wait_for_all_members(client).await;
+            }
+            Fault::ChangeRole => {
+                let is_non_voter = world.plan.non_voter_nodes().contains(&node);
+                let mut change = pin!(operator::set_role(client, node, !is_non_voter));
+                tokio::select! {
+                    () = &mut change => {}
+                    () = self.interrupt_role_change(), if random().chance(80) => change.await,
+                }
+                wait.await;
+                operator::set_role(client, node, is_non_voter).await;
             }
             Fault::Flood => {
                 with_disks(&nodes, Disk::Slow(125, 250), workloads::flood(client)).await
@@ -289,7 +312,7 @@ async fn while_down(nodes: &[usize], stop: fn(usize) -> Action, wait: impl Futur
         machines[*node].has_restarted.set(true);
     }
     let restarted = machines.iter().filter(|one| one.has_restarted.get());
-    model().lifetimes.has_majority_restarted = restarted.count() > world().plan.nodes / 2;
+    model().lifetimes.has_majority_restarted = restarted.count() > world().plan.voters() / 2;
     sleep(SETTLE_TIME).await;
     wait.await;
     (nodes.iter()).for_each(|node| world().request(Action::Start(*node)));

@@ -190,6 +190,7 @@ fn config(node: usize, data: &Path) -> Result<Config, Box<dyn Error>> {
         .map(|ip| format!("retry_join {{ leader_peer_addr = \"{ip}:{PEER_PORT}\" }}\n"))
         .collect();
     let (ip, name, data) = (address(node), name(node), data.display());
+    let is_non_voter = plan.non_voter_nodes().contains(&node);
     let requests_max = plan.limits.get("INFLIGHT_REQUESTS_MAX");
     let requests_max = requests_max.unwrap_or(INFLIGHT_REQUESTS_MAX as u64);
     let read_confirmation = match plan.confirms_reads_by_quorum {
@@ -208,6 +209,7 @@ fn config(node: usize, data: &Path) -> Result<Config, Box<dyn Error>> {
           path = "{data}"
           node_id = "{name}"
           read_confirmation = "{read_confirmation}"
+          retry_join_as_non_voter = {is_non_voter}
           {joins}
         }}
         api_addr = "http://{ip}:{API_PORT}"
