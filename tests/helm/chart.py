@@ -3,7 +3,9 @@
 import base64
 import os
 import re
+import shutil
 import subprocess
+import tempfile
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -43,6 +45,17 @@ def render(*arguments: str, kubeconfig: str = os.devnull) -> Resources:
     fixed = ["template", "tenure", str(CHART), "--namespace", NAMESPACE, "--kube-version", "1.30.0"]
     documents = yaml.safe_load_all(helm(*fixed, *arguments, kubeconfig=kubeconfig))
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in documents if one}
+
+
+def notes(*arguments: str, kubeconfig: str = os.devnull) -> str:
+    """Renders NOTES.txt, which `helm template` omits, as a ConfigMap in a copy of the chart."""
+    with tempfile.TemporaryDirectory() as directory:
+        chart = shutil.copytree(CHART, Path(directory, "tenure"))
+        text = (chart / "templates/NOTES.txt").read_text()
+        resource = 'kind: ConfigMap\napiVersion: v1\nmetadata: {name: notes}\ndata: {text: {{ include "notes" . | toJson }}}'
+        (chart / "templates/notes.yaml").write_text('{{ define "notes" }}' + text + "{{ end }}\n" + resource)
+        fixed = ["template", "tenure", str(chart), "--namespace", NAMESPACE, "--kube-version", "1.30.0", "--show-only", "templates/notes.yaml"]
+        return str(yaml.safe_load(helm(*fixed, *arguments, kubeconfig=kubeconfig))["data"]["text"])
 
 
 @cache

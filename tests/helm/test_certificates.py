@@ -1,6 +1,7 @@
 """Upgrades a release against a mock API server, which serves the resources of the last rendering."""
 
 import json
+import re
 import tempfile
 import threading
 import unittest
@@ -8,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from subprocess import run
 
-from chart import Rejected, Resources, render, secret_text
+from chart import Rejected, Resources, notes, render, secret_text
 
 SECRETS = ["tenure-tls", "tenure-agent-injector-tls"]
 # The resources that the chart looks up: API version and kind, by plural name.
@@ -77,6 +78,27 @@ class Certificates(unittest.TestCase):
         self.upgrade("server.ha.replicas=3")
         with self.assertRaisesRegex(Rejected, "from 3 nodes to 1 would lose the quorum"):
             self.upgrade("server.standalone.enabled=true")
+
+    def test_adding_read_replicas_renews_the_certificate_under_the_same_ca(self) -> None:
+        def covers(resources: Resources, host: str) -> bool:
+            leaf = secret_text(resources, "tenure-tls", "tls.crt")
+            done = run(["openssl", "x509", "-noout", "-checkhost", host], input=leaf, capture_output=True, text=True, check=False)
+            return "does match" in done.stdout
+
+        added = self.upgrade("server.readReplicas.count=1")
+        for host in ["tenure-replica.prod.svc", "tenure-replica-0.tenure-replica-internal.prod.svc"]:
+            self.assertEqual((covers(self.first, host), covers(added, host)), (False, True), host)
+        self.assertTrue(self.trusts(self.first, added))
+        self.assertEqual(self.upgrade("server.readReplicas.count=9")["Secret/tenure-tls"], added["Secret/tenure-tls"])
+
+    def test_read_replicas_scale_freely_and_the_notes_name_the_affected_pods(self) -> None:
+        self.upgrade("server.readReplicas.count=2")
+        for count, pattern, expected in [(4, r"replica-(\d) -- tenure operator unseal", "23"), (1, r"remove-peer tenure-replica-(\d)", "1"), (0, r"remove-peer tenure-replica-(\d)", "01")]:
+            text = notes("--is-upgrade", "--dry-run=server", f"--set=server.readReplicas.count={count}", kubeconfig=str(self.kubeconfig))
+            self.assertEqual(re.findall(pattern, text), list(expected))
+        # Replicas do not make up for voters.
+        with self.assertRaisesRegex(Rejected, "from 3 nodes to 1 would lose the quorum"):
+            self.upgrade("server.ha.replicas=1,server.readReplicas.count=4")
 
     def test_self_initialization_is_not_added_to_a_cluster_that_may_be_lost(self) -> None:
         seal, self_init = "server.seal.awskms.kms_key_id=key", "server.selfInit.enabled=true,server.selfInit.recoveryKeys.waive=true"

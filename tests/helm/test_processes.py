@@ -18,7 +18,7 @@ from pathlib import Path
 from chart import NAMESPACE, ROOT, VARIANTS, Resource, Resources, guide_values, render, secret_text, variant
 
 TENURE = os.environ["TENURE_TEST_BINARY"]
-FIELDS = {"metadata.name": "tenure-0", "metadata.namespace": NAMESPACE, "status.podIP": "127.0.0.1", "status.hostIP": "127.0.0.1"}
+FIELDS = {"metadata.namespace": NAMESPACE, "status.podIP": "127.0.0.1", "status.hostIP": "127.0.0.1"}
 SECRET_VALUE = "ab" * 32
 # The server warns about plaintext listeners, and about running outside Kubernetes.
 EXPECTED_WARNINGS = re.compile("prometheus_address|tls_disable|KUBERNETES_SERVICE")
@@ -41,9 +41,10 @@ class Pod:
             for name, text in self.files(resources, volumes.get(mount["name"], {})).items():
                 (path / name).write_text(text)
         self.environment: dict[str, str] = {}
+        fields = {**FIELDS, "metadata.name": f"{workload['metadata']['name']}-0"}
         for variable in self.container["env"]:
             source = variable.get("valueFrom", {})
-            value = FIELDS[source["fieldRef"]["fieldPath"]] if "fieldRef" in source else variable.get("value", SECRET_VALUE)
+            value = fields[source["fieldRef"]["fieldPath"]] if "fieldRef" in source else variable.get("value", SECRET_VALUE)
             value = re.sub(r"\$\((\w+)\)", lambda found: self.environment[found[1]], value)
             self.environment[variable["name"]] = self.localize(value)
 
@@ -63,7 +64,7 @@ class Pod:
         return {**files, "cert.pem": files["tls.crt"], "key.pem": files["tls.key"]}
 
     def localize(self, text: str) -> str:
-        text = re.sub(r"tenure-\d\.tenure-internal[\w.]*|\[::\]|^(?=:\d)", "127.0.0.1", text)
+        text = re.sub(r"tenure(-replica)?-\d\.tenure(-replica)?-internal[\w.]*|\[::\]|^(?=:\d)", "127.0.0.1", text)
         text = re.sub(r"(?<=127.0.0.1:)\d+", lambda found: str(self.ports.get(int(found[0]), found[0])), text)
         mounts = [re.escape(mount["mountPath"]) for mount in self.container["volumeMounts"]]
         return re.sub("|".join(["/etc/tenure/", *mounts]), lambda found: f"{self.directory}{found[0]}", text)
@@ -121,9 +122,16 @@ class Processes(unittest.TestCase):
             with self.subTest(name), pod.running() as log:
                 for host in hosts:
                     status = pod.request(host if "TENURE_CACERT" in pod.environment else None, "/v1/sys/seal-status")
-                    self.assertEqual(status["recovery_seal"], name in ("auto-unseal", "unattended", "gcp", "azure"))
+                    self.assertEqual(status["recovery_seal"], name in ("auto-unseal", "unattended", "gcp", "azure", "read-replicas"))
                 warnings = [line for line in log.read_text().splitlines() if "tenure.hcl:" in line]
                 self.assertEqual([line for line in warnings if not EXPECTED_WARNINGS.search(line)], [])
+
+    def test_a_read_replica_accepts_its_configuration(self) -> None:
+        [(_, pod)] = self.pods("StatefulSet/tenure-replica", "server")
+        with pod.running() as log:
+            self.assertFalse(pod.request("127.0.0.1", "/v1/sys/seal-status")["initialized"])
+            warnings = [line for line in log.read_text().splitlines() if "tenure.hcl:" in line]
+            self.assertEqual([line for line in warnings if not EXPECTED_WARNINGS.search(line)], [])
 
     def test_the_job_accepts_its_arguments_and_files(self) -> None:
         """Without a cluster, the Job gets as far as connecting."""

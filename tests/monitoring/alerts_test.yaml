@@ -115,6 +115,80 @@ tests:
               summary: A voter of tenure does not respond to its peers.
               runbook: docs/operations/runbooks.md#tenuredeadvoter
       - {alertname: TenureDeadVoter, eval_time: 26m}
+  # A read replica is dead.
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="dead_non_voter"}
+        values: 0x4 1x19 0x20
+      - series: tenure_problem{job="tenure",instance="b",kind="dead_non_voter"}
+        values: 0x4 1x19 0x20
+      - series: tenure_raft_non_voter{job="tenure",instance="a"}
+        values: 0x45
+      - series: tenure_raft_non_voter{job="tenure",instance="b"}
+        values: 0x45
+    alert_rule_test:
+      - {alertname: TenureDeadNonVoter, eval_time: 9m}
+      - alertname: TenureDeadNonVoter
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: warning}
+            exp_annotations:
+              summary: A read replica of tenure does not respond to the voters. The quorum is not affected.
+              runbook: docs/operations/runbooks.md#tenuredeadnonvoter
+      - {alertname: TenureDeadVoter, eval_time: 10m}
+      - {alertname: TenureProblem, eval_time: 10m}
+      - {alertname: TenureDeadNonVoter, eval_time: 26m}
+  # The replica r is cut off, and the sealed, lagging replica s reaches only some members. The
+  # voter a is healthy. In another namespace, r is the name of a voter.
+  - interval: 1m
+    input_series:
+      - series: tenure_active{namespace="one",job="tenure",instance="a"}
+        values: 1x20
+      - series: tenure_active{namespace="one",job="tenure",instance="r"}
+        values: 0x20
+      - series: tenure_raft_non_voter{namespace="one",job="tenure",instance="r"}
+        values: 1x20
+      - series: tenure_problem{namespace="one",job="tenure",instance="r",kind="no_quorum"}
+        values: 1x20
+      - series: tenure_raft_non_voter{namespace="one",job="tenure",instance="s"}
+        values: 1x20
+      - series: tenure_unsealed{namespace="one",job="tenure",instance="s"}
+        values: 0x20
+      - series: tenure_problem{namespace="one",job="tenure",instance="s",kind="replication_lag"}
+        values: 1x20
+      - series: tenure_problem{namespace="one",job="tenure",instance="s",kind="dead_voter"}
+        values: 1x20
+      - series: tenure_problem{namespace="one",job="tenure",instance="s",kind="dead_non_voter"}
+        values: 1x20
+      - series: tenure_raft_non_voter{namespace="two",job="tenure",instance="r"}
+        values: 0x20
+      - series: tenure_problem{namespace="two",job="tenure",instance="r",kind="no_quorum"}
+        values: 1x20
+    promql_expr_test:
+      - expr: count by (alertname, severity, namespace, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="TenureProblem",severity="warning",namespace="one",instance="r"}', value: 1}
+          - {labels: '{alertname="TenureProblem",severity="warning",namespace="one",instance="s"}', value: 1}
+          - {labels: '{alertname="TenureNodeSealed",severity="warning",namespace="one",instance="s"}', value: 1}
+          - {labels: '{alertname="TenureNoQuorum",severity="critical",namespace="two",instance="r"}', value: 1}
+  # All voters are down, and a replica still responds to scrapes.
+  - interval: 1m
+    input_series:
+      - series: tenure_active{job="tenure",instance="a"}
+        values: 1x4 stale
+      - series: tenure_active{job="tenure",instance="r"}
+        values: 0x20
+      - series: tenure_raft_non_voter{job="tenure",instance="r"}
+        values: 1x20
+    alert_rule_test:
+      - alertname: TenureNoActiveNode
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: tenure, severity: critical}
+            exp_annotations:
+              summary: tenure has no active node, so it serves no requests.
+              runbook: docs/operations/runbooks.md#tenurenoactivenode
   - interval: 1m
     input_series:
       - series: tenure_raft_term{job="tenure",instance="a"}

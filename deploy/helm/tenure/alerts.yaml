@@ -21,8 +21,11 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no active node, so it serves no requests."
           runbook: docs/operations/runbooks.md#tenurenoactivenode
+      # A read replica that loses its leader does not endanger the quorum. It raises TenureProblem.
       - alert: TenureNoQuorum
-        expr: tenure_problem{kind="no_quorum"} == 1
+        expr: |
+          tenure_problem{kind="no_quorum"} == 1
+          unless on (namespace, job, instance) tenure_raft_non_voter == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -42,13 +45,25 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is sealed or not initialized."
           runbook: docs/operations/runbooks.md#tenurenodesealed
+      # This alert and the next ignore reports from read replicas, whose own link may be at fault.
       - alert: TenureDeadVoter
-        expr: max by (namespace, job) (tenure_problem{kind="dead_voter"}) == 1
+        expr: |
+          max by (namespace, job) (tenure_problem{kind="dead_voter"}
+            unless on (namespace, job, instance) tenure_raft_non_voter == 1) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "A voter of {{ $labels.job }} does not respond to its peers."
           runbook: docs/operations/runbooks.md#tenuredeadvoter
+      - alert: TenureDeadNonVoter
+        expr: |
+          max by (namespace, job) (tenure_problem{kind="dead_non_voter"}
+            unless on (namespace, job, instance) tenure_raft_non_voter == 1) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A read replica of {{ $labels.job }} does not respond to the voters. The quorum is not affected."
+          runbook: docs/operations/runbooks.md#tenuredeadnonvoter
       # A rolling restart takes up to one election per node.
       - alert: TenureFrequentElections
         expr: |
@@ -147,9 +162,11 @@ groups:
       - alert: TenureProblem
         expr: |
           tenure_problem{
-            kind!~"audit_blocked|backup_overdue|certificate_expiring|dead_voter|disk_nearly_full",
+            kind!~"audit_blocked|backup_overdue|certificate_expiring|dead_non_voter|dead_voter|disk_nearly_full",
             kind!~"no_quorum|revocation_backlog|seal_check_failed|seal_provider_failing|storage_read_error"
           } == 1
+          or (tenure_problem{kind="no_quorum"} == 1
+            and on (namespace, job, instance) tenure_raft_non_voter == 1)
         for: 5m
         labels: {severity: warning}
         annotations:

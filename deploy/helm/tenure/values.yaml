@@ -92,6 +92,49 @@ server:
       # Default: 1.
       maxUnavailable: null
 
+  # Non-voting members, in the StatefulSet FULLNAME-replica. They serve reads, forward writes and
+  # never count towards the quorum. They need HA mode, without ha.raft.config, and use the other
+  # server values unless these override them. Do not promote them: FULLNAME-active and the voters'
+  # disruption budget would not select them. Raise ha.replicas instead.
+  readReplicas:
+    # After lowering it, run `tenure operator raft remove-peer` for each pod that is gone.
+    count: 0
+    # Merged into the server's values of the same name.
+    resources: {}
+    extraLabels: {}
+    persistentVolumeClaimRetentionPolicy: {}
+    # Each can override size, storageClass, accessMode, annotations and labels. Kubernetes does not
+    # allow changing them, or the inherited values, while the StatefulSet exists.
+    dataStorage: {}
+    auditStorage: {}
+    # These replace the server's values, even if they are empty. null inherits.
+    annotations: null
+    tolerations: null
+    nodeSelector: null
+    priorityClassName: null
+    # Default: the nodeAffinity of server.affinity, and if possible a machine without another Tenure
+    # node. The pods' labels are app.kubernetes.io/name: FULLNAME-replica,
+    # app.kubernetes.io/instance and component: replica.
+    affinity: null
+    # Default: spread over zones if possible.
+    topologySpreadConstraints: null
+    # Applies to two or more replicas.
+    disruptionBudget:
+      enabled: true
+      maxUnavailable: 1
+    # FULLNAME-replica. It inherits nothing from server.service, which selects only voters.
+    service:
+      enabled: true
+      type: ClusterIP
+      clusterIP: ""
+      port: 8200
+      nodePort: null
+      externalTrafficPolicy: Cluster
+      loadBalancerSourceRanges: []
+      # PreferClose routes clients to replicas in their own zone. It needs Kubernetes 1.31.
+      trafficDistribution: ""
+      annotations: null
+
   # Auto-unseal with a cloud KMS: awskms, gcpckms or azurekeyvault, with the keys of its seal stanza.
   # Put other seals in extraConfig. For example:
   #   gcpckms: {project: acme, region: global, key_ring: tenure, crypto_key: unseal}

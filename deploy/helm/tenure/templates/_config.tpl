@@ -44,6 +44,11 @@ snapshot_auto {{ quote $name }} {
 {{- end }}
 {{- end }}
 
+{{/* The configuration file of a read replica. It keeps self_init, which `initialize` stanzas require. */}}
+{{- define "tenure.config.readReplica" -}}
+{{ include "tenure.config" (merge (dict "isReadReplica" true) .) }}
+{{- end }}
+
 {{- define "tenure.config.base" -}}
 {{- $name := include "tenure.fullname" . -}}
 # [::] listens on all IPv4 and IPv6 addresses, or on all IPv4 ones if the kernel has no IPv6.
@@ -68,7 +73,11 @@ storage "raft" {
   read_confirmation = {{ quote . }}
   {{- end }}
   {{- if include "tenure.ha" . }}
+  {{- if .isReadReplica }}
+  retry_join_as_non_voter = true
+  {{- else }}
   # List every node, including this one. A node that has no cluster yet tries them all.
+  {{- end }}
   {{- range until (int (include "tenure.replicas" .)) }}
   retry_join { leader_peer_addr = "{{ $name }}-{{ . }}.{{ $name }}-internal:8201" }
   {{- end }}

@@ -28,6 +28,10 @@
   {{- $names := list "localhost" }}
   {{- $services := list $name (print $name "-active") (print $name "-standby") (print "*." $name "-internal") }}
   {{- if include "tenure.ui" $root }}{{ $services = append $services (print $name "-ui") }}{{ end }}
+  {{- if include "tenure.readReplicas" $root }}
+    {{- $replicas := include "tenure.readReplicas.name" $root }}
+    {{- $services = concat $services (list $replicas (print "*." $replicas "-internal")) }}
+  {{- end }}
   {{- range $services }}
     {{- $names = concat $names (list . (print . "." $namespace) (print . "." $namespace ".svc") (print . "." $namespace ".svc.cluster.local")) }}
   {{- end }}

@@ -26,7 +26,7 @@
 {{- end }}
 
 {{- if not (include "tenure.server.enabled" .) }}
-  {{- range $key, $value := dict "selfInit" ($server.selfInit).enabled "apply.files" ($server.apply).files "route" ($server.route).enabled }}
+  {{- range $key, $value := dict "selfInit" ($server.selfInit).enabled "apply.files" ($server.apply).files "route" ($server.route).enabled "readReplicas" ($server.readReplicas).count }}
     {{- if $value }}
       {{- fail (printf "server.%s needs server.enabled, and no global.externalVaultAddr" $key) }}
     {{- end }}
@@ -64,6 +64,7 @@
     {{- fail (printf "server.ha.disruptionBudget.maxUnavailable above %d would let a drain break the quorum" $tolerated) }}
   {{- end }}
 
+  {{- if include "tenure.readReplicas" . }}{{ include "tenure.validate.readReplicas" . }}{{ end }}
   {{- include "tenure.validate.pods" (list . $name "server" $server "server" $wanted) }}
   {{- include "tenure.validate.environment" . }}
   {{- include "tenure.validate.config" . }}

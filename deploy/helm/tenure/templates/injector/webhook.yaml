@@ -82,5 +82,8 @@ webhooks:
           values:
             - {{ $name }}
             - {{ include "tenure.fullname" . }}
+            {{- if include "tenure.readReplicas" . }}
+            - {{ include "tenure.readReplicas.name" . }}
+            {{- end }}
     {{- end }}
 {{- end }}

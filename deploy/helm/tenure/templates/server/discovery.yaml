@@ -14,6 +14,11 @@ rules:
       {{- range until (int (max 7 (include "tenure.replicas" .))) }}
       - {{ $name }}-{{ . }}
       {{- end }}
+      {{- with include "tenure.readReplicas" . }}
+      {{- range until (int (max 7 .)) }}
+      - {{ include "tenure.readReplicas.name" $ }}-{{ . }}
+      {{- end }}
+      {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

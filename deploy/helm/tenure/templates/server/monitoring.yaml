@@ -6,20 +6,11 @@
 {{- if include "tenure.serviceMonitor" . }}
 ---
 # Lists every pod once, because a sealed pod serves metrics too.
-apiVersion: v1
-kind: Service
-metadata:
-  {{- include "tenure.metadata" (list . (print $name "-metrics") $name) | nindent 2 }}
-    app.kubernetes.io/component: metrics
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector:
-    app.kubernetes.io/name: {{ $name }}
-  ports:
-    - name: metrics
-      port: 9200
-      targetPort: metrics
+{{ include "tenure.service.metrics" (list . $name) }}
+{{- if include "tenure.readReplicas" . }}
+---
+{{ include "tenure.service.metrics" (list . (include "tenure.readReplicas.name" .)) }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor

@@ -9,8 +9,7 @@ metadata:
   {{- include "tenure.metadata" (list . $name $name) | nindent 2 }}
 spec:
   podSelector:
-    matchLabels:
-      app.kubernetes.io/name: {{ $name }}
+    {{- include "tenure.allNodes" . | nindent 4 }}
   policyTypes:
     - Ingress
     {{- if $policy.egress }}
@@ -36,8 +35,7 @@ spec:
     # Traffic between Tenure nodes.
     - from:
         - podSelector:
-            matchLabels:
-              app.kubernetes.io/name: {{ $name }}
+            {{- include "tenure.allNodes" . | nindent 12 }}
       ports:
         - port: peers
     # Prometheus. Set the namespace that it runs in.
@@ -51,8 +49,7 @@ spec:
   egress:
     - to:
         - podSelector:
-            matchLabels:
-              app.kubernetes.io/name: {{ $name }}
+            {{- include "tenure.allNodes" $ | nindent 12 }}
     {{- toYaml . | nindent 4 }}
   {{- end }}
 {{- end }}

@@ -14,24 +14,7 @@
 # Stable DNS names, such as {{ $name }}-0.{{ $name }}-internal, for peer traffic and for addressing one node.
 # Pods that are not ready are included, because a sealed node votes, replicates and must be
 # reachable for unsealing.
-apiVersion: v1
-kind: Service
-metadata:
-  {{- include "tenure.metadata" (list . (print $name "-internal") $name) | nindent 2 }}
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector:
-    app.kubernetes.io/name: {{ $name }}
-  ports:
-    - name: grpc
-      port: 8200
-      targetPort: grpc
-      # Istio takes "grpc" to mean HTTP/2 without TLS.
-      appProtocol: {{ ternary "grpc" "https" $.Values.global.tlsDisable }}
-    - name: peers
-      port: 8201
-      targetPort: peers
+{{ include "tenure.service.internal" (list . $name) }}
 {{- range $all }}
 {{- $annotations := dict }}
 {{- range list $service.annotations .annotations }}
