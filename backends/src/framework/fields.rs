@@ -202,9 +202,7 @@ impl Field {
     pub fn commas(&self) -> Commas {
         match self.kind {
             FieldKind::Networks | FieldKind::Numbers => Commas::Separate,
-            _ if self.splits_entries || self.is_shown_joined || self.has_policy_names() => {
-                Commas::Separate
-            }
+            _ if self.splits_entries || self.has_policy_names() => Commas::Separate,
             FieldKind::StringList if self.text_format() == TextFormat::Line => Commas::Ambiguous,
             _ => Commas::Literal,
         }
