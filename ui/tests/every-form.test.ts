@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
 import { sameJson } from "../src/lib/merge";
 import { CATALOG, type Section, shapeOf } from "../src/screens/generated/catalog";
+import { toWriteShape } from "../src/screens/generated/edits";
 import { label, plainText } from "../src/screens/generated/field-values";
 import { type FieldSpec, type OpenApi, type Operation, operations } from "../src/screens/generated/openapi";
 import { slug } from "../src/screens/generated/tab-context";
@@ -10,6 +11,35 @@ import { field, submit } from "./harness/browser";
 import { type Data, type Fixture, prepareFixtures } from "./harness/form-fixtures";
 import { test } from "./harness/runner";
 import { Cluster } from "./harness/servers";
+
+/**
+ * The fields whose sample is accepted, but does not change the read under the same name, so that no form edits them.
+ * If a read returns a new one under another name, add it to `toWriteShape` instead.
+ */
+const SKIPPED = [
+  "auth/aws role/*: auth_type",
+  "auth/cert certs/*: lease",
+  "auth/cert certs/*: token_ttl",
+  "auth/jwt config: jwks_pairs",
+  "auth/jwt config: skip_jwks_validation",
+  "auth/jwt role/*: token_num_uses",
+  "auth/kubernetes role/*: token_num_uses",
+  "auth/oidc config: jwks_pairs",
+  "auth/oidc config: skip_jwks_validation",
+  "auth/oidc role/*: token_num_uses",
+  "database config/*: same_database",
+  "database config/*: tls_server_name",
+  "database config/*: tls_skip_verify",
+  "database roles/*: credential_config",
+  "database roles/*: credential_type",
+  "pki config/auto-tidy: tidy_revocation_list",
+  "sys/auth/userpass/tune: local",
+  "sys/auth/userpass/tune: seal_wrap",
+  "sys/mounts/totp/tune: local",
+  "sys/mounts/totp/tune: seal_wrap",
+  "system quotas/lease-count/*: type",
+  "system quotas/rate-limit/*: type",
+];
 
 interface Form {
   /** The key of its fixture: the catalog's key and the object's path. */
@@ -94,13 +124,18 @@ async function enter(page: Page, spec: FieldSpec, value: unknown): Promise<void>
  * Finds the sample values that the server accepts, and stores them through the API. Then it takes every second
  * one back, and enters those in the form. The object must end up as the API left it.
  */
-async function checkForm(cluster: Cluster, page: Page, form: Form, fixture: Fixture): Promise<number> {
+async function checkForm(
+  cluster: Cluster,
+  page: Page,
+  form: Form,
+  fixture: Fixture,
+  skipped: string[],
+): Promise<number> {
   const { name = "one", seed = {}, samples = {} } = fixture;
   const [readPath, writePath] = [form.readPath.replace("*", name), form.writePath.replace("*", name)];
   const read = async () => {
-    const { connection_details: nested, ...data } = await cluster.read(readPath);
     return Object.fromEntries(
-      Object.entries({ ...data, ...(nested as Data) }).filter(
+      Object.entries(toWriteShape(await cluster.read(readPath))).filter(
         ([key]) => !/^(last_update_time|modify_index|counting)$/.test(key),
       ),
     );
@@ -117,8 +152,10 @@ async function checkForm(cluster: Cluster, page: Page, form: Form, fixture: Fixt
   for (const spec of probed) {
     const before = await read();
     const body = { ...accepted, [spec.name]: samples[spec.name] ?? sample(spec, before[spec.name]) };
-    const stored = await cluster.write(writePath, { ...seed, ...body }).then(read, () => before);
-    if (!sameJson(shown(stored, spec), shown(before, spec))) accepted = body;
+    const stored = await cluster.write(writePath, { ...seed, ...body }).then(read, () => undefined);
+    if (!stored) continue; // The server rejects the sample.
+    if (sameJson(shown(stored, spec), shown(before, spec))) skipped.push(`${form.id}: ${spec.name}`);
+    else accepted = body;
   }
   await cluster.write(writePath, { ...seed, ...accepted });
   const expected = await read();
@@ -176,15 +213,17 @@ test("forms: every form stores what the API stores for the same values", {}, asy
     const fixtures = await prepareFixtures(cluster);
     const page = await t.signIn(cluster.rootToken, "tools", cluster.nodes[0]);
     const failures = [];
+    const skipped: string[] = [];
     let edited = 0;
     for (const form of forms.filter(({ id }) => fixtures[id] !== "needs a database")) {
       try {
-        edited += await checkForm(cluster, page, form, (fixtures[form.id] ?? {}) as Fixture);
+        edited += await checkForm(cluster, page, form, (fixtures[form.id] ?? {}) as Fixture, skipped);
       } catch (error) {
         failures.push(`${form.id}: ${String(error)}`);
       }
     }
     assert.equal(failures.join("\n\n"), "");
+    assert.equal(skipped.sort().join("\n"), SKIPPED.join("\n"));
     assert(edited > 2 * forms.length, `only ${edited} fields of ${forms.length} forms were edited`);
   } finally {
     await cluster.stop();

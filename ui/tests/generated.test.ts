@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
-import type { Page } from "playwright-core";
+import type { Page, Route } from "playwright-core";
 import { CATALOG, shapeOf } from "../src/screens/generated/catalog";
 import { type OpenApi, operations } from "../src/screens/generated/openapi";
 import {
@@ -162,7 +162,11 @@ test("forms: a CA issues and revokes a certificate, and editing a role resets no
   await submit(page, "Issue certificate");
   await see(page.getByRole("alert"), "not allowed by this role");
   await fill(page, { "Common name": "www.example.com" });
+  const held = new Promise<Route>((resolve) => void page.route("**/pki/issue/web", resolve, { times: 1 }));
   await submit(page, "Issue certificate");
+  const issuing = await held;
+  assert.match(await declining(page, () => tab(page, "Details")), /still being issued/);
+  await issuing.fallback();
   assert.equal(new X509Certificate(await copy(page, "certificate")).subject.includes("CN=www.example.com"), true);
   assert.doesNotMatch(await everythingIn(page), /PRIVATE KEY/);
   await t.inspect(page, "pki-issue");

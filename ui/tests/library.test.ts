@@ -5,8 +5,8 @@ import { cli, quote } from "../src/lib/command";
 import { compactJson, indentJson, joinObject, parseJson, splitObject, stringifyJson } from "../src/lib/json";
 import { merge } from "../src/lib/merge";
 import { strayWhitespace } from "../src/lib/whitespace";
-import { formatDotenv, parseDotenv } from "../src/screens/secrets/dotenv";
-import { fromDrafts, mergeFields, toDraft } from "../src/screens/secrets/fields";
+import { formatDotenv, parseDotenv, shellProblems } from "../src/screens/secrets/dotenv";
+import { diffFields, displayText, fromDrafts, mergeFields, toDraft } from "../src/screens/secrets/fields";
 import { mergePatch } from "../src/screens/secrets/patch";
 import { test } from "./harness/runner";
 
@@ -143,4 +143,16 @@ test("library: a merge patch removes nested keys, and cannot store a null", { qu
     '{"b":{"c":1.10,"e":null},"f":null}',
   );
   assert.throws(() => patch('{"a":1}', '{"a":{"b":null}}'), /cannot store the null in b/);
+});
+
+test("library: an export names the keys that a shell would misread", { quick: true }, () => {
+  const fields = new Map(Object.entries({ "db-password": "1", "a.b": "1", CR: '"a\\r"', OK: '"a"', "a -": "1" }));
+  assert.deepEqual(shellProblems(fields), { names: ["db-password", "a.b"], values: ["CR"] });
+});
+
+test("library: unfinished JSON in the editor is a change, and can be displayed", { quick: true }, () => {
+  for (const source of ['"ab', '"a\\', '"a""b"', "}"]) {
+    assert.equal(diffFields(new Map([["k", '"ab"']]), new Map([["k", source]]))[0]?.change, "changed");
+    assert.equal(displayText(source).trim(), source);
+  }
 });

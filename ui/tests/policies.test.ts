@@ -13,10 +13,7 @@ const result = (page: Page, path: string) =>
 const stored = async (t: Context, name: string) =>
   (await t.cluster.read<{ policy: string }>(`sys/policies/acl/${encodeURIComponent(name)}`)).policy;
 
-async function save(page: Page, action = "Save"): Promise<void> {
-  await control(page, "Save").click();
-  await control(page.getByRole("dialog"), action).click();
-}
+const save = (page: Page) => control(page, "Save").click();
 
 test("policies: the editor reports errors by line, and tests an unsaved draft", { quick: true }, async (t) => {
   await t.cluster.write("sys/policies/acl/shop", { policy: RULES });
@@ -78,9 +75,7 @@ test("policies: a name with markup is created, listed and deleted", {}, async (t
   const page = await t.admin("policies");
   await control(page, "New policy").click();
   await field(page, "Name").fill(MARKUP);
-  await control(page, "Save").click();
-  await see(page, `tenure policy write '${MARKUP}' policy.hcl`);
-  await control(page.getByRole("dialog"), "Save").click();
+  await save(page);
   await page.getByRole("heading", { name: MARKUP, level: 1 }).waitFor();
   await control(page, "Policies").first().click();
   await control(page, MARKUP).waitFor();
@@ -127,4 +122,20 @@ test("policies: a member learns why it is denied, and cannot edit", {}, async (t
   await see(reader, "Read-only");
   assert.equal(await field(reader, "Policy").isEditable(), false);
   assert.equal(await control(reader, "Save").or(control(reader, "Delete")).count(), 0);
+});
+
+test("policies: saving asks before users lock themselves out", {}, async (t) => {
+  const rules = 'path "sys/policies/acl/*" { capabilities = ["read", "update"] }';
+  const page = await t.signIn(await t.cluster.tokenWith("own", rules), "policies/own");
+  await field(page, "Policy").fill(`${rules}\n# harmless`);
+  await save(page);
+  await see(page, "Saved own.");
+  await field(page, "Policy").fill(rules.replace(', "update"', ""));
+  await save(page);
+  await see(page.getByRole("dialog"), "unable to edit it again");
+  await t.inspect(page, "policy-lockout");
+  assert.match(await stored(t, "own"), /update/);
+  await control(page, "Save anyway").click();
+  await gone(page.getByRole("dialog"));
+  assert.doesNotMatch(await stored(t, "own"), /update/);
 });

@@ -169,3 +169,33 @@ test("forms: an SSH engine is enabled, and signs a key", {}, async (t) => {
   await control(page, "New key").waitFor();
   await t.inspect(page, "identity-keys");
 });
+
+test("saving: an LDAP user keeps a group that is a DN", {}, async (t) => {
+  const [path, dn] = ["auth/directory/users/ann", "cn=ops,dc=example"];
+  await t.cluster.write("sys/auth/directory", { type: "ldap" });
+  await t.cluster.write(path, { groups: [dn] });
+  const page = await t.admin("auth/directory/?tab=users&item=ann&edit=1");
+  await fill(page, { "Policies 1": "team" });
+  await submit(page, "Save");
+  await control(page, "Edit").click();
+  assert.deepEqual((await t.cluster.read(path)).group_list, [dn]);
+  await fill(page, { "Groups 2": "staff" });
+  await submit(page, "Save");
+  await control(page, "Edit").waitFor();
+  assert.deepEqual((await t.cluster.read(path)).group_list, [dn, "staff"]);
+});
+
+test("saving: All operations keeps a policy's untouched flags", {}, async (t) => {
+  const path = "sys/policies/acl/flagged";
+  await t.cluster.write(path, { policy: "# one", allow_slashes_in_identity_templates: true });
+  const page = await t.admin("settings?tab=all-operations");
+  await page.getByRole("searchbox").fill("policies/acl");
+  await control(page, "Write policies/acl/{name}").click();
+  await fill(page, { Name: "flagged" });
+  await submit(page, "Continue");
+  await fill(page, { Policy: "# two" });
+  await submit(page, "Save");
+  await see(page, `Saved ${path}`);
+  const { policy, allow_slashes_in_identity_templates } = await t.cluster.read(path);
+  assert.deepEqual([policy, allow_slashes_in_identity_templates], ["# two", true]);
+});

@@ -88,6 +88,11 @@ test("session: a draft returns only to the same identity, and not after a sign-o
   assert.doesNotMatch(await everythingIn(page), /unsaved-value/);
   await t.inspect(page, "sign-in-draft");
   await t.cluster.write("secret/data/drafted", { data: { host: "one", port: "1" } });
+  // The first lookup verifies the new token. The next ones identify the draft's author.
+  let lookups = 0;
+  await page.route("**/lookup-self", (route) =>
+    ++lookups > 1 && lookups < 5 ? route.fulfill({ status: 500, json: { errors: ["failed"] } }) : route.fallback(),
+  );
   await logIn(t, page, "author");
   assert.equal(await field(page, "Value of host").inputValue(), "unsaved-value");
   await see(page, "Someone else saved version 2");
@@ -123,3 +128,33 @@ test("session: the drafts of every editor survive a seal", { cluster: true }, as
     assert.equal(await field(page, label).inputValue(), "90m");
   }
 });
+
+test(
+  "session: a tab that missed a sign-in takes the new identity, and a rejected token ends every tab",
+  {},
+  async (t) => {
+    const first = await t.visit("secrets");
+    await logIn(t, first, "alice");
+    const away = await newTab(t, first, "tools");
+    await see(away, "userpass-alice");
+    await away.goto(`${t.cluster.nodes[0].url}/v1/sys/seal-status`);
+    await first.evaluate(() => sessionStorage.clear());
+    await first.reload();
+    await logIn(t, first, "bob");
+    await away.goto(`${t.cluster.nodes[0].url}/ui/tools`);
+    await see(away, "userpass-bob");
+
+    const callback = await newTab(t, first, "vault/auth/oidc/oidc/callback?state=a&code=b");
+    await see(callback, "not started in this tab");
+    await see(await newTab(t, first, "tools"), "userpass-bob");
+    assert.equal(await callback.evaluate(() => sessionStorage.getItem("tenure.token")), null);
+
+    // This tab cannot learn of the revocation from the server.
+    await away.route("**/*", (route) => route.abort());
+    await t.cluster.write("auth/token/revoke", {
+      token: await first.evaluate(() => sessionStorage.getItem("tenure.token")),
+    });
+    await first.reload();
+    await see(away, "expired or was revoked");
+  },
+);

@@ -7,6 +7,8 @@ import { Store } from "../lib/store";
 const TOKEN_KEY = "tenure.token";
 /** A random value that each sign-out replaces. It tells a tab that was asleep or unloaded that it missed one. */
 const EPOCH_KEY = "tenure.epoch";
+/** A random value that each sign-in replaces. A tab with another value holds the token of an earlier sign-in. */
+const MARKER_KEY = "tenure.sign-in";
 
 export interface Session {
   /** Distinguishes the sessions of one page. */
@@ -19,16 +21,23 @@ export interface Session {
 type Message =
   /** A new tab asks for the session, and the others offer theirs. */
   | { type: "request" }
-  | { type: "offer" | "sign-in"; token: string; epoch: string }
+  | { type: "offer" | "sign-in"; token: string; epoch: string; marker: string }
+  | { type: "rejected"; token: string }
   | { type: "sign-out"; notice: string };
 
 const channel = new BroadcastChannel("tenure.session");
 const post = (message: Message) => channel.postMessage(message);
 const currentEpoch = () => browserStorage(EPOCH_KEY) ?? "";
+const currentMarker = () => browserStorage(MARKER_KEY) ?? "";
+
+export const isOidcCallback = () => /^\/ui\/vault\/auth\/.+\/oidc\/callback$/.test(location.pathname);
 
 let controller = new AbortController();
 let lastId = 0;
 let epoch = "";
+let marker = currentMarker();
+/** Set while the page has its own login to finish. Another tab's session would discard the provider's code. */
+let hasOwnLogin = isOidcCallback();
 
 /** The current session. Any cache of server data must subscribe, and empty itself on a change. */
 export const session = new Store<Session | undefined>(undefined);
@@ -45,14 +54,17 @@ function adopt(token: string): void {
   epoch = currentEpoch();
   tabStorage(TOKEN_KEY, token);
   tabStorage(EPOCH_KEY, epoch);
+  tabStorage(MARKER_KEY, marker);
+  hasOwnLogin = false;
   signOutNotice.set("");
   session.set({ id: ++lastId, token, signal: controller.signal });
 }
 
 /** Starts a session in every tab. */
 export function startSession(token: string): void {
+  marker = browserStorage(MARKER_KEY, randomId()) ?? "";
   adopt(token);
-  post({ type: "sign-in", token, epoch });
+  post({ type: "sign-in", token, epoch, marker });
 }
 
 /** Forgets a token that is no longer valid. The shell then unmounts every view, with its dialogs and data. */
@@ -76,31 +88,50 @@ export function signOut(notice = ""): void {
   signOutHere(notice);
 }
 
-/** Ends the session if `token`, which the server rejected, is still its token. */
-export function tokenRejected(token: string | undefined): void {
-  if (token && token === session.value?.token) endSession("Your token has expired or was revoked. Sign in again.");
+function dropToken(token: string): void {
+  if (token === session.value?.token) endSession("Your token has expired or was revoked. Sign in again.");
 }
 
+/** Ends the session in every tab if `token`, which the server rejected, is still its token. */
+export function tokenRejected(token: string | undefined): void {
+  if (!token || token !== session.value?.token) return;
+  post({ type: "rejected", token });
+  dropToken(token);
+}
+
+function requestSession(): void {
+  if (!hasOwnLogin) post({ type: "request" });
+}
+
+/** Applies a sign-out or a sign-in that this tab missed. Only a sign-out erases drafts. */
 function catchUp(): void {
   if (epoch !== currentEpoch()) signOutHere();
+  if (marker === currentMarker()) return;
+  marker = currentMarker();
+  if (session.value) endSession();
+  requestSession();
 }
 
 channel.onmessage = ({ data }: MessageEvent<Message>) => {
   if (data.type === "sign-out") return signOutHere(data.notice);
+  if (data.type === "rejected") return dropToken(data.token);
   catchUp();
   const token = session.value?.token;
-  if (data.type === "request") return token && post({ type: "offer", token, epoch });
-  if (data.epoch === epoch && data.token !== token && (data.type === "sign-in" || !token)) adopt(data.token);
+  if (data.type === "request") return token && post({ type: "offer", token, epoch, marker });
+  const wanted = data.type === "sign-in" ? data.token !== token : !token && !hasOwnLogin;
+  if (wanted && data.epoch === epoch && data.marker === marker) adopt(data.token);
 };
 
 const stored = tabStorage(TOKEN_KEY);
-if (stored && (tabStorage(EPOCH_KEY) ?? "") === currentEpoch()) {
+if (stored && (tabStorage(EPOCH_KEY) ?? "") === currentEpoch() && (tabStorage(MARKER_KEY) ?? "") === marker) {
   adopt(stored);
 } else {
   signOutHere();
-  post({ type: "request" });
+  requestSession();
 }
 
 document.addEventListener("visibilitychange", catchUp);
+// A sign-in's message can arrive before its marker is visible in this tab.
+addEventListener("storage", ({ key }) => key === MARKER_KEY && catchUp());
 // A page restored from the back-forward cache may hold secrets of a session that has since ended.
 addEventListener("pageshow", (event) => event.persisted && location.reload());

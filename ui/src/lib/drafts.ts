@@ -4,6 +4,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { node } from "../api/node";
 import { session, signOuts } from "../api/session";
 import { lookUpEntity, tokenInfo } from "../api/token";
+import { backoffMilliseconds, sleep } from "./async";
 import { Store } from "./store";
 
 /** `held` is set while no form has the draft open. */
@@ -32,8 +33,13 @@ async function checkAuthor(): Promise<void> {
     return checkingAuthor.set(false);
   }
   checkingAuthor.set(true);
-  const entity = await lookUpEntity().catch(() => "");
-  if (session.value !== current) return;
+  let entity: string | undefined;
+  // A failed lookup does not identify the session, so the drafts wait for a response.
+  for (let attempt = 0; entity === undefined; attempt++) {
+    entity = await lookUpEntity().catch(() => undefined);
+    if (entity === undefined) await sleep(backoffMilliseconds(attempt), current?.signal);
+    if (session.value !== current) return;
+  }
   if (entity !== author) erase();
   checkingAuthor.set(false);
 }

@@ -79,7 +79,7 @@ export function indentJson(text: string): string {
   let previous = "";
   for (const token of tokens(text)) {
     if (closes(token)) depth -= 1;
-    if (opens(previous) !== closes(token) || previous === ",") output += `\n${"  ".repeat(depth)}`;
+    if (opens(previous) !== closes(token) || previous === ",") output += `\n${"  ".repeat(Math.max(0, depth))}`;
     output += token === ":" ? ": " : token;
     if (opens(token)) depth += 1;
     previous = token;

@@ -14,5 +14,5 @@ function access(storage: () => Storage, key: string, value?: string | null): str
 export const tabStorage = (key: string, value?: string | null) => access(() => sessionStorage, key, value);
 
 /** Stays on disk, so it must never hold a token or server data. */
-export const browserStorage = (key: "tenure.theme" | "tenure.epoch", value?: string) =>
+export const browserStorage = (key: "tenure.theme" | "tenure.epoch" | "tenure.sign-in", value?: string) =>
   access(() => window.localStorage, key, value);

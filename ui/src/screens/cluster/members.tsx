@@ -7,6 +7,11 @@ import { plural } from "../../lib/format";
 import { CreateJoinToken, RemoveMember, StepDown } from "./actions";
 import { type ClusterState, isResponder, lag } from "./model";
 
+const ROLES: Partial<Record<MemberRole, string>> = {
+  [MemberRole.VOTER]: "Voter",
+  [MemberRole.NON_VOTER]: "Read replica",
+};
+
 function State({ member: { state, active } }: { member: Member }) {
   if (!state) return <Badge tone="danger">Unreachable</Badge>;
   if (state.sealed) return <Badge tone="warning">Sealed</Badge>;
@@ -33,9 +38,9 @@ function MemberTable({ status, onChange }: { status: GetClusterStatusResponse; o
         { title: "State", width: "116px", cell: (member) => <State member={member} /> },
         {
           title: "Role",
-          width: "90px",
+          width: "116px",
           optional: true,
-          cell: ({ leader, role }) => (leader ? "Leader" : role === MemberRole.VOTER ? "Voter" : "Learner"),
+          cell: ({ leader, role }) => (leader ? "Leader" : (ROLES[role] ?? "Learner")),
         },
         {
           title: "Lag",

@@ -28,6 +28,12 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "Start the node, or repair the network to its peer port.",
     "If it will not return, remove it and add another node. Dead nodes are never removed automatically.",
   ),
+  dead_non_voter: runbook(
+    "A read replica is not responding",
+    "runbooks.md#tenuredeadnonvoter",
+    "Start the node, or repair the network to its peer port. The quorum is not affected.",
+    "If it will not return, remove it.",
+  ),
   removed_from_cluster: runbook(
     "The node was removed",
     "cluster-setup.md#add-or-remove-a-node",

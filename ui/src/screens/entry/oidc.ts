@@ -1,6 +1,7 @@
 // The OIDC authorization code flow, with Vault's callback path.
 import { ApiError } from "../../api/errors";
 import { type Envelope, request, write } from "../../api/http";
+import { isOidcCallback } from "../../api/session";
 import { randomId } from "../../lib/async";
 import { href, navigate } from "../../lib/router";
 import { tabStorage } from "../../lib/storage";
@@ -46,7 +47,7 @@ async function redeem(query: URLSearchParams, pending: PendingLogin | undefined)
 
 /** If the provider has just redirected here, removes its response from the URL and returns the login. */
 export function takeOidcCallback(): Promise<Envelope> | undefined {
-  if (!/^\/ui\/vault\/auth\/.+\/oidc\/callback$/.test(location.pathname)) return undefined;
+  if (!isOidcCallback()) return undefined;
   const query = new URLSearchParams(location.search);
   const stored = tabStorage(STORAGE_KEY);
   const pending = stored ? (JSON.parse(stored) as PendingLogin) : undefined;

@@ -22,6 +22,19 @@ export interface Change {
   after: unknown;
 }
 
+/** Moves the values of a read to where a write has them. It mirrors each `flatten` of the server's resources. */
+export function toWriteShape(response: Data, writer?: Operation): Data {
+  const { connection_details, cdp, root_credentials_rotate_statements, group_list, ...data } = response;
+  for (const nested of [connection_details, cdp]) if (isObject(nested)) Object.assign(data, nested);
+  if (root_credentials_rotate_statements !== undefined)
+    data.root_rotation_statements = root_credentials_rotate_statements;
+  // An LDAP user's `groups` is joined with commas, which a DN also contains.
+  if (group_list !== undefined) data.groups = group_list;
+  // The legacy policy endpoint returns the text as `rules`.
+  if (writer?.shape === "policy/{}") data.policy ??= data.rules;
+  return data;
+}
+
 /** Returns a stored value as an untouched control would send it. */
 function storedValue(field: FieldSpec, data: Data | undefined): unknown {
   return fromControl(field, toControl(field, valueAt(data, field.name)));

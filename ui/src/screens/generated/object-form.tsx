@@ -3,10 +3,9 @@ import { ApiError, orElse, toApiError } from "../../api/errors";
 import { read } from "../../api/http";
 import { Async, Notice } from "../../components/states";
 import { useLoad } from "../../lib/hooks";
-import { isObject } from "../../lib/json";
 import { navigate } from "../../lib/router";
 import type { Backend } from "./backend";
-import type { Data } from "./edits";
+import { type Data, toWriteShape } from "./edits";
 import { type Outcome, reportSaved } from "./execute";
 import type { Operation } from "./openapi";
 import { OperationForm } from "./operation-form";
@@ -18,9 +17,7 @@ export async function readObject(
   signal?: AbortSignal,
 ): Promise<Data | undefined> {
   try {
-    // A database connection returns some of its request fields in a nested object.
-    const { connection_details: nested, ...data } = await read(path, { signal });
-    return { ...data, ...(isObject(nested) ? nested : {}) };
+    return toWriteShape(await read(path, { signal }), writer);
   } catch (cause) {
     const { kind, message } = toApiError(cause);
     if (kind === "not-found" || (kind === "invalid" && message === writer?.object?.absentError)) return undefined;

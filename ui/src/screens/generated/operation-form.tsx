@@ -52,6 +52,8 @@ interface Props {
   /** Returns a CLI command that is more specific than `tenure write`. */
   command?: (parameters: string[], entries: Entry[]) => string;
   onDone: (outcome: Outcome) => void;
+  /** Runs after each attempt, whether or not it succeeded. */
+  onSettled?: () => void;
   children?: ComponentChildren;
 }
 
@@ -189,7 +191,7 @@ export function OperationForm(props: Props) {
   const run = async () => {
     const problem = problems[0] ?? (operation.freeform && jsonProblem(input.json));
     if (problem) throw new ApiError("invalid", problem);
-    const found = await submit(props, input, changes, losses);
+    const found = await submit(props, input, changes, losses).finally(props.onSettled);
     if (found) setLosses(found);
     if (found && losses) throw new ApiError("invalid", "The object has changed again. Nothing was saved.");
   };

@@ -120,10 +120,13 @@ export function TaskView({ backend, operation, task, item }: Props) {
     setOutcome(result);
     setUntaken(keysOf(result).length > 0 ? result : undefined);
   };
-  const start = () => {
+  const [awaitsKey, setAwaitsKey] = useState(false);
+  const start = (values: string[]) => {
     if (!mayLose()) throw new ApiError("invalid", "Nothing was sent. Copy or download the private key first.");
     show(undefined);
+    setAwaitsKey(/(^|\/)issue\//.test(operation.template) || backend.path(operation, values).endsWith("/exported"));
   };
+  useUnsavedWarning(awaitsKey, "A private key is still being issued, and it cannot be shown later. Discard it?");
   useUnsavedWarning(
     untaken !== undefined,
     "You have not copied or downloaded the private key, and it cannot be shown again. Discard it?",
@@ -143,6 +146,7 @@ export function TaskView({ backend, operation, task, item }: Props) {
         submit={task.title}
         check={start}
         onDone={show}
+        onSettled={() => setAwaitsKey(false)}
       >
         <p class="muted">
           <Help text={operation.summary} />

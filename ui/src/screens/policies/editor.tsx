@@ -2,16 +2,18 @@
 import { useId, useRef, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { ApiError, orElse } from "../../api/errors";
+import { tokenInfo } from "../../api/token";
 import { Changes } from "../../components/changes";
 import { Badge, Button, Checkbox, TextField } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
 import { Page } from "../../components/page";
-import { Async, Empty, Notice } from "../../components/states";
+import { Async, Empty, ErrorNotice, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import type { PolicyDiagnostic } from "../../gen/tenure/v1/policy_pb";
 import { cli } from "../../lib/command";
 import { useDraft } from "../../lib/drafts";
-import { useLoad } from "../../lib/hooks";
+import { useAction, useLoad } from "../../lib/hooks";
+import { sameJson } from "../../lib/merge";
 import { href, navigate, useUnsavedWarning } from "../../lib/router";
 import { LIST_PATH as TOKEN_LIST_PATH } from "../tokens/model";
 import { type Draft, FIXED_POLICIES, hasSameContent, policies, policyPath, readPolicy } from "./model";
@@ -36,7 +38,7 @@ function writeCommand(draft: Draft): string {
   return cli("policy write", flags, draft.name, "policy.hcl");
 }
 
-/** A reason to ask again before saving. */
+/** A stored policy that saving would replace unseen. */
 interface Conflict {
   message: string;
   /** The stored text, if there is one that the token may read. */
@@ -57,40 +59,59 @@ async function findConflict(name: string, saved: Draft | undefined): Promise<Con
   };
 }
 
-function SaveDialog({
+/** Returns whether the change may take away the user's own permission to edit this policy. */
+async function mayLockOut(draft: Draft, saved: Draft | undefined): Promise<boolean> {
+  const held = tokenInfo.value?.policies ?? [];
+  if (!saved || !held.includes(saved.name) || held.includes("root")) return false;
+  const decide = async (version: Draft) =>
+    (await orElse(policies.checkPolicy({ ...version, paths: [policyPath(saved.name)] }), undefined, "denied"))
+      ?.paths[0];
+  const [before, after] = await Promise.all([decide(saved), decide(draft)]);
+  if (!before || !after || after.capabilities.includes("update")) return false;
+  return before.rule?.path !== after.rule?.path || before.capabilities.join() !== after.capabilities.join();
+}
+
+/** The reasons to ask before saving. */
+interface Risks {
+  conflict?: Conflict;
+  locksOut: boolean;
+}
+
+/** Saves the policy, unless that has other risks than the `accepted` ones. Returns those risks. */
+async function savePolicy(draft: Draft, saved: Draft | undefined, accepted?: Risks): Promise<Risks | undefined> {
+  const risks = { locksOut: await mayLockOut(draft, saved), conflict: await findConflict(draft.name, saved) };
+  if ((risks.conflict || risks.locksOut) && !sameJson(risks, accepted)) return risks;
+  const { warnings } = await policies.writePolicy(draft);
+  toast([`Saved ${draft.name}.`, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
+  return undefined;
+}
+
+function RiskDialog({
   draft,
-  saved,
-  onSaved,
-  onClose,
+  risks: { conflict, locksOut },
+  ...dialog
 }: {
   draft: Draft;
-  saved?: Draft;
-  onSaved: () => void;
+  risks: Risks;
+  run: () => Promise<void>;
   onClose: () => void;
 }) {
-  const [conflict, setConflict] = useState<Conflict>();
-  const save = async () => {
-    const found = await findConflict(draft.name, saved);
-    if (found && JSON.stringify(found) !== JSON.stringify(conflict)) {
-      setConflict(found);
-      throw new ApiError("invalid", `${found.message} Nothing was saved.`);
-    }
-    const { warnings } = await policies.writePolicy(draft);
-    toast([`Saved ${draft.name}.`, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
-    onSaved();
-  };
   return (
     <ConfirmDialog
+      {...dialog}
+      danger
       title={`Save ${draft.name}?`}
-      action={conflict ? "Overwrite" : "Save"}
-      danger={conflict !== undefined}
+      action={conflict ? "Overwrite" : "Save anyway"}
       command={writeCommand(draft)}
-      run={save}
-      onClose={onClose}
     >
-      <p>The policy applies at once to every token that has it.</p>
+      {conflict && <p>{conflict.message}</p>}
       {conflict?.policy !== undefined && (
         <textarea aria-label="The stored policy" rows={8} readOnly value={conflict.policy} />
+      )}
+      {locksOut && (
+        <Notice tone="warning">
+          Your own token has this policy. After this change, you may be unable to edit it again.
+        </Notice>
       )}
     </ConfirmDialog>
   );
@@ -139,7 +160,9 @@ function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) 
     draft: stored ?? NEW_POLICY,
   }));
   const setDraft = (changed: Draft) => setState({ saved, draft: changed });
-  const [dialog, setDialog] = useState<"save" | "delete">();
+  const [deleting, setDeleting] = useState(false);
+  const [risks, setRisks] = useState<Risks>();
+  const saving = useAction();
   const [textarea, statusId] = [useRef<HTMLTextAreaElement>(null), useId()];
   const path = policyPath(saved?.name ?? "");
   const can = useCan([path, TOKEN_LIST_PATH]);
@@ -156,7 +179,15 @@ function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) 
     { line: error?.line, tone: "danger" as const },
   ];
   const select = (line: number, column?: number) => selectLine(textarea.current, line, column);
-  const close = () => setDialog(undefined);
+  // The user can keep typing during a save.
+  const typed = useRef(draft);
+  typed.current = draft;
+  const save = async () => {
+    const found = await savePolicy(named, saved, risks);
+    if (!found) return onSaved ? onSaved(named) : setState({ saved: named, draft: typed.current });
+    setRisks(found);
+    if (risks) throw new ApiError("invalid", "The policy has changed again. Nothing was saved.");
+  };
   const deletePolicy = async () => {
     await policies.deletePolicy({ name: draft.name });
     toast(`Deleted ${draft.name}.`);
@@ -179,7 +210,7 @@ function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) 
             <Button href={href("tokens", "", { policy: saved.name })}>Tokens</Button>
           )}
           {saved && !fixed && saved.name !== "default" && can(path, "delete") && (
-            <Button icon="trash" onClick={() => setDialog("delete")}>
+            <Button icon="trash" onClick={() => setDeleting(true)}>
               Delete
             </Button>
           )}
@@ -187,7 +218,8 @@ function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) 
             <Button
               variant="primary"
               disabled={(saved ? !dirty : draft.name.trim() === "") || (error !== undefined && !check.stale)}
-              onClick={() => setDialog("save")}
+              busy={saving.busy}
+              onClick={() => saving.run(save)}
             >
               Save
             </Button>
@@ -197,6 +229,7 @@ function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) 
     >
       <div class="policy-editor">
         <div class="stack">
+          <ErrorNotice error={saving.error} />
           {!saved && (
             <TextField label="Name" value={draft.name} onInput={(name) => setDraft({ ...draft, name })} autofocus />
           )}
@@ -237,22 +270,15 @@ function Editor({ stored, onSaved }: { stored?: Draft; onSaved?: (draft: Draft) 
         </div>
         <DraftTester draft={named} editable={editable} saved={fixed ? undefined : saved} onSelectLine={select} />
       </div>
-      {dialog === "save" && (
-        <SaveDialog
-          draft={named}
-          saved={saved}
-          onSaved={() => (onSaved ? onSaved(named) : setState({ saved: named, draft }))}
-          onClose={close}
-        />
-      )}
-      {dialog === "delete" && (
+      {risks && <RiskDialog draft={named} risks={risks} run={save} onClose={() => setRisks(undefined)} />}
+      {deleting && (
         <ConfirmDialog
           title={`Delete ${draft.name}?`}
           action="Delete"
           danger
           command={cli("policy delete", {}, draft.name)}
           run={deletePolicy}
-          onClose={close}
+          onClose={() => setDeleting(false)}
         >
           <p>Tokens that have this policy lose its grants at once. Its deny rules also stop applying.</p>
         </ConfirmDialog>

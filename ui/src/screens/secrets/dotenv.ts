@@ -50,3 +50,12 @@ export function formatDotenv(fields: Fields): { text: string; skipped: string[] 
     .map(([key, source]) => `${key}=${quoteValue(source.startsWith('"') ? displayText(source) : source)}\n`);
   return { text: lines.join(""), skipped: [...fields.keys()].filter((key) => !NAME.test(key)) };
 }
+
+/** Returns the exported keys that a shell would misread: by their `names`, or by a carriage return in their `values`. */
+export function shellProblems(fields: Fields): { names: string[]; values: string[] } {
+  const exported = [...fields].filter(([key]) => NAME.test(key));
+  return {
+    names: exported.filter(([key]) => /[.-]/.test(key)).map(([key]) => key),
+    values: exported.filter(([, source]) => displayText(source).includes("\r")).map(([key]) => key),
+  };
+}

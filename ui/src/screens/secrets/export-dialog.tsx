@@ -5,7 +5,7 @@ import { Dialog } from "../../components/dialog";
 import { Notice } from "../../components/states";
 import { CopyButton, download } from "../../components/values";
 import { indentJson, joinObject } from "../../lib/json";
-import { formatDotenv } from "./dotenv";
+import { formatDotenv, shellProblems } from "./dotenv";
 import { type Fields, isString } from "./fields";
 
 const FORMATS = [
@@ -24,6 +24,7 @@ export function ExportDialog({ name, fields, onClose }: { name: string; fields: 
     format === "env"
       ? [...fields].filter(([key, source]) => !isString(source) && !skipped.includes(key)).map(([key]) => key)
       : [];
+  const misread = format === "env" ? shellProblems(fields) : { names: [], values: [] };
   return (
     <Dialog wide title={`Export ${name}`} onClose={onClose}>
       <div class="row spread">
@@ -39,6 +40,18 @@ export function ExportDialog({ name, fields, onClose }: { name: string; fields: 
         <Notice tone="warning">
           Left out, because they are not valid variable names: {skipped.map((key) => `"${key}"`).join(", ")}. JSON keeps
           every key.
+        </Notice>
+      )}
+      {misread.names.length > 0 && (
+        <Notice tone="warning">
+          Do not source this file in a shell. It would run these lines as commands, because their names contain "-" or
+          ".": {misread.names.join(", ")}
+        </Notice>
+      )}
+      {misread.values.length > 0 && (
+        <Notice tone="warning">
+          A shell that sources this file reads each carriage return in these values as the two characters \r:{" "}
+          {misread.values.join(", ")}
         </Notice>
       )}
       {converted.length > 0 && (

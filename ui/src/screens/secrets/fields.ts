@@ -4,7 +4,8 @@ import { compactJson, indentJson, jsonProblem } from "../../lib/json";
 /** Each key with the JSON source text of its value, which is written back as it was read. */
 export type Fields = ReadonlyMap<string, string>;
 
-export const isString = (source: string) => source.startsWith('"');
+/** An unfinished string in the editor, such as `"ab`, is not one yet. */
+export const isString = (source: string) => source.startsWith('"') && jsonProblem(source) === undefined;
 
 /** Returns a string's content, or the indented JSON of any other value. */
 export function displayText(source: string): string {

@@ -68,7 +68,11 @@ function useTokenSearch({ forest, list }: LiveTokens) {
     textOf,
   );
   if (searching !== (found.matches !== undefined)) setSearching(!searching);
-  return { ...found, names, pending: loading || !list.complete, unnamed: missing };
+  const lacksRoles = useMemo(
+    () => [...forest.byAccessor.values()].some(({ token }) => !roleOf(token) && !token.path.startsWith("auth/token/")),
+    [forest],
+  );
+  return { ...found, lacksRoles, names, pending: loading || !list.complete, unnamed: missing };
 }
 
 function Policies({ token: { policies, identityPolicies } }: TokenNode) {
@@ -82,7 +86,7 @@ function Policies({ token: { policies, identityPolicies } }: TokenNode) {
 
 export function TokenTree({ live }: { live: LiveTokens }) {
   const { list, forest } = live;
-  const { search, setSearch, matches, names, pending, unnamed } = useTokenSearch(live);
+  const { search, setSearch, matches, names, pending, unnamed, lacksRoles } = useTokenSearch(live);
   const own = useStore(tokenInfo)?.accessor;
   const can = useCan([REVOKE_PATH]);
   const [revoking, setRevoking] = useState<TokenSummary>();
@@ -179,6 +183,12 @@ export function TokenTree({ live }: { live: LiveTokens }) {
             )}
             {matches && !pending && unnamed > 0 && (
               <Notice>{plural(unnamed, "entity was", "entities were")} not read, and can match only by ID.</Notice>
+            )}
+            {matches && lacksRoles && (
+              <Notice>
+                A search by role can miss tokens: the role is unknown for AWS logins, and for logins whose metadata is
+                ambiguous.
+              </Notice>
             )}
             {matches && pending && matches.length > 0 && <Notice>Still searching, so more tokens may match.</Notice>}
             {matches ? (
