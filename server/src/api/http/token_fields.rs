@@ -16,7 +16,7 @@ pub const ACCESSOR: Field = Field::new("accessor", Text, "The token's accessor."
 pub const INCREMENT: Field = Field::new(
     "increment",
     Duration,
-    "Requested TTL, counted from now. Defaults to the TTL at creation.",
+    "Requested TTL, counted from now. Defaults to the last increment, or the TTL at creation.",
 )
 .ignored_if_empty();
 
