@@ -25,14 +25,23 @@ type ClusterServiceClient interface {
 	// `sys/storage/raft/join-token`.
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
 	// Joins the receiving node, which must be uninitialized, to the cluster of the given peers.
-	// Requires no token and is never forwarded. The node starts as a learner and becomes a voter once
-	// it has caught up. Fails with FAILED_PRECONDITION if the node already belongs to a cluster,
-	// PERMISSION_DENIED if the join token is unknown or expired, and UNAVAILABLE if no peer responds.
+	// Requires no token and is never forwarded. Unless it joins as a non-voter, the node starts as a
+	// learner and becomes a voter once it has caught up. Fails with FAILED_PRECONDITION if the node
+	// already belongs to a cluster, PERMISSION_DENIED if the join token is unknown or expired, and
+	// UNAVAILABLE if no peer responds.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	// Removes a member from the cluster. Its key is rejected from then on, so it can return only as a
 	// new node. Fails with NOT_FOUND if there is no such member, and FAILED_PRECONDITION if it is the
 	// last voter. Requires `update` and `sudo` on `sys/storage/raft/remove-peer`.
 	RemovePeer(ctx context.Context, in *RemovePeerRequest, opts ...grpc.CallOption) (*RemovePeerResponse, error)
+	// Makes a non-voter a voter. Succeeds without a change if it is one. Fails with
+	// FAILED_PRECONDITION if the member is unavailable or behind, or if the voters would have no
+	// quorum. Requires `update` and `sudo` on `sys/storage/raft/promote`.
+	PromotePeer(ctx context.Context, in *PromotePeerRequest, opts ...grpc.CallOption) (*PromotePeerResponse, error)
+	// Makes a voter a non-voter. Succeeds without a change if it is one. Fails with
+	// FAILED_PRECONDITION if it is the leader, if the remaining voters would have no quorum, or below
+	// cluster version 6. Requires `update` and `sudo` on `sys/storage/raft/demote`.
+	DemotePeer(ctx context.Context, in *DemotePeerRequest, opts ...grpc.CallOption) (*DemotePeerResponse, error)
 	// Transfers leadership from the active node to another unsealed, up-to-date voter. Fails with
 	// FAILED_PRECONDITION if there is none. Has no effect in a single-node cluster. Requires `update`
 	// and `sudo` on `sys/step-down`.
@@ -99,6 +108,24 @@ func (c *clusterServiceClient) RemovePeer(ctx context.Context, in *RemovePeerReq
 	return out, nil
 }
 
+func (c *clusterServiceClient) PromotePeer(ctx context.Context, in *PromotePeerRequest, opts ...grpc.CallOption) (*PromotePeerResponse, error) {
+	out := new(PromotePeerResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/PromotePeer", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) DemotePeer(ctx context.Context, in *DemotePeerRequest, opts ...grpc.CallOption) (*DemotePeerResponse, error) {
+	out := new(DemotePeerResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/DemotePeer", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) StepDown(ctx context.Context, in *StepDownRequest, opts ...grpc.CallOption) (*StepDownResponse, error) {
 	out := new(StepDownResponse)
 	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/StepDown", in, out, opts...)
@@ -156,14 +183,23 @@ type ClusterServiceServer interface {
 	// `sys/storage/raft/join-token`.
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)
 	// Joins the receiving node, which must be uninitialized, to the cluster of the given peers.
-	// Requires no token and is never forwarded. The node starts as a learner and becomes a voter once
-	// it has caught up. Fails with FAILED_PRECONDITION if the node already belongs to a cluster,
-	// PERMISSION_DENIED if the join token is unknown or expired, and UNAVAILABLE if no peer responds.
+	// Requires no token and is never forwarded. Unless it joins as a non-voter, the node starts as a
+	// learner and becomes a voter once it has caught up. Fails with FAILED_PRECONDITION if the node
+	// already belongs to a cluster, PERMISSION_DENIED if the join token is unknown or expired, and
+	// UNAVAILABLE if no peer responds.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	// Removes a member from the cluster. Its key is rejected from then on, so it can return only as a
 	// new node. Fails with NOT_FOUND if there is no such member, and FAILED_PRECONDITION if it is the
 	// last voter. Requires `update` and `sudo` on `sys/storage/raft/remove-peer`.
 	RemovePeer(context.Context, *RemovePeerRequest) (*RemovePeerResponse, error)
+	// Makes a non-voter a voter. Succeeds without a change if it is one. Fails with
+	// FAILED_PRECONDITION if the member is unavailable or behind, or if the voters would have no
+	// quorum. Requires `update` and `sudo` on `sys/storage/raft/promote`.
+	PromotePeer(context.Context, *PromotePeerRequest) (*PromotePeerResponse, error)
+	// Makes a voter a non-voter. Succeeds without a change if it is one. Fails with
+	// FAILED_PRECONDITION if it is the leader, if the remaining voters would have no quorum, or below
+	// cluster version 6. Requires `update` and `sudo` on `sys/storage/raft/demote`.
+	DemotePeer(context.Context, *DemotePeerRequest) (*DemotePeerResponse, error)
 	// Transfers leadership from the active node to another unsealed, up-to-date voter. Fails with
 	// FAILED_PRECONDITION if there is none. Has no effect in a single-node cluster. Requires `update`
 	// and `sudo` on `sys/step-down`.
@@ -202,6 +238,12 @@ func (UnimplementedClusterServiceServer) Join(context.Context, *JoinRequest) (*J
 }
 func (UnimplementedClusterServiceServer) RemovePeer(context.Context, *RemovePeerRequest) (*RemovePeerResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method RemovePeer not implemented")
+}
+func (UnimplementedClusterServiceServer) PromotePeer(context.Context, *PromotePeerRequest) (*PromotePeerResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method PromotePeer not implemented")
+}
+func (UnimplementedClusterServiceServer) DemotePeer(context.Context, *DemotePeerRequest) (*DemotePeerResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method DemotePeer not implemented")
 }
 func (UnimplementedClusterServiceServer) StepDown(context.Context, *StepDownRequest) (*StepDownResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method StepDown not implemented")
@@ -299,6 +341,42 @@ func _ClusterService_RemovePeer_Handler(srv interface{}, ctx context.Context, de
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).RemovePeer(ctx, req.(*RemovePeerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_PromotePeer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PromotePeerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).PromotePeer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.ClusterService/PromotePeer",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).PromotePeer(ctx, req.(*PromotePeerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_DemotePeer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DemotePeerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).DemotePeer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.ClusterService/DemotePeer",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).DemotePeer(ctx, req.(*DemotePeerRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -412,6 +490,14 @@ var _ClusterService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemovePeer",
 			Handler:    _ClusterService_RemovePeer_Handler,
+		},
+		{
+			MethodName: "PromotePeer",
+			Handler:    _ClusterService_PromotePeer_Handler,
+		},
+		{
+			MethodName: "DemotePeer",
+			Handler:    _ClusterService_DemotePeer_Handler,
 		},
 		{
 			MethodName: "StepDown",

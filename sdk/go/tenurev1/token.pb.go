@@ -1312,7 +1312,8 @@ type RenewTokenRequest struct {
 	// The token. Sensitive.
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// The requested TTL, counted from now, which must be positive. The server may cap it, with a
-	// warning. Defaults to the token's creation TTL. Ignored for a periodic token.
+	// warning. Defaults to the last increment, or else the token's creation TTL. Ignored for a
+	// periodic token.
 	Increment *durationpb.Duration `protobuf:"bytes,2,opt,name=increment,proto3" json:"increment,omitempty"`
 }
 
