@@ -23,14 +23,10 @@ fn login_role(info: &TokenInfo) -> String {
     if info.path.starts_with("auth/token/") {
         return String::new();
     }
-    // Each method reserves only its own key, so a secret ID's metadata or a claim can add another.
-    // Report no role then, rather than a wrong one.
-    let is_role = |key: &str| ["role_name", "cert_name", "role"].contains(&key);
-    let mut roles = info.meta.iter().filter(|(key, _)| is_role(key));
-    match (roles.next(), roles.next()) {
-        (Some((_, role)), None) => role.to_owned(),
-        _ => String::new(),
-    }
+    // `role` is last, because an AppRole secret ID's own metadata can have that key.
+    let mut keys = ["role_name", "cert_name", "role"].into_iter();
+    let found = keys.find_map(|wanted| info.meta.iter().find(|(key, _)| *key == wanted));
+    found.map_or_else(String::new, |(_, role)| role.to_owned())
 }
 
 fn kind(info: &TokenInfo) -> i32 {
