@@ -14,7 +14,7 @@ pub use crate::state::error::ViewError;
 use crate::{
     codec::CodecError,
     limits::BACKUP_READ_AHEAD_BYTES,
-    read_memo::{ReadMemo, Row},
+    read_memo::{self, ReadMemo, Row},
     state::{AppliedInfo, AppliedRecord, Derived, Generation, read_applied},
     txn::Record,
     types::Revision,
@@ -147,17 +147,17 @@ impl View {
         if let Some(written) = self.1.as_ref().and_then(|rows| rows.get(key)) {
             return Ok(written);
         }
-        let known = self.0.memo.get(key);
-        match known {
+        let knows_revision = match self.0.memo.get(key) {
             Some(Row::Absent) => return Ok(None),
-            Some(Row::Record(record)) => return Ok(Some(record.clone())),
-            Some(Row::Revision(_)) | None => {}
-        }
+            Some(Row::Record(record)) => return Ok(Some(record)),
+            known => known.is_some(),
+        };
         let stored = self.0.snapshot.get_pinned(key)?;
         let record = stored.map(|stored| decode_record(&stored)).transpose()?;
-        if known.is_none() {
+        let fits = |record: &Record| record.value.len() <= read_memo::VALUE_BYTES_MAX;
+        if !knows_revision || record.as_ref().is_some_and(fits) {
             let row = record.clone().map_or(Row::Absent, Row::Record);
-            self.0.memo.insert(key, &row);
+            self.0.memo.insert(key, row);
         }
         Ok(record)
     }
@@ -171,17 +171,17 @@ impl View {
         }
         match self.0.memo.get(key) {
             Some(Row::Absent) => return Ok(None),
-            Some(Row::Revision(revision)) => return Ok(Some(*revision)),
+            Some(Row::Revision(revision)) => return Ok(Some(revision)),
             Some(Row::Record(record)) => return Ok(Some(record.mod_revision)),
             None => {}
         }
         let Some(stored) = self.0.snapshot.get_pinned(key)? else {
-            self.0.memo.insert(key, &Row::Absent);
+            self.0.memo.insert(key, Row::Absent);
             return Ok(None);
         };
         let header = stored.get(..RECORD_HEADER_BYTES).unwrap_or(&stored);
         let revision = decode_record(header)?.mod_revision;
-        self.0.memo.insert(key, &Row::Revision(revision));
+        self.0.memo.insert(key, Row::Revision(revision));
         Ok(Some(revision))
     }
 
