@@ -19,7 +19,8 @@ use crate::{
     policy::AclCache,
     sized_lru::SizedLru,
     state::{
-        AuditedHeaders, Entities, Groups, Mounts, ReadError, Table, TokenRecord, Tokens, View,
+        AuditedHeaders, Entities, Groups, LeaseQuotas, Mounts, ReadError, Table, TokenRecord,
+        Tokens, View,
     },
     types::limits::{ROW_CACHE_ENTRIES_MAX, TOKEN_CACHE_BYTES_MAX},
 };
@@ -40,6 +41,8 @@ pub struct Cache {
     pub entities: RowCache<Entities>,
     /// The groups of those entities.
     pub groups: RowCache<Groups>,
+    /// The lease count quotas, without their counters.
+    pub(crate) lease_quotas: RowCache<LeaseQuotas>,
     /// Request headers to include in audit records.
     pub audited_headers: RowCache<AuditedHeaders>,
 }

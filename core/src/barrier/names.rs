@@ -161,6 +161,11 @@ impl NameChain {
         ends.map(|end| Self(self.0.slice(..end)))
     }
 
+    /// Returns the chain without its last segment.
+    pub fn parent(&self) -> Self {
+        Self(self.0.slice(..self.0.len().saturating_sub(NameHash::BYTES)))
+    }
+
     /// Returns an upper bound for this path's subtree: a chain that sorts after every path under
     /// this one.
     pub fn last_below(&self) -> Self {

@@ -127,7 +127,7 @@ pub(super) fn create_lease(
         ));
     }
     let mut txn = Txn::default();
-    quota::admit_lease(view, &mut txn, &key)?;
+    quota::admit_lease(context, &mut txn, &key)?;
     txn.insert::<Leases>(barrier, &key, &record, random)?;
     for token in record.owners() {
         txn.insert::<LeasesByToken>(barrier, &(token, key.clone()), &(), random)?;

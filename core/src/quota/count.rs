@@ -20,6 +20,7 @@ use crate::{
         LeaseQuotaRemovals, LeaseQuotas, QuotaScan, ReadError, Row, Tokens, Txn, View,
         strip_table_prefix,
     },
+    token::Context,
     types::Path,
 };
 
@@ -68,47 +69,17 @@ pub(crate) fn tally_token_removal(txn: &mut Txn, hash: &TokenHash, path: &str, c
 
 /// Checks the quotas for a new lease with this key, and adds it to the transaction's tally.
 pub(crate) fn admit_lease(
-    view: &View<'_>,
+    context: Context<'_>,
     txn: &mut Txn,
     key: &NameChain,
 ) -> Result<(), LeaseCountError> {
-    let Some(row) = view.get::<LeaseQuotas>(&())? else {
+    let view = context.view;
+    let Some(table) = context.cache.lease_quotas.singleton(view)? else {
         return Ok(());
     };
-    admit(view, &row, key)?;
-    txn.tally.added.push(key.clone());
-    Ok(())
-}
-
-/// Checks the quotas for a new token with this source path, and adds it to the transaction's tally.
-pub(crate) fn admit_token(
-    view: &View<'_>,
-    txn: &mut Txn,
-    path: &str,
-) -> Result<(), LeaseCountError> {
-    let Some(path) = counted_path(path) else {
-        return Ok(());
-    };
-    let Some(row) = view.get::<LeaseQuotas>(&())? else {
-        return Ok(());
-    };
-    let chain = view.barrier().name_chain(path.segments());
-    admit(view, &row, &chain)?;
-    txn.tally.added.push(chain);
-    Ok(())
-}
-
-fn admit(
-    view: &View<'_>,
-    row: &Row<LeaseQuotas>,
-    location: &NameChain,
-) -> Result<(), LeaseCountError> {
-    for quota in row
-        .value
-        .quotas
-        .iter()
-        .filter(|q| location.starts_with(&q.chain))
-    {
+    let mut is_counted = false;
+    for quota in table.quotas.iter().filter(|q| key.starts_with(&q.chain)) {
+        is_counted = true;
         let added = view.get::<LeaseQuotaCreations>(&quota.id)?;
         let removals = view.peek_row::<LeaseQuotaRemovals>(&quota.id)?;
         if live_count(added.as_ref(), removals.as_ref()) >= quota.max {
@@ -119,7 +90,24 @@ fn admit(
             .into());
         }
     }
+    if is_counted {
+        txn.tally.added.push(key.clone());
+    }
     Ok(())
+}
+
+/// Like [`admit_lease`], for a new token with this source path. `lease` is the key of the token's
+/// lease: the chain of that path, and one more segment.
+pub(crate) fn admit_token(
+    context: Context<'_>,
+    txn: &mut Txn,
+    path: &str,
+    lease: &NameChain,
+) -> Result<(), LeaseCountError> {
+    match counted_path(path) {
+        Some(_) => admit_lease(context, txn, &lease.parent()),
+        None => Ok(()),
+    }
 }
 
 /// Returns a quota's current count. It is a lower bound until the initial scan finishes.

@@ -365,7 +365,8 @@ pub(crate) fn plan_token(
         ));
     }
     let mut txn = Txn::default();
-    quota::admit_token(view, &mut txn, &record.path)?;
+    let lease = key_of_token_lease(barrier, &hash, &record.path);
+    quota::admit_token(context, &mut txn, &record.path, &lease)?;
     txn.insert::<Tokens>(barrier, &hash, &record, random)?;
     if let Some(accessor) = record.accessor.clone() {
         let key = barrier.accessor_hash(&accessor);
@@ -375,7 +376,6 @@ pub(crate) fn plan_token(
         };
         txn.insert::<Accessors>(barrier, &key, &row, random)?;
     }
-    let lease = key_of_token_lease(barrier, &hash, &record.path);
     txn.insert::<TokenLeases>(barrier, &lease, &hash, random)?;
     if let Some(parent) = record.ancestors.last() {
         txn.insert::<TokenChildren>(barrier, &(*parent, hash), &(), random)?;
