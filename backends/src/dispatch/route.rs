@@ -8,7 +8,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{LoginRecord, MountRecord, Txn},
     token::{CallerToken, Context, ErrorKind, Permit, TokenError, TokenParams, may_be_allowed},
-    types::{Path, limits::SECRET_DATA_BYTES_MAX},
+    types::{Path, limits::SECRET_DATA_BYTES_MAX, split_segments},
 };
 
 use crate::framework::{
@@ -379,8 +379,8 @@ impl<'a> ResolvedEndpoint<'a> {
         verb: Verb,
     ) -> Result<Self, RequestError> {
         let route = route(context, path)?;
-        let mount_depth = path.segments().count().saturating_sub(route.subpath.len());
-        let segments: Vec<_> = text.split('/').skip(mount_depth).collect();
+        let mount_depth = route.mount.path.segments().count();
+        let segments: Vec<_> = split_segments(text).skip(mount_depth).collect();
         // The backend type may be unknown to this node if a node with a newer release created the
         // mount.
         let backend = Backend::for_mount(&route.mount).ok_or(MountError::NotFound)?;

@@ -5,6 +5,7 @@ use tenure_core::{
     types::{
         PathError,
         limits::{PATH_BYTES_MAX, PATH_SEGMENTS_MAX},
+        split_segments,
     },
 };
 
@@ -42,7 +43,7 @@ enum Segment {
 }
 
 fn segments(pattern: &'static str) -> impl Iterator<Item = Segment> {
-    let parts = pattern.split('/').filter(|part| !part.is_empty());
+    let parts = split_segments(pattern).filter(|part| !part.is_empty());
     parts.map(|part| {
         let variable = part.strip_prefix('{');
         match variable.and_then(|part| part.strip_suffix('}')) {
@@ -81,8 +82,12 @@ pub(crate) fn best_match(
 
 fn is_match(pattern: &'static str, relative_path: &[&str]) -> bool {
     // Reject most patterns by their first segment, without splitting them.
-    let first = relative_path.first();
-    if !pattern.starts_with('{') && first.is_some_and(|first| !pattern.starts_with(first)) {
+    let starts_alike = |first: &str| first.bytes().zip(pattern.bytes()).all(|(a, b)| a == b);
+    if !pattern.starts_with('{')
+        && relative_path
+            .first()
+            .is_some_and(|first| !starts_alike(first))
+    {
         return false;
     }
     let mut path = relative_path.iter();

@@ -3,6 +3,7 @@
 
 mod merge;
 mod reader;
+mod rfc3339;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -10,13 +11,15 @@ use tenure_core::{
     policy::Parameters,
     request_error::RequestError,
     types::{
-        Ttl, UnixMillis,
+        Ttl,
         limits::{JSON_DEPTH_MAX, JSON_VALUES_MAX},
     },
 };
 
 pub(crate) use merge::{merge, subkeys};
 pub(crate) use reader::{Bounds, JsonError, Reader};
+pub(crate) use rfc3339::time;
+pub use rfc3339::timestamp;
 pub use tenure_core::types::text::decode_base64 as base64;
 
 use crate::limits::{JSON_NUMBER_BYTES_MAX, JSON_STRINGS_MAX};
@@ -146,17 +149,6 @@ pub fn read_parameters(object: &str) -> Option<Parameters<'_>> {
         })
     });
     read.ok().map(|()| parameters)
-}
-
-/// Formats a time as RFC 3339.
-pub(crate) fn time(at: UnixMillis) -> String {
-    let ms = at.get();
-    prost_types::Timestamp {
-        seconds: i64::try_from(ms / 1_000).unwrap_or(i64::MAX),
-        // Always below one billion.
-        nanos: i32::try_from(ms % 1_000 * 1_000_000).unwrap_or(0),
-    }
-    .to_string()
 }
 
 /// Formats a duration as Go does, which is what clients expect.

@@ -214,14 +214,14 @@ impl<'a> Reader<'a> {
         let bytes = self.rest.as_bytes();
         let (mut end, mut has_no_escapes) = (1, true);
         loop {
+            end += plain_prefix_len(bytes.get(end..).unwrap_or_default());
             match bytes.get(end) {
                 Some(b'"') => break,
                 Some(b'\\') => {
                     has_no_escapes = false;
                     end += 2;
                 }
-                None | Some(0..b' ') => return Err(Malformed),
-                Some(_) => end += 1,
+                _ => return Err(Malformed),
             }
         }
         let string_literal = self.consume_bytes(end + 1)?;
@@ -259,6 +259,21 @@ impl<'a> Reader<'a> {
         let digits = self.consume_bytes(length)?;
         is_number(digits).then_some(digits).ok_or(Malformed)
     }
+}
+
+/// Returns the number of bytes before the first quote, backslash or control character.
+fn plain_prefix_len(bytes: &[u8]) -> usize {
+    const CHUNK_BYTES: usize = 16;
+    let is_plain = |byte: &u8| (*byte >= b' ') & (*byte != b'"') & (*byte != b'\\');
+    // Without an early exit, the compiler checks a chunk at once.
+    let is_all_plain =
+        |chunk: &&[u8; CHUNK_BYTES]| chunk.iter().fold(true, |all, byte| all & is_plain(byte));
+    let start = bytes.as_chunks().0.iter().take_while(is_all_plain).count() * CHUNK_BYTES;
+    start
+        + bytes[start..]
+            .iter()
+            .take_while(|byte| is_plain(byte))
+            .count()
 }
 
 fn decrement(remaining: usize, limit_name: &'static str, bound: usize) -> Result<usize> {
@@ -407,6 +422,20 @@ mod tests {
             good > 1_000 && bad > 1_000,
             "too few valid ({good}) or invalid ({bad}) samples"
         );
+    }
+
+    #[test]
+    fn special_characters_are_found_anywhere_in_a_long_string() {
+        for special in [
+            "\"", "\\\"", "\\\\", "\\", "\\u00e9", "\n", "\u{1f}", "\u{7f}", "é",
+        ] {
+            for at in 0..=40 {
+                let text = format!("\"{}{special}{}\"", "a".repeat(at), "a".repeat(40 - at));
+                let expected = serde_json::from_str::<String>(&text).ok();
+                let found = crate::json::string(&text);
+                assert_eq!(found.as_deref(), expected.as_deref(), "{text}");
+            }
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     state::{MountRecord, ReadError},
     token::Context,
-    types::{MountId, Path},
+    types::{MountId, Path, split_segments},
 };
 
 /// A mount's record, shared with the cached mount table so that routing copies nothing. It retains
@@ -60,7 +60,9 @@ pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, Moun
         Some((mount, _)) if mount.closing => Err(MountError::NotFound),
         Some((mount, subpath)) => Ok(Route {
             mount,
-            subpath: subpath.split('/').filter(|part| !part.is_empty()).collect(),
+            subpath: split_segments(subpath)
+                .filter(|part| !part.is_empty())
+                .collect(),
         }),
     }
 }
@@ -99,7 +101,7 @@ pub(super) fn resolve_mount<'p>(
         return Ok(None);
     };
     let text = path.as_str();
-    let segment_ends = text.match_indices('/').map(|(end, _)| end);
+    let segment_ends = (0..text.len()).filter(|end| text.as_bytes()[*end] == b'/');
     // The table is sorted by path.
     let found = segment_ends.chain([text.len()]).find_map(|end| {
         let prefix = text.get(..end)?;

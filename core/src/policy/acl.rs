@@ -7,7 +7,6 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use super::capability::{Capability, Operation};
-use super::pattern::is_canonical;
 use super::requirements::Requirements;
 use super::rule::{Grant, Policy};
 use super::rule_set::{MergedRule, RuleSet};
@@ -16,6 +15,7 @@ use super::underlying_list::underlying_list;
 use crate::state::ReadError;
 use crate::token::Context;
 use crate::types::UnixMillis;
+use crate::types::is_canonical_path;
 use crate::types::limits::ACL_SHADOW_CHECKS_MAX;
 
 /// The combined permissions of a token's policies. Compiled once and queried on every request.
@@ -93,7 +93,7 @@ impl Acl {
             return vec!["root"];
         }
         let path = path.trim_start_matches('/');
-        if !is_canonical(path) {
+        if !is_canonical_path(path) {
             return vec![Capability::Deny.as_str()];
         }
         capability_names(self.grant(path, path.ends_with('/')))

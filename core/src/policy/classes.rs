@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
     Acl, NameRoute,
-    pattern::{Pattern, Segment, is_canonical},
+    pattern::{Pattern, Segment},
     rule::Grant,
 };
+use crate::types::is_canonical_path;
 
 /// The steps that one class costs, because the caller evaluates its examples.
 const STEPS_PER_CLASS: usize = 8;
@@ -143,7 +144,7 @@ impl Search<'_> {
             })?);
         }
         segments.extend(literals.keys().map(|text| (*text).to_owned()));
-        for segment in segments.iter().filter(|segment| is_canonical(segment)) {
+        for segment in segments.iter().filter(|segment| is_canonical_path(segment)) {
             let mut open = any.clone();
             open.extend(literals.get(segment.as_str()).into_iter().flatten());
             let mut matched = node.matched.clone();

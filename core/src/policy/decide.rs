@@ -7,8 +7,8 @@ use std::fmt;
 use super::acl::Acl;
 use super::capability::{Capability, Operation};
 use super::parameters::Parameters;
-use super::pattern::is_canonical;
 use super::wrapping::WrappingBounds;
+use crate::types::is_canonical_path;
 
 /// Proof that one operation on one path is allowed. Only [`Acl::decide`] creates one, and it cannot
 /// be copied, so code that requires a permit cannot run without authorization.
@@ -137,7 +137,7 @@ impl Acl {
             }),
             sudo,
         };
-        if !is_canonical(path) {
+        if !is_canonical_path(path) {
             return deny(DenyReason::Path, false);
         }
         if self.root {

@@ -247,14 +247,3 @@ impl Tail {
         parts.next().is_none()
     }
 }
-
-/// Returns whether `path` is canonical: valid as a [`crate::types::Path`], except that it may have
-/// any length and one trailing slash.
-pub(super) fn is_canonical(path: &str) -> bool {
-    let segments = path.strip_suffix('/').unwrap_or(path);
-    let is_valid = |segment: &str| !matches!(segment, "" | "." | "..");
-    // Fast path: in UTF-8, non-ASCII control characters start with 0xc2, and most paths have none.
-    let maybe_control = |byte: u8| byte < 0x20 || byte == 0x7f || byte == 0xc2;
-    segments.split('/').all(is_valid)
-        && (!path.bytes().any(maybe_control) || !path.chars().any(char::is_control))
-}

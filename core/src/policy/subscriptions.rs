@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Acl, Capability, Policy, pattern::is_canonical, rule::Grant};
+use super::{Acl, Capability, Policy, rule::Grant};
 use crate::token::matches_glob;
+use crate::types::is_canonical_path;
 
 impl Policy {
     /// Returns the feature of the text that a node of cluster version 4 cannot parse, if any.
@@ -38,7 +39,7 @@ impl Acl {
     /// Returns whether an event of this type about `path` may be received.
     pub fn allows_event(&self, path: &str, event_type: &str) -> bool {
         let matches = |pattern: &String| matches_glob(pattern, event_type);
-        is_canonical(path) && (self.root || self.event_types(path).any(matches))
+        is_canonical_path(path) && (self.root || self.event_types(path).any(matches))
     }
 
     /// Returns everything that is granted on `path`, for comparing two ACLs: the

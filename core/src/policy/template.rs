@@ -4,8 +4,9 @@
 
 use std::{collections::BTreeMap, fmt, ops::Range};
 
-use super::pattern::{Pattern, SAMPLE_SEGMENT, is_canonical};
+use super::pattern::{Pattern, SAMPLE_SEGMENT};
 use crate::state::TemplateOptions;
+use crate::types::is_canonical_path;
 
 /// The caller's identity, for filling templates. Empty strings are treated as missing.
 #[derive(Clone, Default)]
@@ -253,7 +254,7 @@ impl PathTemplate {
                     let Some(value) = value.filter(|value| !value.is_empty()) else {
                         return Filled::Absent;
                     };
-                    if value.contains('/') || !is_canonical(value) {
+                    if value.contains('/') || !is_canonical_path(value) {
                         irregular.get_or_insert(text.len());
                     }
                     values.push(text.len()..text.len() + value.len());
@@ -276,7 +277,7 @@ impl PathTemplate {
         // A trailing `*` can complete the last segment.
         let completion = if glob { "x" } else { "" };
         if let Some(offset) =
-            irregular.filter(|_| !is_canonical(&[text.as_str(), completion].concat()))
+            irregular.filter(|_| !is_canonical_path(&[text.as_str(), completion].concat()))
         {
             // No request has this path, so it is unknown which paths the value stands for.
             text.truncate(offset);

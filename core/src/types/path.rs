@@ -72,13 +72,13 @@ impl Path {
             return Err(length_error);
         }
         let mut count = 0;
-        for segment in text.split('/') {
+        for segment in split_segments(text) {
             count += 1;
             match segment {
                 "" => return Err(PathError::EmptySegment),
                 "." | ".." => return Err(PathError::Dots),
                 _ if segment.len() > PATH_SEGMENT_BYTES_MAX => return Err(PathError::Segment),
-                _ if segment.chars().any(char::is_control) => return Err(PathError::Characters),
+                _ if has_control(segment) => return Err(PathError::Characters),
                 _ => {}
             }
         }
@@ -90,13 +90,46 @@ impl Path {
 
     /// Iterates over the segments.
     pub fn segments(&self) -> impl Iterator<Item = &str> {
-        self.0.split('/')
+        split_segments(&self.0)
     }
 
     /// Returns the path as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
+}
+
+/// Splits a path into its first segment and the rest, if there is more. Segments are short, so this
+/// is several times faster than [`str::split_once`].
+pub fn split_first_segment(path: &str) -> (&str, Option<&str>) {
+    match path.bytes().position(|byte| byte == b'/') {
+        Some(slash) => (&path[..slash], Some(&path[slash + 1..])),
+        None => (path, None),
+    }
+}
+
+/// Iterates over the parts of `path` between slashes, including empty ones.
+pub fn split_segments(path: &str) -> impl Iterator<Item = &str> + Clone {
+    let mut rest = Some(path);
+    std::iter::from_fn(move || {
+        let segment;
+        (segment, rest) = split_first_segment(rest?);
+        Some(segment)
+    })
+}
+
+/// Returns whether `path` is valid as a [`Path`], except that it may have any length and one
+/// trailing slash.
+pub fn is_canonical_path(path: &str) -> bool {
+    let segments = path.strip_suffix('/').unwrap_or(path);
+    let is_valid = |segment: &str| !matches!(segment, "" | "." | "..");
+    split_segments(segments).all(is_valid) && !has_control(path)
+}
+
+fn has_control(text: &str) -> bool {
+    // In UTF-8, control characters beyond ASCII start with 0xc2, and most paths have no such byte.
+    let may_be_control = |byte: u8| byte < 0x20 || byte == 0x7f || byte == 0xc2;
+    text.bytes().any(may_be_control) && text.chars().any(char::is_control)
 }
 
 impl fmt::Debug for Path {

@@ -8,6 +8,17 @@ use crate::{
     random::{Random, array},
 };
 
+/// Writes 16 bytes as a lower-case, hyphenated UUID.
+pub fn write_uuid(bytes: &[u8; 16], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let mut text = *b"00000000-0000-0000-0000-000000000000";
+    let mut bits = u128::from_be_bytes(*bytes);
+    for digit in text.iter_mut().rev().filter(|digit| **digit != b'-') {
+        *digit = b"0123456789abcdef"[(bits & 0xf) as usize];
+        bits >>= 4;
+    }
+    f.write_str(str::from_utf8(&text).map_err(|_| fmt::Error)?)
+}
+
 macro_rules! uuid {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -46,9 +57,7 @@ macro_rules! uuid {
         /// Formats the ID as a lower-case, hyphenated UUID.
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                let text = hex::encode(self.0);
-                let (a, b, c) = (&text[..8], &text[8..12], &text[12..16]);
-                write!(f, "{a}-{b}-{c}-{}-{}", &text[16..20], &text[20..])
+                write_uuid(&self.0, f)
             }
         }
     };

@@ -228,6 +228,7 @@ where
             tls: self.tls.is_some(),
             client_certificates: None,
             activity: activity.clone(),
+            remote_text: Arc::default(),
         };
         if let Either::Left(tcp) = &stream {
             // Disable Nagle's algorithm for small messages. A failure affects only latency.

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use futures_util::future::Either;
 use http::header::{ACCEPT, CONTENT_TYPE, HOST, ORIGIN, UPGRADE};
-use http::{Request, Response, StatusCode};
+use http::{HeaderName, Request, Response, StatusCode};
 use tonic::Code;
 use tonic::body::Body;
 use tower::Service;
@@ -132,10 +132,11 @@ fn hide_client_certificates<T>(request: &mut Request<T>) {
 /// Returns whether a browser made the request for a page of another origin. Pages can neither set
 /// nor remove the headers that tell, and other clients send none of them.
 fn is_cross_origin<T>(request: &Request<T>) -> bool {
+    static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
     let headers = request.headers();
     // The browser's own comparison also holds behind a proxy that rewrites the host. Browsers send
     // it only over HTTPS and to loopback addresses.
-    if let Some(site) = headers.get("sec-fetch-site") {
+    if let Some(site) = headers.get(&FETCH_SITE) {
         return !matches!(site.as_bytes(), b"same-origin" | b"none");
     }
     let Some(origin) = headers.get(ORIGIN) else {

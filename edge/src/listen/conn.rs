@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::hash::BuildHasher;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -50,9 +50,17 @@ pub struct ConnInfo {
     /// it holds that one's key. Their issuer is verified only if `tls_client_ca_file` is set.
     pub client_certificates: Option<Arc<[Bytes]>>,
     pub(super) activity: Arc<Activity>,
+    /// `remote` as a string, cached by the first request. `remote` must not change after that.
+    pub(super) remote_text: Arc<OnceLock<String>>,
 }
 
 impl ConnInfo {
+    /// Returns [`Self::remote`] as a string.
+    pub fn remote_text(&self) -> Option<&str> {
+        let remote = self.remote?;
+        Some(self.remote_text.get_or_init(|| remote.to_string()))
+    }
+
     /// Returns whether a request on this connection has presented a valid token.
     pub fn is_authenticated(&self) -> bool {
         self.activity.is_authenticated()

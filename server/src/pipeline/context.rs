@@ -4,6 +4,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
+use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
 use tenure_core::types::TokenId;
 use tenure_edge::listen::{ConnInfo, Deadline, RequestId, WriteTicket};
 use tenure_raft::node::{Node, Quorum};
@@ -17,7 +18,8 @@ use crate::{
 
 /// A client sets this header to "false" to fail immediately when there is no active node, or to
 /// "election" to wait only while this node has a quorum.
-const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
+static WAIT_FOR_READY: HeaderName = HeaderName::from_static("x-tenure-wait-for-ready");
+static TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
 
 /// Everything that a request carries besides its message.
 pub struct Context {
@@ -27,6 +29,8 @@ pub struct Context {
     /// The client's address and port, even if a standby forwarded the request. Used for auditing
     /// and for CIDR-bound tokens.
     pub remote: String,
+    /// The IP address in `remote`.
+    address: Option<IpAddr>,
     /// The certificates from the client's TLS handshake, even if a standby forwarded the request.
     pub client_certificates: Option<Arc<[Bytes]>>,
     /// The request ID, as it appears in logs.
@@ -68,9 +72,12 @@ impl Context {
     /// The token or the wrapping TTL is malformed.
     pub fn from_request<T>(request: &Request<T>, options: CallOptions) -> Result<Self, Error> {
         let extensions = request.extensions();
-        let remote = request
-            .remote_addr()
-            .map_or_else(String::new, |address| address.to_string());
+        let (address, connection) = (request.remote_addr(), extensions.get::<ConnInfo>());
+        let remote = match connection.filter(|connection| connection.remote == address) {
+            Some(connection) => connection.remote_text().map(str::to_owned),
+            // A trusted proxy has reported the address.
+            None => address.map(|address| address.to_string()),
+        };
         let trace_id = extensions
             .get::<RequestId>()
             .map_or_else(String::new, ToString::to_string);
@@ -80,9 +87,9 @@ impl Context {
             deadline: extensions
                 .get::<Deadline>()
                 .map_or_else(Instant::now, |deadline| deadline.0),
-            remote,
-            client_certificates: extensions
-                .get::<ConnInfo>()
+            remote: remote.unwrap_or_default(),
+            address: address.map(|address| address.ip().to_canonical()),
+            client_certificates: connection
                 .and_then(|connection| connection.client_certificates.clone()),
             trace_id,
             forwarded: false,
@@ -120,6 +127,7 @@ impl Context {
         Ok(Self {
             token,
             deadline,
+            address: parse_client_ip(&remote),
             remote,
             client_certificates: None,
             trace_id,
@@ -144,6 +152,7 @@ impl Context {
             token: self.token.clone(),
             deadline: self.deadline,
             remote: self.remote.clone(),
+            address: self.address,
             client_certificates: None,
             trace_id: self.trace_id.clone(),
             forwarded: false,
@@ -168,7 +177,7 @@ impl Context {
 
     /// Returns the client's IP address, for CIDR-bound tokens, or `None` if it has none.
     pub fn address(&self) -> Option<IpAddr> {
-        parse_client_ip(&self.remote)
+        self.address
     }
 
     /// Returns the client's DER certificates, its own first.
@@ -218,7 +227,11 @@ impl WaitForActive {
 }
 
 fn waits_for_active(metadata: &MetadataMap) -> WaitForActive {
-    match metadata.get(WAIT_FOR_READY).map(|value| value.as_bytes()) {
+    match metadata
+        .as_ref()
+        .get(&WAIT_FOR_READY)
+        .map(HeaderValue::as_bytes)
+    {
         Some(b"false") => WaitForActive::Never,
         Some(b"election") => WaitForActive::DuringElection,
         _ => WaitForActive::Always,
@@ -227,15 +240,15 @@ fn waits_for_active(metadata: &MetadataMap) -> WaitForActive {
 
 /// Reads the token from `x-vault-token` or `authorization: Bearer …`. Other schemes are ignored.
 pub fn token_from_metadata(metadata: &MetadataMap) -> Result<Option<TokenId>, Error> {
-    let text = |key| metadata.get(key).map(|value| value.to_str());
-    if let Some(value) = text("x-vault-token") {
+    let text = |name: &HeaderName| metadata.as_ref().get(name).map(HeaderValue::to_str);
+    if let Some(value) = text(&TOKEN) {
         let value = value.map_err(|_| Error::invalid_token())?;
         // Clients without a token send an empty header.
         if !value.is_empty() {
             return parse_token(value.trim()).map(Some);
         }
     }
-    let Some(value) = text("authorization") else {
+    let Some(value) = text(&AUTHORIZATION) else {
         return Ok(None);
     };
     let value = value.map_err(|_| Error::invalid_token())?;

@@ -5,8 +5,8 @@ use proptest::prelude::*;
 
 use super::reference::{Model, granted, to_hcl};
 use super::*;
-use crate::policy::{pattern::is_canonical, rule_set::RuleSet};
 use crate::types::{Path, PolicyName};
+use crate::{policy::rule_set::RuleSet, types::is_canonical_path};
 
 /// Segments of the request paths. Every path of up to four segments is tested, with and without a
 /// trailing slash.
@@ -243,9 +243,9 @@ proptest! {
     #[test]
     fn is_canonical_agrees_with_path_parse(text in "[a./+*%\\n\u{85}ü ]{0,10}") {
         let is_path = Path::parse(&text).is_ok();
-        prop_assert_eq!(is_canonical(&text) && !text.ends_with('/'), is_path);
+        prop_assert_eq!(is_canonical_path(&text) && !text.ends_with('/'), is_path);
         if is_path {
-            prop_assert!(is_canonical(&(text + "/")));
+            prop_assert!(is_canonical_path(&(text + "/")));
         }
     }
 

@@ -5,7 +5,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use http::{HeaderMap, Method, Request, Response};
+use http::{HeaderMap, HeaderName, Method, Request, Response};
 use tenure_admission::{
     AdmissionError, ClientNetwork, FairLimiter, Preemptible, Slot, SlotClass, SlotLimits,
 };
@@ -146,7 +146,8 @@ impl Admit {
 
 /// Returns the raw value of the request's token header.
 fn raw_token(headers: &HeaderMap) -> Option<&[u8]> {
-    let token = headers.get("x-vault-token");
+    static TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
+    let token = headers.get(&TOKEN);
     let token = token.or_else(|| headers.get(http::header::AUTHORIZATION));
     token.map(http::HeaderValue::as_bytes)
 }

@@ -5,7 +5,7 @@
 use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
-use http::{Request, Response};
+use http::{HeaderName, Request, Response};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -32,7 +32,8 @@ impl Middleware for CatchPanic {
 /// any handler ran, so nothing was applied. An undecodable message is reported as the caller's
 /// error.
 fn with_error_details(response: Response<Body>) -> Response<Body> {
-    if response.headers().contains_key("grpc-status-details-bin") {
+    static DETAILS: HeaderName = HeaderName::from_static("grpc-status-details-bin");
+    if response.headers().contains_key(&DETAILS) {
         return response;
     }
     let Some(status) = Status::from_header_map(response.headers()) else {

@@ -56,13 +56,8 @@ impl RequestId {
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Vault clients expect the UUID format.
-        let mut text = *b"00000000-0000-0000-0000-000000000000";
-        let mut bits = u128::from(self.process) << 64 | u128::from(self.number);
-        for digit in text.iter_mut().rev().filter(|digit| **digit != b'-') {
-            *digit = b"0123456789abcdef"[(bits & 0xf) as usize];
-            bits >>= 4;
-        }
-        f.write_str(str::from_utf8(&text).map_err(|_| fmt::Error)?)
+        let bits = u128::from(self.process) << 64 | u128::from(self.number);
+        tenure_core::types::write_uuid(&bits.to_be_bytes(), f)
     }
 }
 
@@ -92,7 +87,7 @@ impl Middleware for Observe {
                 "request",
                 %id,
                 method = method.as_str(),
-                remote = conn.remote.map(tracing::field::display),
+                remote = conn.remote_text().map(tracing::field::display),
                 client = tracing::field::Empty,
             ),
             None => tracing::info_span!("request", %id, method = method.as_str()),

@@ -1,5 +1,6 @@
 //! Converts an HTTP client's headers and connection details into pipeline requests.
 
+use http::HeaderName;
 use tonic::{Extensions, metadata::MetadataMap};
 
 use crate::{
@@ -10,6 +11,8 @@ use crate::{
         wrap::{HttpPath, WRAP_TTL},
     },
 };
+
+static NO_FORWARDING: HeaderName = HeaderName::from_static("x-vault-no-request-forwarding");
 
 /// The page that a gRPC `List` call requests when it is served through an HTTP route. It travels in
 /// the request's extensions, so that policies do not treat it as a parameter.
@@ -40,7 +43,7 @@ impl HttpCaller {
     /// response. A gRPC `List` call that was translated to HTTP supplies its own page.
     pub fn options(&self, window: ListWindow) -> CallOptions {
         let page = self.extensions.get::<Page>();
-        let no_forwarding = self.metadata.get("x-vault-no-request-forwarding");
+        let no_forwarding = self.metadata.as_ref().get(&NO_FORWARDING);
         CallOptions {
             list: ListOptions {
                 all_pages: page.is_none(),

@@ -38,6 +38,7 @@ mod route_tree;
 mod sys;
 mod sys_fields;
 mod token;
+mod token_data;
 mod token_fields;
 mod token_roles;
 mod unsupported;
@@ -49,7 +50,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{
-    HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri,
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri,
     header::{ACCEPT, CONTENT_TYPE},
     uri::PathAndQuery,
 };
@@ -307,7 +308,8 @@ fn unsupported_method(verb: &Method) -> Reply {
 
 /// Rejects any namespace other than `root`, so that a request is never served from the wrong one.
 fn check_namespace(headers: &HeaderMap) -> Result<(), Error> {
-    let mut namespaces = headers.get_all("x-vault-namespace").iter();
+    static NAMESPACE: HeaderName = HeaderName::from_static("x-vault-namespace");
+    let mut namespaces = headers.get_all(&NAMESPACE).iter();
     let is_root = |name: &HeaderValue| {
         let name = name.to_str().ok();
         let name = name.map(|name| name.trim_matches(|character| matches!(character, '/' | ' ')));

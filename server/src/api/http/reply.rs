@@ -9,6 +9,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use http::{HeaderValue, StatusCode};
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 use tenure_edge::listen::Upgrade;
 use tenure_proto::v1;
@@ -77,6 +78,19 @@ impl Reply {
     pub fn data(data: Value) -> Self {
         Self::enveloped(Envelope {
             data: Data::Value(data),
+            ..Envelope::default()
+        })
+    }
+
+    /// Like [`Self::data`], without building a [`Value`] first.
+    pub fn serialized(data: &impl Serialize) -> Self {
+        let mut text = Zeroizing::new(Vec::with_capacity(512));
+        if serde_json::to_writer(&mut *text, data).is_err() {
+            let message = "failed to encode the response";
+            return Self::error(StatusCode::INTERNAL_SERVER_ERROR, Code::Internal, message);
+        }
+        Self::enveloped(Envelope {
+            data: Data::Text(text),
             ..Envelope::default()
         })
     }
@@ -348,6 +362,9 @@ impl Reply {
 
     /// Copies the rate limit headers from the pipeline's response metadata.
     pub fn add_rate_limits(&mut self, headers: &MetadataMap) {
+        if headers.is_empty() {
+            return;
+        }
         let rate_limits = RATE_LIMIT_HEADERS.iter().filter_map(|name| {
             let value = headers.get(*name)?.to_str().ok()?;
             Some((*name, HeaderValue::from_str(value).ok()?))

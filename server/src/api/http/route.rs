@@ -10,6 +10,8 @@ use tenure_backends::{
     unsupported::Unsupported,
 };
 
+use tenure_core::types::{is_canonical_path, split_first_segment, split_segments};
+
 use crate::{error::Error, limits::HTTP_PATH_BYTES_MAX};
 
 /// The query parameter that sets the start of a list.
@@ -157,10 +159,10 @@ pub fn with_single_slashes(raw: &str) -> Option<String> {
 pub(super) fn captures(pattern: &str, path: &str) -> Option<Vec<String>> {
     let mut captured = Vec::new();
     let mut rest = Some(path);
-    for (index, part) in pattern.split('/').enumerate() {
+    for (index, part) in split_segments(pattern).enumerate() {
         let remaining = rest?;
         if part.ends_with("...}") {
-            let final_segment = pattern.split('/').nth(index + 1);
+            let final_segment = split_segments(pattern).nth(index + 1);
             let wildcard = match final_segment {
                 None => Some(remaining),
                 Some(final_segment) => remaining
@@ -170,10 +172,7 @@ pub(super) fn captures(pattern: &str, path: &str) -> Option<Vec<String>> {
             captured.push(wildcard.filter(|wildcard| !wildcard.is_empty())?.to_owned());
             return Some(captured);
         }
-        let (segment, after) = match remaining.split_once('/') {
-            Some((segment, after)) => (segment, Some(after)),
-            None => (remaining, None),
-        };
+        let (segment, after) = split_first_segment(remaining);
         if part.starts_with('{') {
             if segment.is_empty() {
                 return None;
@@ -220,10 +219,7 @@ pub fn canonical(raw: &str) -> Result<String, Error> {
     }
     let not_canonical = || Error::invalid_argument("the path is not canonical");
     let path = percent_decode(raw, false).ok_or_else(not_canonical)?;
-    let inner = path.strip_prefix('/').unwrap_or(&path);
-    let inner = inner.strip_suffix('/').unwrap_or(inner);
-    let is_valid = |segment: &str| !matches!(segment, "" | "." | "..");
-    if !inner.split('/').all(is_valid) || path.chars().any(char::is_control) {
+    if !is_canonical_path(path.strip_prefix('/').unwrap_or(&path)) {
         return Err(not_canonical());
     }
     Ok(path)
@@ -232,6 +228,9 @@ pub fn canonical(raw: &str) -> Result<String, Error> {
 /// Decodes `%xx` escapes once, and optionally `+` as a space. Returns `None` if an escape is
 /// malformed or the result is not UTF-8.
 pub fn percent_decode(text: &str, plus_is_space: bool) -> Option<String> {
+    if !text.contains('%') && !plus_is_space {
+        return Some(text.to_owned());
+    }
     let mut decoded = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use tenure_core::types::split_first_segment;
+
 /// Route patterns, each with its values. See [`super::route::Route::pattern`] for the syntax.
 pub(super) struct RouteTree<T> {
     root: Node,
@@ -54,7 +56,7 @@ impl Node {
             self.end.get_or_insert(index);
             return;
         };
-        let (segment, after) = split_first(rest);
+        let (segment, after) = split_first_segment(rest);
         if segment.ends_with("...}") {
             let suffix = rest.strip_prefix(segment).unwrap_or_default();
             self.wildcards.push((suffix, index));
@@ -71,7 +73,7 @@ impl Node {
         let Some(rest) = rest else {
             return self.end;
         };
-        let (segment, after) = split_first(rest);
+        let (segment, after) = split_first_segment(rest);
         let variable = self.variable.as_deref().filter(|_| !segment.is_empty());
         let children = self.literals.get(segment).into_iter().chain(variable);
         let wildcards = self
@@ -82,13 +84,5 @@ impl Node {
             .filter_map(|child| child.find(after))
             .chain(wildcards.map(|(_, index)| *index))
             .min()
-    }
-}
-
-/// Splits a path into its first segment and the rest, if there is more.
-fn split_first(path: &str) -> (&str, Option<&str>) {
-    match path.split_once('/') {
-        Some((segment, after)) => (segment, Some(after)),
-        None => (path, None),
     }
 }

@@ -1,6 +1,6 @@
 //! HTTP routes of `TokenService`: `auth/token/…`.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tenure_backends::fields::Field;
 use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1;
@@ -11,7 +11,8 @@ use super::{
     null_if_empty, num_uses,
     reply::Reply,
     route::{Route, list, read, write},
-    seconds, time,
+    seconds,
+    token_data::TokenData,
     token_fields::{ACCESSOR, INCREMENT, TOKEN, create},
 };
 use crate::error::Error;
@@ -66,7 +67,7 @@ impl HttpCall for v1::CreateTokenRequest {
     }
 }
 
-fn token_type(number: i32) -> &'static str {
+pub(super) fn token_type(number: i32) -> &'static str {
     match v1::TokenType::try_from(number) {
         Ok(v1::TokenType::Batch) => "batch",
         _ => "service",
@@ -106,48 +107,7 @@ fn auth_reply(auth: Option<v1::Auth>) -> Reply {
 }
 
 fn token_reply(token: Option<v1::TokenInfo>) -> Reply {
-    let token = token.unwrap_or_default();
-    let mut data = json!({
-        "accessor": token.accessor,
-        "creation_time": token.creation_time.map_or(0, |at| at.seconds),
-        "creation_ttl": seconds(token.creation_ttl.as_ref()),
-        "display_name": token.display_name,
-        "entity_id": token.entity_id,
-        "expire_time": time(token.expire_time.as_ref()),
-        "explicit_max_ttl": seconds(token.explicit_max_ttl.as_ref()),
-        "id": token.id,
-        "issue_time": time(token.issue_time.as_ref()),
-        "meta": null_if_empty(json!(token.meta)),
-        "num_uses": num_uses(token.num_uses),
-        "orphan": token.orphan,
-        "path": token.path,
-        "policies": token.policies,
-        "renewable": token.renewable,
-        "ttl": seconds(token.ttl.as_ref()),
-        "type": token_type(token.r#type),
-    });
-    // These fields are included only when they are set.
-    let mut insert = |name: &str, value: Value| data[name] = value;
-    if let Some(at) = &token.last_renewal_time {
-        insert("last_renewal", time(Some(at)));
-        insert("last_renewal_time", at.seconds.into());
-    }
-    if let Some(period) = &token.period {
-        insert("period", period.seconds.into());
-    }
-    if !token.parent_accessor.is_empty() {
-        insert("parent_accessor", token.parent_accessor.into());
-    }
-    if !token.role.is_empty() {
-        insert("role", token.role.into());
-    }
-    if !token.identity_policies.is_empty() {
-        insert("identity_policies", token.identity_policies.into());
-    }
-    if !token.bound_cidrs.is_empty() {
-        insert("bound_cidrs", token.bound_cidrs.into());
-    }
-    Reply::data(data)
+    Reply::serialized(&TokenData::new(&token.unwrap_or_default()))
 }
 
 impl HttpCall for v1::LookupTokenRequest {

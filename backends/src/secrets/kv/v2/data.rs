@@ -81,7 +81,6 @@ fn read_version(
         });
     };
     let body = body(text(&data)?)?;
-    let metadata = metadata.to_string();
     // Allocate once, because reallocation would leave copies of the secret in memory.
     let parts = ["{\"", name, "\":", &body, ",\"metadata\":", &metadata, "}"];
     Ok(Reply::json(parts.concat()))
@@ -137,7 +136,7 @@ fn add_version(
     };
     record.versions.push(info);
     let pruned = prune(&mut secret, &config);
-    let (key, response) = (secret.key, secret.version_json(&info).to_string());
+    let (key, response) = (secret.key, secret.version_json(&info));
     secret.store(request, SecretOperation::Write, &[info.version])?;
     if let Some(&newest) = pruned.last() {
         record_change(request, SecretOperation::Prune, &[newest], info.version)?;

@@ -157,15 +157,15 @@ impl VersionedSecret {
         operation: SecretOperation,
         versions: &[u64],
     ) -> Result<(), RequestError> {
-        let (context, path) = (request.context, secret_path(request));
-        let scheduled = scheduled_deletions(&self.record.versions, context.now);
-        reschedule_deletions(
-            context.view,
-            &mut request.txn,
-            &path,
+        let context = request.context;
+        let (before, after) = (
             &self.scheduled,
-            &scheduled,
+            &scheduled_deletions(&self.record.versions, context.now),
         );
+        if before != after {
+            let path = secret_path(request);
+            reschedule_deletions(context.view, &mut request.txn, &path, before, after);
+        }
         record_change(request, operation, versions, self.record.current)?;
         Ok(self.write_metadata(context.view, &mut request.txn, request.random)?)
     }
@@ -229,13 +229,22 @@ impl VersionedSecret {
     }
 
     /// Returns a version's metadata as it appears in responses.
-    pub(super) fn version_json(&self, info: &KvVersionInfo) -> Value {
-        let mut metadata = version_times(info);
-        if let Some(fields) = metadata.as_object_mut() {
-            fields.insert("custom_metadata".into(), self.custom_metadata_json());
-            fields.insert("version".into(), json!(info.version));
-        }
-        metadata
+    pub(super) fn version_json(&self, info: &KvVersionInfo) -> String {
+        let deleted = info.deletion.map_or_else(String::new, time);
+        let parts = [
+            r#"{"created_time":""#,
+            &time(info.created),
+            r#"","custom_metadata":"#,
+            &self.custom_metadata_json().to_string(),
+            r#","deletion_time":""#,
+            &deleted,
+            r#"","destroyed":"#,
+            if info.destroyed { "true" } else { "false" },
+            r#","version":"#,
+            &info.version.to_string(),
+            "}",
+        ];
+        parts.concat()
     }
 }
 
