@@ -5,7 +5,7 @@
 
 use std::sync::{
     OnceLock, PoisonError, RwLock, RwLockReadGuard,
-    atomic::{AtomicBool, Ordering},
+    atomic::{AtomicU32, Ordering},
 };
 
 use crate::{txn::Record, types::Revision};
@@ -31,8 +31,7 @@ type Entry = Option<Box<(Box<[u8]>, Row)>>;
 #[derive(Default)]
 pub(crate) struct ReadMemo {
     slots: OnceLock<Box<[RwLock<Entry>]>>,
-    /// Alternates, so that two rows with one slot in common do not keep replacing each other.
-    replaces_second: AtomicBool,
+    replacements: AtomicU32,
 }
 
 impl ReadMemo {
@@ -64,7 +63,10 @@ impl ReadMemo {
         let is_usable =
             |slot: &&RwLock<Entry>| read(slot).as_ref().is_none_or(|entry| *entry.0 == *key);
         let slot = slots.into_iter().find(is_usable).unwrap_or_else(|| {
-            slots[usize::from(self.replaces_second.fetch_not(Ordering::Relaxed))]
+            // The parity of a counter's bits has no period. With plain alternation, two rows that
+            // share one slot could keep replacing each other.
+            let count = self.replacements.fetch_add(1, Ordering::Relaxed);
+            slots[count.count_ones() as usize % 2]
         });
         let entry = Some(Box::new((key.into(), row)));
         *slot.write().unwrap_or_else(PoisonError::into_inner) = entry;
