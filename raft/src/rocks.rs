@@ -47,9 +47,10 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
     options.set_write_buffer_size(LOG_MEMTABLE_BYTES);
     // Absorb a burst while older memtables are flushed.
     options.set_max_write_buffer_number(4);
-    // A purge drops whole files, but RocksDB skips level 0 when it does. Compact early, so that
-    // purged entries do not accumulate there.
-    options.set_level_zero_file_num_compaction_trigger(4);
+    // A purge drops whole files, but RocksDB skips level 0 when it does, so only a compaction frees
+    // the purged entries there. Each one rewrites the whole log, because every file also holds the
+    // commit index. This number therefore trades disk space for writes.
+    options.set_level_zero_file_num_compaction_trigger(8);
     // Do not stall appends when compaction is behind. Only a lagging peer reads level 0.
     options.set_level_zero_slowdown_writes_trigger(64);
     options.set_level_zero_stop_writes_trigger(128);
