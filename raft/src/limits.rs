@@ -7,7 +7,7 @@ pub const FORMAT: u32 = 1;
 pub const BASELINE_CLUSTER_VERSION: u32 = 1;
 /// The highest cluster version that this build supports. The cluster version is a replicated number
 /// that only increases; a build that does not support it refuses to use the data.
-pub const CLUSTER_VERSION: u32 = 6;
+pub const CLUSTER_VERSION: u32 = 7;
 /// The cluster version from which members can be non-voters.
 pub const NON_VOTER_CLUSTER_VERSION: u32 = 6;
 /// The `format` of a non-voter's join request. An earlier release rejects it, where it would otherwise

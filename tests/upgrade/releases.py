@@ -38,6 +38,12 @@ class Release:
 
 RELEASES = [
     Release(
+        version="0.4.0",
+        commit="cc2f196d",
+        cluster_version=6,
+        gated_request=None,
+    ),
+    Release(
         version="0.3.0",
         commit="58861560",
         cluster_version=5,

@@ -17,10 +17,12 @@ impl ClusterVersion {
     pub const V4: Self = Self(4);
     /// Adds the settings that release 0.3.0 introduced.
     pub const V5: Self = Self(5);
-    /// Adds the records and values that release 0.4.0 introduces.
+    /// Adds the records and values that release 0.4.0 introduced.
     pub const V6: Self = Self(6);
+    /// Adds the records and values that release 0.5.0 introduces.
+    pub const V7: Self = Self(7);
     /// The highest version that this build supports. New clusters start at it.
-    pub const CURRENT: Self = Self::V6;
+    pub const CURRENT: Self = Self::V7;
 
     /// Returns the version as a number.
     pub const fn get(self) -> u32 {
