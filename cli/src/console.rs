@@ -1,18 +1,38 @@
 //! Console output. If the reader closes the pipe, the command exits silently.
 
-use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::{
+    fs::Metadata,
+    io::{self, ErrorKind, IsTerminal, Write},
+};
 
-use crate::failure::{Failure, code};
+use crate::{
+    failure::{Failure, code},
+    files,
+};
 
 /// Standard output and standard error.
 pub(crate) struct Console {
     terminal: bool,
+    is_stderr_muted: bool,
 }
 
 impl Console {
     pub(crate) fn new() -> Self {
         Self {
             terminal: io::stdout().is_terminal(),
+            is_stderr_muted: false,
+        }
+    }
+
+    /// Creates a console for a command that writes binary data to `output`. If standard error is
+    /// the same file, as after `2>&1`, its messages are dropped so that they cannot corrupt the data.
+    pub(crate) fn avoiding(output: &Metadata) -> Self {
+        let stderr = files::duplicate(io::stderr()).and_then(|file| file.metadata());
+
+        Self {
+            is_stderr_muted: stderr
+                .is_ok_and(|stderr| files::identity(&stderr) == files::identity(output)),
+            ..Self::new()
         }
     }
 
@@ -46,6 +66,8 @@ impl Console {
 
     /// Writes a line to standard error. Write errors are ignored: there is nowhere to report them.
     pub(crate) fn error(&mut self, text: &str) {
-        let _ = writeln!(io::stderr().lock(), "{text}");
+        if !self.is_stderr_muted {
+            let _ = writeln!(io::stderr().lock(), "{text}");
+        }
     }
 }

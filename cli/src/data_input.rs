@@ -3,14 +3,15 @@
 
 use std::{
     collections::BTreeMap,
-    fs::File,
+    fs::{self, File},
     io::{self, Read},
+    os::unix::fs::FileTypeExt,
 };
 
 use serde_json::value::{RawValue, to_raw_value};
 use tenure_core::types::text;
 
-use crate::{console::Console, failure::Failure};
+use crate::{console::Console, failure::Failure, files};
 
 /// Field values as raw JSON, so that large numbers keep their precision.
 pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
@@ -27,6 +28,7 @@ pub(crate) const HELP: &str = "Pass fields as key=value. key=@file reads the val
 pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
     let mut fields = Fields::new();
     let mut stdin_is_read = false;
+    let mut pipes_read = Vec::new();
     for argument in arguments {
         let (key, source) = match argument.split_once('=') {
             None if argument == "-" || argument.starts_with('@') => (None, argument.as_str()),
@@ -43,6 +45,18 @@ pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
                 "Error: only one field can be read from standard input",
             ));
         }
+
+        // A second read would return nothing, and the field would be stored empty.
+        if let Some(pipe) = pipe_identity(source) {
+            if pipes_read.contains(&pipe) {
+                return Err(Failure::local(format!(
+                    "Error: only one field can be read from a pipe, and {source} was already read"
+                )));
+            }
+
+            pipes_read.push(pipe);
+        }
+
         let value = match source {
             "-" => decode_utf8("standard input", stdin().await)?,
             // `key=\@x` escapes the `@` and yields the value `@x`, as in Vault.
@@ -80,6 +94,20 @@ pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
         }
     }
     Ok(fields)
+}
+
+/// Identifies the pipe that `-` or `@file` refers to. Returns `None` for any other source.
+fn pipe_identity(source: &str) -> Option<(u64, u64)> {
+    let metadata = if source == "-" {
+        files::duplicate(io::stdin()).ok()?.metadata().ok()?
+    } else {
+        fs::metadata(source.strip_prefix('@')?).ok()?
+    };
+
+    metadata
+        .file_type()
+        .is_fifo()
+        .then(|| files::identity(&metadata))
 }
 
 /// Encodes the fields as a JSON object.

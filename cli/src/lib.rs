@@ -13,6 +13,7 @@ mod duration;
 mod env;
 mod examples;
 mod failure;
+mod files;
 mod help;
 mod hint;
 mod output;

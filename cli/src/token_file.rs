@@ -78,7 +78,12 @@ pub(crate) fn store(token: &str, env: &Env) -> io::Result<PathBuf> {
         .truncate(true)
         .mode(0o600)
         .open(&path)?;
-    file.set_permissions(Permissions::from_mode(0o600))?;
+
+    // The path may be a link to /dev/null, whose mode must not change.
+    if file.metadata()?.is_file() {
+        file.set_permissions(Permissions::from_mode(0o600))?;
+    }
+
     file.write_all(token.as_bytes())?;
     Ok(path)
 }

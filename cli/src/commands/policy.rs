@@ -13,6 +13,7 @@ use tenure_core::types::{limits::POLICY_TEXT_BYTES_MAX, text};
 use super::common::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
+    files::{self, Target},
     output::{names_report, policy_report},
 };
 
@@ -158,17 +159,20 @@ fn fmt(args: &FmtArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let text = read_policy_file(&args.file)?;
     let formatted = tenure_core::policy::fmt(&text)
         .map_err(|error| Failure::local(format!("Error formatting policy: {error}")))?;
-    if args.file == "-" {
-        context.console.print(&formatted)?;
-    } else {
-        // Write a temporary file and rename it, so that a full disk cannot truncate the policy.
-        let temp_path = format!("{}.new", args.file);
-        let written =
-            fs::write(&temp_path, formatted).and_then(|()| fs::rename(&temp_path, &args.file));
-        written.map_err(|error| Failure::local(format!("Error writing {}: {error}", args.file)))?;
+    let failed = |error| Failure::local(format!("Error writing {}: {error}", args.file));
+
+    if args.file != "-"
+        && let Target::Regular(path) = Target::resolve(args.file.as_ref()).map_err(failed)?
+    {
+        files::rewrite(path, formatted.as_bytes()).map_err(failed)?;
+
         let message = format!("Success! Formatted policy: {}\n", args.file);
         context.console.print(&message)?;
+    } else {
+        // A stream cannot be formatted in place.
+        context.console.print(&formatted)?;
     }
+
     Ok(code::OK)
 }
 

@@ -45,6 +45,11 @@ pub(super) struct State {
 impl State {
     /// Loads the file. Unless this is a dry run, also creates and locks it.
     pub fn open(path: &Path, pair: &str, key: &str, dry_run: bool) -> io::Result<Self> {
+        // Check before opening, which would block on a FIFO.
+        if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+
         let mut file = match dry_run {
             true => match File::open(path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -54,9 +59,6 @@ impl State {
         };
         let mut bytes = Vec::new();
         if let Some(file) = &mut file {
-            if !file.metadata()?.is_file() {
-                return Err(io::Error::other("it is not a regular file"));
-            }
             file.read_to_end(&mut bytes)?;
         }
         let header = format!("tenure migrate 1 {pair}\n");

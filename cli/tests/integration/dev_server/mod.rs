@@ -3,6 +3,7 @@
 mod apply;
 mod dry_run;
 mod exposure;
+mod files;
 mod migrate;
 mod run;
 mod scripting;

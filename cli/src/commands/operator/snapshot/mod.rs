@@ -1,35 +1,27 @@
 //! `tenure operator raft snapshot` and `tenure operator expiration`.
 //!
-//! A saved snapshot gets its final name only after it is verified and synced, so a file with that
-//! name is always complete. The CLI may be older than the cluster, so it accepts snapshots of any
-//! cluster version, and leaves it to the server to reject one that it cannot restore.
+//! The CLI may be older than the cluster, so it accepts snapshots of any cluster version, and leaves
+//! it to the server to reject one that it cannot restore.
 
-use std::{
-    fs::{self, File, OpenOptions},
-    hash::{BuildHasher, Hasher, RandomState},
-    io::{Read, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::{Path, PathBuf},
-};
+mod save;
+mod verify;
+
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use tenure_client::Client;
 use tenure_client::proto::RestoreOptions;
-use tenure_server::backup::{Decoder, FormatError, Summary, Unpacker};
+use tenure_server::backup::{Decoder, FormatError, Summary};
 
 use super::super::common::{CommonArgs, Context};
 use crate::{
     connection::ConnectionArgs,
+    console::Console,
     failure::{Failure, code},
+    files::is_dash,
     output::{OutputArgs, Report, key_values, time},
     progress::{Progress, Unit},
 };
-
-/// The read buffer size.
-const READ_BYTES: usize = 256 << 10;
-/// Only the owner can read a snapshot, although it contains only ciphertext.
-const FILE_MODE: u32 = 0o600;
 
 /// Subcommands of `tenure operator raft snapshot`.
 #[derive(Subcommand, Debug)]
@@ -46,7 +38,7 @@ pub(crate) enum SnapshotCommand {
 /// Flags of `tenure operator raft snapshot save`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct SaveArgs {
-    /// File to write
+    /// File to write, or - for standard output
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
@@ -57,7 +49,7 @@ pub(crate) struct SaveArgs {
 /// Flags of `tenure operator raft snapshot restore`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RestoreArgs {
-    /// Snapshot file to restore
+    /// Snapshot file to restore, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
@@ -78,7 +70,7 @@ pub(crate) struct RestoreArgs {
 /// Flags of `tenure operator raft snapshot inspect`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct InspectArgs {
-    /// Snapshot file to inspect
+    /// Snapshot file to inspect, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
@@ -91,63 +83,29 @@ pub(crate) async fn run(
     context: &mut Context<'_>,
 ) -> Result<(), Failure> {
     match command {
-        SnapshotCommand::Save(args) => save(args, context).await,
+        SnapshotCommand::Save(args) => save::save(args, context.env).await,
         SnapshotCommand::Restore(args) => restore(args, context).await,
-        SnapshotCommand::Inspect(args) => inspect(&args, context),
+        SnapshotCommand::Inspect(args) => inspect(&args, context).await,
     }
 }
 
-async fn save(args: SaveArgs, context: &mut Context<'_>) -> Result<(), Failure> {
-    let client = args.connection.client(context.env, context.console)?;
-    let summary = save_to(&client, &args.file).await?;
-    warn_if_newer(&summary, context);
-    context.console.line(&format!(
-        "Success! Saved {} records in {} bytes, revision {}, to {}",
-        summary.records,
-        summary.bytes,
-        summary.revision,
-        args.file.display()
-    ))
+/// Returns the name of a file argument in messages. `stream` is the meaning of `-`.
+fn display_name(path: &Path, stream: &str) -> String {
+    if is_dash(path) {
+        stream.to_owned()
+    } else {
+        path.display().to_string()
+    }
 }
 
-fn warn_if_newer(summary: &Summary, context: &mut Context<'_>) {
+fn warn_if_newer(summary: &Summary, console: &mut Console) {
     if summary.is_newer() {
-        context.console.error(&format!(
+        console.error(&format!(
             "WARNING! The snapshot has cluster version {}, which is newer than this CLI. Only its \
              checksums were verified; upgrade the CLI to verify its records too.",
             summary.cluster_version
         ));
     }
-}
-
-async fn save_to(client: &Client, path: &Path) -> Result<Summary, Failure> {
-    let failed = |error: std::io::Error| {
-        Failure::local(format!("Error writing {}: {error}", path.display()))
-    };
-    let request_failed = |error: &_| Failure::call("saving the snapshot", error);
-    // Create the file first, so that an unwritable directory fails before the download starts.
-    let mut partial = PartialFile::create(path).map_err(failed)?;
-    let progress = Progress::start("Saving snapshot", Unit::Bytes);
-    let mut snapshot = client
-        .save_snapshot()
-        .await
-        .map_err(|e| request_failed(&e))?;
-    let mut decoder = Decoder::accepting_newer();
-    while let Some(chunk) = snapshot
-        .next_chunk()
-        .await
-        .map_err(|e| request_failed(&e))?
-    {
-        let chunk = chunk.as_ref();
-        decode_chunk(&mut decoder, chunk).map_err(|error| invalid_snapshot(path, &error))?;
-        partial.file.write_all(chunk).map_err(failed)?;
-        progress.counter().add(chunk.len());
-    }
-    let summary = decoder
-        .finish()
-        .map_err(|error| invalid_snapshot(path, &error))?;
-    partial.persist(path).map_err(failed)?;
-    Ok(summary)
 }
 
 fn decode_chunk(decoder: &mut Decoder, chunk: &[u8]) -> Result<(), FormatError> {
@@ -156,51 +114,8 @@ fn decode_chunk(decoder: &mut Decoder, chunk: &[u8]) -> Result<(), FormatError> 
     Ok(())
 }
 
-fn invalid_snapshot(path: &Path, error: &FormatError) -> Failure {
-    Failure::local(format!("Error: {}: {error}", path.display()))
-}
-
-/// A temporary file that is deleted on drop unless it was persisted, so Ctrl-C leaves nothing
-/// behind.
-struct PartialFile {
-    file: File,
-    path: Option<PathBuf>,
-}
-
-impl PartialFile {
-    fn create(target: &Path) -> std::io::Result<Self> {
-        let random = RandomState::new().build_hasher().finish();
-        let mut name = target.as_os_str().to_owned();
-        name.push(format!(".{random:016x}.partial"));
-        let path = PathBuf::from(name);
-        let mut options = OpenOptions::new();
-        options.write(true).create_new(true).mode(FILE_MODE);
-        Ok(Self {
-            file: options.open(&path)?,
-            path: Some(path),
-        })
-    }
-
-    fn persist(mut self, target: &Path) -> std::io::Result<()> {
-        self.file.sync_all()?;
-        if let Some(path) = &self.path {
-            fs::rename(path, target)?;
-        }
-        self.path = None;
-        let directory = target
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty());
-        File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
-    }
-}
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        if let Some(path) = self.path.take() {
-            // Best effort: `drop` cannot report an error.
-            let _ = fs::remove_file(path);
-        }
-    }
+fn invalid_snapshot(name: &str, error: &FormatError) -> Failure {
+    Failure::local(format!("Error: {name}: {error}"))
 }
 
 #[derive(Serialize)]
@@ -213,17 +128,22 @@ struct RestoreBody {
 
 async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let client = context.client(&args.common)?;
-    // Reject a corrupt or truncated file before uploading it.
-    verify_file(&args.file)?;
-    let path = args.file.clone();
-    let progress = Progress::start("Restoring snapshot", file_progress_unit(&path));
+
+    // Reject an invalid output format and a damaged snapshot before anything is uploaded.
+    args.common.output.format(context.env)?;
+    let snapshot = verify::prepare_upload(&args.file).await?;
+
+    let unit = snapshot
+        .remaining()
+        .map_or(Unit::Bytes, Unit::BytesWithTotal);
+    let progress = Progress::start("Restoring snapshot", unit);
     let counter = progress.counter().clone();
     let options = RestoreOptions {
         force: args.force,
         recover: args.recover,
     };
     let restored = client
-        .restore_snapshot_with(options, move || Ok(counter.track(File::open(&path)?)))
+        .restore_snapshot_with(options, move || Ok(counter.track(snapshot.clone())))
         .await
         .map_err(|error| Failure::call("restoring the snapshot", &error))?;
     drop(progress);
@@ -281,9 +201,9 @@ struct InspectBody {
     sha256: String,
 }
 
-fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Failure> {
-    let summary = verify_file(&args.file)?;
-    warn_if_newer(&summary, context);
+async fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Failure> {
+    let summary = verify::summarize(&args.file).await?;
+    warn_if_newer(&summary, context.console);
     let body = InspectBody {
         cluster_id: hex::encode(&summary.cluster_id),
         revision: summary.revision,
@@ -315,42 +235,6 @@ fn format_time_ms(ms: u64) -> String {
         seconds: i64::try_from(ms / 1_000).unwrap_or(i64::MAX),
         nanos,
     })
-}
-
-/// Returns the unit for the progress of reading the file at `path`.
-fn file_progress_unit(path: &Path) -> Unit {
-    fs::metadata(path).map_or(Unit::Bytes, |metadata| Unit::BytesWithTotal(metadata.len()))
-}
-
-/// Verifies a snapshot file, saved by this CLI or by a Vault client, and returns its summary.
-fn verify_file(path: &Path) -> Result<Summary, Failure> {
-    let failed = |error: std::io::Error| {
-        Failure::local(format!("Error reading {}: {error}", path.display()))
-    };
-    let progress = Progress::start("Verifying snapshot", file_progress_unit(path));
-    let mut file = progress.counter().track(File::open(path).map_err(failed)?);
-    let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::accepting_newer());
-    let mut buffer = vec![0; READ_BYTES];
-    loop {
-        let length = file.read(&mut buffer).map_err(failed)?;
-        let read = buffer.get(..length).unwrap_or_default();
-        if read.is_empty() {
-            break;
-        }
-        unpacker.push(read);
-        while let Some(chunk) = unpacker
-            .next_chunk()
-            .map_err(|error| invalid_snapshot(path, &error))?
-        {
-            decode_chunk(&mut decoder, &chunk).map_err(|error| invalid_snapshot(path, &error))?;
-        }
-    }
-    unpacker
-        .finish()
-        .map_err(|error| invalid_snapshot(path, &error))?;
-    decoder
-        .finish()
-        .map_err(|error| invalid_snapshot(path, &error))
 }
 
 /// Flags of `tenure operator expiration resume`.

@@ -1,0 +1,123 @@
+//! Reads and verifies a snapshot that was saved by this CLI or by a Vault client. The input may be
+//! a pipe, so it is never opened twice.
+
+use std::{
+    env,
+    fs::File,
+    io::{self, ErrorKind, Read, Write},
+    path::Path,
+};
+
+use tenure_server::backup::{Decoder, Summary, Unpacker};
+use tokio::task::spawn_blocking;
+
+use super::{decode_chunk, display_name, invalid_snapshot};
+use crate::{
+    failure::Failure,
+    files::{FileCursor, open_input},
+    progress::{Counter, Progress, Unit},
+};
+
+/// The read buffer size.
+const READ_BYTES: usize = 256 << 10;
+
+/// Verifies a snapshot and returns its summary.
+pub(super) async fn summarize(path: &Path) -> Result<Summary, Failure> {
+    with_input(path, |file, verifier| verifier.verify(file, io::sink())).await
+}
+
+/// Verifies a snapshot, and returns a cursor from which each upload attempt can read it again. A
+/// stream is copied to a temporary file, which has no name and so cannot be left behind.
+pub(super) async fn prepare_upload(path: &Path) -> Result<FileCursor, Failure> {
+    with_input(path, |file, verifier| {
+        let failed = |error| read_error(&verifier.name, &error);
+
+        if file.metadata().map_err(failed)?.is_file() {
+            let cursor = FileCursor::new(file).map_err(failed)?;
+            verifier.verify(cursor.clone(), io::sink())?;
+            return Ok(cursor);
+        }
+
+        let copy = tempfile::tempfile().map_err(copy_error)?;
+        let cursor = copy
+            .try_clone()
+            .and_then(FileCursor::new)
+            .map_err(copy_error)?;
+        verifier.verify(file, copy)?;
+
+        Ok(cursor)
+    })
+    .await
+}
+
+/// Opens `path` and calls `read` on another thread, so that a stalled pipe does not block Ctrl-C.
+async fn with_input<T: Send + 'static>(
+    path: &Path,
+    read: fn(File, &Verifier) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let name = display_name(path, "standard input");
+    let failed = |error| read_error(&name, &error);
+
+    let path = path.to_owned();
+    let opened = spawn_blocking(move || open_input(&path)).await;
+    let file = opened.map_err(io::Error::other).flatten().map_err(failed)?;
+
+    let size = file.metadata().map_err(failed)?.len();
+    let progress = Progress::start("Verifying snapshot", Unit::BytesWithTotal(size));
+    let verifier = Verifier {
+        name: name.clone(),
+        counter: progress.counter().clone(),
+    };
+
+    let result = spawn_blocking(move || read(file, &verifier)).await;
+    result.map_err(io::Error::other).map_err(failed)?
+}
+
+struct Verifier {
+    /// The name of the input in errors.
+    name: String,
+    counter: Counter,
+}
+
+impl Verifier {
+    /// Reads `input` to its end, so that trailing data is detected, and writes it to `copy`.
+    fn verify(&self, input: impl Read, mut copy: impl Write) -> Result<Summary, Failure> {
+        let invalid = |error| invalid_snapshot(&self.name, &error);
+
+        let mut input = self.counter.track(input);
+        let mut unpacker = Unpacker::default();
+        let mut decoder = Decoder::accepting_newer();
+        let mut buffer = vec![0; READ_BYTES];
+
+        loop {
+            let bytes = match input.read(&mut buffer) {
+                Ok(0) => break,
+                Ok(length) => &buffer[..length],
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) => return Err(read_error(&self.name, &error)),
+            };
+
+            unpacker.push(bytes);
+            while let Some(chunk) = unpacker.next_chunk().map_err(invalid)? {
+                decode_chunk(&mut decoder, &chunk).map_err(invalid)?;
+            }
+
+            copy.write_all(bytes).map_err(copy_error)?;
+        }
+
+        unpacker.finish().map_err(invalid)?;
+        decoder.finish().map_err(invalid)
+    }
+}
+
+fn read_error(name: &str, error: &io::Error) -> Failure {
+    Failure::local(format!("Error reading {name}: {error}"))
+}
+
+fn copy_error(error: io::Error) -> Failure {
+    Failure::local(format!(
+        "Error copying the snapshot to a temporary file in {}: {error}. Nothing was restored. Set \
+         TMPDIR to a writable directory with enough space, or restore from a regular file.",
+        env::temp_dir().display()
+    ))
+}
