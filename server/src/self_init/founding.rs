@@ -203,14 +203,22 @@ impl Guard<'_> {
     async fn take_claim(&self) -> Result<(), String> {
         let founding = self.0;
         let (stored, own) = self.read_claim().await?;
-        if founding.node.has_found_cluster() {
-            let found = "this node has found a cluster to join; if that is gone, restart this node";
-            return Err(found.to_owned());
-        }
         let (peers, founder) = (&founding.config.peers, founding.config.founder.as_str());
         let sealer = &founding.sealer;
         let checked = sealer.check_peers_uninitialized(peers, &founding.name, founder);
-        checked.await?;
+        let checked = checked.await;
+
+        if founding.node.has_found_cluster() {
+            let peer = checked.err().map(|problem| format!(" ({problem})"));
+            return Err(format!(
+                "this node has found a cluster to join{}; if all of its voters are lost, stop its \
+                 remaining nodes, including read replicas, move their data directories aside, and \
+                 restart all nodes",
+                peer.unwrap_or_default()
+            ));
+        }
+
+        checked?;
         fail::fail_point!("self_init::before_claim", |_| std::process::abort());
         // Write even an unchanged claim: that proves that it was not taken in the meantime.
         if !founding.claim.replace(&stored, &own).await? {

@@ -1,6 +1,9 @@
 //! Records a member's cluster in the claim, so that its nodes found no other cluster if they lose
 //! their data. The claim of a self-initialized cluster also mirrors the backup of its recovery
 //! shares, whose holders may have no token.
+//!
+//! A member without a quorum may consume an available claim, because its data proves that a cluster
+//! was founded. It never changes the shares or withdraws the consent to a manual initialization.
 
 use std::{sync::Arc, time::Duration};
 
@@ -70,13 +73,22 @@ pub(super) async fn record(
     for _ in 0..3 {
         // Read the claim first, so that the swap fails if a member has written newer shares.
         let stored = location.read().await?;
-        let mut shares = None;
-        if !state.keys.is_sealed() {
-            let pinned = state.pin_confirmed(Instant::now() + READ_TIMEOUT).await;
-            shares = pinned
+
+        let confirmed = if state.keys.is_sealed() {
+            None
+        } else {
+            state
+                .pin_confirmed(Instant::now() + READ_TIMEOUT)
+                .await
                 .ok()
-                .and_then(|pinned| recovery_shares(state, &pinned));
+        };
+
+        // This node may have outlived its cluster, and any write would block the restore.
+        if confirmed.is_none() && stored.allows_manual_init {
+            return Ok(None);
         }
+
+        let shares = confirmed.and_then(|pinned| recovery_shares(state, &pinned));
         let new = updated(stored.claim.as_ref(), &cluster_id, shares.as_ref());
         // A write withdraws the consent to a manual initialization, which a running cluster does
         // not need.

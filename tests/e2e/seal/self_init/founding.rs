@@ -81,6 +81,69 @@ fn lost_volumes_wait_for_a_join_or_a_restore() {
 }
 
 #[test]
+fn only_a_member_with_a_quorum_withdraws_the_consent_to_a_manual_init() {
+    run(async |scenario| {
+        let site = Site::new(scenario)?;
+        site.offer_claim()?;
+        let voter_options = site.options(1, WAIVED, "")?;
+        let mut cluster = site.spawn(voter_options.clone()).await?;
+        wait_ready(&cluster, &[0]).await?;
+
+        // A member reads the claim when it starts.
+        allow_manual_init(&site)?;
+        cluster.options.storage = "retry_join_as_non_voter = true\n".to_owned();
+        let replica = cluster.add_node().await?;
+        wait_ready(&cluster, &[0, replica]).await?;
+        site.wait_for_claim_state("initialized").await?;
+
+        lose_volume(&mut cluster, 0)?;
+        cluster.node_mut(replica)?.kill();
+        allow_manual_init(&site)?;
+        restart_and_wait_for_claim_read(&site, &mut cluster, replica).await?;
+
+        // A replica in `retry_join` is an obstacle, which the error names.
+        cluster.options = voter_options.clone();
+        cluster.restart(0).await?;
+        let obstacle = format!("(peer {} belongs to a cluster)", cluster.node(replica)?.peer);
+        wait_until("the error names the replica", WAIT_TIMEOUT, async || {
+            ensure_init_blocked(&cluster, 0, &obstacle).await
+        })
+        .await?;
+
+        let voter = cluster.node_mut(0)?;
+        voter.kill();
+        voter.configure(&[], &voter_options)?;
+        voter.spawn(&voter_options, &site.logs)?;
+        voter.wait_up().await?;
+
+        init_manually(&cluster, 0).await?;
+        wait_ready(&cluster, &[0]).await.map(drop)
+    });
+}
+
+/// Starts a member with the claim hidden. Once the claim is back, the end of the resulting problem
+/// shows that the member has processed it.
+async fn restart_and_wait_for_claim_read(
+    site: &Site,
+    cluster: &mut ServerCluster,
+    index: usize,
+) -> TestResult {
+    const FAILING: &str = "failed to record this cluster";
+
+    fs::rename(site.root.join("claim"), site.root.join("hidden"))?;
+    cluster.restart(index).await?;
+    wait_for_problem(cluster, index, FAILING).await?;
+
+    fs::rename(site.root.join("hidden"), site.root.join("claim"))?;
+    Ok(wait_until("the member has read the claim", WAIT_TIMEOUT, async || {
+        let problems = cluster.node(index)?.status().await?.problems;
+        ensure!(!problems.iter().any(|problem| problem.text.contains(FAILING)), "{problems:?}");
+        Ok(())
+    })
+    .await?)
+}
+
+#[test]
 fn a_founder_that_lost_its_volume_never_continues() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
