@@ -143,8 +143,9 @@ class Scenario:
         received = self.load.mark()
         self.load.verify(pod="tenure-0")
         page = (CHART.parents[2] / "docs/operations/kubernetes.md").read_text()
-        section = page.split("## Recover from a lost quorum\n")[1].split("\n## ")[0]
-        script = "".join(re.findall(r"^```bash\n(.*?)^```", section, re.M | re.S))
+        headings = ("Set a volume aside", "Recover from a lost quorum")
+        sections = "\n".join(page.split(f"## {heading}\n")[1].split("\n## ")[0] for heading in headings)
+        script = "".join(re.findall(r"^```bash\n(.*?)^```", sections, re.M | re.S))
         for pattern, replacement in (
             (r"registry\.example\.com/\S+", os.environ["TENURE_TEST_IMAGE"]),
             (r"kubectl exec .* operator unseal.*", ""),
