@@ -105,9 +105,14 @@ impl IncomingRequest {
             error,
             ..AuditedOutcome::default()
         };
-        let written = audit.write(&|device| format_records(kind, device, None, &request, &outcome));
-        // Device failures are reported as health problems.
-        let _ = written.await;
+        let write =
+            || audit.write(&|device| format_records(kind, device, None, &request, &outcome));
+
+        let generation = audit.generation();
+        if write().await.is_err() {
+            // Device failures are reported as health problems.
+            let _ = Box::pin(audit.retry_if_reloaded(generation, write)).await;
+        }
     }
 }
 

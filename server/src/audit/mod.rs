@@ -12,7 +12,10 @@ mod message;
 mod record;
 mod sink;
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use arc_swap::ArcSwap;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
@@ -44,6 +47,8 @@ pub struct Audit {
     active: ArcSwap<ActiveDevices>,
     /// Serializes changes to the set of devices.
     change_lock: Mutex<()>,
+    /// The number of times that the configuration has been applied.
+    generation: AtomicU64,
 }
 
 #[derive(Default)]
@@ -77,6 +82,7 @@ impl Audit {
             devices,
             reopen_errors: problems.into_iter().flatten().collect(),
         }));
+        self.generation.fetch_add(1, Ordering::Release);
     }
 
     /// Reopens all targets, so that new records go to whichever file now has the configured name.
@@ -120,6 +126,34 @@ impl Audit {
                 false => Ok(()),
             }
         }
+    }
+
+    /// Returns a number that changes with each reload. Read it before a write that may need
+    /// [`Self::retry_if_reloaded`].
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    /// Repeats a failed write if a reload has replaced the devices of `generation`, after waiting
+    /// for any reload in progress. `write` must encode the records again, because each device has
+    /// its own HMAC key.
+    ///
+    /// # Errors
+    /// There are no new devices, or none of them wrote the records.
+    pub async fn retry_if_reloaded<F: Future<Output = Result<(), Error>>>(
+        &self,
+        generation: u64,
+        write: impl FnOnce() -> F,
+    ) -> Result<(), Error> {
+        let guard = self.change_lock.lock().await;
+        if self.generation() == generation || !self.is_enabled() {
+            return Err(Error::not_audited());
+        }
+
+        let written = write();
+        drop(guard);
+
+        written.await
     }
 
     /// Returns the devices, sorted by path.

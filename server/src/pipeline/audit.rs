@@ -13,7 +13,7 @@ use tenure_core::{
     token::RequiredAccess,
 };
 use tenure_edge::listen::Applied;
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 use tonic::Status;
 
 use super::{
@@ -48,13 +48,15 @@ impl Pipeline {
             return Ok(());
         }
         if !context.audit.is_request_recorded() {
-            let details = context.audit.details();
-            self.record(
-                RecordKind::Request,
-                (call, context, details),
-                &AuditedOutcome::default(),
-            )
-            .await?;
+            let write = || {
+                let request = (call, context, context.audit.details());
+                self.record(RecordKind::Request, request, &AuditedOutcome::default())
+            };
+
+            let generation = self.audit.generation();
+            if write().await.is_err() {
+                Box::pin(self.audit.retry_if_reloaded(generation, write)).await?;
+            }
         }
         context
             .audit
@@ -182,11 +184,29 @@ impl Pipeline {
             error,
         };
         let (is_forwarded, created) = (details.is_forwarded, std::mem::take(&mut details.created));
-        let written = self.record(record, (call, context, details), &outcome);
-        let recorded = match created.is_empty() {
-            true => written.await,
-            false => Box::pin(write_or_revoke(self.state.clone(), written, created)).await,
+
+        let generation = self.audit.generation();
+        let write = |details| self.record(record, (call, context, details), &outcome);
+        let written = write(details);
+        let retry = || {
+            self.audit
+                .retry_if_reloaded(generation, || write(context.audit.details()))
         };
+
+        let recorded = if !created.is_empty() {
+            Box::pin(write_or_revoke(
+                self.state.clone(),
+                written,
+                retry(),
+                created,
+            ))
+            .await
+        } else if written.await.is_ok() {
+            Ok(())
+        } else {
+            Box::pin(retry()).await
+        };
+
         match recorded {
             Err(_) if is_forwarded => response,
             Err(error) if record == RecordKind::Response => Err(error.after_execution().into()),
@@ -270,16 +290,28 @@ impl Pipeline {
 /// Waits for the response record. If it cannot be written, the response is withheld, so the call's
 /// tokens and leases are revoked in one commit. This runs in its own task, so that it completes
 /// even if the caller disconnects.
+///
+/// `retry` runs only if `written` fails. It borrows the call, so it runs outside that task, and
+/// counts as failed if the caller disconnects.
 async fn write_or_revoke(
     state: State,
     written: impl Future<Output = Result<(), Error>> + Send + 'static,
+    retry: impl Future<Output = Result<(), Error>>,
     created: CreatedRecords,
 ) -> Result<(), Error> {
+    let (request_retry, retry_requested) = oneshot::channel();
     let task = tokio::spawn(async move {
-        let result = written.await;
+        if written.await.is_ok() {
+            return Ok(());
+        }
+
+        let (report_retry, retried) = oneshot::channel();
+        let _ = request_retry.send(report_retry);
+        let result = retried.await.unwrap_or_else(|_| Err(Error::not_audited()));
         if result.is_ok() {
             return result;
         }
+
         match revoke_created(&state, &created).await {
             Ok(()) => tracing::warn!(
                 "failed to audit a response; revoked the tokens and leases that the request \
@@ -293,6 +325,11 @@ async fn write_or_revoke(
         }
         result
     });
+
+    if let Ok(report_retry) = retry_requested.await {
+        let _ = report_retry.send(retry.await);
+    }
+
     task.await.unwrap_or_else(|_| Err(Error::not_audited()))
 }
 
