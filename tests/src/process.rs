@@ -144,7 +144,8 @@ impl Process {
         self.signal(Signal::TERM);
     }
 
-    /// Sends SIGHUP to reload the configuration.
+    /// Sends SIGHUP to reload the configuration. The caller must wait for the reload, as
+    /// `ServerNode::reload` does.
     pub fn hang_up(&mut self) {
         self.signal(Signal::HUP);
     }

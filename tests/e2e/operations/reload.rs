@@ -33,8 +33,7 @@ fn sighup_reloads_the_configuration() {
             .replace("cluster_name = \"tenure-test\"", "cluster_name = \"other\"");
         let new = format!("max_lease_ttl = \"1h\"\n{new}");
         std::fs::write(&path, &new)?;
-        cluster.node_mut(0)?.process()?.hang_up();
-        wait_for_log(&mut cluster, "reloaded the configuration").await?;
+        cluster.node_mut(0)?.reload().await?;
         wait_for_log(&mut cluster, "key=\"cluster_name\"").await?;
         create(&cluster, &large).await?.must_be(413)?;
         let created = create(&cluster, r#"{"ttl": "9h"}"#).await?.must_be(200)?.json();

@@ -247,6 +247,31 @@ impl ServerNode {
         .await
     }
 
+    /// Sends SIGHUP, and waits until the node has applied its configuration, which must be valid.
+    /// Certificates are reloaded afterwards.
+    ///
+    /// This relies on an INFO line, which a node logs at most five times a minute.
+    pub async fn reload(&mut self) -> Outcome<()> {
+        let label = format!("{} reloads its configuration", self.name);
+        let log = self.process()?.stderr().to_owned();
+        let count_reloads = || {
+            let text = fs::read_to_string(&log).map_err(|error| error.to_string())?;
+            Outcome::Ok(text.matches("reloaded the configuration").count())
+        };
+
+        let before = count_reloads()?;
+        self.process()?.hang_up();
+
+        wait_until(&label, WAIT_TIMEOUT, async || {
+            if count_reloads()? > before {
+                Ok(())
+            } else {
+                Err(format!("the log still has {before} reloads"))
+            }
+        })
+        .await
+    }
+
     /// Returns a client for only this node, without a token.
     pub fn client(&self) -> Client {
         self.client.clone()

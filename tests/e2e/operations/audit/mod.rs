@@ -3,6 +3,7 @@
 
 mod recipe;
 mod records;
+mod reload;
 mod trouble;
 mod watch;
 
@@ -18,12 +19,31 @@ use crate::TestResult;
 const FILE_DEVICE: &str =
     "audit \"file\" \"file\" {\n  options {\n    file_path = \"{dir}/audit.log\"\n  }\n}\n";
 
+/// An audit device that writes to the named pipe `pipe` in each node's directory.
+const PIPE_DEVICE: &str =
+    "audit \"file\" \"pipe\" {\n  options {\n    file_path = \"{dir}/pipe\"\n  }\n}\n";
+
 pub fn options_with_file_device(nodes: usize) -> TestResult<ServerOptions> {
     Ok(ServerOptions { extra_config: FILE_DEVICE.to_owned(), ..ServerOptions::new(nodes)? })
 }
 
 pub fn audit_log_path(cluster: &ServerCluster, index: usize) -> TestResult<PathBuf> {
     Ok(cluster.node(index)?.dir.join("audit.log"))
+}
+
+/// Creates a named pipe in a node's directory, and returns its path.
+fn create_pipe(cluster: &ServerCluster, index: usize, name: &str) -> TestResult<PathBuf> {
+    let pipe = cluster.node(index)?.dir.join(name);
+    let exit = tenure_tests::command("mkfifo").arg(&pipe).status()?;
+    ensure!(exit.success(), "mkfifo failed");
+
+    Ok(pipe)
+}
+
+/// Returns policy names that make a new token's response record larger than a pipe's buffer, so
+/// that the record is written only if the pipe's reader consumes it.
+fn pipe_filling_policies() -> Vec<String> {
+    (0..250).map(|number| format!("{number:x>250}")).collect()
 }
 
 /// Reads an audit log, which has one JSON record per line.
@@ -38,8 +58,8 @@ fn request_path(record: &Value) -> &str {
     record["request"]["path"].as_str().unwrap_or_default()
 }
 
-/// Replaces a node's audit stanzas with `audit`, and reloads its configuration.
-fn reload_audit_config(cluster: &mut ServerCluster, index: usize, audit: &str) -> TestResult {
+/// Replaces a node's audit stanzas with `audit`, and waits until the node has reloaded them.
+async fn reload_audit_config(cluster: &mut ServerCluster, index: usize, audit: &str) -> TestResult {
     let node = cluster.node(index)?;
     let old = fs::read_to_string(node.config())?;
     let (head, rest) = old.split_once("audit \"").ok_or("there is no audit stanza")?;
@@ -47,6 +67,6 @@ fn reload_audit_config(cluster: &mut ServerCluster, index: usize, audit: &str) -
     let audit = audit.replace("{dir}", &node.dir.display().to_string());
     let new = format!("{head}{audit}telemetry {{{tail}");
     fs::write(node.config(), new)?;
-    cluster.node_mut(index)?.process()?.hang_up();
-    Ok(())
+
+    Ok(cluster.node_mut(index)?.reload().await?)
 }

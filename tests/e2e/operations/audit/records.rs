@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::Range;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
@@ -175,19 +176,21 @@ fn no_record_is_lost_when_files_rotate() {
         for round in 0..5 {
             let mut http = Http::connect(&cluster, 0, root.expose()).await?;
             let old = log.with_extension(round.to_string());
-            for call in 0..40 {
-                if call == 20 {
-                    fs::rename(&log, &old)?;
-                    cluster.node_mut(0)?.process()?.hang_up();
+            let mut write = async |calls: Range<u32>| {
+                for call in calls {
+                    let path = format!("cubbyhole/{round}-{call}");
+                    http.request("PUT", &path, r#"{"a":1}"#).await?.must_be(204)?;
                 }
-                let path = format!("cubbyhole/{round}-{call}");
-                http.request("PUT", &path, r#"{"a":1}"#).await?.must_be(204)?;
-            }
-            wait_until("the node has created a new log file", WAIT_TIMEOUT, async || {
-                ensure!(log.exists(), "not yet");
-                Ok(())
-            })
-            .await?;
+                TestResult::Ok(())
+            };
+
+            write(0..20).await?;
+            fs::rename(&log, &old)?;
+
+            let node = cluster.node_mut(0)?;
+            tokio::try_join!(async { TestResult::Ok(node.reload().await?) }, write(20..40))?;
+            ensure!(log.exists(), "the node did not create a new log file");
+
             seen.extend(read_records(&old)?);
         }
         seen.extend(read_records(&log)?);
@@ -216,13 +219,10 @@ fn devices_come_and_go_with_the_configuration() {
         ensure!(names().await? == ["file"], "unexpected devices");
         let two = "audit \"stdout\" \"out\" {}\naudit \"file\" \"other\" {\n  options {\n    file_path = \
                    \"{dir}/other.log\"\n  }\n}\n";
-        reload_audit_config(&mut cluster, 0, two)?;
-        wait_until("the new devices are enabled", WAIT_TIMEOUT, async || {
-            let names = names().await?;
-            ensure!(names == ["other", "out"], "{names:?}");
-            Ok(())
-        })
-        .await?;
+        reload_audit_config(&mut cluster, 0, two).await?;
+        let enabled = names().await?;
+        ensure!(enabled == ["other", "out"], "{enabled:?}");
+
         let other = cluster.node(0)?.dir.join("other.log");
         let stdout_log = cluster.node_mut(0)?.process()?.stdout().to_owned();
         // The response waits for only one device to write the record, so the other may lag briefly.

@@ -11,7 +11,8 @@ use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, w
 use tenure_tests::time_bound;
 
 use super::{
-    FILE_DEVICE, audit_log_path, options_with_file_device, read_records, reload_audit_config,
+    FILE_DEVICE, PIPE_DEVICE, audit_log_path, create_pipe, options_with_file_device,
+    pipe_filling_policies, read_records, reload_audit_config,
 };
 use crate::http_client::Http;
 use crate::{TestResult, create_token, run, start, token_request};
@@ -24,9 +25,6 @@ pub(super) const FILE_SIZE_LIMIT: u64 = 256 << 20;
 const FREE_BYTES: u64 = 100;
 /// The timeout for a hung device, plus a margin for a busy machine.
 const HANG_TIMEOUT: Duration = Duration::from_secs(8);
-
-const PIPE_DEVICE: &str =
-    "audit \"file\" \"pipe\" {\n  options {\n    file_path = \"{dir}/pipe\"\n  }\n}\n";
 
 async fn ensure_rejected_as_not_audited(cluster: &ServerCluster, index: usize) -> TestResult {
     let client = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
@@ -98,11 +96,10 @@ fn hung_device_does_not_stop_the_cluster() {
         let mut cluster = start(scenario, options_with_file_device(3)?.with_elections()).await?;
         let active = cluster.wait_active().await?;
         for index in 0..3 {
-            let pipe = cluster.node(index)?.dir.join("pipe");
-            let exit = tenure_tests::command("mkfifo").arg(&pipe).status()?;
-            ensure!(exit.success(), "mkfifo failed");
+            create_pipe(&cluster, index, "pipe")?;
         }
-        reload_audit_config(&mut cluster, active, PIPE_DEVICE)?;
+        reload_audit_config(&mut cluster, active, PIPE_DEVICE).await?;
+        // The client can time out on the first call, just before the device does.
         wait_until("calls are rejected", WAIT_TIMEOUT, async || {
             let started = Instant::now();
             let rejected = ensure_rejected_as_not_audited(&cluster, active).await;
@@ -134,7 +131,7 @@ fn hung_device_does_not_stop_the_cluster() {
         create_token(&cluster.root_at(active)?, token_request("passed on")).await?;
 
         // One working device is enough.
-        reload_audit_config(&mut cluster, active, &[PIPE_DEVICE, FILE_DEVICE].concat())?;
+        reload_audit_config(&mut cluster, active, &[PIPE_DEVICE, FILE_DEVICE].concat()).await?;
         cluster.node(active)?.wait_health("tenure.ready", Health::Serving).await?;
         let client = cluster.root_at(active)?;
         client.lookup_self().await?;
@@ -173,9 +170,7 @@ fn hung_device_does_not_stop_the_cluster() {
 fn unrecorded_response_revokes_what_it_created() {
     run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(1)?).await?;
-        let pipe = cluster.node(0)?.dir.join("pipe");
-        let result = tenure_tests::command("mkfifo").arg(&pipe).status()?;
-        ensure!(result.success(), "mkfifo failed");
+        let pipe = create_pipe(&cluster, 0, "pipe")?;
         // Read up to the request record, then close the pipe before the response record.
         let reader = std::thread::spawn(move || -> std::io::Result<()> {
             let mut lines = BufReader::new(File::open(pipe)?).lines();
@@ -185,22 +180,19 @@ fn unrecorded_response_revokes_what_it_created() {
             });
             Ok(())
         });
-        reload_audit_config(&mut cluster, 0, PIPE_DEVICE)?;
+        reload_audit_config(&mut cluster, 0, PIPE_DEVICE).await?;
         let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
-        wait_until("the pipe device is active", WAIT_TIMEOUT, async || {
-            let devices = root.list_audit_devices().await?;
-            ensure!(devices.iter().any(|device| device.path == "pipe"), "not yet");
-            Ok(())
-        })
-        .await?;
-        let request =
-            CreateTokenRequest { request_id: "again".to_owned(), ..token_request("unrecorded") };
+        let request = CreateTokenRequest {
+            request_id: "again".to_owned(),
+            policies: pipe_filling_policies(),
+            ..token_request("unrecorded")
+        };
         let result = root.create_token(request.clone()).await;
         let error = result.err().ok_or("a token was returned without an audit record")?;
         ensure!(error.reason() == Some("NOT_AUDITED"), "{error}");
         reader.join().map_err(|_| "the reader thread panicked".to_owned())??;
 
-        reload_audit_config(&mut cluster, 0, FILE_DEVICE)?;
+        reload_audit_config(&mut cluster, 0, FILE_DEVICE).await?;
         cluster.node(0)?.wait_health("tenure.ready", Health::Serving).await?;
         let token_display_names = async || {
             let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
