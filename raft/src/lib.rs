@@ -26,6 +26,7 @@ pub mod resolver;
 pub mod rocks;
 pub mod snapshot;
 pub mod state;
+pub mod storage;
 pub mod tls;
 pub mod txn;
 pub mod types;

@@ -2,12 +2,13 @@
 //! that the others acknowledged but this node never received are lost, so only an operator may
 //! start a recovery.
 //!
-//! Recovery appends two entries in a new term: one that advances the revision past any that the
-//! lost writes may have used, and a membership with only this node. The other members must rejoin
-//! as new nodes.
+//! Recovery appends three entries in a new term: the blank entry that starts every term, one that
+//! advances the revision past any that the lost writes may have used, and a membership with only
+//! this node. The other members must rejoin as new nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs::File,
     io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -18,7 +19,7 @@ use std::{
 use futures_util::StreamExt;
 use openraft::{
     EntryPayload, RaftLogReader,
-    storage::{RaftLogStorage, RaftLogStorageExt, StorageHelper},
+    storage::{RaftLogStorage, RaftLogStorageExt},
 };
 use prost::Message;
 use tenure_proto::internal as wire;
@@ -27,11 +28,12 @@ use crate::{
     batch, codec, files,
     identity::{IdentityError, NodeIdentity},
     limits::FORMAT,
-    log::{LogError, LogStore},
+    log::{self, LogError},
     node::INITIAL_MEMBERS_FILE,
-    state::{AppliedInfo, NoObserver, State, StateError, StateMachine},
+    state::{AppliedInfo, NoObserver},
+    storage::{self, Inspection, OpenError},
     txn::Op,
-    types::{Command, Entry, LogId, Member, Membership, NodeId, Revision, Role, TypeConfig, Vote},
+    types::{Command, Entry, LogId, Member, Membership, NodeId, Role, StoredMembership, Vote},
 };
 
 /// An error from quorum recovery.
@@ -43,9 +45,12 @@ pub enum RecoverError {
     /// The directory belongs to another user, whose server could not use the new files.
     #[error("{}: run this command as the directory's owner (uid {})", .0.display(), .1)]
     NotOwner(PathBuf, u32),
-    /// The server is running.
-    #[error("this node's server is running: stop it first")]
+    /// Another process is using the directory.
+    #[error("this node's server, or another recovery, is running: stop it first")]
     Running,
+    /// The node's log is not the one that the operator confirmed.
+    #[error("the data directory changed while the recovery was being confirmed: try again")]
+    Changed,
     /// The node is not in the membership.
     #[error("this node is not a cluster member: it was removed or never joined")]
     NotMember,
@@ -61,23 +66,20 @@ pub enum RecoverError {
     /// Reading the identity failed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The log is unreadable or has lost entries.
+    /// The log or the state is unreadable, or has lost data.
     #[error(transparent)]
-    Log(LogError),
-    /// Reading the state failed.
-    #[error(transparent)]
-    State(#[from] StateError),
+    Storage(OpenError),
     /// A disk operation failed.
     #[error("{0}")]
     Io(#[from] io::Error),
 }
 
-impl From<LogError> for RecoverError {
-    fn from(error: LogError) -> Self {
+impl From<OpenError> for RecoverError {
+    fn from(error: OpenError) -> Self {
         match error {
             // RocksDB reports a held lock only in the error text.
-            LogError::Rocks(error) if is_locked(error.as_ref()) => Self::Running,
-            error => Self::Log(error),
+            OpenError::Log(LogError::Rocks(error)) if is_locked(error.as_ref()) => Self::Running,
+            error => Self::Storage(error),
         }
     }
 }
@@ -90,13 +92,12 @@ fn is_locked(text: &str) -> bool {
 pub struct SurvivingNode {
     data_dir: PathBuf,
     identity: NodeIdentity,
-    log: LogStore,
+    _lock: Option<File>,
     vote: Option<Vote>,
+    /// The last entry in its state or log.
     last_log_id: LogId,
-    last_write_ms: Option<u64>,
-    time_ahead_ms: i64,
-    /// The highest revision in its state or log.
-    revision: Revision,
+    /// The revision and time after that entry.
+    applied: AppliedInfo,
     members: BTreeMap<NodeId, Member>,
 }
 
@@ -112,39 +113,27 @@ impl SurvivingNode {
         if owner != rustix::process::geteuid().as_raw() {
             return Err(RecoverError::NotOwner(data_dir.to_owned(), owner));
         }
-        let mut log = LogStore::open(data_dir)?;
-        let state = State::open(data_dir, identity.cluster_id, Arc::new(NoObserver))?;
-        let mut applied = state.applied();
-        let mut machine = StateMachine::new(state);
-        let mut helper = StorageHelper::new(&mut log, &mut machine);
-        let membership = helper.get_membership().await.map_err(io::Error::other)?;
-        let members: BTreeMap<NodeId, Member> = membership
-            .effective()
-            .membership()
-            .nodes()
-            .map(|(id, member)| (*id, member.clone()))
-            .collect();
-        let own_member = (members.get(&identity.node_id)).ok_or(RecoverError::NotMember)?;
-        let mut voters = membership.effective().membership().voter_ids();
-        if own_member.role.is_non_voter() && !voters.any(|voter| voter == identity.node_id) {
-            return Err(RecoverError::NonVoter);
-        }
-        if members.len() == 1 {
-            return Err(RecoverError::AlreadySoleMember);
-        }
-        let last = log.get_log_state().await?.last_log_id.ok_or_else(no_node)?;
-        let mut reader = log.get_log_reader().await;
-        replay(&mut reader, &mut applied).await?;
+
+        let lock = log::lock_out_writers(data_dir).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => RecoverError::Running,
+            _ => error.into(),
+        })?;
+        let mut found = storage::inspect(data_dir, identity.cluster_id).await?;
+        let last_log_id = found.last.ok_or(RecoverError::NotMember)?;
+        replay(&mut found, last_log_id).await?;
+
+        let membership = found.membership.membership();
+        check_membership(membership, identity.node_id)?;
+        let members = membership.nodes().map(|(id, member)| (*id, member.clone()));
+
         Ok(Self {
             data_dir: data_dir.to_owned(),
-            vote: reader.read_vote().await?,
-            last_write_ms: Some(applied.time_ms).filter(|time| *time > 0),
-            time_ahead_ms: applied.time_ahead_ms,
-            revision: applied.revision,
             identity,
-            log,
-            last_log_id: last,
-            members,
+            _lock: lock,
+            vote: found.vote,
+            last_log_id,
+            applied: found.applied,
+            members: members.collect(),
         })
     }
 
@@ -153,12 +142,12 @@ impl SurvivingNode {
         &self.identity.name
     }
 
-    /// Returns the index of the last log entry.
+    /// Returns the index of the last entry in the node's log or state.
     pub fn last_index(&self) -> u64 {
         self.last_log_id.index()
     }
 
-    /// Returns the term of the last log entry. The most up-to-date survivor has the highest term,
+    /// Returns the term of that entry. The most up-to-date survivor has the highest term,
     /// then the highest index.
     pub fn last_term(&self) -> u64 {
         self.last_log_id.committed_leader_id().term
@@ -167,7 +156,7 @@ impl SurvivingNode {
     /// Returns the cluster time of this node's last write in milliseconds since the Unix epoch, or
     /// `None` if there is none.
     pub fn last_write_ms(&self) -> Option<u64> {
-        self.last_write_ms
+        Some(self.applied.time_ms).filter(|time| *time > 0)
     }
 
     /// Returns the other members, which recovery removes.
@@ -185,67 +174,116 @@ impl SurvivingNode {
     ///
     /// # Errors
     /// Fails on a disk error. The recovery can be retried.
-    pub async fn make_sole_member(mut self, writes: Vec<Op>) -> Result<(), RecoverError> {
-        let own_id = self.identity.node_id;
+    pub async fn make_sole_member(self, writes: Vec<Op>) -> Result<(), RecoverError> {
         let voted_term = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
         let term = self.last_term().max(voted_term) + 1;
-        let mut own_member = self
-            .members
-            .remove(&own_id)
-            .ok_or(RecoverError::NotMember)?;
-        // The quorum may have been lost during this node's demotion.
-        own_member.role = Role::Voter;
+        let entries = self.recovery_entries(term, writes)?;
+
+        let cluster_id = self.identity.cluster_id;
+        let mut log = storage::open(&self.data_dir, cluster_id, Arc::new(NoObserver))
+            .await?
+            .log;
+        let last_log_id = log.get_log_state().await?.last_log_id;
+        if last_log_id != Some(self.last_log_id) || log.vote() != self.vote {
+            return Err(RecoverError::Changed);
+        }
+
+        // Remove the member list saved at join time, so that those members are no longer trusted.
+        files::remove_file_if_exists(&self.data_dir.join(INITIAL_MEMBERS_FILE))?;
+
+        // Vote for this node, so that no other candidate gets its vote in this term.
+        log.save_vote(&Vote::new(term, self.identity.node_id))
+            .await?;
+        log.blocking_append(entries)
+            .await
+            .map_err(io::Error::other)?;
+        log.close();
+        Ok(())
+    }
+
+    fn recovery_entries(&self, term: u64, writes: Vec<Op>) -> Result<Vec<Entry>, RecoverError> {
+        let own_id = self.identity.node_id;
+        let own_member = Member {
+            // The quorum may have been lost during this node's demotion.
+            role: Role::Voter,
+            ..self
+                .members
+                .get(&own_id)
+                .ok_or(RecoverError::NotMember)?
+                .clone()
+        };
         let nodes = BTreeMap::from([(own_id, own_member)]);
         let membership = Membership::new(vec![BTreeSet::from([own_id])], nodes);
-        let first_revision = batch::first_restored_revision(self.revision);
+
+        let first_revision = batch::first_restored_revision(self.applied.revision)
+            .ok_or_else(|| io::Error::other("failed to generate random bytes"))?;
         let command = wire::Command {
             format: FORMAT,
-            first_revision: first_revision
-                .ok_or_else(|| io::Error::other("failed to generate random bytes"))?,
+            first_revision,
             transactions: vec![batch::encode(writes)],
-            time_ms: self.last_write_ms.unwrap_or(0),
-            time_ahead_ms: self.time_ahead_ms,
+            time_ms: self.applied.time_ms,
+            time_ahead_ms: self.applied.time_ahead_ms,
             swap_in: None,
         };
+
         let payloads = [
+            EntryPayload::Blank,
             EntryPayload::Normal(Command(command.encode_to_vec().into())),
             EntryPayload::Membership(membership.map_err(io::Error::other)?),
         ];
-        let entries = (self.last_log_id.index() + 1..)
+        let entries = (self.last_index() + 1..)
             .zip(payloads)
             .map(|(index, payload)| Entry {
                 log_id: LogId::new(term.into(), index),
                 payload,
             });
-        let entries: Vec<Entry> = entries.collect();
-        // Vote for this node, so that no other candidate gets its vote in this term.
-        self.log.save_vote(&Vote::new(term, own_id)).await?;
-        self.log
-            .blocking_append(entries)
-            .await
-            .map_err(io::Error::other)?;
-        // Remove the member list saved at join time, so that those members are no longer trusted.
-        files::remove_file_if_exists(&self.data_dir.join(INITIAL_MEMBERS_FILE))?;
-        self.log.close();
-        Ok(())
+        Ok(entries.collect())
     }
 }
 
-/// Advances the revision and time of `applied` over the entries that the state has not applied.
-async fn replay(
-    reader: &mut impl RaftLogReader<TypeConfig>,
-    applied: &mut AppliedInfo,
-) -> Result<(), RecoverError> {
-    let mut entries = pin!(reader.entries_stream(applied.index + 1..).await);
-    while let Some(entry) = entries.next().await {
-        let EntryPayload::Normal(command) = entry?.payload else {
-            continue;
-        };
-        let command: wire::Command = codec::decode("command", command.0).map_err(LogError::from)?;
-        let last = command.first_revision + command.transactions.len() as u64;
-        applied.revision = applied.revision.max(last);
-        applied.time_ms = applied.time_ms.max(command.time_ms);
-        applied.time_ahead_ms = command.time_ahead_ms;
+/// Fails unless a cluster with this membership can be recovered from the node `own_id`.
+fn check_membership(membership: &Membership, own_id: NodeId) -> Result<(), RecoverError> {
+    let own_member = membership
+        .get_node(&own_id)
+        .ok_or(RecoverError::NotMember)?;
+
+    if own_member.role.is_non_voter() && !membership.voter_ids().any(|voter| voter == own_id) {
+        return Err(RecoverError::NonVoter);
     }
+    if membership.nodes().count() == 1 {
+        return Err(RecoverError::AlreadySoleMember);
+    }
+
+    Ok(())
+}
+
+/// Advances the revision, time and membership over the entries that the state has not applied.
+async fn replay(found: &mut Inspection, last: LogId) -> io::Result<()> {
+    let applied = &mut found.applied;
+    // An empty state has index 0 too, and needs the membership at that index.
+    let first = if found.membership.log_id().is_some() {
+        applied.index + 1
+    } else {
+        0
+    };
+    let mut entries = pin!(found.log.entries_stream(first..=last.index()).await);
+
+    while let Some(entry) = entries.next().await {
+        let Entry { log_id, payload } = entry?;
+        match payload {
+            EntryPayload::Blank => {}
+            EntryPayload::Membership(membership) => {
+                found.membership = StoredMembership::new(Some(log_id), membership);
+            }
+            EntryPayload::Normal(command) => {
+                let command: wire::Command = codec::decode("command", command.0)?;
+                let revision = command.first_revision + command.transactions.len() as u64;
+                applied.revision = applied.revision.max(revision);
+                applied.time_ms = applied.time_ms.max(command.time_ms);
+                applied.time_ahead_ms = command.time_ahead_ms;
+            }
+        }
+    }
+
     Ok(())
 }

@@ -95,7 +95,7 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     Ok(adapt_to_simulation(options))
 }
 
-/// Returns the options for inspecting a snapshot directory, read-only.
+/// Returns the options for inspecting a snapshot or a stopped node's databases, read-only.
 pub fn inspect_options() -> Result<Options, rocksdb::Error> {
     let mut options = common_options()?;
     options.create_if_missing(false);

@@ -18,6 +18,8 @@ pub(super) struct Inner {
     /// Bytes appended since the last [`super::LogStore::reset_bytes`].
     pub(super) appended_bytes: AtomicU64,
     pub(super) sync_timer: SyncTimer,
+    /// The marker's last entry when the log was opened.
+    pub(super) synced_at_open: Option<LogId>,
 }
 
 impl Inner {

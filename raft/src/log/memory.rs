@@ -135,7 +135,7 @@ impl LogCache {
         self.sizes.purge(upto.index());
         self.purged = Some(upto);
         self.first = upto.index() + 1;
-        if self.last.is_none_or(|last| last.index() < upto.index()) {
+        if self.last.is_none_or(|last| last.index() <= upto.index()) {
             self.last = Some(upto);
         }
     }

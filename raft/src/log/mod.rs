@@ -34,6 +34,7 @@ use tenure_platform::{
 };
 use tokio::sync::oneshot;
 
+pub(crate) use self::open::lock_out_writers;
 use self::{inner::Inner, sync::Job};
 pub use self::{open::LogError, reader::LogReader};
 use crate::{
@@ -105,29 +106,6 @@ impl LogStore {
         self.inner.sync_timer.pending_for()
     }
 
-    /// Repairs a log damaged by a bug in an earlier release, where a purge could also delete the
-    /// first entry after the purge point. If `snapshot`, the last entry of the node's snapshot,
-    /// covers the missing entry, purges the log up to `snapshot`.
-    pub async fn repair_purge(&self, snapshot: Option<LogId>) -> io::Result<()> {
-        let purged = self.inner.memory().purged;
-        let (Some(purged), Some(upto)) = (purged, snapshot) else {
-            return Ok(());
-        };
-        let first = purged.index() + 1;
-        if first > upto.index().min(self.last_index()) {
-            return Ok(());
-        }
-        let stored = self.inner.db.get(keys::entry(first));
-        if stored.map_err(io::Error::other)?.is_some() {
-            return Ok(());
-        }
-        tracing::warn!(
-            index = first,
-            "a log entry is missing after the purge point; the snapshot covers it"
-        );
-        self.clone().purge(upto).await
-    }
-
     /// Returns the last index to purge so that about `bytes` remain; `None` if the log is smaller.
     pub fn purge_point_for(&self, bytes: u64) -> Option<u64> {
         self.inner.memory().sizes.purge_point_for(bytes)
@@ -145,8 +123,8 @@ impl LogStore {
             .await
     }
 
-    /// Makes the commit index durable, which otherwise happens only with the next append.
-    pub async fn sync_commit_index(&self) -> io::Result<()> {
+    /// Makes all earlier writes durable. The commit index is otherwise synced only with an append.
+    pub async fn sync(&self) -> io::Result<()> {
         self.run_job(|done| Job::Sync { done }).await
     }
 

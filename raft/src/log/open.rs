@@ -2,18 +2,24 @@
 //! records the last fsynced log ID and vote). A log that lost durable data must never open.
 
 use std::{
+    fs::File,
     io,
     path::Path,
     sync::{Arc, Mutex, atomic::AtomicU64},
 };
 
 use rocksdb::DB;
+use rustix::{
+    fs::{FlockOperation, fcntl_lock},
+    io::Errno,
+};
 use tenure_platform::blocking::{job_queue, spawn_worker};
 use tenure_proto::internal;
 use thiserror::Error;
 
 use super::{
-    Inner, LogStore, SyncHandle, inner::SyncTimer, keys, memory::LogCache, sync::SyncThread,
+    Inner, LogReader, LogStore, SyncHandle, inner::SyncTimer, keys, memory::LogCache,
+    sync::SyncThread,
 };
 use crate::{
     codec::{self, CodecError},
@@ -26,6 +32,8 @@ use crate::{
 
 pub(super) const LOG_DIR: &str = "log";
 pub(super) const MARKER_FILE: &str = "marker";
+/// The file that RocksDB locks while a database is open for writing.
+const LOCK_FILE: &str = "LOCK";
 
 /// An error from opening the log.
 #[derive(Debug, Error)]
@@ -34,8 +42,8 @@ pub enum LogError {
     /// has to be wiped and rejoin as a new node.
     #[error(
         "the Raft log is shorter than it was: it was durable up to index {marker}, and now ends at \
-         {}. The disk lost data, or this is an older copy of the data directory. Empty the \
-         directory and join the cluster as a new node",
+         {}. The disk lost data, or this is an older copy of the data directory. Move the \
+         directory aside and join the cluster as a new node",
         found.map_or_else(|| "nothing".to_owned(), |found| found.to_string())
     )]
     Shorter {
@@ -46,7 +54,7 @@ pub enum LogError {
     },
     /// The fsynced vote is missing. Voting again could elect two leaders in one term.
     #[error(
-        "this node's Raft vote was lost; empty the data directory and join the cluster as a \
+        "this node's Raft vote was lost; move the data directory aside and join the cluster as a \
          new node"
     )]
     VoteLost,
@@ -64,7 +72,7 @@ pub enum LogError {
     },
     /// The log exists, but there is no marker to check it against.
     #[error(
-        "the log marker is missing; empty the data directory and join the cluster as a new node"
+        "the log marker is missing; move the data directory aside and join the cluster as a new node"
     )]
     MarkerMissing,
     /// Data is undecodable or was written by a newer version.
@@ -114,6 +122,7 @@ impl LogStore {
             memory: Mutex::new(memory),
             appended_bytes: AtomicU64::new(bytes),
             sync_timer: SyncTimer::default(),
+            synced_at_open: marker.mark().last,
         });
         let (jobs, queue) = job_queue();
         let worker = SyncThread::new(Arc::clone(&inner), marker, queue);
@@ -128,25 +137,65 @@ impl LogStore {
     }
 }
 
+impl LogReader {
+    /// Opens an existing log without writing anything. Fails if durable data was lost.
+    pub(crate) fn open_read_only(data_dir: &Path) -> Result<Self, LogError> {
+        let marker_path = data_dir.join(MARKER_FILE);
+        if !marker_path.exists() {
+            return Err(LogError::MarkerMissing);
+        }
+        let mark = Marker::open(&marker_path)?.mark();
+
+        let db = DB::open_for_read_only(&rocks::inspect_options()?, data_dir.join(LOG_DIR), false)?;
+        if let Some(format) = db.get(keys::FORMAT)? {
+            check_format(&format)?;
+        }
+        let memory = load(&db)?;
+        check_against_marker(&db, &memory, mark)?;
+
+        Ok(Self::new(Arc::new(Inner {
+            db,
+            memory: Mutex::new(memory),
+            appended_bytes: AtomicU64::default(),
+            sync_timer: SyncTimer::default(),
+            synced_at_open: mark.last,
+        })))
+    }
+}
+
+/// Keeps other processes from opening the log until the returned file is closed. Fails with
+/// [`io::ErrorKind::WouldBlock`] if one has it open. Returns `None` if the log has no lock file.
+pub(crate) fn lock_out_writers(data_dir: &Path) -> io::Result<Option<File>> {
+    let file = match File::open(data_dir.join(LOG_DIR).join(LOCK_FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
+
+    match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
+        Ok(()) => Ok(Some(file)),
+        Err(Errno::AGAIN | Errno::ACCESS) => Err(io::ErrorKind::WouldBlock.into()),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// Rejects a newer format. Writes the current format to a new database, unless the marker records
 /// entries or a vote, which means that the old database was lost.
 fn check_or_write_format(db: &DB, marker: &Marker) -> Result<(), LogError> {
-    match db.get(keys::FORMAT)? {
-        Some(bytes) => {
-            let found =
-                <[u8; 4]>::try_from(bytes.as_slice()).map_err(|_| CodecError::Undecodable {
-                    what: "log format version",
-                    reason: format!("{} bytes", bytes.len()),
-                })?;
-            codec::check_format("log", u32::from_be_bytes(found))?;
-        }
-        None => {
-            check_against_marker(db, &LogCache::default(), marker.mark())?;
-            db.put(keys::FORMAT, FORMAT.to_be_bytes())?;
-            db.flush_wal(true)?;
-        }
+    if let Some(format) = db.get(keys::FORMAT)? {
+        return check_format(&format);
     }
-    Ok(())
+
+    check_against_marker(db, &LogCache::default(), marker.mark())?;
+    db.put(keys::FORMAT, FORMAT.to_be_bytes())?;
+    Ok(db.flush_wal(true)?)
+}
+
+fn check_format(bytes: &[u8]) -> Result<(), LogError> {
+    let found = <[u8; 4]>::try_from(bytes).map_err(|_| CodecError::Undecodable {
+        what: "log format version",
+        reason: format!("{} bytes", bytes.len()),
+    })?;
+    Ok(codec::check_format("log", u32::from_be_bytes(found))?)
 }
 
 /// Loads the in-memory state from the database.

@@ -22,7 +22,7 @@ use super::{Inner, keys};
 use crate::{
     codec,
     limits::APPEND_BYTES_MAX,
-    types::{Entry, TypeConfig, Vote},
+    types::{Entry, LogId, TypeConfig, Vote},
 };
 
 /// Reads entries and the vote. Cheap to clone.
@@ -31,9 +31,37 @@ pub struct LogReader {
     inner: Arc<Inner>,
 }
 
+/// The ends of a log, and its vote.
+#[derive(Clone, Copy)]
+pub(crate) struct LogBounds {
+    /// The last purged entry.
+    pub purged: Option<LogId>,
+    /// The last entry, or the purge point of an empty log.
+    pub last: Option<LogId>,
+    /// The last entry that an earlier process can have acknowledged.
+    pub synced_at_open: Option<LogId>,
+    pub vote: Option<Vote>,
+}
+
 impl LogReader {
     pub(super) fn new(inner: Arc<Inner>) -> Self {
         Self { inner }
+    }
+
+    pub(crate) fn bounds(&self) -> LogBounds {
+        let memory = self.inner.memory();
+        LogBounds {
+            purged: memory.purged,
+            last: memory.last,
+            synced_at_open: self.inner.synced_at_open,
+            vote: memory.vote,
+        }
+    }
+
+    /// Returns whether the database has an entry at `index`. Blocks.
+    pub(crate) fn is_stored(&self, index: u64) -> io::Result<bool> {
+        let stored = self.inner.db.get_pinned(keys::entry(index));
+        Ok(stored.map_err(io::Error::other)?.is_some())
     }
 
     /// Returns the stored entries from the start of `range`, up to `bytes_max` but at least one.

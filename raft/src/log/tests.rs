@@ -321,23 +321,9 @@ async fn purge_keeps_a_live_entry_at_the_end_of_a_table_file() {
     assert_eq!(terms_and_indexes(&mut open(dir.path())).await, expected);
 }
 
-/// Earlier releases could delete the entry after the purge point.
-#[tokio::test]
-async fn an_entry_lost_by_a_purge_is_skipped_only_if_a_snapshot_covers_it() {
-    let dir = TempDir::new().unwrap();
-    let mut log = log_with_table_file(dir.path()).await;
-    log.purge(log_id(1, 18)).await.unwrap();
-    log.inner.db.delete(keys::entry(19)).unwrap();
-    log.close();
-
-    let mut log = open(dir.path());
-    log.repair_purge(Some(log_id(1, 18))).await.unwrap();
-    let mut reader = log.get_log_reader().await;
-    assert!(reader.try_get_log_entries(..).await.is_err());
-    log.repair_purge(Some(log_id(1, 25))).await.unwrap();
-    let expected: Vec<_> = (26..30).map(|index| (1, index)).collect();
-    assert_eq!(terms_and_indexes(&mut log).await, expected);
-    // An intact log is left alone.
-    log.repair_purge(Some(log_id(1, 28))).await.unwrap();
-    assert_eq!(terms_and_indexes(&mut log).await, expected);
+impl LogStore {
+    /// Deletes one entry from the database, to damage the log.
+    pub(crate) fn delete_entry(&self, index: u64) {
+        self.inner.db.delete(keys::entry(index)).unwrap();
+    }
 }

@@ -44,7 +44,10 @@ use std::{
 use arc_swap::ArcSwapOption;
 use openraft::Raft;
 use tenure_platform::blocking::spawn_blocking;
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::join::INITIAL_MEMBERS_FILE;
@@ -66,11 +69,12 @@ use crate::{
     batch::{Sequencer, SharedProposedCounts},
     clock::{ClusterClock, WallClock},
     identity::{IdentityError, NodeIdentity, NodeKey},
-    log::{LogError, LogStore},
+    log::LogStore,
     options::Timing,
     peers::{PeerChannel, PeerError, Peers},
     reads::{Consistency, ReadError, Reads, to_read_error},
     state::{AppliedInfo, ApplyObserver, State, StateError, StateMachine},
+    storage::OpenError,
     tls::PeerTlsOptions,
     types::{Member, NodeId, Role, TypeConfig},
     view::View,
@@ -111,12 +115,9 @@ pub enum StartError {
     /// Reading or writing the key pair or identity failed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The log cannot be opened, or has lost entries.
+    /// The log or the state cannot be opened, or has lost data.
     #[error(transparent)]
-    Log(#[from] LogError),
-    /// The state cannot be opened.
-    #[error(transparent)]
-    State(#[from] StateError),
+    Storage(#[from] OpenError),
     /// The Raft timing is invalid.
     #[error("invalid Raft timing: {0}")]
     Timing(String),
@@ -332,7 +333,7 @@ impl Node {
     /// The fsync failed, or the log is closed.
     pub async fn sync_commit_index(&self) -> std::io::Result<()> {
         match self.core() {
-            Some(core) => core.log.sync_commit_index().await,
+            Some(core) => core.log.sync().await,
             None => Ok(()),
         }
     }
@@ -371,12 +372,16 @@ impl Node {
         }
     }
 
-    /// Stops the background tasks and Raft, and flushes the state.
+    /// Stops the background tasks and Raft, syncs the log, and flushes the state.
     pub async fn shutdown(&self) {
         self.shared.stop.cancel();
         self.deactivate();
         if let Some(core) = self.core() {
             let _ = core.raft.shutdown().await;
+
+            // If the disk is too slow for this, the next start reconciles the log with the state.
+            let _ = timeout(self.shared.config.timing.lease(), core.log.sync()).await;
+
             let state = core.state.clone();
             let _ = spawn_blocking(move || state.flush()).await;
         }

@@ -64,7 +64,7 @@ impl PeerHandler for Node {
             acknowledged = acknowledged.index(),
             found = core.log.last_index(),
             "stopping: the Raft log lacks entries that this node acknowledged, so its data \
-             directory is an older copy. Empty the directory and join the cluster as a new node"
+             directory is an older copy. Move it aside and join the cluster as a new node"
         );
         // Spawn a task, so that the log is marked even if the leader's request is cancelled.
         let (log, stop) = (core.log.clone(), self.shared.stop.clone());

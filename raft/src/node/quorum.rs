@@ -157,7 +157,7 @@ impl Node {
         if is_confirmed && !self.shared.removed.swap(true, Ordering::AcqRel) {
             tracing::error!(
                 "this node was removed from the cluster and no longer serves requests. To \
-                 rejoin, empty its data directory and join as a new node"
+                 rejoin, move its data directory aside and join as a new node"
             );
         }
     }

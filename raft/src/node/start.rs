@@ -8,7 +8,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use openraft::Raft;
-use tenure_platform::{blocking::spawn_blocking, net::TcpListener};
+use tenure_platform::net::TcpListener;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -16,13 +16,13 @@ use super::{Core, JoinGate, Node, NodeConfig, Shared, StartError};
 use crate::{
     clock::ClusterClock,
     identity::{NodeIdentity, NodeKey},
-    log::{LogError, LogStore},
     network::NetworkFactory,
     options::raft_config,
     peer_server::{PeerHandler, serve},
     peers::Peers,
     reads::Reads,
-    state::{ApplyObserver, State, StateMachine},
+    state::{ApplyObserver, StateMachine},
+    storage::{self, Storage},
     types::NodeId,
 };
 
@@ -99,20 +99,12 @@ impl Node {
     ) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(async move {
             let shared = &self.shared;
-            let dir = shared.config.data_dir.clone();
+            let cluster_id = identity.cluster_id;
             let observer = Arc::clone(&shared.observer);
-            let (cluster_id, cache_bytes) = (identity.cluster_id, shared.config.cache_bytes);
-            let opened = spawn_blocking(move || {
-                let log = LogStore::open(&dir)?;
-                let state = State::open(&dir, cluster_id, observer)?;
-                state.set_cache_size(cache_bytes);
-                Ok::<_, StartError>((log, state))
-            });
-            let (log, state) = opened
-                .await
-                .map_err(|error| StartError::Raft(error.to_string()))??;
-            let repaired = log.repair_purge(state.snapshot_log_id()).await;
-            repaired.map_err(LogError::from)?;
+            let Storage { log, state } =
+                storage::open(&shared.config.data_dir, cluster_id, observer).await?;
+            state.set_cache_size(shared.config.cache_bytes);
+
             shared.peers.set_cluster_id(cluster_id);
             let config = raft_config(shared.config.timing, shared.config.trailing_entries)
                 .map_err(|error| StartError::Timing(error.to_string()))?;

@@ -38,7 +38,7 @@ use crate::{
 pub(crate) const SNAPSHOTS_DIR: &str = "snapshots";
 pub(crate) const INCOMING_DIR: &str = "incoming";
 /// Prefix of incomplete directories, which are removed at startup.
-const STAGED_PREFIX: &str = "new-";
+pub(crate) const STAGED_PREFIX: &str = "new-";
 
 /// Makes directory names unique within this process. An old directory may still be being deleted
 /// when the next is created.

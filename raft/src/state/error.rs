@@ -28,12 +28,14 @@ pub enum StateError {
     OtherCluster,
     /// Generations (state databases) exist, but the file that names the current one does not.
     #[error(
-        "state/CURRENT is missing or unreadable; empty the data directory and join the \
+        "state/CURRENT is missing or unreadable; move the data directory aside and join the \
          cluster as a new node"
     )]
     CurrentLost,
     /// The current generation's directory is missing.
-    #[error("state/{0} is missing; empty the data directory and join the cluster as a new node")]
+    #[error(
+        "state/{0} is missing; move the data directory aside and join the cluster as a new node"
+    )]
     GenerationLost(String),
     /// A snapshot's content does not match its metadata.
     #[error("the snapshot's content does not match its metadata")]

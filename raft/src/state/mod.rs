@@ -6,6 +6,7 @@
 //! - [`machine`]: the state machine that openraft drives.
 //! - [`restore`]: replaces all application records with those of a backup.
 //! - [`open`], [`install`]: track the current generation across crashes.
+//! - [`stored`]: reads a stopped node's state without changing it.
 
 mod apply;
 mod closer;
@@ -17,6 +18,7 @@ mod machine;
 mod open;
 mod replica;
 mod restore;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -34,11 +36,14 @@ use tenure_platform::replica::report_state;
 use tokio::sync::watch;
 
 use self::closer::Closer;
-pub(crate) use self::generation::{AppliedRecord, Generation, RowsRead, read_applied};
 pub use self::{
     error::StateError,
     generation::AppliedInfo,
     machine::{SnapshotBuilder, StateMachine},
+};
+pub(crate) use self::{
+    generation::{AppliedRecord, Generation, RowsRead, read_applied},
+    stored::StoredStates,
 };
 use crate::{
     snapshot::SnapshotDir,

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{files, rocks::STATE_CACHE_BYTES, snapshot, view::View};
 
+pub(super) const STATE_DIR: &str = "state";
 const GENERATION_PREFIX: &str = "gen-";
 const FIRST_GENERATION: u64 = 1;
 
@@ -29,7 +30,7 @@ impl State {
     ) -> Result<Self, StateError> {
         let dirs = Dirs {
             data: data_dir.to_owned(),
-            state: data_dir.join("state"),
+            state: data_dir.join(STATE_DIR),
             snapshots: data_dir.join(snapshot::SNAPSHOTS_DIR),
             incoming: data_dir.join(snapshot::INCOMING_DIR),
         };
@@ -100,19 +101,30 @@ fn generation_number(name: &str) -> Option<u64> {
 }
 
 pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
+    if let Some(number) = stored_generation(state_dir)? {
+        return Ok(number);
+    }
+
+    set_current(state_dir, FIRST_GENERATION)?;
+    Ok(FIRST_GENERATION)
+}
+
+/// Returns the generation that `CURRENT` names, or `None` if the state has not been created.
+pub(super) fn stored_generation(state_dir: &Path) -> Result<Option<u64>, StateError> {
     let file = state_dir.join(CURRENT_FILE);
     if !file.exists() {
         // `CURRENT` is written before the first generation is created. If generations exist without
         // it, it was lost.
-        let any = files::names_in(state_dir)?
-            .iter()
-            .any(|name| generation_number(name).is_some());
+        let any = state_dir.is_dir()
+            && files::names_in(state_dir)?
+                .iter()
+                .any(|name| generation_number(name).is_some());
         if any {
             return Err(StateError::CurrentLost);
         }
-        set_current(state_dir, FIRST_GENERATION)?;
-        return Ok(FIRST_GENERATION);
+        return Ok(None);
     }
+
     let name = std::fs::read_to_string(file)?;
     let number = generation_number(&name).ok_or(StateError::CurrentLost)?;
     // Only the first generation can be missing: an install creates the new directory before it
@@ -120,7 +132,8 @@ pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
     if number != FIRST_GENERATION && !state_dir.join(&name).is_dir() {
         return Err(StateError::GenerationLost(name));
     }
-    Ok(number)
+
+    Ok(Some(number))
 }
 
 /// Removes the old or new generation that a crash during an install left behind.

@@ -120,8 +120,8 @@ fn report_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
     if quorum == Quorum::Removed {
         problems.set(
             REMOVED,
-            "this node was permanently removed from the cluster. To add it again, empty its \
-             data directory and join it as a new node",
+            "this node was permanently removed from the cluster. To add it again, move its \
+             data directory aside and join it as a new node",
         );
     }
 }
@@ -149,8 +149,8 @@ fn report_replication(problems: &Problems, node: &Node) {
             MEMBER_LOST_DATA,
             format!(
                 "these members lack Raft entries that they acknowledged, so they were started from \
-                 an older copy of their data: {names}. Empty their data directories and let them \
-                 join as new nodes"
+                 an older copy of their data: {names}. Move their data directories aside and let \
+                 them join as new nodes"
             ),
         ),
     }

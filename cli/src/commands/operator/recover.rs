@@ -42,7 +42,7 @@ pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<
         .map_err(|e| failed(&e))?;
     context.console.line(&format!(
         "Success! {name} is now the only member of its cluster. Start and unseal it, then \
-         rejoin the other nodes, each with an empty data directory."
+         rejoin the other nodes, each with a new, empty data directory. Keep their old ones."
     ))
 }
 
@@ -76,8 +76,9 @@ fn describe(survivor: &SurvivingNode) -> String {
          LOST permanently.\n- Continue only if a majority of the members will never return. \
          If several servers survive, choose\n  the one whose log has the highest term, and \
          then the highest index.\n- Never start the other members with their current data: a \
-         majority of them would form a second\n  cluster. Empty their data directories, then \
-         rejoin them.\n"
+         majority of them would form a second\n  cluster. Move their data directories aside, then \
+         rejoin them.\n- Keep those directories and their volumes: they may hold the only copy of \
+         a lost write, such as\n  a rotated key.\n"
     )
 }
 

@@ -1,0 +1,72 @@
+//! Reads the positions of a stopped node's state and snapshot. It must never write.
+
+use std::path::Path;
+
+use rocksdb::DB;
+
+use super::{AppliedRecord, StateError, generation, keys, open};
+use crate::{files, rocks, snapshot, types::StoredMembership};
+
+/// The position of a state or a snapshot on disk. The default stands for an empty or missing one.
+#[derive(Default)]
+pub(crate) struct StoredState {
+    pub applied: AppliedRecord,
+    pub membership: StoredMembership,
+}
+
+/// The state and the snapshot that [`super::State::open`] would find.
+pub(crate) struct StoredStates {
+    pub state: StoredState,
+    pub snapshot: StoredState,
+}
+
+impl StoredStates {
+    /// Reads a data directory. Blocks.
+    pub fn read(data_dir: &Path, cluster_id: &[u8; 16]) -> Result<Self, StateError> {
+        Ok(Self {
+            state: read_state(&data_dir.join(open::STATE_DIR), cluster_id)?,
+            snapshot: read_snapshot(&data_dir.join(snapshot::SNAPSHOTS_DIR), cluster_id)?,
+        })
+    }
+}
+
+fn read_state(state_dir: &Path, cluster_id: &[u8; 16]) -> Result<StoredState, StateError> {
+    let Some(number) = open::stored_generation(state_dir)? else {
+        return Ok(StoredState::default());
+    };
+    let dir = state_dir.join(open::generation_name(number));
+
+    // A state that was never flushed has no rows, not even its cluster's ID.
+    let is_flushed = dir.is_dir()
+        && DB::open_for_read_only(&rocks::inspect_options()?, &dir, false)?
+            .get(keys::APPLIED)?
+            .is_some();
+    if !is_flushed {
+        return Ok(StoredState::default());
+    }
+
+    let (applied, membership) = generation::inspect(&dir, cluster_id)?;
+    Ok(StoredState {
+        applied,
+        membership,
+    })
+}
+
+/// Returns the newest snapshot that is complete and usable.
+fn read_snapshot(snapshots_dir: &Path, cluster_id: &[u8; 16]) -> Result<StoredState, StateError> {
+    if !snapshots_dir.is_dir() {
+        return Ok(StoredState::default());
+    }
+
+    let newest = files::names_in(snapshots_dir)?
+        .into_iter()
+        .filter(|name| !name.starts_with(snapshot::STAGED_PREFIX))
+        .filter_map(|name| generation::inspect(&snapshots_dir.join(name), cluster_id).ok())
+        .map(|(applied, membership)| StoredState {
+            applied,
+            membership,
+        })
+        .max_by_key(|stored| stored.applied.log_id);
+
+    Ok(newest.unwrap_or_default())
+}
