@@ -52,8 +52,11 @@ pub const LOG_CACHE_BYTES_MAX: usize = 16 << 20;
 /// entries than configured.
 pub const TRAILING_LOG_BYTES: u64 = 128 << 20;
 /// A lagging follower may postpone a log purge until the log reaches this size. Then the log is
-/// purged anyway, and the follower is sent a snapshot.
+/// purged anyway, and the follower is sent a snapshot. While a follower catches up from a snapshot,
+/// the limit grows by that snapshot's size.
 pub const LOG_BYTES_MAX: u64 = 384 << 20;
+/// The log exceeds [`LOG_BYTES_MAX`] for a follower only while the disk has this much free space.
+pub const LOG_HOLD_DISK_FREE_BYTES: u64 = 1 << 30;
 /// Maximum appends and votes that share one fsync.
 pub const LOG_SYNC_JOBS_MAX: usize = 1024;
 

@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy, raft::linearizable_read::LinearizerOption};
-use tenure_platform::is_simulated;
 
 /// Default log growth, in bytes, that triggers a snapshot. A restart replays at most about this
 /// much (roughly one second of work), and small records do not cause constant checkpoints.
@@ -80,6 +79,11 @@ impl Timing {
         self.lease().max(Self::default().lease()) * 5 / 2
     }
 
+    /// How far a member may be behind the leader before it counts as lagging.
+    pub fn lag_limit(&self) -> Duration {
+        self.stall_limit() * 2
+    }
+
     /// Returns the longest heartbeat timeout that openraft's validation accepts: the sum of the
     /// timeout, one openraft timer tick (13/64 of the timeout) and one heartbeat interval must fit
     /// into the shortest election timeout.
@@ -89,15 +93,11 @@ impl Timing {
     }
 }
 
-/// Returns the openraft configuration. `trailing_entries` entries are retained behind a snapshot, so
-/// that a follower that was briefly down can catch up from the log.
+/// Returns the openraft configuration.
 ///
 /// # Errors
 /// Fails if the timing is invalid, such as a heartbeat too close to the election timeout.
-pub fn raft_config(
-    timing: Timing,
-    trailing_entries: u64,
-) -> Result<Arc<Config>, openraft::ConfigError> {
+pub fn raft_config(timing: Timing) -> Result<Arc<Config>, openraft::ConfigError> {
     let config = Config {
         cluster_name: "tenure".to_owned(),
         // openraft uses this both as the interval and as the timeout of heartbeats. Set it for the
@@ -115,9 +115,8 @@ pub fn raft_config(
         enable_heartbeat: true,
         // Entries differ in size by orders of magnitude: `Node` triggers snapshots by bytes.
         snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: trailing_entries,
-        // A simulation writes too few entries to fill a batch.
-        purge_batch_size: if is_simulated() { 1 } else { 256 },
+        // `Node` decides all purges, so that a snapshot in transit keeps the entries after it.
+        max_in_snapshot_log_to_keep: u64::MAX,
         // openraft uses this only to decide when a new learner has caught up. `LOG_BYTES_MAX`
         // bounds the lag of a follower.
         replication_lag_threshold: 50_000,
@@ -162,7 +161,7 @@ mod tests {
                     election_max_ms: election_min_ms + 1,
                     ..Timing::default()
                 };
-                assert!(raft_config(timing, TRAILING_ENTRIES).is_ok(), "{timing:?}");
+                assert!(raft_config(timing).is_ok(), "{timing:?}");
             }
         }
     }

@@ -367,6 +367,8 @@ pub const CERTIFICATE_WARNING_MS_MAX: u64 = 30 * 24 * 3_600_000;
 pub const CERTIFICATE_WARNING_FRACTION: u32 = 5;
 /// A voter is reported as dead once its status has been unknown for this long.
 pub const VOTER_DEAD_MS: u64 = 7_000;
+/// The leader reports a member that needs more Raft snapshots than this to catch up.
+pub const SNAPSHOT_TRANSFERS_MAX: u32 = 2;
 /// A revocation that has been due for this long is reported as a backlog.
 pub const REVOCATION_BACKLOG_MS: u64 = 5 * 60 * 1_000;
 /// Maximum number of writes that wait to be counted. Beyond it, all records are counted again.

@@ -753,12 +753,15 @@ impl v1::cluster_service_server::ClusterService for Fake {
             role: v1::MemberRole::Voter as i32,
             leader,
             active: leader,
+            healthy: Some(leader),
             state: leader.then(|| v1::MemberState {
                 sealed: false,
                 applied_index: 41,
                 clock_skew: None,
                 version: "0.1.0".into(),
                 supported_cluster_version: 2,
+                disk_stalled: false,
+                lagging: false,
             }),
         };
         Ok(Response::new(v1::GetClusterStatusResponse {
@@ -768,6 +771,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
             term: 3,
             cluster_version: 2,
             without_quorum: false,
+            failure_tolerance: Some(0),
             committed_index: 42,
             cluster_time: None,
             expiration_held_since: None,

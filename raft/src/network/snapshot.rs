@@ -10,14 +10,16 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{Stream, StreamExt, future::BoxFuture, pin_mut, stream::BoxStream};
+use futures_util::{
+    Stream, StreamExt, TryStreamExt, future::BoxFuture, pin_mut, stream::BoxStream,
+};
 use openraft::{
     RPCTypes, StorageError,
     errors::{ErrorSource, ReplicationClosed, StreamingError},
     raft::SnapshotResponse,
     type_config::alias::{ErrorSourceOf, SnapshotOf},
 };
-use tenure_proto::internal::{self, SnapshotChunk};
+use tenure_proto::internal::{self, SnapshotChunk, snapshot_chunk::Part};
 use tokio::{
     sync::watch,
     time::{Instant, sleep_until},
@@ -43,12 +45,10 @@ pub(super) async fn send(
     snapshot: SnapshotOf<TypeConfig, SnapshotDir>,
     cancel: impl Future<Output = ReplicationClosed> + Send,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-    let cluster_id = network.peers.cluster_id().unwrap_or_default();
-    let header = header(&snapshot.snapshot, cluster_id, &vote);
     let (progress, watch_progress) = watch::channel(Progress::Sending(0));
     let read_error = Arc::new(Mutex::new(None));
     let chunks = Chunks {
-        inner: Some(export(snapshot.snapshot, header).boxed()),
+        inner: Some(begin_transfer(network, vote, snapshot.snapshot)),
         sent: 0,
         progress,
         read_error: read_error.clone(),
@@ -78,6 +78,33 @@ pub(super) async fn send(
         .into());
     }
     to_raft_result(network, outcome)
+}
+
+/// Retains the log after the snapshot for the target, and returns the snapshot's chunks.
+fn begin_transfer(
+    network: &Network,
+    vote: Vote,
+    snapshot: SnapshotDir,
+) -> BoxStream<'static, io::Result<SnapshotChunk>> {
+    let peers = network.peers.clone();
+    let target = network.target;
+    let node = network.node.name.clone();
+
+    let index = snapshot.meta().last_log_id.map_or(0, |id| id.index());
+    peers.catch_ups().begin(target, index);
+
+    let header = header(&snapshot, peers.cluster_id().unwrap_or_default(), &vote);
+    let chunks = export(snapshot, header).inspect_ok(move |chunk| {
+        // The transport takes the header only once it has reached the target.
+        if let Some(Part::Header(header)) = &chunk.part {
+            let bytes = header.total_bytes;
+            peers.catch_ups().count_transfer(target, bytes);
+
+            let attempt = peers.catch_ups().transfers(target);
+            tracing::info!(node, index, bytes, attempt, "sending a Raft snapshot");
+        }
+    });
+    chunks.boxed()
 }
 
 enum SendFailure {

@@ -1,5 +1,5 @@
 //! A node's background tasks: tracking leadership and membership, correcting cluster time,
-//! triggering snapshots and elections, promoting learners, and giving up leadership that the node
+//! triggering elections, promoting learners, and giving up leadership that the node
 //! cannot use.
 
 use std::{sync::atomic::Ordering, time::Duration};
@@ -12,11 +12,7 @@ use tokio::{
 };
 
 use super::{Core, Leadership, Node};
-use crate::{
-    clock::SKEW_STEP_DOWN_MS,
-    limits::{LOG_BYTES_MAX, TRAILING_LOG_BYTES},
-    types::NodeId,
-};
+use crate::{clock::SKEW_STEP_DOWN_MS, types::NodeId};
 
 /// Interval of the remaining periodic tasks.
 pub(super) const TICK: Duration = Duration::from_millis(100);
@@ -32,7 +28,7 @@ const SKEW_TRANSFER_INTERVAL: Duration = Duration::from_secs(60);
 impl Node {
     /// Spawns the background tasks. They stop with the node.
     pub(super) fn start_background_tasks(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 14] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 15] = [
             |node| Box::pin(async move { node.send_heartbeats().await }),
             |node| Box::pin(async move { node.watchdog().await }),
             |node| Box::pin(async move { node.watch_for_duplicate().await }),
@@ -45,6 +41,7 @@ impl Node {
             |node| Box::pin(async move { node.sample_disk_space().await }),
             |node| Box::pin(async move { node.watch_leader_disconnect().await }),
             |node| Box::pin(async move { node.replace_resigned_leader().await }),
+            |node| Box::pin(async move { node.compact_log().await }),
             |node| Box::pin(async move { node.replace_stale_snapshots().await }),
             |node| Box::pin(async move { node.run_periodic_tasks().await }),
         ];
@@ -216,10 +213,6 @@ impl Node {
         let mut last_skew_transfer: Option<Instant> = None;
         loop {
             ticks.tick().await;
-            if core.log.bytes_since_purge() >= self.shared.config.snapshot_log_bytes {
-                self.snapshot().await;
-            }
-            self.purge_by_size(core).await;
             // Called for its side effect: it records when the leader last had a quorum, which can
             // be determined only while the leader is known.
             self.quorum();
@@ -256,20 +249,6 @@ impl Node {
             }
             let _ = timeout(MEMBERSHIP_CHANGE_TIMEOUT, self.reconcile_membership(core)).await;
         }
-    }
-
-    /// Keeps the log within its byte limits, as far as the last snapshot allows.
-    async fn purge_by_size(&self, core: &Core) {
-        let snapshot = core.raft.data_metrics().borrow_watched().snapshot;
-        let Some(snapshot) = snapshot.map(|id| id.index()) else {
-            return;
-        };
-        let purge_point = |bytes| Some(core.log.purge_point_for(bytes)?.min(snapshot));
-        if let Some(index) = purge_point(TRAILING_LOG_BYTES) {
-            let _ = core.raft.trigger().purge_log(index).await;
-        }
-        let overdue = purge_point(LOG_BYTES_MAX).unwrap_or(0);
-        self.shared.peers.progress().set_overdue_purge(overdue);
     }
 
     /// Returns whether this node should let an election finish before it starts another one: it

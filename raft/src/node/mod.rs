@@ -10,12 +10,14 @@ mod addresses;
 mod admit;
 mod background;
 mod cluster_version;
+mod compaction;
 mod duplicate;
 mod init_status;
 mod join;
 mod join_gate;
 mod join_token;
 mod leadership_transfer;
+mod member_health;
 mod membership;
 mod names;
 mod peer;
@@ -57,6 +59,7 @@ pub use self::{
     join::{ChallengeSolver, JoinCredential, JoinError},
     join_gate::{JoinGate, TokensOnly},
     leadership_transfer::TransferLeadershipError,
+    member_health::Impairments,
     quorum::{QUORUM_SILENCE_MAX, Quorum},
     restore::{Restore, RestoreError, VerifiedBackup},
     roles::ChangeMemberError,
@@ -185,6 +188,7 @@ pub(crate) struct Shared {
     restoring: Arc<tokio::sync::Mutex<()>>,
     /// The latest status response from each peer.
     samples: Mutex<BTreeMap<NodeId, sample::PeerSample>>,
+    member_health: Mutex<member_health::MemberHealth>,
     /// The latest disk space sample, if the disk responded.
     disk: Mutex<Option<DiskSpace>>,
     /// Boot time at which a leader was last known to have a quorum.

@@ -32,7 +32,7 @@ pub enum ChangeMemberError {
     /// No such member.
     #[error("no member has this ID")]
     Unknown,
-    /// Too many of the resulting voters, named here, are down.
+    /// Too many of the resulting voters, named here, are down or behind.
     #[error(
         "this change would leave the cluster without a quorum, because these voters are unavailable: {0}. Remove or restart them first"
     )]
@@ -204,14 +204,15 @@ impl Node {
         Err(ChangeMemberError::LosesQuorum(names.join(", ")))
     }
 
-    /// Polls members, and returns those that do not respond or have a stalled disk.
+    /// Polls members, and returns those that do not respond, lag, or have a stalled disk.
     async fn unavailable_members(&self, core: &Core, ids: &BTreeSet<NodeId>) -> Vec<NodeId> {
         let poll_start = core.clock.boottime();
         self.sample_peers(core, ids.iter().copied()).await;
         let is_healthy = |id: NodeId| {
             let sample = self.recent_sample(core, id);
+            let keeps_up = self.impairments(core, id).is_some_and(|found| !found.any());
             id == core.identity.node_id
-                || sample.is_some_and(|peer| peer.at >= poll_start && !peer.disk_stalled)
+                || keeps_up && sample.is_some_and(|peer| peer.at >= poll_start)
         };
         ids.iter().copied().filter(|id| !is_healthy(*id)).collect()
     }

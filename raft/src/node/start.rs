@@ -12,7 +12,7 @@ use tenure_platform::net::TcpListener;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use super::{Core, JoinGate, Node, NodeConfig, Shared, StartError};
+use super::{Core, JoinGate, Node, NodeConfig, Shared, StartError, member_health::MemberHealth};
 use crate::{
     clock::ClusterClock,
     identity::{NodeIdentity, NodeKey},
@@ -54,6 +54,7 @@ impl Node {
         let identity = NodeIdentity::load(&config.data_dir)?;
         let node = Self {
             shared: Arc::new(Shared {
+                member_health: Mutex::new(MemberHealth::new(config.timing.lag_limit())),
                 config,
                 key,
                 peers,
@@ -106,7 +107,7 @@ impl Node {
             state.set_cache_size(shared.config.cache_bytes);
 
             shared.peers.set_cluster_id(cluster_id);
-            let config = raft_config(shared.config.timing, shared.config.trailing_entries)
+            let config = raft_config(shared.config.timing)
                 .map_err(|error| StartError::Timing(error.to_string()))?;
             let clock = Arc::new(ClusterClock::new(
                 Arc::clone(&shared.config.clock),

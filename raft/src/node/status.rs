@@ -10,7 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tenure_platform::blocking::spawn_blocking;
 
 use super::{
-    Core, Node, Quorum,
+    Core, Impairments, Node, Quorum,
     cluster_version::version_or_baseline,
     polling::POLL_INTERVAL,
     sample::{PeerSample, SAMPLE_AGE_MAX},
@@ -20,7 +20,7 @@ use crate::files;
 use crate::limits::CLUSTER_VERSION;
 use crate::{
     files::DiskSpace,
-    types::{Member, NodeId, Revision},
+    types::{Member, Membership, NodeId, Revision},
 };
 
 /// A member as this node sees it.
@@ -30,7 +30,7 @@ pub struct MemberStatus {
     pub id: NodeId,
     /// Its name, addresses and key. The addresses are the reported ones if it responded recently.
     pub member: Member,
-    /// Whether it is a voter rather than a learner or a non-voter.
+    /// Whether it is a voter rather than a learner or a non-voter. A promotion counts once it has committed.
     pub voter: bool,
     /// Whether it is the leader.
     pub leader: bool,
@@ -42,9 +42,23 @@ pub struct MemberStatus {
     pub version: Option<String>,
     /// The highest cluster version that it supports, if it responded recently.
     pub supported_cluster_version: Option<u32>,
+    /// Why it does not keep up, if it responded recently.
+    pub impairments: Option<Impairments>,
+    /// On the leader, the number of snapshots that it has been sent without catching up.
+    pub snapshot_transfers: u32,
 }
 
 impl MemberStatus {
+    /// Returns whether it responds, but lags or has a stalled disk.
+    pub fn is_impaired(&self) -> bool {
+        self.impairments.is_some_and(Impairments::any)
+    }
+
+    /// Returns whether it responds, is unsealed, and keeps up with the leader.
+    pub fn is_healthy(&self) -> bool {
+        self.unsealed == Some(true) && self.impairments.is_some_and(|found| !found.any())
+    }
+
     /// Returns whether it is a non-voter. A member that is being demoted is still a voter.
     pub fn is_non_voter(&self) -> bool {
         !self.voter && self.member.role.is_non_voter()
@@ -97,6 +111,20 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Returns how many of the available voters can fail before the quorum is lost.
+    pub fn failure_tolerance(&self, is_available: impl Fn(&MemberStatus) -> bool) -> usize {
+        if self.quorum != Quorum::Held {
+            return 0;
+        }
+
+        let voters = self.members.iter().filter(|member| member.voter);
+        let quorum = voters.clone().count() / 2 + 1;
+        voters
+            .filter(|voter| is_available(voter))
+            .count()
+            .saturating_sub(quorum)
+    }
+
     /// Returns this node's own entry, once its log has one.
     pub fn own_member(&self) -> Option<&MemberStatus> {
         self.members.iter().find(|member| member.id == self.id)
@@ -108,6 +136,20 @@ impl NodeStatus {
     }
 }
 
+/// Returns the voters of the `latest` membership, except followers whose promotion has not been
+/// applied in full. Until then the previous voters need their own quorum, so the new one adds no
+/// failure tolerance.
+fn established_voters(
+    latest: &Membership,
+    applied: &Membership,
+    leader: Option<NodeId>,
+) -> Vec<NodeId> {
+    let previous = applied.get_joint_config().first();
+    let is_established =
+        |id: &NodeId| leader == Some(*id) || previous.is_none_or(|voters| voters.contains(id));
+    latest.voter_ids().filter(is_established).collect()
+}
+
 impl Node {
     /// Returns the status of this node and its cluster, or `None` if the node is uninitialized.
     pub fn status(&self) -> Option<NodeStatus> {
@@ -116,7 +158,11 @@ impl Node {
         let metrics = metrics.borrow_watched().clone();
         let applied = core.state.applied();
         let membership = metrics.membership_config.membership();
-        let voters: Vec<NodeId> = membership.voter_ids().collect();
+        let voters = established_voters(
+            membership,
+            core.state.membership().membership(),
+            metrics.current_leader,
+        );
         let quorum = self.quorum();
         // Raft keeps reporting a leader that has died or lost its quorum.
         let leader = metrics.current_leader.filter(|_| quorum == Quorum::Held);
@@ -130,6 +176,8 @@ impl Node {
                     member: self.with_current_addresses(core, *id, member),
                     voter: voters.contains(id),
                     leader: leader == Some(*id),
+                    impairments: self.impairments(core, *id),
+                    snapshot_transfers: self.shared.peers.catch_ups().transfers(*id),
                     unsealed: if is_self {
                         Some(self.shared.unsealed.load(Ordering::Acquire))
                     } else {
@@ -250,5 +298,27 @@ impl Node {
         let now = core.clock.boottime();
         let sample = self.shared.samples().get(&id).cloned()?;
         (now.saturating_sub(sample.at) <= SAMPLE_AGE_MAX).then_some(sample)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn membership(sets: &[&[NodeId]]) -> Membership {
+        let sets = sets.iter().map(|set| set.iter().copied().collect());
+        Membership::new_with_defaults(sets.collect(), [])
+    }
+
+    #[test]
+    fn a_promotion_counts_once_both_of_its_steps_are_applied() {
+        let before = membership(&[&[1, 2]]);
+        let joint = membership(&[&[1, 2], &[1, 2, 3]]);
+        let after = membership(&[&[1, 2, 3]]);
+
+        assert_eq!(established_voters(&joint, &before, Some(1)), [1, 2]);
+        assert_eq!(established_voters(&after, &joint, Some(1)), [1, 2]);
+        assert_eq!(established_voters(&after, &after, Some(1)), [1, 2, 3]);
+        assert_eq!(established_voters(&joint, &joint, Some(3)), [1, 2, 3]);
     }
 }

@@ -94,10 +94,11 @@ impl Node {
         let Some(core) = self.core() else { return };
         let stall_limit = self.shared.config.timing.stall_limit();
         let (mut quorum_timer, mut commit_timer) = (StallTimer::new(), StallTimer::new());
-        let mut lag = LagMonitor::new(stall_limit * 2);
+        let mut lag = LagMonitor::new(self.shared.config.timing.lag_limit());
         loop {
             sleep(TICK).await;
             self.update_elections_enabled();
+            self.record_member_health(core);
 
             let is_lagging = lag.tick(core.state.applied().index, self.leader_applied_index(core));
             self.shared.lagging.store(is_lagging, Ordering::Relaxed);

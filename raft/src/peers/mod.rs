@@ -24,6 +24,7 @@ use crate::{
 };
 
 mod book;
+mod catch_up;
 mod dial;
 mod headers;
 mod inbound;
@@ -34,6 +35,7 @@ mod trust;
 
 use book::AddressBook;
 pub(crate) use book::is_valid_name_or_address;
+pub(crate) use catch_up::{CatchUps, FollowerPosition, LogHold};
 use dial::DialTarget;
 pub(crate) use dial::{TrafficClass, configure_socket};
 pub use headers::ClusterHeaderInterceptor;
@@ -94,6 +96,7 @@ struct Shared {
     inbound: Arc<Inbound>,
     rejections: watch::Sender<u64>,
     progress: Progress,
+    catch_ups: CatchUps,
 }
 
 struct CachedChannel {
@@ -125,6 +128,7 @@ impl Peers {
                 inbound: Arc::default(),
                 rejections: watch::Sender::new(0),
                 progress: Progress::default(),
+                catch_ups: CatchUps::default(),
             }),
         })
     }
@@ -396,6 +400,10 @@ impl Peers {
 
     pub(crate) fn progress(&self) -> &Progress {
         &self.shared.progress
+    }
+
+    pub(crate) fn catch_ups(&self) -> &CatchUps {
+        &self.shared.catch_ups
     }
 
     pub(crate) fn tls(&self) -> &TlsContext {

@@ -6,6 +6,7 @@ mod certificates;
 mod non_voters;
 mod quotas;
 mod record_counts;
+mod replication;
 mod silence;
 mod voters;
 mod write_backlog;
@@ -18,8 +19,8 @@ use tokio::time::sleep;
 
 use self::{
     backlog::BacklogCheck, certificates::CertificateCheck, non_voters::NonVoterCheck,
-    quotas::QuotaGauges, record_counts::RecordCounter, voters::VoterCheck,
-    write_backlog::WriteBacklogCheck,
+    quotas::QuotaGauges, record_counts::RecordCounter, replication::ReplicationCheck,
+    voters::VoterCheck, write_backlog::WriteBacklogCheck,
 };
 use crate::{
     instance::Instance,
@@ -51,6 +52,7 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
     let certificates = CertificateCheck::new(metrics, listeners);
     let mut voters = VoterCheck::new(metrics);
     let mut non_voters = NonVoterCheck::new(metrics, instance.sealer.join_role(false));
+    let replication = ReplicationCheck::new(metrics);
     let mut writes = WriteBacklogCheck::default();
     loop {
         certificates.check(problems);
@@ -58,6 +60,7 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
         if let Some(status) = instance.state.node.status() {
             voters.check(&status, problems);
             non_voters.check(&status, problems);
+            replication.check(&status, problems);
         }
         // Damaged data does not heal, so the problem lasts until the node restarts.
         if let errors @ 1.. = read_errors::counter().get() {

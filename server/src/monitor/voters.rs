@@ -1,5 +1,5 @@
 //! Reports voters that do not respond to this node's status polls. A sealed voter still votes, so
-//! it counts as alive.
+//! it counts as alive. One that lags or has a stalled disk is alive too, but adds no failure tolerance.
 
 use prometheus_client::metrics::gauge::Gauge;
 use tenure_edge::telemetry::Metrics;
@@ -39,7 +39,9 @@ impl VoterCheck {
     pub(super) fn check(&mut self, status: &NodeStatus, problems: &Problems) {
         let voters: Vec<_> = status.members.iter().filter(|one| one.voter).collect();
         let dead = self.silences.dead(&voters);
-        let tolerance = (voters.len() - dead.len()).saturating_sub(voters.len() / 2 + 1);
+        let tolerance = status.failure_tolerance(|voter| {
+            !voter.is_impaired() && !dead.contains(&voter.member.name.as_str())
+        });
         self.dead.set(gauge_value(dead.len()));
         self.tolerance.set(gauge_value(tolerance));
         // A node without a quorum may be the partitioned one, and reports the lost quorum instead.

@@ -196,9 +196,12 @@ impl Call for v1::GetClusterStatusRequest {
                 .ok_or_else(Error::not_initialized)?;
             let paused_since = expiration_hold(&StateView(context.instance.state.node.view()?))?;
             let skew = status.clock_skew_ms;
+            let failure_tolerance = status.failure_tolerance(MemberStatus::is_healthy);
+
             let members = status.members.into_iter().map(|entry| v1::Member {
                 node_id: entry.id,
                 role: member_role(&entry).into(),
+                healthy: Some(entry.is_healthy()),
                 name: entry.member.name,
                 peer_address: entry.member.peer_address,
                 api_address: entry.member.api_address,
@@ -213,6 +216,8 @@ impl Call for v1::GetClusterStatusRequest {
                     }),
                     version: entry.version.unwrap_or_default(),
                     supported_cluster_version: entry.supported_cluster_version.unwrap_or(0),
+                    disk_stalled: entry.impairments.is_some_and(|found| found.disk_stalled),
+                    lagging: entry.impairments.is_some_and(|found| found.lagging),
                 }),
             });
             Ok(Some(v1::GetClusterStatusResponse {
@@ -224,6 +229,7 @@ impl Call for v1::GetClusterStatusRequest {
                     .map_or_else(String::new, hex::encode),
                 cluster_name: context.instance.cluster_name.clone(),
                 members: members.collect(),
+                failure_tolerance: u32::try_from(failure_tolerance).ok(),
                 term: status.term,
                 cluster_version: status.cluster_version,
                 committed_index: status.committed_index,

@@ -23,7 +23,7 @@ use tenure_raft::{
     identity::NodeKey,
     log::LogStore,
     network::NetworkFactory,
-    options::{TRAILING_ENTRIES, Timing, raft_config},
+    options::{Timing, raft_config},
     peer_server::{PeerHandler, RaftHandle, async_trait, serve},
     peers::Peers,
     state::{NoObserver, State, StateMachine},
@@ -214,7 +214,7 @@ impl TestNode {
         let state = State::open(dir, CLUSTER, Arc::new(NoObserver)).unwrap();
         let raft = Raft::new(
             self.id,
-            raft_config(Timing::default(), TRAILING_ENTRIES).unwrap(),
+            raft_config(Timing::default()).unwrap(),
             NetworkFactory::new(self.peers.clone()),
             log,
             StateMachine::new(state.clone()),

@@ -103,11 +103,9 @@ fn ha_status(response: v1::GetClusterStatusResponse) -> Reply {
     Reply::data_and_fields(Map::from_iter([("nodes".to_owned(), nodes)]))
 }
 
-/// Returns the members in the format of Vault's autopilot state. A member is healthy if it
-/// responded recently and is unsealed.
+/// Returns the members in the format of Vault's autopilot state.
 fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
     let is_voter = |member: &v1::Member| member.role == i32::from(v1::MemberRole::Voter);
-    let is_healthy = |member: &v1::Member| member.state.as_ref().is_some_and(|one| !one.sealed);
     let member_names = |voters: bool| {
         let members = response.members.iter();
         let member_names = members.filter(|member| is_voter(member) == voters);
@@ -115,12 +113,7 @@ fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
             .map(|member| member.name.clone())
             .collect::<Vec<_>>()
     };
-    let voters = member_names(true);
-    let members = response.members.iter();
-    let healthy_voters = members
-        .filter(|member| is_voter(member) && is_healthy(member))
-        .count();
-    let quorum = voters.len() / 2 + 1;
+
     let leader = response.members.iter().find(|member| member.leader);
     let servers = response.members.iter().map(|member| {
         let status = match (member.leader, is_voter(member)) {
@@ -136,7 +129,7 @@ fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
             "node_status": if member.state.is_some() { "alive" } else { "failed" },
             "last_term": response.term,
             "last_index": state.applied_index,
-            "healthy": is_healthy(member),
+            "healthy": member.healthy(),
             "status": status,
             "node_type": if is_voter(member) { "voter" } else { "non-voter" },
             "version": state.version,
@@ -144,10 +137,10 @@ fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
         (member.name.clone(), server)
     });
     json!({
-        "healthy": response.members.iter().all(is_healthy),
-        "failure_tolerance": healthy_voters.saturating_sub(quorum),
+        "healthy": !response.without_quorum && response.members.iter().all(v1::Member::healthy),
+        "failure_tolerance": response.failure_tolerance(),
         "leader": leader.map(|member| member.name.clone()),
-        "voters": voters,
+        "voters": member_names(true),
         "non_voters": member_names(false),
         "servers": servers.collect::<Map<_, _>>(),
     })

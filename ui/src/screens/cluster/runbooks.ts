@@ -37,7 +37,7 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
   removed_from_cluster: runbook(
     "The node was removed",
     "cluster-setup.md#add-or-remove-a-node",
-    "Stop the node. To rejoin, empty its data directory.",
+    "Stop the node. To rejoin, move its data directory aside.",
   ),
   disk_nearly_full: runbook(
     "The disk is nearly full",
@@ -62,6 +62,18 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "monitoring.md#problems",
     "Check the node's disk and network link, unless it is a new node that is catching up.",
   ),
+  member_behind: runbook(
+    "A member is not keeping up",
+    "monitoring.md#member-health",
+    "Postpone restarts and upgrades of the other nodes.",
+    "Check the member's disk and network link, unless it is a new node that is catching up.",
+  ),
+  snapshot_repeated: runbook(
+    "A member keeps receiving snapshots",
+    "monitoring.md#problems",
+    "Read the member's log for failed transfers, and check the free disk space on it and on the leader.",
+    "If the transfers succeed, reduce the write rate or give the member a faster link.",
+  ),
   write_backlog: runbook(
     "Writes arrive faster than they commit",
     "limits.md#writes-waiting-to-commit",
@@ -71,7 +83,7 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
   member_lost_data: runbook(
     "A member has lost data",
     "cluster-setup.md#add-or-remove-a-node",
-    "Stop the member, empty its data directory, and let it join again.",
+    "Stop the member, move its data directory aside, and let it join again.",
   ),
   audit_device: runbook(
     "An audit device is failing",
