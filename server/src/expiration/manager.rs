@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tenure_core::{
     quota,
     state::{Store, View, ViewReadSet},
+    types::UnixMillis,
 };
 use tenure_edge::listen::Applied;
 use tenure_platform::pause_point;
@@ -165,7 +166,10 @@ impl Manager {
             let mut submitter = Submitter::new(state, None, deadline);
             let first = self.attempt(kind, rows, &keys, &pinned, &mut submitter);
             let attempt = match first.await? {
-                Attempt::Conflict => self.retry(kind, rows, &mut submitter, deadline).await?,
+                Attempt::Conflict => {
+                    self.retry(kind, rows, pinned.now, &mut submitter, deadline)
+                        .await?
+                }
                 attempt => attempt,
             };
             match attempt {
@@ -228,23 +232,35 @@ impl Manager {
 
     /// Attempts a step again after a conflict, while requests that write the contended row wait.
     /// Otherwise a steady stream of them, such as revocations under a quota, would stop the job.
+    ///
+    /// The retry keeps the first attempt's time, `cutoff`. All renewals of the rows that were due then
+    /// are applied by now, whereas rows that became due since could conflict with newer renewals.
     async fn retry(
         &mut self,
         kind: JobKind,
         rows: usize,
+        cutoff: UnixMillis,
         submitter: &mut Submitter<'_>,
         deadline: Instant,
     ) -> Result<Attempt, Error> {
         submitter.wait_for_earlier_writes().await;
-        let pinned = self.pin_state(deadline).await?;
+        let mut pinned = self.pin_state(deadline).await?;
+        pinned.rewind_time(cutoff);
+
         let keys = self.shared.deps.state.keys.get();
         let keys = keys.ok_or_else(Error::sealed)?;
         if expiration_hold(&pinned.state)?.is_some() {
             return Ok(Attempt::Conflict);
         }
-        // Any other result is left to the next step, because the caller's state is now outdated.
+
         match self.attempt(kind, rows, &keys, &pinned, submitter).await? {
             committed @ Attempt::Committed { .. } => Ok(committed),
+            // The conflicting writes have left nothing to do, which is no reason to shrink the steps.
+            Attempt::NoWork => Ok(Attempt::Committed {
+                bytes: 0,
+                revision: None,
+            }),
+            // Any other result is left to the next step, because the caller's state is now outdated.
             _ => Ok(Attempt::Conflict),
         }
     }

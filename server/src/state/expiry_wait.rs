@@ -77,7 +77,7 @@ impl ExpiryWait {
     /// later. Otherwise a list of leases that expire one after another would never finish.
     pub fn adjust_time(&mut self, pinned: &mut Pinned) {
         if let Some(earlier) = self.repeats.take() {
-            pinned.now = earlier.max(UnixMillis::new(pinned.state.0.time_ms()));
+            pinned.rewind_time(earlier);
         }
     }
 }

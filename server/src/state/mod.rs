@@ -86,6 +86,11 @@ pub struct Pinned {
 }
 
 impl Pinned {
+    /// Sets the time back to that of an earlier attempt, but not to before the state's last entry.
+    pub fn rewind_time(&mut self, earlier: UnixMillis) {
+        self.now = earlier.max(UnixMillis::new(self.state.0.time_ms()));
+    }
+
     /// Builds the context that the rules in `core` run in.
     pub fn context<'a>(
         &'a self,
