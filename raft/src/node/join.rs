@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 use wire::{join_request::Proof, join_service_client::JoinServiceClient};
 use zeroize::Zeroizing;
 
-use super::{Node, StartError, join_token::JoinToken};
+use super::{INVALID_CHALLENGE_RESPONSE, Node, StartError, join_token::JoinToken};
 use crate::{
     codec, files,
     identity::NodeIdentity,
@@ -155,7 +155,28 @@ impl Node {
         Err(last_error)
     }
 
+    /// Joins through one member. If the leader rejects a challenge that this node could solve, that
+    /// challenge was outdated, as after a rekey. A new one shows whether the shares still match.
     async fn join_through(
+        &self,
+        address: &str,
+        credential: &JoinCredential,
+        role: Role,
+    ) -> Result<wire::JoinResponse, JoinError> {
+        for _ in 0..2 {
+            match self.request_join(address, credential, role).await {
+                Err(JoinError::Refused(reason)) if reason == INVALID_CHALLENGE_RESPONSE => {}
+                result => return result,
+            }
+        }
+
+        Err(JoinError::Unreachable(format!(
+            "{address} issues join challenges that the leader rejects, as when it has not applied a \
+             rekey yet; try again with the current key shares"
+        )))
+    }
+
+    async fn request_join(
         &self,
         address: &str,
         credential: &JoinCredential,

@@ -6,6 +6,10 @@ use tonic::Status;
 
 use crate::{peer_server::async_trait, types::Member};
 
+/// The message with which [`JoinGate::verify`] rejects an answer. Joining nodes of any release may
+/// compare it.
+pub const INVALID_CHALLENGE_RESPONSE: &str = "invalid response to the join challenge";
+
 /// The cluster's side of the join challenge, implemented by the application layer. It requires an
 /// unsealed node.
 #[async_trait]

@@ -57,7 +57,7 @@ pub use self::{
     active::ActivateError,
     cluster_version::{RaiseError, RaisedVersion},
     join::{ChallengeSolver, JoinCredential, JoinError},
-    join_gate::{JoinGate, TokensOnly},
+    join_gate::{INVALID_CHALLENGE_RESPONSE, JoinGate, TokensOnly},
     leadership_transfer::TransferLeadershipError,
     member_health::Impairments,
     quorum::{QUORUM_SILENCE_MAX, Quorum},

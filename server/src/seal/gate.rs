@@ -24,7 +24,7 @@ use tenure_proto::internal::{
     ChallengeProof, InitStatusRequest, InitStatusResponse, JoinChallenge,
 };
 use tenure_raft::{
-    node::{ChallengeSolver, JoinError, JoinGate},
+    node::{ChallengeSolver, INVALID_CHALLENGE_RESPONSE, JoinError, JoinGate},
     peer_server::async_trait,
     types::Member,
 };
@@ -257,7 +257,7 @@ impl JoinGate for SealJoinGate {
         });
         verified
             .map(drop)
-            .ok_or_else(|| Status::permission_denied("invalid response to the join challenge"))
+            .ok_or_else(|| Status::permission_denied(INVALID_CHALLENGE_RESPONSE))
     }
 
     fn prove(
