@@ -33,13 +33,13 @@ pub fn spawn_blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work)
 }
 
-/// Precedes an fsync in a [`spawn_worker`] loop, and takes as long as the simulated disk does.
-/// Outside a simulation, it does nothing.
+/// Precedes an fsync in the Raft log's [`spawn_worker`] loop, and takes as long as the simulated disk
+/// does. Outside a simulation, it does nothing.
 #[inline]
 pub async fn simulated_fsync() {
     #[cfg(feature = "simulator")]
     if let Some(simulation) = crate::simulation::current() {
-        simulation.disk_operation().await;
+        simulation.log_sync().await;
     }
 }
 

@@ -30,6 +30,8 @@ pub trait Simulation {
     fn suspend_time(&self) -> Duration;
     /// Returns a future that takes as long as one disk operation.
     fn disk_operation(&self) -> Pending<()>;
+    /// Returns a future that takes as long as one fsync of the Raft log.
+    fn log_sync(&self) -> Pending<()>;
     /// Returns a delay for the task that is at this pause point, if it is to be suspended.
     fn pause(&self, name: &'static str) -> Option<Pending<()>>;
     /// Counts a rare path.

@@ -117,6 +117,7 @@ impl Client {
         let mut call = Call {
             node,
             method: R::METHOD,
+            started: world().elapsed.get(),
             token,
             deadline: is_announced.then_some(limit),
         };
@@ -150,6 +151,7 @@ impl Client {
         let call = Call {
             node,
             method: R::METHOD,
+            started: world().elapsed.get(),
             token,
             deadline: None,
         };
@@ -230,6 +232,7 @@ impl Client {
 struct Call<'a> {
     node: usize,
     method: &'static str,
+    started: Duration,
     token: &'a str,
     deadline: Option<Duration>,
 }
@@ -238,6 +241,7 @@ impl Call<'_> {
     fn target(self) -> Target {
         Target {
             node: self.node,
+            started: self.started,
             method: self.method.rsplit('/').next().unwrap_or_default(),
             is_restricted: !self.token.is_empty() && self.token != *world().root_token.borrow(),
         }

@@ -1,7 +1,7 @@
 //! Classifies the errors that clients get. One that a correct server would not return for the call
 //! ends the run.
 
-use std::error::Error as _;
+use std::{error::Error as _, time::Duration};
 
 use tonic::{Code, ConnectError, Status};
 use tonic_types::StatusExt as _;
@@ -50,6 +50,8 @@ pub struct Target {
     pub method: &'static str,
     /// Whether the caller's token can expire, be revoked or lack a permission.
     pub is_restricted: bool,
+    /// The true time at which the call started.
+    pub started: Duration,
 }
 
 impl Target {

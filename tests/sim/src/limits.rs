@@ -39,6 +39,16 @@ const GROUPS: &[&[Limit]] = &[
     &[("WATCH_MESSAGE_BYTES", 1..=300)],
 ];
 
+/// The queues on the path of a write that make it wait when they are full, instead of rejecting it.
+const WRITE_QUEUES: &[&str] = &[
+    "ENTRY_TRANSACTIONS_MAX",
+    "BACKLOG_TRANSACTIONS_MAX",
+    "APPLY_ENTRIES_MAX",
+    "APPEND_BYTES_MAX",
+    "APPEND_WINDOW_REQUESTS",
+    "FORWARD_CALLS_MAX",
+];
+
 /// The limits that a run shrinks.
 #[derive(Debug, Default)]
 pub struct SmallLimits(BTreeMap<&'static str, u64>);
@@ -50,6 +60,17 @@ impl SmallLimits {
         let limits = groups.flat_map(|group| group.iter().cloned());
         let values = limits.map(|(name, range)| (name, random.between(range)));
         Self(values.collect())
+    }
+
+    /// Shrinks most of the queues that writes wait for.
+    pub fn choose_write_queues(random: &Random) -> Self {
+        let limits = GROUPS.iter().copied().flatten().cloned();
+        let queues = limits.filter(|(name, _)| WRITE_QUEUES.contains(name) && random.chance(70));
+        Self(
+            queues
+                .map(|(name, range)| (name, random.between(range)))
+                .collect(),
+        )
     }
 
     /// Returns a limit's small value, if it has one. Ends the run if the limit is unknown.

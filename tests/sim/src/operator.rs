@@ -66,7 +66,8 @@ pub async fn wait_until_serving(client: &Client, node: usize) {
     }
 }
 
-async fn members(client: &Client) -> Vec<v1::Member> {
+/// Returns the members, as some node reports them.
+pub async fn members(client: &Client) -> Vec<v1::Member> {
     let request = v1::GetClusterStatusRequest::default();
     let members = client.insist(&request).await.members;
     let is_voter = |member: &v1::Member| member.role() == v1::MemberRole::Voter;

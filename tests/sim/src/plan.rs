@@ -6,7 +6,7 @@ use std::{ops::Range, time::Duration};
 use crate::{
     faults::Fault,
     limits::SmallLimits,
-    liveness::{Liveness, Traffic},
+    liveness::{Liveness, Loss, Traffic},
     random::Random,
     workloads::Workload,
 };
@@ -49,6 +49,8 @@ pub struct Plan {
     pub workloads: Vec<Workload>,
     /// Whether the run ends by restoring a snapshot.
     pub restores: bool,
+    /// Whether the run ends with a quorum recovery.
+    pub recovers: bool,
     /// How long all nodes are down at the end, if they are. It outlasts the retention times.
     pub outage: Option<Duration>,
     pub is_audited: bool,
@@ -163,6 +165,8 @@ impl Plan {
                 true => SmallLimits::choose(random),
                 false => SmallLimits::default(),
             },
+            // The survivors are chosen among the nodes that joined as voters.
+            recovers: turn.is_multiple_of(3) && !faults.contains(&Fault::ChangeRole),
             liveness: None,
             faults,
             workloads,
@@ -170,7 +174,8 @@ impl Plan {
         }
     }
 
-    /// A liveness run has the default limits, and nothing slows it but its one condition.
+    /// A liveness run has the default limits unless it tests them, and nothing slows it but its one
+    /// condition.
     fn with_liveness(self, liveness: Liveness, random: &Random) -> Self {
         // These seeds' turns are evenly spaced, and would select only some of the workloads.
         let any = random.pick(Workload::ALL);
@@ -179,20 +184,30 @@ impl Plan {
                 let workload = random.pick(&[Workload::Expiry, Workload::Expiry, any]);
                 (vec![workload], self.length * 4)
             }
+            // The time that the node takes to rejoin is added to this length.
+            Traffic::Steady(_) if liveness.loss == Loss::Disk => (vec![any], self.length / 2),
             Traffic::Steady(_) => (vec![any], self.length * 2),
-            Traffic::Heavy(_) => (Vec::new(), self.length * 3),
+            Traffic::LateRenewals => (vec![any], self.length * 3),
+            Traffic::Bursts | Traffic::Heavy(_) => (Vec::new(), self.length * 3),
         };
+        let limits = match liveness.traffic {
+            Traffic::Bursts => SmallLimits::choose_write_queues(random),
+            _ => SmallLimits::default(),
+        };
+        let purges_often = liveness.loss == Loss::Disk;
+
         Self {
             liveness: Some(liveness),
             tick: Duration::from_millis(5),
-            snapshot_threshold_bytes: 64 << 20,
-            trailing_logs: 10_000,
+            snapshot_threshold_bytes: if purges_often { 12_000 } else { 64 << 20 },
+            trailing_logs: if purges_often { 5 } else { 10_000 },
             latency_max: Duration::from_millis(1),
             disk_ms_max: 2,
             stalls_per_thousand: 0,
             pause_points_percent: 0,
             wakeup_ms_max: 0,
-            limits: SmallLimits::default(),
+            limits,
+            recovers: false,
             faults: Vec::new(),
             restores: false,
             outage: None,

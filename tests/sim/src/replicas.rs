@@ -54,6 +54,18 @@ impl Replicas {
         }
     }
 
+    /// Returns the leader of the highest term.
+    pub fn last_leader(&self) -> Option<usize> {
+        self.leaders.borrow().values().next_back().copied()
+    }
+
+    /// Forgets all reports, because a quorum recovery reuses the terms and indexes of lost entries.
+    pub fn forget_history(&self) {
+        self.leaders.take();
+        self.entries.take();
+        self.checksums.take();
+    }
+
     pub fn entry_applied(&self, node: usize, index: u64, content: &[u8]) {
         let (checksum, mut entries) = (crc32fast::hash(content), self.entries.borrow_mut());
         let first = entries.entry(index).or_insert(Entry {

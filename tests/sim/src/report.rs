@@ -9,6 +9,7 @@ const OTHER_FAULTS: &[&str] = &[
     "Restore",
     "connection stalls",
     "long outage",
+    "quorum recovery",
     "slow stream reader",
 ];
 /// The rare paths of the server and the clients.
@@ -18,8 +19,12 @@ const PATHS: &[&str] = &[
     "commit notice merged",
     "graceful shutdown completed",
     "interrupted demotion completed",
+    "lagging member reported",
     "leader is leaving the voters",
+    "leader replaced in a liveness run",
     "log purged",
+    "log rebased onto the state",
+    "log retained for a follower's snapshot",
     "log truncated",
     "majority served beside a disabled node",
     "non-voters lost without a failed call",

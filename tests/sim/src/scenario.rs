@@ -11,7 +11,8 @@ use crate::{
     audit,
     client::{Client, DEADLINE},
     faults::{Fault, Injector},
-    operator,
+    health, operator,
+    recovery::Outage,
     workloads::{self, Load, restore},
     world::{model, random, world},
 };
@@ -35,7 +36,7 @@ pub async fn run() {
     if let Some(liveness) = plan.liveness {
         let traffic = load.start_traffic(liveness.traffic, &heal);
         step("start the traffic", traffic).await;
-        liveness.run(&injector, &heal).await;
+        liveness.run(client, &injector, &heal).await;
     } else {
         if plan.has_degraded_standby {
             injector.degrade_standby(plan.length, &heal);
@@ -65,6 +66,11 @@ pub async fn run() {
         audit::check();
     }
     check_states().await;
+    step(
+        "report good health",
+        health::wait_until_all_are_healthy(client),
+    )
+    .await;
 
     if let Some(outage) = plan.outage {
         step("serve after a long outage", long_outage(client, outage)).await;
@@ -79,6 +85,21 @@ pub async fn run() {
         check_model();
         step("reach the same state", world.replicas.compare_all()).await;
     }
+    if plan.recovers {
+        recover_quorum(client).await;
+    }
+}
+
+async fn recover_quorum(client: &'static Client) {
+    let outage = step("stop all nodes", Outage::cause(client)).await;
+    step("serve after one recovery", outage.recover(client)).await;
+    step("rejoin the other nodes", outage.rejoin(client)).await;
+    step(
+        "serve on every node",
+        write_through(client, 0..world().plan.nodes),
+    )
+    .await;
+    check_states().await;
 }
 
 async fn check_states() {

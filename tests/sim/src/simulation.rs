@@ -53,6 +53,10 @@ pub enum Action {
     PowerOff(usize),
     /// Empties the data directory of a node that is down.
     Wipe(usize),
+    /// Reads the position of a node that is down.
+    Inspect(usize),
+    /// Makes a node that is down the only member.
+    Recover(usize),
     /// Sets the latency between two machines, or resets it.
     SetLatency(usize, usize, Option<Duration>),
 }
@@ -132,6 +136,8 @@ fn step_until_done(world: &'static World) -> turmoil::Result {
                 Action::Kill(node) => processes[node].kill(100)?,
                 Action::PowerOff(node) => processes[node].kill(random().pick(&[0, 0, 50]))?,
                 Action::Wipe(node) => processes[node].wipe()?,
+                Action::Inspect(node) => processes[node].inspect()?,
+                Action::Recover(node) => processes[node].recover()?,
                 Action::SetLatency(one, other, latency) => {
                     let min = latency
                         .unwrap_or_default()

@@ -20,7 +20,9 @@ const RAREST_PATHS: &[&str] = &[
     "abandoned transaction dropped",
     "graceful shutdown completed",
     "interrupted demotion completed",
+    "lagging member reported",
     "leader is leaving the voters",
+    "log rebased onto the state",
     "log truncated",
     "proposed entry failed",
     "replaced key share submitted",
@@ -33,7 +35,7 @@ const RAREST_PATHS: &[&str] = &[
 
 #[test]
 fn fixed_seeds_pass_and_reach_every_fault() {
-    let report = simulate("run --first-seed 0 --seeds 30");
+    let report = simulate("run --first-seed 0 --seeds 35");
     let unreached = |line: &&str| {
         line.trim_start().starts_with("0 ") && !RAREST_PATHS.iter().any(|path| line.ends_with(path))
     };

@@ -33,6 +33,8 @@ pub enum Fault {
     NarrowLinks,
     SlowDisk,
     SlowDisksEverywhere,
+    /// The log's fsyncs take longer than a flush of the state. The node often stops during one.
+    SlowLog,
     HungDisk,
     ClockDrift,
     /// The first node's wall clock is set forward or back.
@@ -93,6 +95,7 @@ impl Fault {
         Self::RotateKey,
         Self::Rekey,
         Self::ChangeRole,
+        Self::SlowLog,
         // Runs with a degraded standby have these two, so the fixed seeds can end before them.
         Self::CpuStarvation,
         Self::ConnectionResets,
@@ -106,6 +109,26 @@ impl Fault {
         Self::Isolate,
         Self::OneWayStall,
         Self::HungDisk,
+    ];
+
+    /// The faults that cut a leader off from its followers at once.
+    pub const SILENCING: &[Self] = &[
+        Self::Crash,
+        Self::PowerLoss,
+        Self::Pause,
+        Self::Isolate,
+        Self::OneWayStall,
+    ];
+
+    /// The faults that make the nodes' disks differ before a quorum recovery. None starts a process.
+    pub const BEFORE_OUTAGE: &[Self] = &[
+        Self::Partition,
+        Self::Isolate,
+        Self::Delay,
+        Self::StepDown,
+        Self::SlowDisk,
+        Self::HungDisk,
+        Self::SlowLog,
     ];
 
     /// Returns whether the fault takes so much CPU time that a run injects it at most once.
@@ -145,7 +168,7 @@ impl Fault {
                 vec![(node, Part::Process), (0, Part::Membership)]
             }
             Self::PowerLossEverywhere => everywhere(Part::Process),
-            Self::SlowDisk | Self::HungDisk => vec![(node, Part::Disk)],
+            Self::SlowDisk | Self::SlowLog | Self::HungDisk => vec![(node, Part::Disk)],
             Self::SlowDisksEverywhere | Self::Flood => everywhere(Part::Disk),
             Self::CpuStarvation => vec![(node, Part::Cpu)],
             Self::ConnectionResets => vec![(node, Part::Connections)],

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Long enough for the main loop to have taken an action, and for a dead process's ports to close.
-const SETTLE_TIME: Duration = Duration::from_millis(20);
+pub const SETTLE_TIME: Duration = Duration::from_millis(20);
 
 /// Injects faults.
 #[derive(Clone)]
@@ -141,6 +141,25 @@ impl Injector {
         self.cut_power(&CancellationToken::new());
     }
 
+    async fn slow_down_log(&self, node: usize, wait: impl Future<Output = ()>) {
+        let disk = Disk::SlowLog(random().pick(&[300, 1_000, 5_000, 30_000]));
+
+        with_disks(&[node], disk, async {
+            wait.await;
+            if !world().is_repairing.get() && random().chance(70) {
+                let stop = random().pick(&[Fault::Restart, Fault::Restart, Fault::PowerLoss]);
+                self.start_at(
+                    node,
+                    stop,
+                    random().millis(50..=1_000),
+                    &CancellationToken::new(),
+                );
+                wait_for_exit(node).await;
+            }
+        })
+        .await;
+    }
+
     /// Waits until all faults are repaired.
     pub async fn repaired(&self) {
         self.tasks.close();
@@ -174,10 +193,7 @@ impl Injector {
             }
             Fault::PowerLossEverywhere => while_down(&nodes, Action::PowerOff, wait).await,
             Fault::Restart => {
-                world.request(Action::Terminate(node));
-                for _ in (0..150).take_while(|_| machine.is_up.get()) {
-                    sleep(SETTLE_TIME).await;
-                }
+                terminate(node).await;
                 while_down(&[node], Action::Kill, wait).await;
             }
             Fault::Pause => stop_running(node, Scheduling::Paused, &peers, wait).await,
@@ -227,6 +243,7 @@ impl Injector {
             }
             Fault::SlowDisk => with_disks(&[node], slow_disk(), wait).await,
             Fault::SlowDisksEverywhere => with_disks(&nodes, slow_disk(), wait).await,
+            Fault::SlowLog => self.slow_down_log(node, wait).await,
             Fault::HungDisk => with_disks(&[node], Disk::Hung, wait).await,
             Fault::ClockDrift => {
                 let drift = &machine.clock.drift_per_thousand;
@@ -303,6 +320,18 @@ fn slow_disk() -> Disk {
 
 fn reversed(links: &[(usize, usize)]) -> Vec<(usize, usize)> {
     links.iter().map(|&(from, to)| (to, from)).collect()
+}
+
+/// Sends SIGTERM to a node, and gives it three seconds to exit.
+pub async fn terminate(node: usize) {
+    world().request(Action::Terminate(node));
+    wait_for_exit(node).await;
+}
+
+async fn wait_for_exit(node: usize) {
+    for _ in (0..150).take_while(|_| world().machines[node].is_up.get()) {
+        sleep(SETTLE_TIME).await;
+    }
 }
 
 async fn while_down(nodes: &[usize], stop: fn(usize) -> Action, wait: impl Future<Output = ()>) {

@@ -39,6 +39,8 @@ pub enum Disk {
     Healthy,
     /// Each operation takes between these numbers of milliseconds.
     Slow(u64, u64),
+    /// Each fsync of the Raft log takes this many milliseconds, so a flush of the state overtakes it.
+    SlowLog(u64),
     /// No operation completes.
     Hung,
 }
@@ -70,6 +72,8 @@ pub struct Machine {
     pub has_restarted: Cell<bool>,
     /// Whether the operator has reason to unseal it.
     pub may_be_sealed: Cell<bool>,
+    /// The term and index that `recover` last printed for its data directory.
+    pub inspected_position: Cell<(u64, u64)>,
 }
 
 impl Machine {
@@ -84,6 +88,7 @@ impl Machine {
             starts: Cell::new(0),
             has_restarted: Cell::new(false),
             may_be_sealed: Cell::new(false),
+            inspected_position: Cell::default(),
         }
     }
 

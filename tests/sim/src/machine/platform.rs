@@ -12,7 +12,11 @@ use tenure_platform::{
     replica::Replica,
     simulation::{Connection, Pending, Simulation},
 };
-use tokio::{sync::mpsc, task::yield_now, time::sleep};
+use tokio::{
+    sync::mpsc,
+    task::yield_now,
+    time::{sleep, timeout},
+};
 
 use super::{Disk, Machine};
 use crate::{
@@ -121,11 +125,22 @@ impl Simulation for Platform {
         let mut disk = machine().disk.subscribe();
         let delay = self.random.millis(match *disk.borrow() {
             Disk::Slow(ms_min, ms_max) => ms_min..=ms_max,
-            Disk::Healthy | Disk::Hung => 0..=world().plan.disk_ms_max,
+            Disk::Healthy | Disk::SlowLog(_) | Disk::Hung => 0..=world().plan.disk_ms_max,
         });
         Box::pin(async move {
             suspend_for(delay).await;
             let _ = disk.wait_for(|disk| *disk != Disk::Hung).await;
+        })
+    }
+
+    fn log_sync(&self) -> Pending<()> {
+        let mut disk = machine().disk.subscribe();
+        let Disk::SlowLog(ms) = *disk.borrow() else {
+            return self.disk_operation();
+        };
+
+        Box::pin(async move {
+            let _ = timeout(Duration::from_millis(ms), disk.changed()).await;
         })
     }
 

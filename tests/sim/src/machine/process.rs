@@ -11,7 +11,11 @@ use std::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use futures_util::FutureExt as _;
 use tenure_edge::{config::Environment, limits::INFLIGHT_REQUESTS_MAX};
-use tenure_server::{RunError, config::Config};
+use tenure_server::{
+    RunError,
+    config::Config,
+    recover::{SurvivingNode, recover},
+};
 use tokio::{
     runtime::{Builder, Runtime},
     task::{JoinHandle, LocalSet},
@@ -67,11 +71,7 @@ impl Process {
             None => create_data_directory()?,
         };
         let config = config(self.node, self.data.insert(data))?;
-        let runtime = Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .on_thread_start(reject_thread)
-            .build()?;
+        let runtime = new_runtime()?;
         let (tasks, stop) = (LocalSet::new(), CancellationToken::new());
         self.server = Some(Server {
             main: tasks.spawn_local(tenure_server::serve_until(config, stop.clone())),
@@ -106,6 +106,32 @@ impl Process {
         drop(server.runtime);
         world().replicas.forget(self.node);
         fs::remove_dir_all(old)
+    }
+
+    /// Runs `recover` without confirming it.
+    pub fn inspect(&self) -> Result<(), Box<dyn Error>> {
+        let data = self.data.as_ref().ok_or("the node has no data directory")?;
+        self.machine().enter();
+
+        let survivor = new_runtime()?.block_on(SurvivingNode::open(data))?;
+        self.machine()
+            .inspected_position
+            .set((survivor.last_term(), survivor.last_index()));
+        Ok(())
+    }
+
+    /// Runs `recover`, and cuts the power as soon as it has reported success.
+    pub fn recover(&mut self) -> Result<(), Box<dyn Error>> {
+        let old = self.data.take().ok_or("the node has no data directory")?;
+        self.machine().enter();
+
+        let runtime = new_runtime()?;
+        runtime.block_on(async { recover(SurvivingNode::open(&old).await?).await })?;
+        files::copy_surviving(&old, self.data.insert(new_path()), 0)?;
+
+        drop(runtime);
+        world().replicas.forget(self.node);
+        Ok(fs::remove_dir_all(old)?)
     }
 
     pub fn wipe(&mut self) -> io::Result<()> {
@@ -152,6 +178,14 @@ impl Process {
             result => Err(format!("{} exited: {result:?}", name(self.node)).into()),
         }
     }
+}
+
+fn new_runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .on_thread_start(reject_thread)
+        .build()
 }
 
 fn reject_thread() {

@@ -29,7 +29,7 @@ use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::calls::{LEASE_PREFIX, Lease, Token};
-pub use self::kv::put_request;
+pub use self::kv::{put_request, settle};
 use crate::{
     client::Client,
     liveness::Traffic,

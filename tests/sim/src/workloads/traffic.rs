@@ -4,8 +4,8 @@
 use std::{rc::Rc, time::Duration};
 
 use futures_util::future::join_all;
-use tenure_proto::v1;
-use tokio::time::sleep;
+use tenure_proto::{Rpc, v1};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -15,13 +15,14 @@ use super::{
 };
 use crate::{
     client::{Client, DEADLINE},
-    liveness::Traffic,
+    liveness::{CALL_TIME_MAX, Traffic},
     world::{random, world},
 };
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of addresses and tokens of a crowd, which keeps each below its share of the limits.
 const CROWD_ADDRESSES: usize = 8;
+const LATE_RENEWALS_PER_SECOND: u64 = 10;
 
 /// A kind of ordinary write.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +32,8 @@ enum Write {
     Token,
     /// A lease that soon expires.
     Lease,
+    /// A token that is renewed once, just before it expires.
+    RenewedToken,
 }
 
 /// A client with its own address and token.
@@ -47,11 +50,17 @@ impl Load {
     pub async fn start_traffic(&'static self, traffic: Traffic, stop: &CancellationToken) {
         let addresses = match traffic {
             Traffic::Quiet => return,
-            Traffic::Steady(_) => 1,
+            Traffic::Bursts | Traffic::Steady(_) | Traffic::LateRenewals => 1,
             Traffic::Heavy(_) => CROWD_ADDRESSES,
         };
-        let write = random().pick(&[Write::Secret, Write::Token, Write::Lease]);
+        let write = match traffic {
+            Traffic::LateRenewals => Write::RenewedToken,
+            // An expiry is a write too, and would end the silence.
+            Traffic::Bursts if random().chance(60) => Write::Secret,
+            _ => random().pick(&[Write::Secret, Write::Token, Write::Lease]),
+        };
         world().trace(format_args!("the writers send {write:?}"));
+
         let (active, standby) = (world().last_active.get(), world().any_standby());
         let node = random().pick(&[None, Some(active), Some(active), Some(standby)]);
         let writers = join_all((0..addresses).map(async |_| {
@@ -62,9 +71,14 @@ impl Load {
                 node,
             })
         }));
-        let probes = world().plan.length.div_duration_f64(PROBE_INTERVAL) as usize;
+
+        let probes = match traffic {
+            Traffic::Bursts => 0,
+            _ => world().plan.length.div_duration_f64(PROBE_INTERVAL) as usize,
+        };
         let leases = join_all((0..probes).map(|_| self.insist_on_lease()));
         let (writers, leases) = tokio::join!(writers, leases);
+
         let spawn = |task| {
             let task = stop.clone().run_until_cancelled_owned(task);
             self.spawn(async { task.await.unwrap_or_default() });
@@ -72,6 +86,13 @@ impl Load {
         spawn(Box::pin(self.probe(leases)) as std::pin::Pin<Box<dyn Future<Output = ()>>>);
         match traffic {
             Traffic::Quiet => {}
+            Traffic::Bursts => spawn(Box::pin(Rc::clone(&writers[0]).write_in_bursts())),
+            Traffic::LateRenewals => {
+                let writer = Rc::clone(&writers[0]);
+                spawn(Box::pin(
+                    self.write_steadily(writer, LATE_RENEWALS_PER_SECOND),
+                ));
+            }
             Traffic::Steady(rate) => {
                 spawn(Box::pin(self.write_steadily(Rc::clone(&writers[0]), rate)));
             }
@@ -129,11 +150,49 @@ impl Writer {
         }
     }
 
+    /// Some of the silences are long enough to show a follower that never gets the last writes.
+    async fn write_in_bursts(self: Rc<Self>) {
+        loop {
+            let spread_ms = random().pick(&[0, 20, 100]);
+            let writes = (0..random().between(3..=24)).map(async |_| {
+                sleep(random().millis(0..=spread_ms)).await;
+                self.write().await
+            });
+            join_all(writes).await;
+
+            sleep(random().millis(300..=1_000)).await;
+            if random().chance(40) {
+                sleep(CALL_TIME_MAX).await;
+            }
+        }
+    }
+
+    async fn create_and_renew_late(&self) -> Option<()> {
+        const TTL_MS: u64 = 3_000;
+        let renew_at = Instant::now() + random().millis(TTL_MS - 300..=TTL_MS - 50);
+        let create = v1::CreateTokenRequest {
+            ttl: duration(Some(TTL_MS)),
+            ..Default::default()
+        };
+        let token = self
+            .send_as(&self.token.id, &create)
+            .await?
+            .auth?
+            .client_token;
+
+        sleep_until(renew_at).await;
+        let increment = duration(random().pick(&[Some(TTL_MS), None]));
+        self.send_as(&token, &v1::RenewSelfRequest { increment })
+            .await
+            .map(drop)
+    }
+
     /// Returns whether the write succeeded.
     async fn write(&self) -> bool {
         let (path, ttl) = (format!("load/{}", world().unique()), duration(Some(1_000)));
         match self.write {
             Write::Secret => self.send(&put_request(&path, "1")).await,
+            Write::RenewedToken => self.create_and_renew_late().await.is_some(),
             Write::Token => {
                 let request = v1::CreateTokenRequest {
                     ttl,
@@ -152,10 +211,14 @@ impl Writer {
         }
     }
 
-    async fn send(&self, request: &impl tenure_proto::Rpc) -> bool {
+    async fn send(&self, request: &impl Rpc) -> bool {
+        self.send_as(&self.token.id, request).await.is_some()
+    }
+
+    async fn send_as<R: Rpc>(&self, token: &str, request: &R) -> Option<R::Answer> {
         let node = self.node.filter(|node| !world().promise.excludes(*node));
         let node = node.unwrap_or_else(|| world().any_node());
-        let call = (self.client).call(node, &self.token.id, request, DEADLINE * 3, true);
-        call.await.result.is_ok()
+        let call = self.client.call(node, token, request, DEADLINE * 3, true);
+        call.await.result.ok()
     }
 }

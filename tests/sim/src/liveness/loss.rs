@@ -1,0 +1,94 @@
+//! The nodes that a liveness run loses, and what the cluster must do about it.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::CHECK_INTERVAL;
+use crate::{
+    faults::{Fault, Injector},
+    world::{random, world},
+};
+
+/// A failed leader is replaced within this time.
+const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
+/// Requests wait this long for an active node.
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(10);
+/// A node that has lost its disk is a full member again within this time.
+const REJOIN_TIME_MAX: Duration = Duration::from_secs(20);
+/// Longer than any run.
+const UNTIL_HEALED: Duration = Duration::from_secs(86_400);
+
+/// What a liveness run loses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    Nothing,
+    /// A standby goes down, and stays down.
+    Standby,
+    /// The leader goes down, and stays down.
+    Leader,
+    /// A standby loses its disk, and must catch up while the leader keeps purging its log.
+    Disk,
+}
+
+impl Loss {
+    /// Causes the loss, and waits until the cluster has dealt with it. If there are several
+    /// non-voters, all of them go down too. Nodes return when `heal` is cancelled.
+    pub(super) async fn cause(self, injector: &Injector, heal: &CancellationToken) {
+        let world = world();
+        let disable = |node, faults: &[Fault], duration| {
+            world.promise.disabled_nodes.borrow_mut().push(node);
+            injector.start_at(node, random().pick(faults), duration, heal);
+        };
+
+        if world.plan.non_voters > 1 && self != Self::Disk {
+            for node in world.plan.non_voter_nodes() {
+                disable(node, Fault::DISABLING, UNTIL_HEALED);
+            }
+            world.count("path", "non-voters lost without a failed call");
+        }
+
+        match self {
+            Self::Nothing => {}
+            Self::Standby => disable(world.any_standby(), Fault::DISABLING, UNTIL_HEALED),
+            Self::Leader => {
+                let leader = world.last_active.get();
+                world.promise.since.set(None);
+                disable(leader, Fault::SILENCING, UNTIL_HEALED);
+
+                wait_for_failover(leader).await;
+                world.promise.since.set(Some(world.elapsed.get()));
+                world.count("path", "leader replaced in a liveness run");
+            }
+            Self::Disk => {
+                disable(world.any_standby(), &[Fault::LoseDisk], Duration::ZERO);
+                if timeout(REJOIN_TIME_MAX, injector.repaired()).await.is_err() {
+                    world.fail(format_args!(
+                        "a node did not rejoin within {REJOIN_TIME_MAX:?}"
+                    ));
+                }
+            }
+        }
+    }
+}
+
+async fn wait_for_failover(lost: usize) {
+    let world = world();
+    let lost_at = world.elapsed.get();
+
+    while world.last_active.get() == lost {
+        let waited = world.elapsed.get() - lost_at;
+        if world.replicas.last_leader() == Some(lost) && waited > ELECTION_TIME_MAX {
+            world.fail(format_args!(
+                "no leader was elected within {ELECTION_TIME_MAX:?}"
+            ));
+        }
+        if waited > FAILOVER_TIME_MAX {
+            world.fail(format_args!(
+                "no node became active within {FAILOVER_TIME_MAX:?}"
+            ));
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
