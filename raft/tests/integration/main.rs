@@ -4,5 +4,6 @@
 
 mod conflict;
 mod frozen;
+mod join;
 mod peers;
 mod suite;

@@ -59,7 +59,7 @@ fn survivor_recovers_as_the_only_member() {
         let output = recover(&cluster, survivor, &["-yes"])?;
         let stdout = String::from_utf8_lossy(&output.stdout);
         ensure!(output.status.success(), "{output:?}");
-        for fact in ["LOST", "Last write", &cluster.node(lost[0])?.name] {
+        for fact in ["LOST", "aside", "Last write", &cluster.node(lost[0])?.name] {
             ensure!(stdout.contains(fact), "{fact:?} isn't in {stdout}");
         }
         ensure_fails_with(&recover(&cluster, survivor, &["-yes"])?, "only member")?;

@@ -308,5 +308,10 @@ async fn demote(args: PeerArgs, context: &mut Context<'_>) -> Result<(), Failure
     progress::wait("Demoting peer", client.demote_peer(args.peer()))
         .await
         .map_err(|error| Failure::call("demoting peer", &error))?;
+
+    context.console.error(
+        "Also set retry_join_as_non_voter in the node's configuration. Otherwise it rejoins as a \
+         voter if it loses its data.",
+    );
     context.console.line("Peer demoted successfully!")
 }

@@ -2,10 +2,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::json;
-use tenure_tests::server_cluster::{ServerCluster, ServerNode, WAIT_TIMEOUT, wait_until};
+use tenure_tests::server_cluster::{
+    ServerCluster, ServerNode, ServerOptions, WAIT_TIMEOUT, wait_until,
+};
 
 use super::counts::lease;
 use super::{
@@ -14,7 +17,7 @@ use super::{
 };
 use crate::http_client::Http;
 use crate::seal::auto_unseal::{init_auto_unsealed, static_seal_options};
-use crate::{TestResult, other_nodes_of, run, single_node, three_nodes};
+use crate::{TestResult, other_nodes_of, run, single_node, start, three_nodes};
 
 /// The expired certificate is appended to the chain. The node's own certificate stays valid, so
 /// that the test can still connect.
@@ -78,6 +81,61 @@ fn dead_voter_is_reported_until_it_returns() {
         }
         wait_for_exact_counts(&cluster, dead).await
     });
+}
+
+#[test]
+fn voter_with_a_hung_disk_is_unhealthy_until_it_recovers() {
+    run(async |scenario| {
+        let options = ServerOptions { slow_hardware: true, ..ServerOptions::new(3)? };
+        let mut cluster = start(scenario, options.with_elections()).await?;
+        let active = cluster.wait_active().await?;
+        let stuck = cluster.standby().await?;
+        wait_for_reported_health(&cluster, stuck, true).await?;
+
+        cluster.hardware(stuck)?.set_sync_delay(Duration::MAX);
+        cluster.root_at(active)?.grant_lease(lease("jobs", 3600)).await?;
+        wait_for_reported_health(&cluster, stuck, false).await?;
+        let name = &cluster.node(stuck)?.name;
+        wait_ready_with_problem(cluster.node(active)?, "member_behind", name).await?;
+
+        cluster.hardware(stuck)?.set_sync_delay(Duration::ZERO);
+        wait_for_reported_health(&cluster, stuck, true).await?;
+        wait_until_resolved(cluster.node(active)?, "member_behind").await
+    });
+}
+
+/// Waits until autopilot and the gauges of the other two voters report this health for `member`.
+async fn wait_for_reported_health(
+    cluster: &ServerCluster,
+    member: usize,
+    is_healthy: bool,
+) -> TestResult {
+    let name = &cluster.node(member)?.name;
+    let root = cluster.root();
+
+    for index in other_nodes_of(member) {
+        wait_until("autopilot reports the member's health", WAIT_TIMEOUT, async || {
+            let mut http = Http::connect(cluster, index, root.expose()).await?;
+            let response = http.request("GET", "sys/storage/raft/autopilot/state", "").await?;
+            let state = &response.must_be(200)?.json()["data"];
+            ensure!(
+                state["healthy"] == is_healthy
+                    && state["servers"][name]["healthy"] == is_healthy
+                    && state["servers"][name]["node_status"] == "alive"
+                    && state["servers"][name]["node_type"] == "voter"
+                    && state["failure_tolerance"] == u64::from(is_healthy),
+                "{state}"
+            );
+            Ok(())
+        })
+        .await?;
+
+        let node = cluster.node(index)?;
+        wait_for_metric(node, "tenure_raft_failure_tolerance", Some(is_healthy.into())).await?;
+        wait_for_metric(node, "tenure_raft_unhealthy_members", Some((!is_healthy).into())).await?;
+    }
+
+    Ok(())
 }
 
 #[test]
