@@ -68,6 +68,15 @@ impl Marker {
     /// alone cannot cause.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
+        Self::from_file(file, path)
+    }
+
+    /// Returns the mark in a file, without write access. Fails as [`Self::open`] does.
+    pub fn read(path: &Path) -> io::Result<Mark> {
+        Ok(Self::from_file(File::open(path)?, path)?.mark)
+    }
+
+    fn from_file(file: File, path: &Path) -> io::Result<Self> {
         let damaged = |problem: &str| {
             let message = format!(
                 "the log marker {} is {problem}, so the Raft log cannot be verified. Move the \

@@ -144,7 +144,7 @@ impl LogReader {
         if !marker_path.exists() {
             return Err(LogError::MarkerMissing);
         }
-        let mark = Marker::open(&marker_path)?.mark();
+        let mark = Marker::read(&marker_path)?;
 
         let db = DB::open_for_read_only(&rocks::inspect_options()?, data_dir.join(LOG_DIR), false)?;
         if let Some(format) = db.get(keys::FORMAT)? {

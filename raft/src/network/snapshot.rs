@@ -95,6 +95,8 @@ fn begin_transfer(
 
     let header = header(&snapshot, peers.cluster_id().unwrap_or_default(), &vote);
     let chunks = export(snapshot, header).inspect_ok(move |chunk| {
+        peers.catch_ups().record_chunk(target);
+
         // The transport takes the header only once it has reached the target.
         if let Some(Part::Header(header)) = &chunk.part {
             let bytes = header.total_bytes;

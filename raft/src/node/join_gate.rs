@@ -6,7 +6,7 @@ use tonic::Status;
 
 use crate::{peer_server::async_trait, types::Member};
 
-/// The message with which [`JoinGate::verify`] rejects an answer. Joining nodes of any release may
+/// The message with which [`JoinGate::verify`] rejects a response. Joining nodes of any release may
 /// compare it.
 pub const INVALID_CHALLENGE_RESPONSE: &str = "invalid response to the join challenge";
 

@@ -21,7 +21,7 @@ pub struct Impairments {
 }
 
 impl Impairments {
-    /// Returns whether there is any.
+    /// Returns whether the member lags or has a stalled disk.
     pub fn any(self) -> bool {
         self.disk_stalled || self.lagging
     }
@@ -110,7 +110,13 @@ impl Node {
             .filter_map(|id| Some((id, self.report(core, id)?)))
             .collect();
 
-        self.member_health().record(core.clock.boottime(), &reports);
+        // After a restart, this node's own index may be outdated, so the history starts with the leader's.
+        let leader = self.shared.leadership.borrow().leader;
+        let has_leader = reports.iter().any(|(id, _)| Some(*id) == leader);
+        let mut health = self.member_health();
+        if has_leader || !health.applied_indexes.is_empty() {
+            health.record(core.clock.boottime(), &reports);
+        }
     }
 
     /// Returns a member's impairments, or `None` if it has not responded recently.

@@ -29,6 +29,7 @@ mod sample;
 mod stale_snapshot;
 mod start;
 mod status;
+mod voter_sets;
 mod watchdog;
 mod writer;
 

@@ -34,7 +34,7 @@ pub enum ChangeMemberError {
     Unknown,
     /// Too many of the resulting voters, named here, are down or behind.
     #[error(
-        "this change would leave the cluster without a quorum, because these voters are unavailable: {0}. Remove or restart them first"
+        "this change would leave the cluster without a quorum, because these voters are unavailable: {0}. Remove or restart them first if they are down, and otherwise wait until they catch up"
     )]
     LosesQuorum(String),
     /// The member to promote does not have the leader's log, or does not respond.

@@ -14,13 +14,14 @@ use super::{
     cluster_version::version_or_baseline,
     polling::POLL_INTERVAL,
     sample::{PeerSample, SAMPLE_AGE_MAX},
+    voter_sets::VoterSets,
 };
 use crate::batch::{self, ProposedCounts};
 use crate::files;
 use crate::limits::CLUSTER_VERSION;
 use crate::{
     files::DiskSpace,
-    types::{Member, Membership, NodeId, Revision},
+    types::{Member, NodeId, Revision},
 };
 
 /// A member as this node sees it.
@@ -30,7 +31,7 @@ pub struct MemberStatus {
     pub id: NodeId,
     /// Its name, addresses and key. The addresses are the reported ones if it responded recently.
     pub member: Member,
-    /// Whether it is a voter rather than a learner or a non-voter. A promotion counts once it has committed.
+    /// Whether it is a voter rather than a learner or a non-voter.
     pub voter: bool,
     /// Whether it is the leader.
     pub leader: bool,
@@ -108,6 +109,7 @@ pub struct NodeStatus {
     pub rows_read: u64,
     /// All members.
     pub members: Vec<MemberStatus>,
+    voter_sets: VoterSets,
 }
 
 impl NodeStatus {
@@ -117,12 +119,15 @@ impl NodeStatus {
             return 0;
         }
 
-        let voters = self.members.iter().filter(|member| member.voter);
-        let quorum = voters.clone().count() / 2 + 1;
-        voters
-            .filter(|voter| is_available(voter))
-            .count()
-            .saturating_sub(quorum)
+        let available = self.members.iter().filter(|member| is_available(member));
+        self.voter_sets
+            .failure_tolerance(&available.map(|member| member.id).collect())
+    }
+
+    /// Returns whether a follower's promotion to voter is still being committed.
+    pub fn is_being_promoted(&self, member: &MemberStatus) -> bool {
+        self.leader.is_some_and(|leader| leader != member.id)
+            && self.voter_sets.is_adding(member.id)
     }
 
     /// Returns this node's own entry, once its log has one.
@@ -136,20 +141,6 @@ impl NodeStatus {
     }
 }
 
-/// Returns the voters of the `latest` membership, except followers whose promotion has not been
-/// applied in full. Until then the previous voters need their own quorum, so the new one adds no
-/// failure tolerance.
-fn established_voters(
-    latest: &Membership,
-    applied: &Membership,
-    leader: Option<NodeId>,
-) -> Vec<NodeId> {
-    let previous = applied.get_joint_config().first();
-    let is_established =
-        |id: &NodeId| leader == Some(*id) || previous.is_none_or(|voters| voters.contains(id));
-    latest.voter_ids().filter(is_established).collect()
-}
-
 impl Node {
     /// Returns the status of this node and its cluster, or `None` if the node is uninitialized.
     pub fn status(&self) -> Option<NodeStatus> {
@@ -158,11 +149,7 @@ impl Node {
         let metrics = metrics.borrow_watched().clone();
         let applied = core.state.applied();
         let membership = metrics.membership_config.membership();
-        let voters = established_voters(
-            membership,
-            core.state.membership().membership(),
-            metrics.current_leader,
-        );
+        let voters: Vec<NodeId> = membership.voter_ids().collect();
         let quorum = self.quorum();
         // Raft keeps reporting a leader that has died or lost its quorum.
         let leader = metrics.current_leader.filter(|_| quorum == Quorum::Held);
@@ -227,6 +214,7 @@ impl Node {
             proposed: *batch::lock(&self.shared.proposed),
             rows_read: core.state.rows_read(),
             members,
+            voter_sets: VoterSets::new(core.state.membership().membership(), membership),
         })
     }
 
@@ -298,27 +286,5 @@ impl Node {
         let now = core.clock.boottime();
         let sample = self.shared.samples().get(&id).cloned()?;
         (now.saturating_sub(sample.at) <= SAMPLE_AGE_MAX).then_some(sample)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn membership(sets: &[&[NodeId]]) -> Membership {
-        let sets = sets.iter().map(|set| set.iter().copied().collect());
-        Membership::new_with_defaults(sets.collect(), [])
-    }
-
-    #[test]
-    fn a_promotion_counts_once_both_of_its_steps_are_applied() {
-        let before = membership(&[&[1, 2]]);
-        let joint = membership(&[&[1, 2], &[1, 2, 3]]);
-        let after = membership(&[&[1, 2, 3]]);
-
-        assert_eq!(established_voters(&joint, &before, Some(1)), [1, 2]);
-        assert_eq!(established_voters(&after, &joint, Some(1)), [1, 2]);
-        assert_eq!(established_voters(&after, &after, Some(1)), [1, 2, 3]);
-        assert_eq!(established_voters(&joint, &joint, Some(3)), [1, 2, 3]);
     }
 }

@@ -16,15 +16,15 @@ const SILENCE_MAX: Duration = Duration::from_millis(SNAPSHOT_IDLE_MS);
 pub(crate) struct CatchUps(Mutex<BTreeMap<NodeId, CatchUp>>);
 
 struct CatchUp {
-    /// The last index and the size of the latest snapshot.
-    snapshot_index: u64,
+    /// The last index of the latest snapshot, or of the entries that the follower has stored since.
+    index: u64,
     snapshot_bytes: u64,
     /// The number of transfers that have started.
     transfers: u32,
     responded_at: Instant,
 }
 
-/// What the leader knows about a follower.
+/// A follower's replication progress.
 pub(crate) struct FollowerPosition {
     /// The last index that it has stored.
     pub matched: u64,
@@ -43,12 +43,12 @@ impl CatchUps {
     pub fn begin(&self, id: NodeId, snapshot_index: u64) {
         let mut followers = lock(&self.0);
         let follower = followers.entry(id).or_insert_with(|| CatchUp {
-            snapshot_index,
+            index: snapshot_index,
             snapshot_bytes: 0,
             transfers: 0,
             responded_at: Instant::now(),
         });
-        follower.snapshot_index = snapshot_index;
+        follower.index = snapshot_index;
     }
 
     /// Records that the follower has been reached, and that the transfer starts.
@@ -56,6 +56,12 @@ impl CatchUps {
         if let Some(follower) = lock(&self.0).get_mut(&id) {
             follower.snapshot_bytes = snapshot_bytes;
             follower.transfers = follower.transfers.saturating_add(1);
+        }
+    }
+
+    /// Records that a chunk was sent. On a saturated link, status polls can time out meanwhile.
+    pub fn record_chunk(&self, id: NodeId) {
+        if let Some(follower) = lock(&self.0).get_mut(&id) {
             follower.responded_at = Instant::now();
         }
     }
@@ -67,8 +73,8 @@ impl CatchUps {
             .map_or(0, |follower| follower.transfers)
     }
 
-    /// Forgets the followers that have reached `caught_up_index`, are silent, or have no position
-    /// because this node no longer replicates to them. Returns the holds of the others.
+    /// Forgets the followers that have reached `caught_up_index`, or have no position because this
+    /// node no longer replicates to them. Returns the holds of the others, unless they are silent.
     pub fn update(
         &self,
         caught_up_index: u64,
@@ -80,19 +86,21 @@ impl CatchUps {
             let Some(position) = position(*id) else {
                 return false;
             };
-            if position.is_responding {
-                follower.responded_at = Instant::now();
-            }
-
-            let has_caught_up = position.matched >= caught_up_index.max(follower.snapshot_index);
-            if has_caught_up || follower.responded_at.elapsed() > SILENCE_MAX {
+            if position.matched >= caught_up_index.max(follower.index) {
                 return false;
             }
 
-            holds.push(LogHold {
-                index: follower.snapshot_index.max(position.matched),
-                snapshot_bytes: follower.snapshot_bytes,
-            });
+            if position.is_responding || position.matched > follower.index {
+                follower.responded_at = Instant::now();
+            }
+            follower.index = follower.index.max(position.matched);
+
+            if follower.responded_at.elapsed() <= SILENCE_MAX {
+                holds.push(LogHold {
+                    index: follower.index,
+                    snapshot_bytes: follower.snapshot_bytes,
+                });
+            }
             true
         });
 
@@ -141,7 +149,11 @@ mod tests {
         tokio::time::advance(SILENCE_MAX * 2).await;
         assert!(held_indexes(&catch_ups, 0, false).is_empty());
 
-        catch_ups.begin(2, 100);
+        catch_ups.record_chunk(2);
+        assert_eq!(held_indexes(&catch_ups, 0, false), [100]);
+        tokio::time::advance(SILENCE_MAX * 2).await;
+        assert_eq!(held_indexes(&catch_ups, 101, false), [101]);
+
         assert!(catch_ups.update(900, |_| None).is_empty());
     }
 }

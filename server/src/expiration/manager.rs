@@ -233,8 +233,9 @@ impl Manager {
     /// Attempts a step again after a conflict, while requests that write the contended row wait.
     /// Otherwise a steady stream of them, such as revocations under a quota, would stop the job.
     ///
-    /// The retry keeps the first attempt's time, `cutoff`. All renewals of the rows that were due then
-    /// are applied by now, whereas rows that became due since could conflict with newer renewals.
+    /// The retry uses the first attempt's time, `cutoff`, or that of the last applied entry if it is
+    /// later. No renewal of a row that was due by then is still queued, and the sequencer rejects new
+    /// ones. Rows that became due since could conflict again.
     async fn retry(
         &mut self,
         kind: JobKind,

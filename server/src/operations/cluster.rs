@@ -11,7 +11,9 @@ use tenure_core::{
 };
 use tenure_edge::config::ApiUrl;
 use tenure_proto::v1;
-use tenure_raft::node::{JoinCredential, JoinError, MemberStatus, TransferLeadershipError};
+use tenure_raft::node::{
+    JoinCredential, JoinError, MemberStatus, NodeStatus, TransferLeadershipError,
+};
 use tonic::Code;
 use zeroize::Zeroizing;
 
@@ -198,9 +200,9 @@ impl Call for v1::GetClusterStatusRequest {
             let skew = status.clock_skew_ms;
             let failure_tolerance = status.failure_tolerance(MemberStatus::is_healthy);
 
-            let members = status.members.into_iter().map(|entry| v1::Member {
+            let members = status.members.iter().cloned().map(|entry| v1::Member {
                 node_id: entry.id,
-                role: member_role(&entry).into(),
+                role: member_role(&status, &entry).into(),
                 healthy: Some(entry.is_healthy()),
                 name: entry.member.name,
                 peer_address: entry.member.peer_address,
@@ -241,11 +243,14 @@ impl Call for v1::GetClusterStatusRequest {
     }
 }
 
-fn member_role(member: &MemberStatus) -> v1::MemberRole {
-    match (member.voter, member.is_non_voter()) {
-        (true, _) => v1::MemberRole::Voter,
-        (false, true) => v1::MemberRole::NonVoter,
-        (false, false) => v1::MemberRole::Learner,
+/// A new voter is listed as one only once the cluster can rely on its vote.
+fn member_role(status: &NodeStatus, member: &MemberStatus) -> v1::MemberRole {
+    if member.is_non_voter() {
+        v1::MemberRole::NonVoter
+    } else if member.voter && !status.is_being_promoted(member) {
+        v1::MemberRole::Voter
+    } else {
+        v1::MemberRole::Learner
     }
 }
 

@@ -185,7 +185,7 @@ impl Plan {
                 (vec![workload], self.length * 4)
             }
             // The time that the node takes to rejoin is added to this length.
-            Traffic::Steady(_) if liveness.loss == Loss::Disk => (vec![any], self.length / 2),
+            Traffic::Steady(_) if liveness.loss == Loss::Disk => (vec![any], self.length),
             Traffic::Steady(_) => (vec![any], self.length * 2),
             Traffic::LateRenewals => (vec![any], self.length * 3),
             Traffic::Bursts | Traffic::Heavy(_) => (Vec::new(), self.length * 3),

@@ -1,4 +1,4 @@
-//! The nodes that a liveness run loses, and what the cluster must do about it.
+//! The failure of a node in a liveness run, and the time limits for dealing with it.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const REJOIN_TIME_MAX: Duration = Duration::from_secs(20);
 /// Longer than any run.
 const UNTIL_HEALED: Duration = Duration::from_secs(86_400);
 
-/// What a liveness run loses.
+/// The failure in a liveness run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     Nothing,
@@ -68,6 +68,9 @@ impl Loss {
                         "a node did not rejoin within {REJOIN_TIME_MAX:?}"
                     ));
                 }
+
+                world.promise.disabled_nodes.take();
+                world.promise.since.set(Some(world.elapsed.get()));
             }
         }
     }

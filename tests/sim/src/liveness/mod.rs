@@ -114,8 +114,11 @@ impl Liveness {
             let before_loss = random().millis(0..=world.plan.length.as_millis() as u64 / 4);
             sleep(before_loss).await;
             self.loss.cause(injector, heal).await;
+            // The condition applies to a new leader too.
+            self.condition.set(standby, true);
+
             sleep(world.plan.length - before_loss).await;
-            health::check_lagging_members(client).await;
+            health::check_reports(client).await;
         };
         tokio::select! {
             () = script => {}

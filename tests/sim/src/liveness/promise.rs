@@ -20,6 +20,11 @@ pub struct Promise {
 }
 
 impl Promise {
+    /// Returns whether calls that start now can be covered.
+    pub fn is_active(&self) -> bool {
+        self.since.get().is_some()
+    }
+
     /// Returns whether the node has been disabled.
     pub fn excludes(&self, node: usize) -> bool {
         self.disabled_nodes.borrow().contains(&node)

@@ -116,6 +116,11 @@ impl Load {
     async fn probe(&'static self, leases: Vec<Lease>) {
         for lease in leases {
             sleep(PROBE_INTERVAL).await;
+            // A failover adds to the run's length.
+            while !world().promise.is_active() {
+                sleep(PROBE_INTERVAL).await;
+            }
+
             self.spawn(async move {
                 self.look_up_lease(world().any_node(), &lease).await;
                 if random().chance(50) {
