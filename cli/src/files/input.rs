@@ -28,6 +28,9 @@ pub(crate) fn open_input(path: &Path) -> io::Result<File> {
         return Err(io::Error::other("it is a terminal; use a file or a pipe"));
     }
 
+    // The parent process may have left a pipe non-blocking.
+    rustix::io::ioctl_fionbio(&file, false)?;
+
     Ok(file)
 }
 

@@ -8,9 +8,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use rustix::{
+    fs::{OFlags, fcntl_getfl},
+    io::ioctl_fionbio,
+};
 use tempfile::TempPath;
 
-use super::{Target, duplicate, is_dash, target::parent_directory};
+use super::{Target, duplicate, identity, is_dash, target::parent_directory};
 
 /// An open destination. Dropping it before [`Self::finish`] leaves a regular file unchanged.
 pub(crate) struct OutputFile {
@@ -45,11 +49,31 @@ impl OutputFile {
         }
 
         // The end of the data could not be found again.
-        if file.metadata()?.file_type().is_block_device() {
+        let metadata = file.metadata()?;
+        if metadata.file_type().is_block_device() {
             return Err(io::Error::other(
                 "it is a block device; use a file or a pipe",
             ));
         }
+
+        // Neither the old content nor the new could be used.
+        if metadata.is_file() && metadata.len() > 0 {
+            return Err(io::Error::other(
+                "the file behind it is not empty; redirect with > instead of >>",
+            ));
+        }
+
+        // Rust replaces a closed standard descriptor in this way. `>/dev/null` opens it write-only.
+        let is_null =
+            fs::metadata("/dev/null").is_ok_and(|null| identity(&null) == identity(&metadata));
+        if is_null && fcntl_getfl(&file)?.contains(OFlags::RDWR) {
+            return Err(io::Error::other(
+                "it is closed or discarded; use a file or a pipe",
+            ));
+        }
+
+        // The parent process may have left a pipe non-blocking.
+        ioctl_fionbio(&file, false)?;
 
         Ok(Self { file, rename: None })
     }

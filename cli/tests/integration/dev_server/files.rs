@@ -36,7 +36,8 @@ fn a_stream_receives_the_snapshot_and_nothing_else() {
         "(exec >out; sh -c './snapshot save /proc/$$/fd/1; true')",
         "timeout 60 cat fifo >out & ./snapshot save fifo; wait",
         "bash -c './snapshot save >(cat)' | cat >out",
-        "echo old >log; ./snapshot save stdout >>log; tail -c +5 log >out",
+        "./snapshot save stdout >>out",
+        "{ dd oflag=nonblock count=0; ./snapshot save -; } | dd bs=64 of=out",
         "{ ./snapshot save stdout; echo new; } >log; head -c -4 log >out",
         // The token file's permissions cause a warning.
         "echo $TENURE_TOKEN >.tenure-token; chmod 644 .tenure-token
@@ -87,6 +88,8 @@ fn a_snapshot_that_cannot_be_written_is_an_error() {
             "ln -s missing/file lost; ./snapshot save lost",
             "No such file",
         ),
+        ("./snapshot save - >&-", "it is closed"),
+        ("./snapshot save - >>good", "not empty"),
         ("./snapshot save .", "Is a directory"),
         ("./snapshot save missing/", "no file name"),
         (
@@ -111,6 +114,7 @@ fn a_snapshot_is_inspected_and_restored_from_a_stream() {
     for command in [
         "cat good | ./snapshot $verb -",
         "cat good | ./snapshot $verb stdin",
+        "dd if=good bs=64 | { dd iflag=nonblock count=0; ./snapshot $verb stdin; }",
         "timeout 60 cp good fifo & ./snapshot $verb fifo",
         "bash -c './snapshot $verb <(cat good)'",
         "(echo header; cat good) >framed; (read line; ./snapshot $verb -) <framed",

@@ -165,7 +165,9 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
     let rows = rows.map(|(key, value)| (key.to_owned(), value));
     let report = Report::flat(key_values(&rows), body)?;
     let output = &args.common.output;
-    output.show(&report, context.env, context.console)?;
+    let shown = output.show(&report, context.env, context.console);
+
+    // The restore has happened even if its report cannot be printed.
     context.console.error(
         "The snapshot is restored. Expiration is held: expired leases and tokens are not \
          cleaned up until you run `tenure operator expiration resume`. Do not run it while \
@@ -186,7 +188,8 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
              token from the snapshot: other tokens no longer exist.",
         );
     }
-    Ok(())
+
+    shown
 }
 
 #[derive(Serialize)]

@@ -32,13 +32,6 @@ pub(super) async fn save(args: SaveArgs, env: &Env) -> Result<(), Failure> {
     output.finish().map_err(failed)?;
 
     warn_if_newer(&summary, &mut console);
-    if metadata.is_file() && metadata.len() > 0 {
-        console.error(&format!(
-            "WARNING! The file behind {name} already contained {} bytes. A file can be restored \
-             only if it contains one snapshot and nothing else.",
-            metadata.len()
-        ));
-    }
 
     let success = format!(
         "Success! Saved {} records in {} bytes, revision {}, to {name}",
