@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tenure_raft::node::{DiskSpace, Node, NodeStatus, QUORUM_SILENCE_MAX, Quorum};
-use tokio::time::{Instant, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::readiness::Readiness;
 use crate::{
@@ -37,6 +37,9 @@ const MEMBER_LOST_DATA: &str = "member_lost_data";
 pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
     let node = &instance.state.node;
     let mut ticks = interval(MONITOR_INTERVAL);
+    // After a long pause of the process, the missed ticks would all run at once.
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let mut quorum_last_seen = Instant::now();
     let mut audit_watchdog = AuditWatchdog::default();
     loop {
