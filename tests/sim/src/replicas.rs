@@ -54,11 +54,6 @@ impl Replicas {
         }
     }
 
-    /// Returns the leader of the highest term.
-    pub fn last_leader(&self) -> Option<usize> {
-        self.leaders.borrow().values().next_back().copied()
-    }
-
     /// Forgets all reports, because a quorum recovery reuses the terms and indexes of lost entries.
     pub fn forget_history(&self) {
         self.leaders.take();

@@ -7,14 +7,17 @@ use tokio_util::sync::CancellationToken;
 
 use super::CHECK_INTERVAL;
 use crate::{
+    client::Client,
     faults::{Fault, Injector},
+    operator,
     world::{random, world},
 };
 
-/// A failed leader is replaced within this time.
-const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
 /// Requests wait this long for an active node.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(10);
+/// Nodes shed their clients during a failover of over three seconds. A node that serves again notices
+/// that within this time.
+const READINESS_DELAY: Duration = Duration::from_millis(500);
 /// A node that has lost its disk is a full member again within this time.
 const REJOIN_TIME_MAX: Duration = Duration::from_secs(20);
 /// Longer than any run.
@@ -35,7 +38,12 @@ pub enum Loss {
 impl Loss {
     /// Causes the loss, and waits until the cluster has dealt with it. If there are several
     /// non-voters, all of them go down too. Nodes return when `heal` is cancelled.
-    pub(super) async fn cause(self, injector: &Injector, heal: &CancellationToken) {
+    pub(super) async fn cause(
+        self,
+        client: &Client,
+        injector: &Injector,
+        heal: &CancellationToken,
+    ) {
         let world = world();
         let disable = |node, faults: &[Fault], duration| {
             world.promise.disabled_nodes.borrow_mut().push(node);
@@ -57,7 +65,7 @@ impl Loss {
                 world.promise.since.set(None);
                 disable(leader, Fault::SILENCING, UNTIL_HEALED);
 
-                wait_for_failover(leader).await;
+                wait_for_failover(client, leader).await;
                 world.promise.since.set(Some(world.elapsed.get()));
                 world.count("path", "leader replaced in a liveness run");
             }
@@ -76,22 +84,22 @@ impl Loss {
     }
 }
 
-async fn wait_for_failover(lost: usize) {
+/// Waits until another node is active, and all remaining nodes serve.
+async fn wait_for_failover(client: &Client, lost: usize) {
     let world = world();
-    let lost_at = world.elapsed.get();
+    let failover = async {
+        while world.last_active.get() == lost {
+            sleep(CHECK_INTERVAL).await;
+        }
+        for node in (0..world.plan.nodes).filter(|node| !world.promise.excludes(*node)) {
+            operator::wait_until_serving(client, node).await;
+        }
+    };
 
-    while world.last_active.get() == lost {
-        let waited = world.elapsed.get() - lost_at;
-        if world.replicas.last_leader() == Some(lost) && waited > ELECTION_TIME_MAX {
-            world.fail(format_args!(
-                "no leader was elected within {ELECTION_TIME_MAX:?}"
-            ));
-        }
-        if waited > FAILOVER_TIME_MAX {
-            world.fail(format_args!(
-                "no node became active within {FAILOVER_TIME_MAX:?}"
-            ));
-        }
-        sleep(CHECK_INTERVAL).await;
+    if timeout(FAILOVER_TIME_MAX, failover).await.is_err() {
+        world.fail(format_args!(
+            "the nodes did not serve within {FAILOVER_TIME_MAX:?} of losing their leader"
+        ));
     }
+    sleep(READINESS_DELAY).await;
 }

@@ -113,7 +113,7 @@ impl Liveness {
         let script = async {
             let before_loss = random().millis(0..=world.plan.length.as_millis() as u64 / 4);
             sleep(before_loss).await;
-            self.loss.cause(injector, heal).await;
+            self.loss.cause(client, injector, heal).await;
             // The condition applies to a new leader too.
             self.condition.set(standby, true);
 
