@@ -253,11 +253,19 @@ impl Node {
 
     /// Returns whether this node should let an election finish before it starts another one: it
     /// just stepped down, or it just voted and the winner needs time for its own fsyncs.
+    ///
+    /// On slow disks, this wait outlasts the random election timeout. It therefore differs between
+    /// voters, or two candidates that split a vote would do so again in every term.
     fn defers_election(&self, core: &Core) -> bool {
         let lease = self.shared.config.timing.lease();
-        let vote_sync = core.log.last_vote_sync();
-        self.has_just_resigned()
-            || vote_sync.is_some_and(|(at, took)| at.elapsed() < took.min(lease) * 2)
+        let own_id = core.identity.node_id;
+        let rank = core.voters().iter().filter(|id| **id < own_id).count() as u32;
+
+        // A quarter of the lease is longer than a tick of openraft's election timer.
+        let has_just_voted = core.log.last_vote_sync().is_some_and(|(at, took)| {
+            at.elapsed() < took.min(lease) * 2 + took.min(lease / 4) * rank
+        });
+        has_just_voted || self.has_just_resigned()
     }
 
     /// Returns whether this node may campaign. It must be unsealed. Unless it is the only voter, it
