@@ -187,8 +187,9 @@ impl Plan {
             // The time that the node takes to rejoin is added to this length.
             Traffic::Steady(_) if liveness.loss == Loss::Disk => (vec![any], self.length),
             Traffic::Steady(_) => (vec![any], self.length * 2),
-            Traffic::LateRenewals => (vec![any], self.length * 3),
-            Traffic::Bursts | Traffic::Heavy(_) => (Vec::new(), self.length * 3),
+            Traffic::LateRenewals | Traffic::Bursts | Traffic::Heavy(_) => {
+                (Vec::new(), self.length * 3)
+            }
         };
         let limits = match liveness.traffic {
             Traffic::Bursts => SmallLimits::choose_write_queues(random),

@@ -48,6 +48,18 @@ fn an_overloaded_cluster_keeps_serving() {
     simulate("run --first-seed 55 --seeds 1");
 }
 
+/// A liveness run that loses a disk behind slow links.
+#[test]
+fn a_distant_node_rejoins_with_one_snapshot() {
+    simulate("run --first-seed 188 --seeds 1");
+}
+
+/// A liveness run with late renewals.
+#[test]
+fn late_renewals_do_not_delay_expiry() {
+    simulate("run --first-seed 258 --seeds 1");
+}
+
 #[test]
 fn seeds_replay_exactly() {
     simulate("run --first-seed 28 --seeds 2 --twice");

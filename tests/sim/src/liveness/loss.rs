@@ -70,11 +70,17 @@ impl Loss {
                 world.count("path", "leader replaced in a liveness run");
             }
             Self::Disk => {
+                let installs_before = world.counted("path", "snapshot installed");
                 disable(world.any_standby(), &[Fault::LoseDisk], Duration::ZERO);
                 if timeout(REJOIN_TIME_MAX, injector.repaired()).await.is_err() {
                     world.fail(format_args!(
                         "a node did not rejoin within {REJOIN_TIME_MAX:?}"
                     ));
+                }
+
+                let installs = world.counted("path", "snapshot installed") - installs_before;
+                if installs > 1 {
+                    world.fail(format_args!("a node needed {installs} snapshots to rejoin"));
                 }
 
                 world.promise.disabled_nodes.take();

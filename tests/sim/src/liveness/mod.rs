@@ -51,7 +51,7 @@ pub enum Traffic {
     Bursts,
     /// The workloads, and this many writes per second.
     Steady(u64),
-    /// The workloads, and a stream of tokens that are each renewed just before they expire.
+    /// A stream of tokens that are each renewed just before they expire.
     LateRenewals,
     /// This many clients that write as fast as they can. Their writes may be rejected.
     Heavy(usize),

@@ -22,7 +22,7 @@ use crate::{
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of addresses and tokens of a crowd, which keeps each below its share of the limits.
 const CROWD_ADDRESSES: usize = 8;
-const LATE_RENEWALS_PER_SECOND: u64 = 10;
+const LATE_RENEWALS_PER_SECOND: u64 = 25;
 
 /// A kind of ordinary write.
 #[derive(Clone, Copy, Debug)]
