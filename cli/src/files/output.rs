@@ -48,6 +48,11 @@ impl OutputFile {
             return Err(io::Error::other("it is a terminal; use a file or a pipe"));
         }
 
+        let access = fcntl_getfl(&file)? & OFlags::RWMODE;
+        if access == OFlags::RDONLY {
+            return Err(io::Error::other("it is open only for reading"));
+        }
+
         // The end of the data could not be found again.
         let metadata = file.metadata()?;
         if metadata.file_type().is_block_device() {
@@ -66,7 +71,7 @@ impl OutputFile {
         // Rust replaces a closed standard descriptor in this way. `>/dev/null` opens it write-only.
         let is_null =
             fs::metadata("/dev/null").is_ok_and(|null| identity(&null) == identity(&metadata));
-        if is_null && fcntl_getfl(&file)?.contains(OFlags::RDWR) {
+        if is_null && access == OFlags::RDWR {
             return Err(io::Error::other(
                 "it is closed or discarded; use a file or a pipe",
             ));

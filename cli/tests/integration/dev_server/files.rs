@@ -82,7 +82,7 @@ fn a_snapshot_that_cannot_be_written_is_an_error() {
             "bash -o pipefail -c './snapshot save - | head -c 1'",
             "Broken pipe",
         ),
-        ("./snapshot save stdin <good", "Bad file descriptor"),
+        ("./snapshot save stdin <good", "open only for reading"),
         ("ln -s loop loop; ./snapshot save loop", "symbolic links"),
         (
             "ln -s missing/file lost; ./snapshot save lost",
