@@ -69,9 +69,10 @@ impl Timing {
         with_margin(self.lease())
     }
 
-    /// A sealed node stands for election only after this long without a leader.
-    pub fn sealed_campaign_delay(&self) -> Duration {
-        self.stall_limit() * 6 / 5
+    /// A sealed node stands for election only after this long without a leader. The delay grows
+    /// with its rank among the voters, or nodes that started together would split every vote.
+    pub fn sealed_campaign_delay(&self, rank: u32) -> Duration {
+        self.stall_limit() * 6 / 5 + self.stall_limit() / 10 * rank
     }
 
     /// How long an fsync, a quorum or replication may make no progress before it counts as failed.
@@ -149,6 +150,19 @@ pub fn read_option(age: Duration, wait: Duration) -> LinearizerOption {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sealed_voters_campaign_over_a_round_trip_and_a_tick_apart() {
+        for election_max_ms in [31, 1_000, 20_000] {
+            let timing = Timing {
+                election_max_ms,
+                ..Timing::default()
+            };
+
+            let gap = timing.sealed_campaign_delay(1) - timing.sealed_campaign_delay(0);
+            assert!(gap > Duration::from_millis(200), "{timing:?}");
+        }
+    }
 
     #[test]
     fn every_configurable_timing_is_valid() {

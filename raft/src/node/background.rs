@@ -25,6 +25,14 @@ const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum interval between leadership transfers caused by clock skew.
 const SKEW_TRANSFER_INTERVAL: Duration = Duration::from_secs(60);
 
+impl Core {
+    /// Returns the number of voters whose ID is lower than this node's.
+    fn voter_rank(&self) -> u32 {
+        let own_id = self.identity.node_id;
+        self.voters().iter().filter(|id| **id < own_id).count() as u32
+    }
+}
+
 impl Node {
     /// Spawns the background tasks. They stop with the node.
     pub(super) fn start_background_tasks(&self) {
@@ -216,10 +224,11 @@ impl Node {
             // Called for its side effect: it records when the leader last had a quorum, which can
             // be determined only while the leader is known.
             self.quorum();
+
+            let timing = &self.shared.config.timing;
             if self.has_live_leader(core) {
                 leaderless_since = Instant::now();
-            } else if leaderless_since.elapsed() > self.shared.config.timing.sealed_campaign_delay()
-            {
+            } else if leaderless_since.elapsed() > timing.sealed_campaign_delay(core.voter_rank()) {
                 self.campaign_as_last_resort(core).await;
                 leaderless_since = Instant::now();
             }
@@ -258,8 +267,7 @@ impl Node {
     /// voters, or two candidates that split a vote would do so again in every term.
     fn defers_election(&self, core: &Core) -> bool {
         let lease = self.shared.config.timing.lease();
-        let own_id = core.identity.node_id;
-        let rank = core.voters().iter().filter(|id| **id < own_id).count() as u32;
+        let rank = core.voter_rank();
 
         // A quarter of the lease is longer than a tick of openraft's election timer.
         let has_just_voted = core.log.last_vote_sync().is_some_and(|(at, took)| {

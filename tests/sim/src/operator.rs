@@ -46,6 +46,10 @@ async fn keep_unsealed(client: &Client, node: usize) {
     let mut reached_start = 0;
     loop {
         sleep(random().millis(20..=400)).await;
+        if world().is_operator_away.get() {
+            continue;
+        }
+
         if machine.is_up.get() && machine.may_be_sealed.take() {
             if machine.starts.get() > reached_start {
                 shares.submit_replaced(client, node).await;

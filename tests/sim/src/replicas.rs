@@ -54,6 +54,14 @@ impl Replicas {
         }
     }
 
+    /// Waits until a leader has been elected in a new term.
+    pub async fn wait_for_election(&self) {
+        let terms = self.leaders.borrow().len();
+        while self.leaders.borrow().len() == terms {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Forgets all reports, because a quorum recovery reuses the terms and indexes of lost entries.
     pub fn forget_history(&self) {
         self.leaders.take();

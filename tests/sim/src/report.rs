@@ -20,6 +20,7 @@ const PATHS: &[&str] = &[
     "graceful shutdown completed",
     "interrupted demotion completed",
     "lagging member reported",
+    "leader elected by sealed nodes",
     "leader is leaving the voters",
     "leader replaced in a liveness run",
     "log purged",

@@ -125,6 +125,12 @@ async fn long_outage(client: &'static Client, outage: Duration) {
     for machine in &world.machines {
         machine.clock.wall_offset_ms.set(outage_ms.cast_signed());
     }
+
+    // A change of roles may have left too few voters to spare one.
+    if !world.plan.faults.contains(&Fault::ChangeRole) && random().chance(50) {
+        elect_while_sealed(&injector).await;
+    }
+
     injector.repaired().await;
     write_through(client, 0..world.plan.nodes).await;
     let passed_ms = world.replicas.cluster_time_ms().saturating_sub(before_ms);
@@ -134,6 +140,21 @@ async fn long_outage(client: &'static Client, outage: Duration) {
         ));
     }
     world.count("fault", "long outage");
+}
+
+/// Leaves the nodes sealed, and one of them isolated, until the others have elected a leader. They
+/// need one to commit the end of their logs, which may hold the keyring that unseals them.
+async fn elect_while_sealed(injector: &Injector) {
+    let world = world();
+    let heal = CancellationToken::new();
+
+    world.is_operator_away.set(true);
+    injector.start(Fault::Isolate, STEP_TIME_MAX, &heal);
+    world.replicas.wait_for_election().await;
+
+    heal.cancel();
+    world.is_operator_away.set(false);
+    world.count("path", "leader elected by sealed nodes");
 }
 
 /// Repairs all faults. In half of the runs, one node is first disabled until the others have served.

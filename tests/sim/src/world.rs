@@ -67,6 +67,8 @@ pub struct World {
     pub last_active: Cell<usize>,
     /// Whether the faults have ended. Long pauses end with them, or a node might never catch up.
     pub is_repairing: Cell<bool>,
+    /// Whether sealed nodes are left sealed.
+    pub is_operator_away: Cell<bool>,
     pub root_token: RefCell<String>,
     /// The true time since the start.
     pub elapsed: Cell<Duration>,
@@ -95,6 +97,7 @@ impl World {
             running: Cell::new(plan.nodes),
             last_active: Cell::default(),
             is_repairing: Cell::default(),
+            is_operator_away: Cell::default(),
             root_token: RefCell::default(),
             elapsed: Cell::default(),
             actions: RefCell::default(),

@@ -21,6 +21,7 @@ const RAREST_PATHS: &[&str] = &[
     "graceful shutdown completed",
     "interrupted demotion completed",
     "lagging member reported",
+    "leader elected by sealed nodes",
     "leader is leaving the voters",
     "log rebased onto the state",
     "log truncated",
