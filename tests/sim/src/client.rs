@@ -6,7 +6,10 @@ use std::{io, marker::PhantomData, time::Duration};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream, stream::BoxStream};
 use http::{Uri, uri::PathAndQuery};
-use hyper::client::conn::http2::{self, SendRequest};
+use hyper::{
+    body::Incoming,
+    client::conn::http2::{self, SendRequest},
+};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
 use tenure_proto::{BytesCodec, Rpc};
@@ -15,6 +18,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tonic::{ConnectError, Request, Status, Streaming, body::Body, client::Grpc};
+use tower::BoxError;
 
 use crate::{
     failure::{Failure, Target},
@@ -175,6 +179,7 @@ impl Client {
     ) -> Reply<Bytes> {
         let (world, start) = (world(), world().now());
         let response = timeout(limit, async {
+            let _pending = world.promise.track(call.target());
             let mut stream = self.start(call, request).await?;
             let message = stream.message().await?;
             stream.trailers().await?;
@@ -218,13 +223,30 @@ impl Client {
         {
             request.metadata_mut().insert("x-vault-token", token);
         }
-        let refused = |error: io::Error| Status::from_error(ConnectError(error.into()).into());
-        let mut sender = self.connect(call.node).await.map_err(refused)?;
-        let service = tower::service_fn(move |request| sender.send_request(request));
+        let service = tower::service_fn(|request| self.transmit(call.node, request));
         let mut grpc = Grpc::with_origin(service, Uri::from_static("http://tenure"));
         let path = PathAndQuery::from_static(call.method);
         let response = grpc.streaming(request, path, BytesCodec).await?;
         Ok(response.into_inner())
+    }
+
+    /// Sends a request at most once. hyper notices a graceful shutdown only at the next request,
+    /// and returns that request unsent; like the SDK, this function then reconnects.
+    async fn transmit(
+        &self,
+        node: usize,
+        request: hyper::Request<Body>,
+    ) -> Result<hyper::Response<Incoming>, BoxError> {
+        let refused = |error: io::Error| ConnectError(error.into());
+
+        let mut sender = self.connect(node).await.map_err(refused)?;
+        let unsent = match sender.try_send_request(request).await {
+            Ok(response) => return Ok(response),
+            Err(mut error) => error.take_message().ok_or_else(|| error.into_error())?,
+        };
+
+        let mut sender = self.connect(node).await.map_err(refused)?;
+        Ok(sender.send_request(unsent).await?)
     }
 }
 

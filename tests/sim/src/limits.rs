@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use crate::{random::Random, world::world};
+use crate::{liveness::Condition, random::Random, world::world};
 
 /// The name of a constant, and the range of its small values.
 type Limit = (&'static str, RangeInclusive<u64>);
@@ -63,14 +63,19 @@ impl SmallLimits {
     }
 
     /// Shrinks most of the queues that writes wait for.
-    pub fn choose_write_queues(random: &Random) -> Self {
+    pub fn choose_write_queues(random: &Random, condition: Condition) -> Self {
         let limits = GROUPS.iter().copied().flatten().cloned();
-        let queues = limits.filter(|(name, _)| WRITE_QUEUES.contains(name) && random.chance(70));
-        Self(
-            queues
-                .map(|(name, range)| (name, random.between(range)))
-                .collect(),
-        )
+        let mut queues: BTreeMap<_, _> = limits
+            .filter(|(name, _)| WRITE_QUEUES.contains(name) && random.chance(70))
+            .map(|(name, range)| (name, random.between(range)))
+            .collect();
+
+        // Writers do not wait for a slow standby, which keeps up only by receiving larger messages.
+        if condition == Condition::SlowStandbyDisk {
+            queues.remove("APPEND_BYTES_MAX");
+        }
+
+        Self(queues)
     }
 
     /// Returns a limit's small value, if it has one. Ends the run if the limit is unknown.

@@ -192,7 +192,7 @@ impl Plan {
             }
         };
         let limits = match liveness.traffic {
-            Traffic::Bursts => SmallLimits::choose_write_queues(random),
+            Traffic::Bursts => SmallLimits::choose_write_queues(random, liveness.condition),
             _ => SmallLimits::default(),
         };
         let purges_often = liveness.loss == Loss::Disk;

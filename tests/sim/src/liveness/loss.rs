@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::CHECK_INTERVAL;
+use super::{CALL_TIME_MAX, CHECK_INTERVAL};
 use crate::{
     client::Client,
     faults::{Fault, Injector},
@@ -90,7 +90,7 @@ impl Loss {
     }
 }
 
-/// Waits until another node is active, and all remaining nodes serve.
+/// Waits until another node is active, and all remaining nodes serve and have cleared their backlog.
 async fn wait_for_failover(client: &Client, lost: usize) {
     let world = world();
     let failover = async {
@@ -107,5 +107,13 @@ async fn wait_for_failover(client: &Client, lost: usize) {
             "the nodes did not serve within {FAILOVER_TIME_MAX:?} of losing their leader"
         ));
     }
-    sleep(READINESS_DELAY).await;
+
+    // The calls that waited for a leader count against their client's share of in-flight requests.
+    let backlog = timeout(CALL_TIME_MAX, world.promise.wait_for_pending_calls());
+    let (cleared, ()) = tokio::join!(backlog, sleep(READINESS_DELAY));
+    if cleared.is_err() {
+        world.fail(format_args!(
+            "a call was still pending {CALL_TIME_MAX:?} after a failover"
+        ));
+    }
 }

@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+
 use super::Traffic;
 use crate::{failure::Target, world::world};
 
@@ -17,6 +19,7 @@ pub struct Promise {
     /// The time from which calls are covered. `None` outside a liveness run, and during a failover.
     pub(super) since: Cell<Option<Duration>>,
     pub(super) disabled_nodes: RefCell<Vec<usize>>,
+    pending_calls: RefCell<TaskTracker>,
 }
 
 impl Promise {
@@ -28,6 +31,18 @@ impl Promise {
     /// Returns whether the node has been disabled.
     pub fn excludes(&self, node: usize) -> bool {
         self.disabled_nodes.borrow().contains(&node)
+    }
+
+    /// Counts a call to a working node as pending until the result is dropped.
+    pub fn track(&self, call: Target) -> Option<TaskTrackerToken> {
+        (!self.excludes(call.node)).then(|| self.pending_calls.borrow().token())
+    }
+
+    /// Waits for the calls that are pending now, but not for later ones.
+    pub(super) async fn wait_for_pending_calls(&self) {
+        let calls = self.pending_calls.take();
+        calls.close();
+        calls.wait().await;
     }
 
     /// Returns whether the call must not fail for a transient reason.
