@@ -18,7 +18,7 @@ use std::{
 use bytes::Bytes;
 use tokio::{
     sync::OwnedMutexGuard,
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 
 /// A queue is bypassed once a turn has lasted this long, so that a slow request cannot stall others.
@@ -174,6 +174,19 @@ impl Turn<'_> {
         }
     }
 
+    /// Keeps this turn until `wait` completes. If the caller stops polling, the queue is bypassed
+    /// within `grace`.
+    pub async fn hold_during(&self, wait: impl Future<Output = ()>, grace: Duration) {
+        let mut wait = pin!(wait);
+
+        loop {
+            self.extend(grace);
+            if timeout(grace / 2, &mut wait).await.is_ok() {
+                return;
+            }
+        }
+    }
+
     fn stalls_at(&self) -> Instant {
         *lock(&self.queue.stalls_at)
     }
@@ -243,6 +256,23 @@ mod tests {
         assert!((TURN_TIME_MAX..2 * TURN_TIME_MAX).contains(&began.elapsed()));
         drop(stuck);
         assert!(contention.wait_for_turn(KEY, far()).await.guard.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_held_turn_is_bypassed_only_after_its_wait() {
+        let contention = Contention::default();
+        let first = contention.wait_for_turn(KEY, far()).await;
+        let grace = Duration::from_secs(1);
+        let committed_at = Instant::now() + 3 * grace;
+
+        let commit = first.hold_during(tokio::time::sleep_until(committed_at), grace);
+        let second = async {
+            contention.wait_for_turn(KEY, far()).await;
+            Instant::now()
+        };
+        let ((), bypassed_at) = tokio::join!(commit, second);
+
+        assert!((committed_at..=committed_at + grace).contains(&bypassed_at));
     }
 
     #[tokio::test(start_paused = true)]

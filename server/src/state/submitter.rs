@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use super::{Backoff, Pinned, State, StateView, contention::Turn, transaction};
 use crate::error::Error;
 
-/// How long a turn may last while its holder waits for a commit. It allows for a slow disk.
+/// How long a turn may last while its holder waits for a commit, unless the holder extends it.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the counter of transactions that were discarded and planned again.
@@ -110,8 +110,14 @@ impl<'a> Submitter<'a> {
     pub async fn pin_latest(&mut self) -> Result<Pinned, Error> {
         self.wait_for_turn().await;
         if let Some(revision) = self.must_be_applied.take() {
-            self.wait_until_applied(revision).await;
+            // Requests that bypassed the queue would wait for this commit too, and then race.
+            let applied = self.wait_until_applied(revision);
+            match &self.turn {
+                Some(turn) => Box::pin(turn.hold_during(applied, COMMIT_WAIT_MAX)).await,
+                None => applied.await,
+            }
         }
+
         self.writer = self.state.node.writer();
         let uncommitted = self.writer.as_ref().and_then(Writer::uncommitted);
         if self.turn.is_none() {
