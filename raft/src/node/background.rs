@@ -269,7 +269,7 @@ impl Node {
         let lease = self.shared.config.timing.lease();
         let rank = core.voter_rank();
 
-        // A quarter of the lease is longer than a tick of openraft's election timer.
+        // On slow disks, each rank adds a quarter of the lease: over a tick of the election timer.
         let has_just_voted = core.log.last_vote_sync().is_some_and(|(at, took)| {
             at.elapsed() < took.min(lease) * 2 + took.min(lease / 4) * rank
         });
@@ -312,7 +312,10 @@ impl Node {
     async fn campaign_as_last_resort(&self, core: &Core) {
         let is_voter = core.voters().contains(&core.identity.node_id);
         let sealed = !self.shared.unsealed.load(Ordering::Acquire);
-        if is_voter && sealed && !core.is_single_voter() && !self.defers_election(core) {
+        // Without a leader, an fsync in progress usually saves a vote for another candidate.
+        let must_wait = self.defers_election(core) || !core.log.sync_pending_for().is_zero();
+
+        if is_voter && sealed && !core.is_single_voter() && !must_wait {
             tracing::info!(
                 "no leader has been elected; standing for election although this node is sealed"
             );
