@@ -179,7 +179,7 @@ impl Client {
     ) -> Reply<Bytes> {
         let (world, start) = (world(), world().now());
         let response = timeout(limit, async {
-            let _pending = world.promise.track(call.target());
+            let _pending = world.promise.track_call(call.node);
             let mut stream = self.start(call, request).await?;
             let message = stream.message().await?;
             stream.trailers().await?;

@@ -15,8 +15,8 @@ use crate::{
 
 /// Requests wait this long for an active node.
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(10);
-/// Nodes shed their clients during a failover of over three seconds. A node that serves again notices
-/// that within this time.
+/// Nodes shed their clients during a failover of over three seconds. A node that serves again stops
+/// shedding within this time.
 const READINESS_DELAY: Duration = Duration::from_millis(500);
 /// A node that has lost its disk is a full member again within this time.
 const REJOIN_TIME_MAX: Duration = Duration::from_secs(20);
@@ -71,7 +71,8 @@ impl Loss {
             }
             Self::Disk => {
                 let installs_before = world.counted("path", "snapshot installed");
-                disable(world.any_standby(), &[Fault::LoseDisk], Duration::ZERO);
+                let standby = world.any_standby();
+                disable(standby, &[Fault::LoseDisk], Duration::ZERO);
                 if timeout(REJOIN_TIME_MAX, injector.repaired()).await.is_err() {
                     world.fail(format_args!(
                         "a node did not rejoin within {REJOIN_TIME_MAX:?}"
@@ -84,7 +85,10 @@ impl Loss {
                 }
 
                 world.promise.disabled_nodes.take();
-                world.promise.since.set(Some(world.elapsed.get()));
+                world
+                    .promise
+                    .rejoined
+                    .set(Some((standby, world.elapsed.get())));
             }
         }
     }

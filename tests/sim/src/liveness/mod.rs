@@ -170,9 +170,13 @@ async fn watch_backlogs() {
         };
         let promised_for = world.elapsed.get() - since;
 
-        for node in (0..world.plan.nodes).filter(|node| !world.promise.excludes(*node)) {
+        for node in 0..world.plan.nodes {
+            let Some(node_since) = world.promise.since_for(node) else {
+                continue;
+            };
+
             let lag = world.replicas.lag(node).unwrap_or_default();
-            if lag.min(promised_for) > CALL_TIME_MAX {
+            if lag.min(world.elapsed.get() - node_since) > CALL_TIME_MAX {
                 world.fail(format_args!(
                     "n{node} is more than {CALL_TIME_MAX:?} behind"
                 ));

@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeMap,
     time::Duration,
 };
 
@@ -16,10 +17,13 @@ const PROTECTED_METHODS: &[&str] = &["Revoke", "Renew", "Lookup", "Get"];
 /// The calls that must succeed within [`super::CALL_TIME_MAX`].
 #[derive(Default)]
 pub struct Promise {
-    /// The time from which calls are covered. `None` outside a liveness run, and during a failover.
+    /// The time after which calls are covered. `None` outside a liveness run, and during a failover.
     pub(super) since: Cell<Option<Duration>>,
     pub(super) disabled_nodes: RefCell<Vec<usize>>,
-    pending_calls: RefCell<TaskTracker>,
+    /// A node that has rejoined, and the time after which its calls are covered again.
+    pub(super) rejoined: Cell<Option<(usize, Duration)>>,
+    /// The calls in progress at each node.
+    pending_calls: RefCell<BTreeMap<usize, TaskTracker>>,
 }
 
 impl Promise {
@@ -33,16 +37,30 @@ impl Promise {
         self.disabled_nodes.borrow().contains(&node)
     }
 
-    /// Counts a call to a working node as pending until the result is dropped.
-    pub fn track(&self, call: Target) -> Option<TaskTrackerToken> {
-        (!self.excludes(call.node)).then(|| self.pending_calls.borrow().token())
+    /// Returns the time after which a node must serve and keep up, if it must.
+    pub(super) fn since_for(&self, node: usize) -> Option<Duration> {
+        let since = self.since.get().filter(|_| !self.excludes(node))?;
+
+        match self.rejoined.get() {
+            Some((rejoined, at)) if rejoined == node => Some(at),
+            _ => Some(since),
+        }
     }
 
-    /// Waits for the calls that are pending now, but not for later ones.
+    /// Counts a call to a node as pending until the result is dropped.
+    pub fn track_call(&self, node: usize) -> TaskTrackerToken {
+        let mut calls = self.pending_calls.borrow_mut();
+        calls.entry(node).or_default().token()
+    }
+
+    /// Waits for the calls that are pending at working nodes now, but not for later ones.
     pub(super) async fn wait_for_pending_calls(&self) {
-        let calls = self.pending_calls.take();
-        calls.close();
-        calls.wait().await;
+        for (node, calls) in self.pending_calls.take() {
+            if !self.excludes(node) {
+                calls.close();
+                calls.wait().await;
+            }
+        }
     }
 
     /// Returns whether the call must not fail for a transient reason.
@@ -52,8 +70,8 @@ impl Promise {
             .any(|word| call.method.starts_with(word));
         let is_overloaded = matches!(world().plan.traffic(), Some(Traffic::Heavy(_)));
 
-        self.since.get().is_some_and(|since| call.started >= since)
-            && !self.excludes(call.node)
+        self.since_for(call.node)
+            .is_some_and(|since| call.started > since)
             && (!is_overloaded || is_protected)
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tenure_proto::{Rpc, v1};
-use tokio::time::sleep;
+use tokio::{sync::Semaphore, time::sleep};
 
 use super::{Load, Workload, kv, policy_request};
 use crate::{
@@ -35,6 +35,16 @@ pub async fn start(load: &'static Load) {
     load.every(Workload::Access, 300..=1_500, grant_and_withdraw);
 }
 
+/// Returns how many policies may change at once. Each change can need its own commit,
+/// which takes a second on slow disks, and a liveness run allows a call five seconds.
+pub fn concurrent_changes_max() -> usize {
+    if world().plan.liveness.is_some() {
+        3
+    } else {
+        Semaphore::MAX_PERMITS
+    }
+}
+
 fn read_policy(name: &str, path: &str) -> v1::WritePolicyRequest {
     policy_request(name, path, r#""read""#)
 }
@@ -53,6 +63,11 @@ async fn as_root(load: &Load, request: &impl Rpc) -> (Span, Effect) {
     (reply.span, reply.effect())
 }
 
+async fn change_policy(load: &Load, request: &impl Rpc) -> (Span, Effect) {
+    let _permit = load.policy_changes.acquire().await;
+    as_root(load, request).await
+}
+
 async fn grant_and_withdraw(load: &Load) -> Option<()> {
     let (name, by_group) = (format!("a{}", world().unique()), random().chance(50));
     let create = v1::CreateTokenRequest {
@@ -64,7 +79,7 @@ async fn grant_and_withdraw(load: &Load) -> Option<()> {
     let (auth, _) = load.send_creation(None, create).await?;
     let (span, effect) = match by_group {
         true => as_root(load, &write_group(&name, &format!("{:?}", auth.entity_id))).await,
-        false => as_root(load, &read_policy(&name, GATE_PATH)).await,
+        false => change_policy(load, &read_policy(&name, GATE_PATH)).await,
     };
     if effect == Effect::NotApplied {
         load.stop.cancelled().await;
@@ -84,8 +99,10 @@ async fn grant_and_withdraw(load: &Load) -> Option<()> {
                 let request_id = String::new();
                 as_root(load, &v1::DeleteRequest { path, request_id }).await
             }
-            (false, true) => as_root(load, &read_policy(&name, "elsewhere")).await,
-            (false, false) => as_root(load, &v1::DeletePolicyRequest { name: name.clone() }).await,
+            (false, true) => change_policy(load, &read_policy(&name, "elsewhere")).await,
+            (false, false) => {
+                change_policy(load, &v1::DeletePolicyRequest { name: name.clone() }).await
+            }
         };
         model().lifetimes.revoked(subject, span, effect);
         read_everywhere().await;

@@ -25,7 +25,7 @@ use std::{
 
 use futures_util::future::join_all;
 use tenure_proto::v1;
-use tokio::time::sleep;
+use tokio::{sync::Semaphore, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::calls::{LEASE_PREFIX, Lease, Token};
@@ -107,6 +107,8 @@ pub struct Load {
     /// Cancelled when no more work is to begin.
     stop: CancellationToken,
     tasks: TaskTracker,
+    /// Limits the concurrent changes to policies.
+    policy_changes: Semaphore,
     /// All tokens and leases whose creation was acknowledged.
     tokens: RefCell<Vec<Token>>,
     leases: RefCell<Vec<Lease>>,
@@ -123,6 +125,7 @@ impl Load {
             client,
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
+            policy_changes: Semaphore::new(access::concurrent_changes_max()),
             tokens: RefCell::default(),
             leases: RefCell::default(),
             watched_versions: RefCell::default(),
