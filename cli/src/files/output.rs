@@ -64,11 +64,12 @@ impl OutputFile {
         // Neither the old content nor the new could be used.
         if metadata.is_file() && metadata.len() > 0 {
             return Err(io::Error::other(
-                "the file behind it is not empty; redirect with > instead of >>",
+                "the file behind it is not empty; redirect only this command, with >",
             ));
         }
 
-        // Rust replaces a closed standard descriptor in this way. `>/dev/null` opens it write-only.
+        // Rust reopens a closed standard descriptor as a read-write `/dev/null`. A redirection to
+        // `/dev/null` is write-only.
         let is_null =
             fs::metadata("/dev/null").is_ok_and(|null| identity(&null) == identity(&metadata));
         if is_null && access == OFlags::RDWR {
