@@ -36,7 +36,7 @@ const RAREST_PATHS: &[&str] = &[
 
 #[test]
 fn fixed_seeds_pass_and_reach_every_fault() {
-    let report = simulate("run --first-seed 0 --seeds 35");
+    let report = simulate("run --first-seed 0 --seeds 55");
     let unreached = |line: &&str| {
         line.trim_start().starts_with("0 ") && !RAREST_PATHS.iter().any(|path| line.ends_with(path))
     };
