@@ -5,7 +5,6 @@ import { cli, quote } from "../src/lib/command";
 import { compactJson, indentJson, joinObject, parseJson, splitObject, stringifyJson } from "../src/lib/json";
 import { merge } from "../src/lib/merge";
 import { strayWhitespace } from "../src/lib/whitespace";
-import { formatDotenv, parseDotenv, shellProblems } from "../src/screens/secrets/dotenv";
 import { diffFields, displayText, fromDrafts, mergeFields, toDraft } from "../src/screens/secrets/fields";
 import { mergePatch } from "../src/screens/secrets/patch";
 import { test } from "./harness/runner";
@@ -82,47 +81,6 @@ test("library: lists and maps merge by entry, unless that would lift a restricti
   assert.deepEqual(merge({ a: 1 }, { a: 2 }, { a: 3, b: 1 }), { value: { a: 2, b: 1 }, conflict: true });
 });
 
-test("library: a .env file is read as people write it, and errors name only the line", { quick: true }, () => {
-  const file =
-    '# note\r\n\r\nexport A=1 # one\r\n B = two words \r\nC="a\\n\\"#\\q" # c\nD=\'$x\ny\'\nE=\nF=a#b=c\nG= # none';
-  assert.deepEqual(Object.fromEntries(parseDotenv(file)), {
-    A: "1",
-    B: "two words",
-    C: 'a\n"#\\q',
-    D: "$x\ny",
-    E: "",
-    F: "a#b=c",
-    G: "",
-  });
-  for (const line of ["hunter2", 'B="hunter2', "B='a' hunter2", "a b=hunter2"]) {
-    assert.throws(
-      () => parseDotenv(`A=1\n${line}`),
-      ({ message }: Error) => message.startsWith("Line 2 ") && !message.includes("hunter2"),
-    );
-  }
-});
-
-test("library: an exported .env file gives a shell and the import the same values", { quick: true }, () => {
-  const values = ["", "plain", " a ", "a #b", 'it\'s $(id) `id` \\n "q"', "$HOME", "~", "l1\nl2\n", "é😀", "'\n"];
-  const exported = (all: string[]) =>
-    formatDotenv(new Map(all.map((value, index) => [`K${index}`, JSON.stringify(value)]))).text;
-  const script = `${exported(values)} printf '%s\\0' ${values.map((_, index) => `"$K${index}"`).join(" ")}`;
-  assert.deepEqual(execFileSync("bash", ["-c", script], { encoding: "utf8" }).split("\0").slice(0, -1), values);
-  assert.deepEqual(
-    parseDotenv(exported([...values, "a\r\nb"])).map(([, value]) => value),
-    [...values, "a\r\nb"],
-  );
-  assert.deepEqual(
-    formatDotenv(
-      new Map([
-        ["a b", "1"],
-        ["n", "[1.10]"],
-      ]),
-    ),
-    { text: "n='[1.10]'\n", skipped: ["a b"] },
-  );
-});
-
 test("library: white space around a text is named, except a file's last line end", { quick: true }, () => {
   const texts = ["a b", " a", "a\n", "a\nb\n", "a\nb \n", "\ta\u00a0"];
   assert.deepEqual(texts.map(strayWhitespace), [
@@ -143,11 +101,6 @@ test("library: a merge patch removes nested keys, and cannot store a null", { qu
     '{"b":{"c":1.10,"e":null},"f":null}',
   );
   assert.throws(() => patch('{"a":1}', '{"a":{"b":null}}'), /cannot store the null in b/);
-});
-
-test("library: an export names the keys that a shell would misread", { quick: true }, () => {
-  const fields = new Map(Object.entries({ "db-password": "1", "a.b": "1", CR: '"a\\r"', OK: '"a"', "a -": "1" }));
-  assert.deepEqual(shellProblems(fields), { names: ["db-password", "a.b"], values: ["CR"] });
 });
 
 test("library: unfinished JSON in the editor is a change, and can be displayed", { quick: true }, () => {

@@ -347,6 +347,18 @@ test("secrets: a token with patch changes fields, with or without read", {}, asy
   assert.deepEqual(await get(t, "patched/db"), { host: "db", password: "three" });
 });
 
+test("secrets: a .env import and export name the keys that other readers treat differently", {}, async (t) => {
+  const page = await t.admin("secrets/secret/?new=1");
+  await field(page, "Name").fill("dialects");
+  await paste(page, "Key 1", "P=one\nURL=pg://u:${P}@h\n");
+  await see(page, "without expansion: URL");
+
+  await confirm(page, "Import 2 fields");
+  await control(page, "Create secret").click();
+  await control(page, "Export").click();
+  await see(page, "even inside quotes: URL");
+});
+
 test("secrets: a pasted .env file is previewed, and an export has the same values", {}, async (t) => {
   const page = await t.admin("secrets/secret/?new=1");
   await field(page, "Name").fill("imported");

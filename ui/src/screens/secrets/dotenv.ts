@@ -1,61 +1,199 @@
 // Reads and writes .env files. Variables are never expanded, and an error never quotes the text.
-import { displayText, type Fields } from "./fields";
+// The CLI follows the same rules. Both are tested with tests/vectors/dotenv.json.
+import { displayText, type Fields, isString } from "./fields";
 
 const NAME = /^[A-Za-z_][\w.-]*$/;
 const ASSIGNMENT = /(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*=/y;
-const BLANK = /[ \t]*(?:#.*)?(?:\n|$)/y;
+const BLANK = /[ \t]*(?:#[^\n]*)?(?:\n|$)/y;
 const QUOTED = /[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\[^])*)")/y;
+const ESCAPE = /\\([^])/g;
 const ESCAPES: Record<string, string> = { n: "\n", r: "\r", t: "\t", "\\": "\\", '"': '"', $: "$", "`": "`" };
 
+/** The start of a variable or a command that a shell would substitute. */
+const REFERENCE = /\$[\w{($]|`/;
+
+/** Common variables that Bash or zsh computes, or does not let a script assign. */
+const SHELL_VARIABLE = /^(_|E?[UG]ID|PPID|GROUPS|USERNAME|RANDOM|SECONDS|LINENO|path|status|options|commands|history)$/;
+
+/** Decodes UTF-16 with a byte order mark, which PowerShell writes, or else UTF-8. Throws on invalid bytes. */
+export function decodeFile(bytes: Uint8Array): string {
+  const littleEndian = bytes[0] === 0xff && bytes[1] === 0xfe;
+  const bigEndian = bytes[0] === 0xfe && bytes[1] === 0xff;
+  const encoding = littleEndian ? "utf-16le" : bigEndian ? "utf-16be" : "utf-8";
+
+  return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+}
+
+interface ParsedValue {
+  value: string;
+  hasReference: boolean;
+}
+
 /** Returns the assignments in order. Throws at the first line that is not one. */
-export function parseDotenv(file: string): [key: string, value: string][] {
-  const text = file.replaceAll("\r\n", "\n");
+function readAssignments(text: string): [key: string, ParsedValue][] {
   let position = 0;
+
   const take = (pattern: RegExp) => {
     pattern.lastIndex = position;
     const match = pattern.exec(text);
     if (match) position = pattern.lastIndex;
     return match;
   };
+
   const problem = (reason: string) => new Error(`Line ${text.slice(0, position).split("\n").length} ${reason}.`);
-  const takeValue = () => {
+
+  const takeValue = (): ParsedValue => {
     const quoted = take(QUOTED);
-    if (quoted && !take(BLANK)) throw problem("has text after its closing quote");
-    if (quoted)
-      return quoted[1] ?? (quoted[2] ?? "").replace(/\\(.)/g, (all, character: string) => ESCAPES[character] ?? all);
-    if (take(/[ \t]*['"]/y)) throw problem("has a quote that is not closed");
-    return (take(/[^\n]*/y)?.[0] ?? "").replace(/[ \t]#.*/s, "").trim();
+    if (!quoted) {
+      if (take(/[ \t]*['"]/y)) throw problem("has a quote that is not closed");
+
+      const value = (take(/[^\n]*/y)?.[0] ?? "").replace(/[ \t]#.*/s, "").trim();
+      return { value, hasReference: REFERENCE.test(value) };
+    }
+
+    if (!take(BLANK)) throw problem("has text after its closing quote");
+    if (quoted[1] !== undefined) return { value: quoted[1], hasReference: false };
+
+    const escaped = quoted[2] ?? "";
+    return {
+      value: escaped.replace(ESCAPE, (all, character: string) => ESCAPES[character] ?? all),
+      hasReference: REFERENCE.test(escaped.replace(ESCAPE, " ")),
+    };
   };
-  const assignments: [string, string][] = [];
+
+  const assignments: [string, ParsedValue][] = [];
   while (position < text.length) {
     take(/[ \t]*/y);
     if (take(BLANK)) continue;
+
     const key = take(ASSIGNMENT)?.[1];
     if (key === undefined) throw problem("is not of the form KEY=value");
     assignments.push([key, takeValue()]);
   }
+
   return assignments;
 }
 
+/** Returns each key that occurs more than once, in the order of the second occurrences. */
+export function duplicateKeys(entries: readonly (readonly [string, unknown])[]): string[] {
+  const seen = new Set<string>();
+  const duplicates = new Set<string>();
+  for (const [key] of entries) (seen.has(key) ? duplicates : seen).add(key);
+
+  return [...duplicates];
+}
+
+export interface DotenvImport {
+  /** Each key at its first position, with its last value. */
+  values: [key: string, value: string][];
+  duplicates: string[];
+  /** The keys whose values have a reference that other readers expand. */
+  references: string[];
+}
+
+/** Parses a file. Throws an error that names the first invalid line. */
+export function parseDotenv(file: string): DotenvImport {
+  const lineEnd = file.includes("\n") ? "\r\n" : "\r";
+  const assignments = readAssignments(file.replace(/^\uFEFF/, "").replaceAll(lineEnd, "\n"));
+  const effective = [...new Map(assignments)];
+
+  return {
+    values: effective.map(([key, { value }]) => [key, value]),
+    duplicates: duplicateKeys(assignments),
+    references: effective.filter(([, { hasReference }]) => hasReference).map(([key]) => key),
+  };
+}
+
+const needsDoubleQuotes = (value: string): boolean => /['\r]/.test(value);
+
+/** Quotes a value so that a shell expands nothing in it. */
 function quoteValue(value: string): string {
-  if (/^[\w@%+=:,./-]*$/.test(value)) return value;
-  if (!/['\r]/.test(value)) return `'${value}'`;
+  // In zsh, "=" starts a command lookup at the beginning of a value and after a colon.
+  if (/^[\w@%+=:,./-]*$/.test(value) && !/(^|:)=/.test(value)) return value;
+  if (!needsDoubleQuotes(value)) return `'${value}'`;
+
   return `"${value.replace(/[\\"$`]/g, "\\$&").replaceAll("\r", "\\r")}"`;
 }
 
-/** Returns the file, and the keys that it lacks because they are not valid names. Other values than strings become JSON. */
-export function formatDotenv(fields: Fields): { text: string; skipped: string[] } {
-  const lines = [...fields]
-    .filter(([key]) => NAME.test(key))
-    .map(([key, source]) => `${key}=${quoteValue(source.startsWith('"') ? displayText(source) : source)}\n`);
-  return { text: lines.join(""), skipped: [...fields.keys()].filter((key) => !NAME.test(key)) };
+interface WarningRule {
+  kind: string;
+  /** Followed by a colon and the affected keys. */
+  message: string;
+  applies: (field: { key: string; value: string }) => boolean;
 }
 
-/** Returns the exported keys that a shell would misread: by their `names`, or by a carriage return in their `values`. */
-export function shellProblems(fields: Fields): { names: string[]; values: string[] } {
-  const exported = [...fields].filter(([key]) => NAME.test(key));
+/** No quoting suits every reader, so an export names the keys that some readers get wrong. */
+const WARNING_RULES: readonly WarningRule[] = [
+  {
+    kind: "shell_name",
+    message:
+      'Do not source this file in a shell. It would run these lines as commands, because their names contain "-" or "."',
+    applies: ({ key }) => /[.-]/.test(key),
+  },
+  {
+    kind: "shell_variable",
+    message: "Bash or zsh reserves these names, and may ignore their values or stop reading the file",
+    applies: ({ key }) => SHELL_VARIABLE.test(key),
+  },
+  {
+    kind: "nul",
+    message: "An environment variable cannot hold the NUL character in these values",
+    applies: ({ value }) => value.includes("\0"),
+  },
+  {
+    kind: "carriage_return",
+    message: "Shells and node --env-file read each carriage return in these values as the two characters \\r",
+    applies: ({ value }) => value.includes("\r"),
+  },
+  {
+    kind: "escape",
+    message:
+      "These values are escaped for a shell. Node, python-dotenv or Compose may keep the backslashes or truncate the value",
+    applies: ({ value }) => needsDoubleQuotes(value) && /[\\"$`]/.test(value),
+  },
+  {
+    kind: "double_backslash",
+    message: "python-dotenv reads two consecutive backslashes in these values as one",
+    applies: ({ value }) => !needsDoubleQuotes(value) && value.includes("\\\\"),
+  },
+  {
+    kind: "trailing_backslash",
+    message:
+      "These values end with a backslash. Readers other than shells may lose them and the following keys, or reject the file",
+    applies: ({ value }) => value.endsWith("\\"),
+  },
+  {
+    kind: "interpolation",
+    message: "python-dotenv expands ${NAME} in these values, even inside quotes",
+    applies: ({ value }) => value.includes("${"),
+  },
+];
+
+export interface DotenvExport {
+  text: string;
+  /** The keys that the file lacks, because they are not valid names. */
+  skipped: string[];
+  /** The keys whose values are not strings, and are written as JSON. */
+  converted: string[];
+  warnings: { kind: string; message: string; keys: string[] }[];
+}
+
+/** Returns the file, and the keys that a reader may not receive as they are stored. */
+export function formatDotenv(fields: Fields): DotenvExport {
+  const exported = [...fields]
+    .filter(([key]) => NAME.test(key))
+    .map(([key, source]) => ({ key, source, value: isString(source) ? displayText(source) : source }));
+
+  const warnings = WARNING_RULES.map(({ kind, message, applies }) => ({
+    kind,
+    message,
+    keys: exported.filter(applies).map(({ key }) => key),
+  }));
+
   return {
-    names: exported.filter(([key]) => /[.-]/.test(key)).map(([key]) => key),
-    values: exported.filter(([, source]) => displayText(source).includes("\r")).map(([key]) => key),
+    text: exported.map(({ key, value }) => `${key}=${quoteValue(value)}\n`).join(""),
+    skipped: [...fields.keys()].filter((key) => !NAME.test(key)),
+    converted: exported.filter(({ source }) => !isString(source)).map(({ key }) => key),
+    warnings: warnings.filter(({ keys }) => keys.length > 0),
   };
 }

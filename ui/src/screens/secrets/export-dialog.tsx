@@ -5,8 +5,8 @@ import { Dialog } from "../../components/dialog";
 import { Notice } from "../../components/states";
 import { CopyButton, download } from "../../components/values";
 import { indentJson, joinObject } from "../../lib/json";
-import { formatDotenv, shellProblems } from "./dotenv";
-import { type Fields, isString } from "./fields";
+import { type DotenvExport, formatDotenv } from "./dotenv";
+import type { Fields } from "./fields";
 
 const FORMATS = [
   ["env", ".env"],
@@ -16,15 +16,14 @@ const FORMATS = [
 export function ExportDialog({ name, fields, onClose }: { name: string; fields: Fields; onClose: () => void }) {
   const [format, setFormat] = useState<"env" | "json">("env");
   const [revealed, setRevealed] = useState(false);
-  const render = (shown: Fields) =>
-    format === "env" ? formatDotenv(shown) : { text: `${indentJson(joinObject(shown))}\n`, skipped: [] };
-  const { text, skipped } = render(fields);
-  const preview = revealed ? text : render(new Map([...fields.keys()].map((key) => [key, '"••••••••"']))).text;
-  const converted =
+
+  const render = (shown: Fields): DotenvExport =>
     format === "env"
-      ? [...fields].filter(([key, source]) => !isString(source) && !skipped.includes(key)).map(([key]) => key)
-      : [];
-  const misread = format === "env" ? shellProblems(fields) : { names: [], values: [] };
+      ? formatDotenv(shown)
+      : { text: `${indentJson(joinObject(shown))}\n`, skipped: [], converted: [], warnings: [] };
+  const { text, skipped, converted, warnings } = render(fields);
+  const preview = revealed ? text : render(new Map([...fields.keys()].map((key) => [key, '"••••••••"']))).text;
+
   return (
     <Dialog wide title={`Export ${name}`} onClose={onClose}>
       <div class="row spread">
@@ -42,20 +41,19 @@ export function ExportDialog({ name, fields, onClose }: { name: string; fields: 
           every key.
         </Notice>
       )}
-      {misread.names.length > 0 && (
-        <Notice tone="warning">
-          Do not source this file in a shell. It would run these lines as commands, because their names contain "-" or
-          ".": {misread.names.join(", ")}
+      {warnings.map(({ kind, message, keys }) => (
+        <Notice key={kind} tone="warning">
+          {message}: {keys.join(", ")}
         </Notice>
-      )}
-      {misread.values.length > 0 && (
-        <Notice tone="warning">
-          A shell that sources this file reads each carriage return in these values as the two characters \r:{" "}
-          {misread.values.join(", ")}
-        </Notice>
-      )}
+      ))}
       {converted.length > 0 && (
         <Notice>A .env file has only text, so these lose their JSON type: {converted.join(", ")}</Notice>
+      )}
+      {format === "env" && /['"]/.test(text) && (
+        <p class="hint">
+          Values are quoted for a shell. <code>docker run --env-file</code> and <code>kubectl --from-env-file</code>{" "}
+          keep the quotes as part of the value. JSON keeps every value exact.
+        </p>
       )}
       <div class="row end">
         <span class="hint">The file is not encrypted.</span>

@@ -7,31 +7,33 @@ import { Notice } from "../../components/states";
 import { plural } from "../../lib/format";
 import { jsonProblem, splitObject } from "../../lib/json";
 import { Diff } from "./diff";
-import { parseDotenv } from "./dotenv";
+import { decodeFile, type DotenvImport, duplicateKeys, parseDotenv } from "./dotenv";
 import { displayText, type Fields } from "./fields";
 
 /** Far above what the server stores in one secret. */
 const MAX_FILE_BYTES = 4 << 20;
 
 /** Returns each key with the JSON source of its value, or why the text cannot be imported. */
-function parse(file: string): { members: [string, string][]; error?: string } {
+function parse(file: string): Partial<DotenvImport> & { error?: string } {
   const text = file.replace(/^\uFEFF/, "");
   if (/^\s*\{/.test(text)) {
     const error = jsonProblem(text);
-    return { members: error ? [] : splitObject(text), error };
+    const values = error ? [] : splitObject(text);
+    return { values, duplicates: duplicateKeys(values), error };
   }
+
   try {
-    return { members: parseDotenv(text).map(([key, value]) => [key, JSON.stringify(value)]) };
+    const parsed = parseDotenv(file);
+    return { ...parsed, values: parsed.values.map(([key, value]) => [key, JSON.stringify(value)]) };
   } catch (error) {
-    return { members: [], error: toApiError(error).message };
+    return { error: toApiError(error).message };
   }
 }
 
 async function readText(file: File): Promise<string> {
   if (file.size > MAX_FILE_BYTES) throw new Error("too large");
-  const bytes = new Uint8Array(await file.arrayBuffer());
-  // PowerShell writes UTF-16.
-  return new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? "utf-16le" : "utf-8", { fatal: true }).decode(bytes);
+
+  return decodeFile(new Uint8Array(await file.arrayBuffer()));
 }
 
 interface Props {
@@ -45,10 +47,9 @@ interface Props {
 export function ImportDialog({ initial, current, onImport, onClose }: Props) {
   const [text, setText] = useState(initial);
   const [fileError, setFileError] = useState<string>();
-  const { members, error } = parse(text);
-  const fields = new Map(members);
-  const seen = new Set<string>();
-  const repeated = new Set(members.map(([key]) => key).filter((key) => seen.has(key) || !seen.add(key)));
+  const { values, duplicates = [], references = [], error } = parse(text);
+  const fields = new Map(values);
+
   const open = (file?: File) => {
     setFileError(undefined);
     if (file)
@@ -79,8 +80,14 @@ export function ImportDialog({ initial, current, onImport, onClose }: Props) {
         {fields.size > 0 && (
           <Diff before={current} after={new Map([...current, ...fields])} labels={["In the editor", "Imported"]} />
         )}
-        {repeated.size > 0 && (
-          <Notice tone="warning">Set more than once, so the last value applies: {[...repeated].join(", ")}</Notice>
+        {duplicates.length > 0 && (
+          <Notice tone="warning">Set more than once, so the last value applies: {duplicates.join(", ")}</Notice>
+        )}
+        {references.length > 0 && (
+          <Notice tone="warning">
+            These values refer to a variable or a command, such as {"${NAME}"}. They are imported as written, without
+            expansion: {references.join(", ")}
+          </Notice>
         )}
         {[...fields].flatMap(([key, source]) => [
           <SpaceWarning key={`key ${key}`} subject={`The key "${key}"`} text={key} />,
