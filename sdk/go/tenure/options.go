@@ -29,6 +29,9 @@ type settings struct {
 
 	tls                                   *tls.Config
 	caFile, certFile, keyFile, serverName string
+
+	// envErr is why FromEnv rejected the environment. An option cannot return an error itself.
+	envErr error
 }
 
 // Logger receives the events and failures of background work. A *slog.Logger is one.
@@ -39,8 +42,13 @@ type Logger interface {
 
 // FromEnv applies those of these variables that are set, or their VAULT_ forms: TENURE_ADDR,
 // TENURE_TOKEN, TENURE_CACERT, TENURE_CLIENT_CERT, TENURE_CLIENT_KEY and TENURE_TLS_SERVER_NAME.
+//
+// [New] fails if the first non-empty one of TENURE_NAMESPACE, BAO_NAMESPACE and VAULT_NAMESPACE
+// names a namespace other than the root.
 func FromEnv() Option {
 	return func(s *settings) {
+		s.envErr = checkNamespace()
+
 		var addresses, token string
 		for name, setting := range map[string]*string{
 			"ADDR": &addresses, "TOKEN": &token, "CACERT": &s.caFile,
@@ -59,6 +67,26 @@ func FromEnv() Option {
 			WithToken(token)(s)
 		}
 	}
+}
+
+// checkNamespace rejects a configured namespace, whose requests would otherwise run in the root.
+func checkNamespace() error {
+	for _, name := range []string{"TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"} {
+		value := os.Getenv(name)
+		if value == "" {
+			continue
+		}
+
+		// The server accepts the same spellings in X-Vault-Namespace.
+		namespace := strings.Trim(strings.Trim(value, " \t\r\n"), "/ ")
+		if namespace == "" || namespace == "root" {
+			return nil
+		}
+
+		return fmt.Errorf("tenure: %s is %q, but Tenure has only the root namespace; "+
+			"unset %s or set TENURE_NAMESPACE=root", name, value, name)
+	}
+	return nil
 }
 
 // WithAddresses sets the URLs of the nodes or of a load balancer, such as https://host:8200. An

@@ -35,6 +35,8 @@ type transport struct {
 
 func newTransport(s settings) (*transport, error) {
 	switch {
+	case s.envErr != nil:
+		return nil, s.envErr
 	case len(s.addresses) == 0:
 		return nil, errors.New("tenure: no server address is configured; set TENURE_ADDR and use FromEnv, or use WithAddresses")
 	case s.timeout <= 0:

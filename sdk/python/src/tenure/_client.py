@@ -65,7 +65,12 @@ class BaseClient:
         Args:
             use_agent: Prefer `TENURE_AGENT_ADDR` to `TENURE_ADDR`.
             use_token_file: Without `TENURE_TOKEN`, read `~/.tenure-token` or `~/.vault-token`.
+
+        Raises:
+            ConfigError: A setting is invalid, or the first non-empty one of `TENURE_NAMESPACE`,
+                `BAO_NAMESPACE` and `VAULT_NAMESPACE` names a namespace other than the root.
         """
+        _check_namespace()
 
         def variable(name: str) -> str | None:
             return os.environ.get(f"TENURE_{name}") or os.environ.get(f"VAULT_{name}") or None
@@ -176,6 +181,23 @@ class Client(BaseClient):
     patch = blocking(Calls.patch)
     delete = blocking(Calls.delete)
     list = blocking(Calls.list)
+
+
+def _check_namespace() -> None:
+    """Rejects a configured namespace, whose requests would otherwise run in the root."""
+    for name in ("TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"):
+        value = os.environ.get(name)
+        if not value:
+            continue
+
+        # The server accepts the same spellings in X-Vault-Namespace.
+        if value.strip(" \t\r\n").strip("/ ") in ("", "root"):
+            return
+
+        raise ConfigError(
+            f"{name} is {value!r}, but Tenure has only the root namespace; "
+            f"unset {name} or set TENURE_NAMESPACE=root"
+        )
 
 
 def _read_token_file() -> str | None:
