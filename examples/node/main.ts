@@ -1,6 +1,6 @@
 // Logs in, writes and reads a secret, encrypts and decrypts a message, and then follows the secret.
 import { randomUUID } from "node:crypto";
-import { call, channel, connect } from "./connect";
+import { call, channel, connect, describe } from "./connect";
 import { Session } from "./session";
 import { GetSecretResponse, KvServiceClient } from "./tenure/v1/kv";
 import { DecryptResponse, EncryptResponse, TransitServiceClient } from "./tenure/v1/transit";
@@ -26,4 +26,9 @@ async function main() {
   }
 }
 
-void main().finally(() => channel.close());
+void main()
+  .catch((error: unknown) => {
+    console.error(describe(error));
+    process.exitCode = 1;
+  })
+  .finally(() => channel.close());

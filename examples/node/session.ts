@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Metadata, ServiceError, status } from "@grpc/grpc-js";
-import { call, connect } from "./connect";
+import { call, connect, describe } from "./connect";
 import { AuthServiceClient, LoginAppRoleResponse } from "./tenure/v1/auth";
 import { Auth, RenewSelfResponse, TokenServiceClient } from "./tenure/v1/token";
 
@@ -31,7 +31,7 @@ export class Session {
         return this.scheduleRenewal(ttlOf(auth));
       } catch (error) {
         if (!OUTAGE.includes((error as ServiceError).code)) throw error;
-        console.warn("failed to log in; retrying:", (error as ServiceError).message);
+        console.warn("failed to log in; retrying:", describe(error));
         await sleep(500);
       }
     }

@@ -41,6 +41,8 @@ def create_certificate(directory: Path, name: str, *options: str) -> Path:
     """Writes NAME.crt and NAME.key, and returns the first. Without options, it is a root CA."""
     command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
     command += ["-nodes", "-days", "365", "-subj", f"/CN={name}", *options]
+    if not options:
+        command += ["-addext", "keyUsage=critical,keyCertSign,cRLSign"]
     command += ["-keyout", f"{name}.key", "-out", f"{name}.crt"]
     subprocess.run(command, cwd=directory, check=True, capture_output=True)
     return directory / f"{name}.crt"

@@ -25,7 +25,7 @@ CLIENT_SECRET = "a secret: with+symbols&%"
 TIMEOUT_SECONDS = 180
 CERTIFICATES = """
 new="openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1"
-$new -subj /CN=ca -keyout ca.key -out ca.pem
+$new -subj /CN=ca -addext keyUsage=critical,keyCertSign,cRLSign -keyout ca.key -out ca.pem
 $new -subj /CN=provider -keyout tls.key -out tls.pem -CA ca.pem -CAkey ca.key \
   -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1
 """
