@@ -26,7 +26,7 @@ def operations(document: Any) -> list[tuple[str, str, Any]]:
         (method.upper(), path, operation)
         for path, item in document["paths"].items()
         for method, operation in item.items()
-        if method != "parameters"
+        if method != "parameters" and not method.startswith("x-")
     ]
 
 
@@ -41,6 +41,11 @@ def missing_routes(server: DevServer, document: Any) -> list[str]:
         target = re.sub(r"\{\w+\}", "x", path[1:]) + query
         status, response = server.request(method, target, None if method == "GET" else {})
         message = " ".join((response or {}).get("errors", []))
+
+        # An unknown issuer or key is a 500, as hvac and Terraform expect.
+        if re.match("unable to find PKI (issuer|key) for reference", message):
+            continue
+
         if status in (405, 500) or (status == 404 and re.search("no handler|unsupported", message)):
             missing.append(f"{method} {target}: {status} {message}")
     return missing
