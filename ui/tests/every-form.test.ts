@@ -6,6 +6,7 @@ import { CATALOG, type Section, shapeOf } from "../src/screens/generated/catalog
 import { toWriteShape } from "../src/screens/generated/edits";
 import { label, plainText } from "../src/screens/generated/field-values";
 import { type FieldSpec, type OpenApi, type Operation, operations } from "../src/screens/generated/openapi";
+import { ruleFor } from "../src/screens/generated/restrictions";
 import { slug } from "../src/screens/generated/tab-context";
 import { field, submit } from "./harness/browser";
 import { type Data, type Fixture, prepareFixtures } from "./harness/form-fixtures";
@@ -184,8 +185,14 @@ async function checkForm(
   for (const spec of edits) await enter(page, spec, accepted[spec.name]);
   for (const spec of form.writer.fields)
     if (form.writer.object?.inputs?.includes(spec.name) && spec.name in seed) await enter(page, spec, seed[spec.name]);
+  const lifts = await page.getByText("This change lifts").isVisible();
   await submit(page, "Save");
-  const outcome = page.locator(".toast, [role=alert], dialog, main :invalid").first();
+  if (lifts) await submit(page, "Lift and save");
+
+  const outcome = page
+    .locator(".toast, [role=alert], main :invalid")
+    .or(page.locator("dialog", { hasNotText: "Lift a restriction?" }))
+    .first();
   await outcome.waitFor();
   assert.match(await outcome.innerText(), /^Saved/);
   assert.deepEqual(await read(), expected);
@@ -210,6 +217,16 @@ test("forms: every form stores what the API stores for the same values", {}, asy
       ),
       ...mountForms(document),
     ];
+
+    const withoutRule = forms
+      .flatMap(({ writer }) => writer.fields)
+      .filter((spec) => spec["x-tenure-restricts-access"] && !ruleFor(spec));
+    assert.deepEqual(
+      withoutRule.map(({ name }) => name),
+      [],
+      "add a rule to restrictions.ts",
+    );
+
     const fixtures = await prepareFixtures(cluster);
     const page = await t.signIn(cluster.rootToken, "tools", cluster.nodes[0]);
     const failures = [];

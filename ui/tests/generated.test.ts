@@ -156,6 +156,7 @@ test("forms: a CA issues and revokes a certificate, and editing a role resets no
   await field(page, "Allow subdomains").check();
   await t.cluster.write("pki/roles/web", { ...before, server_flag: false });
   await submit(page, "Save");
+  await submit(page, "Lift and save");
   await tab(page, "Issue certificate");
   assert.deepEqual(await t.cluster.read("pki/roles/web"), { ...before, allow_subdomains: true, server_flag: false });
   await fill(page, { "Common name": "example.org" });

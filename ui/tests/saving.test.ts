@@ -68,6 +68,7 @@ test("saving: an emptied field is reset, and a write without effect is not calle
   const page = await t.admin("engines/emptied/?tab=mount&edit=mount-settings");
   await fill(page, { "Max lease TTL": "" });
   await submit(page, "Save");
+  await submit(page, "Lift and save");
   await control(page, "Edit Mount settings").waitFor();
   assert.equal(
     (await t.cluster.read<{ config: { max_lease_ttl: number } }>("sys/mounts/emptied")).config.max_lease_ttl,

@@ -195,7 +195,7 @@ test("tokens: a token is found by its role, its entity, a group's policy or its 
   const found = page.getByRole("row").filter({ hasText: auth.accessor.slice(0, 8) });
   await see(found, "+ archive");
   await control(page, "All tokens").click();
-  await control(found, "backup-robot").waitFor();
+  await control(found, "backup-robot (nightly)").waitFor();
   await t.inspect(page, "tokens-roles");
   for (const search of ["nightly-backup", "backup-robot"]) {
     await page.reload();
@@ -207,14 +207,14 @@ test("tokens: a token is found by its role, its entity, a group's policy or its 
   page.on("request", (request) => urls.push(request.url()));
   await page.getByRole("searchbox").fill(auth.client_token);
   await control(page, "Look it up as a token").click();
-  await control(page.getByRole("dialog"), "backup-robot").waitFor();
+  await control(page.getByRole("dialog"), "backup-robot (nightly)").waitFor();
   await t.inspect(page, "token-lookup");
   await control(page, "Open token").click();
   await page.waitForURL(new RegExp(auth.accessor));
   assert(!urls.join().includes(auth.client_token));
   await control(page, "Tokens").first().click();
   await control(page, "Look up token").click();
-  await field(page.getByRole("dialog"), "Token").fill("hvs.unknown");
+  await field(page.getByRole("dialog"), "Token").fill(`hvs.${"x".repeat(24)}`);
   await control(page, "Look up").click();
   await see(page.getByRole("alert"), "unknown, expired or revoked");
 });

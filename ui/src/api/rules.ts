@@ -77,16 +77,21 @@ export interface Reach {
   ready: boolean;
 }
 
-/** Like `useCan`, for paths that may contain `ANY`. */
-export function useReach(paths: readonly string[]): Reach {
+/** Like `loadCan`, for paths that may contain `ANY`. */
+export async function loadReach(paths: readonly string[]): Promise<Reach> {
   const probe = (path: string) => path.replaceAll(ANY, PROBE);
-  const [can, rules] =
-    useLoad(() => Promise.all([loadCan(paths.map(probe)), loadRules().catch(() => [])]), [JSON.stringify(paths)])
-      .data ?? [];
+  const [can, rules] = await Promise.all([loadCan(paths.map(probe)), loadRules().catch((): Rule[] => [])]);
+
   const reach = (path: string, ...anyOf: Capability[]) => {
     const grantsSomeNames = (rule: Rule) =>
       anyOf.some((each) => rule.capabilities.includes(each)) && matches(rule, path) && !matches(rule, probe(path));
-    return Boolean(can?.(probe(path), ...anyOf) || rules?.some(grantsSomeNames));
+    return can(probe(path), ...anyOf) || rules.some(grantsSomeNames);
   };
-  return Object.assign(reach, { ready: can !== undefined });
+
+  return Object.assign(reach, { ready: true });
+}
+
+/** Like `useCan`, for paths that may contain `ANY`. */
+export function useReach(paths: readonly string[]): Reach {
+  return useLoad(() => loadReach(paths), [JSON.stringify(paths)]).data ?? Object.assign(() => false, { ready: false });
 }

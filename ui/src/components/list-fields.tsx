@@ -9,6 +9,8 @@ interface Props<Entry> {
   hint?: ComponentChildren;
   entries: readonly Entry[];
   onInput: (entries: Entry[]) => void;
+  /** Returns the name to show beside an entry that is an ID. */
+  nameOf?: (entry: Entry) => string | undefined;
 }
 
 type Input = { currentTarget: { value: string } };
@@ -20,18 +22,19 @@ function Rows<Entry>(
     row: (entry: Entry, index: number, set: (entry: Entry) => void) => ComponentChildren;
   },
 ) {
-  const { label, hint, entries, onInput, blank, row } = props;
+  const { label, hint, entries, onInput, blank, row, nameOf } = props;
   return (
     <fieldset class="field">
       <legend>{label}</legend>
       {[...entries, blank].map((entry, index) => (
         <div key={index} class="input-row">
           {row(entry, index, (changed) => onInput(entries.toSpliced(index, 1, changed)))}
+          {nameOf?.(entry) && <span class="entry-name">{nameOf(entry)}</span>}
           {index < entries.length && (
             <Button
               variant="quiet"
               icon="close"
-              label={`Remove ${label} ${index + 1}`}
+              label={[`Remove ${label} ${index + 1}`, nameOf?.(entry)].filter(Boolean).join(": ")}
               onClick={() => onInput(entries.toSpliced(index, 1))}
             />
           )}

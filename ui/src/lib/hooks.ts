@@ -5,6 +5,7 @@ import { sleep, visible } from "./async";
 import { Store, useStore } from "./store";
 
 const RETRY_MILLISECONDS = 5000;
+const ROW_SETTLE_MILLISECONDS = 150;
 
 export interface Loaded<T> {
   /** Undefined until the first load succeeds. A reload keeps the previous data meanwhile. */
@@ -48,6 +49,14 @@ export function useLoad<T>(load: (signal: AbortSignal) => Promise<T>, inputs: un
     return () => loader.controller.abort();
   }, [loader]);
   return { ...useStore(loader.state), reload: loader.reload };
+}
+
+/** Loads data for a table's row after a pause, so that a row that is scrolled past causes no request. */
+export function useRowLoad<T>(load: (signal: AbortSignal) => Promise<T>, inputs: unknown[]): T | undefined {
+  return useLoad(async (signal) => {
+    await sleep(ROW_SETTLE_MILLISECONDS, signal);
+    return signal.aborted ? undefined : load(signal);
+  }, inputs).data;
 }
 
 export interface Action {

@@ -28,6 +28,8 @@ export interface Collection {
   fields?: string;
   /** The fields of an item to show in the list. */
   columns?: string;
+  /** Adds the aliases to a list of entities, or the entity or group to a list of aliases. */
+  people?: "entities" | "aliases";
   /** Where items are created and updated, if not at `item`. False if they cannot be. */
   create?: string | false;
   update?: string | false;
@@ -86,7 +88,8 @@ const aliases = (title: string, kind: string): Collection => ({
   item: `${kind}-alias/id/*`,
   create: `${kind}-alias`,
   fields: "name mount_accessor canonical_id",
-  columns: "name mount_path",
+  columns: "name mount_path canonical_id",
+  people: "aliases",
 });
 
 /** By the type of a secrets engine, by "auth/" and the type of an auth method, or by screen. */
@@ -309,6 +312,7 @@ export const CATALOG: Record<string, Section[]> = {
       item: "entity/name/*",
       fields: "policies metadata disabled",
       columns: "policies id",
+      people: "entities",
       tasks: [{ title: "Merge entities", path: "entity/merge" }],
     },
     {

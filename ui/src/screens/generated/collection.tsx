@@ -19,6 +19,7 @@ import { useDetails } from "./details";
 import { type Outcome, reportSaved } from "./execute";
 import { Help } from "./field-input";
 import { commandFor, label, plainText } from "./field-values";
+import { useIdentityRows } from "./identity-rows";
 import { OperationForm } from "./operation-form";
 import type { Operation } from "./openapi";
 import { slug, type TabContext } from "./tab-context";
@@ -91,16 +92,25 @@ export function ItemList(props: Props) {
   const allowed = useAllowed(backend, [createCall(props), ...tasks.map((task) => callOf(backend, task))]);
   const listing = useLoad((signal) => orElse(list(backend.prefix + collection.list, { signal }), null, "denied"), []);
   const [searched, setSearched] = useState(false);
-  const {
-    byName: details,
-    loading,
-    expected,
-    missing,
-  } = useDetails(listing.data, columns, (name) => backend.prefix + collection.item.replace("*", () => name), searched);
-  const names = useMemo(() => [...(listing.data?.keys ?? [])], [listing.data, details]);
+  const rowDetails = useDetails(
+    listing.data,
+    columns,
+    (name) => backend.prefix + collection.item.replace("*", () => name),
+    searched,
+  );
+  const { byName: details, loading, expected, missing } = rowDetails;
+  const people = useIdentityRows(collection, rowDetails, searched);
+  const plainColumns = people.title ? columns.filter((column) => !["name", "canonical_id"].includes(column)) : columns;
+
+  const names = useMemo(() => [...(listing.data?.keys ?? [])], [listing.data, details, people.revision]);
   const status = (name: string) => collection.status?.(details?.[name] ?? {});
   const { search, setSearch, matches } = useSearch(names, (name) =>
-    [name, status(name), ...columns.map((column) => plainText(details?.[name]?.[column]))].join(" "),
+    [
+      name,
+      status(name),
+      people.searchText?.(name),
+      ...columns.map((column) => plainText(details?.[name]?.[column])),
+    ].join(" "),
   );
   if (matches && !searched) setSearched(true);
   const rows = matches ?? names;
@@ -108,12 +118,16 @@ export function ItemList(props: Props) {
     <Loading label="Searching" />
   ) : (
     <Empty title="Nothing matches">
-      <p>The filter covers only the columns of this list: {[collection.noun, ...columns].map(label).join(", ")}.</p>
+      <p>
+        The filter covers only the columns of this list:{" "}
+        {[collection.noun, people.column?.title ?? [], plainColumns].flat().map(label).join(", ")}.
+      </p>
     </Empty>
   );
   const gap = loading
-    ? `Only names have been searched so far. Reading ${plural(names.length, "entry", "entries")}…`
-    : missing > 0 && `${plural(missing, "entry was", "entries were")} not read, and can match only by name.`;
+    ? `Only names${people.allAliases ? " and aliases" : ""} have been searched so far. Reading ${plural(names.length, "entry", "entries")}…`
+    : missing > 0 &&
+      `${plural(missing, "entry was", "entries were")} not read, and can match only by ${people.title ? "ID" : people.allAliases ? "name or alias" : "name"}.`;
 
   const [lister] = callOf(backend, { path: collection.list, method: "LIST" });
   const actions = (
@@ -144,11 +158,12 @@ export function ItemList(props: Props) {
           title: label(collection.noun),
           cell: (name) => (
             <a class="name" href={link({ item: name })}>
-              {name}
+              {people.title?.(name) ?? name}
             </a>
           ),
         },
-        ...(expected ? columns : []).map((column, index) => ({
+        people.column ?? false,
+        ...(expected ? plainColumns : []).map((column, index) => ({
           title: label(column),
           optional: index > 0,
           cell: (name: string) => details && <Brief name={column} value={details[name]?.[column]} />,
@@ -183,6 +198,11 @@ export function ItemList(props: Props) {
         <div class="row">{actions}</div>
       </div>
       {matches && gap && <Notice tone={loading ? "neutral" : "warning"}>{gap}</Notice>}
+      {matches && !!people.unnamed && (
+        <Notice>
+          {plural(people.unnamed, "alias", "aliases")} cannot match by the name of their owner, which has not been read.
+        </Notice>
+      )}
       {allowed.ready ? (
         <Async state={listing}>
           {(data) =>

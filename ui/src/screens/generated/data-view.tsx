@@ -1,7 +1,9 @@
 // Displays the data of a response, whose fields the server does not declare.
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
+import { type Alias, type IdentityKind, isIdentityId, kindOfField } from "../../api/identities";
 import { Badge, Button } from "../../components/controls";
+import { AliasLink, type IdentityCaches, IdentityList, useIdentityNames } from "../../components/identities";
 import { CopyButton, Countdown, download, Facts, SecretValue, Time } from "../../components/values";
 import { isObject } from "../../lib/json";
 import { durationText, isEmpty, isMasked, label, plainText } from "./field-values";
@@ -18,6 +20,8 @@ const UNIX_TIME = /^(expiration|generated|not_before|not_after|.*_time)$/;
 export interface Display {
   /** The request fields of the same object. Undefined for the result of an operation. */
   declared?: readonly FieldSpec[];
+  /** Set if the data is an entity or a group, or an alias of one. */
+  owner?: IdentityKind;
   /** Called with a secret value that the user has copied or downloaded. */
   onTaken?: (text: string) => void;
 }
@@ -142,6 +146,30 @@ function Value({
   );
 }
 
+const isAlias = (value: unknown): value is Alias & Record<string, unknown> =>
+  isObject(value) && isIdentityId(value.id) && typeof value.name === "string";
+
+/** Renders a field that refers to entities, groups or aliases by their names. Returns undefined for other fields. */
+function namedValue(key: string, value: unknown, display: Display, names: IdentityCaches): ComponentChildren {
+  const { owner } = display;
+  if (isEmpty(value) || (!owner && key !== "entity_id")) return undefined;
+
+  const values = [value].flat();
+  const kind = kindOfField(key, owner);
+  if (kind && values.every(isIdentityId)) return <IdentityList label={label(key)} ids={values} names={names[kind]} />;
+  if (!owner || !/^alias(es)?$/.test(key) || !values.every(isAlias)) return undefined;
+
+  return values.map((alias) => (
+    <div key={alias.id}>
+      <AliasLink alias={alias} kind={owner} />
+      <details>
+        <summary>Details</summary>
+        <Value name={key} value={alias} secret={false} display={display} />
+      </details>
+    </div>
+  ));
+}
+
 /** With `verbatim`, keys are users' data, and are not turned into labels. */
 export function DataView({
   data,
@@ -152,11 +180,14 @@ export function DataView({
   display: Display;
   verbatim?: boolean;
 }) {
+  const names = useIdentityNames();
   const facts = Object.entries(data).map(
     ([key, value]) =>
       [
         verbatim ? key : label(key),
-        <Value name={key} value={value} secret={isSecret(key, display, data)} display={display} />,
+        (!verbatim && namedValue(key, value, display, names)) || (
+          <Value name={key} value={value} secret={isSecret(key, display, data)} display={display} />
+        ),
       ] as const,
   );
   const decoded = decodedText(data.plaintext);
@@ -174,10 +205,12 @@ export function DataView({
 export function SettingsView({
   data,
   declared,
+  owner,
   first = "",
 }: {
   data: Record<string, unknown>;
   declared: readonly FieldSpec[];
+  owner?: IdentityKind;
   first?: string;
 }) {
   const leading = first.split(" ").filter((name) => name in data);
@@ -190,7 +223,7 @@ export function SettingsView({
   const pick = (names: string[]) => Object.fromEntries(names.map((key) => [key, data[key]]));
   return (
     <>
-      <DataView data={pick(keys.filter((key) => !folded.includes(key)))} display={{ declared }} />
+      <DataView data={pick(keys.filter((key) => !folded.includes(key)))} display={{ declared, owner }} />
       {folded.length > 0 && (
         <details class="folded">
           <summary>{folded.length} more, unset or at their defaults</summary>

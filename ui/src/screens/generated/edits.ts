@@ -1,5 +1,6 @@
 // Turns a form's edits into a request: what changed, how that merges with a fresh read, and what was stored.
 import { toApiError } from "../../api/errors";
+import type { LiftedRestriction } from "../../components/lifted-notice";
 import { isObject } from "../../lib/json";
 import { merge, sameJson } from "../../lib/merge";
 import {
@@ -13,6 +14,7 @@ import {
   valueAt,
 } from "./field-values";
 import type { FieldSpec, Operation } from "./openapi";
+import { liftedRestrictions } from "./restrictions";
 
 export type Data = Record<string, unknown>;
 
@@ -114,6 +116,23 @@ export function planWrite(
     }
   }
   return plan;
+}
+
+/** Returns the restrictions that `changes` lift once they are merged into `latest`, which is undefined if unreadable. */
+export function liftedByWrite(operation: Operation, changes: readonly Change[], latest?: Data): LiftedRestriction[] {
+  const stored = operation.fields.map((field) => [field.name, latest && storedValue(field, latest)] as const);
+  const changed = planWrite(operation, changes, latest, false)
+    .entries.filter(([{ name }]) => changes.some(({ field }) => field.name === name))
+    .map(([{ name }, value]) => [name, value] as const);
+
+  return liftedRestrictions(operation.fields, Object.fromEntries(stored), Object.fromEntries(changed));
+}
+
+/** Returns the restriction that is lifted by deleting the path at which `writer` sets a single field. */
+export function liftedByReset(writer?: Operation): LiftedRestriction[] {
+  const [field, ...others] = writer?.fields ?? [];
+
+  return field && others.length === 0 ? liftedRestrictions([field], {}, { [field.name]: resetValue(field) }) : [];
 }
 
 /** Returns a form of the value in which the spellings that the server treats alike are equal. */

@@ -4,6 +4,7 @@ import { Checkbox, type Option, SelectField, TextField } from "../../components/
 import { ListField, PairsField } from "../../components/list-fields";
 import { useLoad } from "../../lib/hooks";
 import { ambiguousEntry, type Control, isMasked, label, listEntries, plainText, splitAtCommas } from "./field-values";
+import type { NameOf } from "./identity-fields";
 import type { FieldSpec } from "./openapi";
 import { suggest } from "./suggestions";
 
@@ -23,9 +24,10 @@ interface Props {
   reference?: string;
   prefix: string;
   path: string;
+  nameOf: NameOf;
 }
 
-function Input({ field, control, onInput, note = "", suggestions }: Props & { suggestions?: Option[] }) {
+function Input({ field, control, onInput, note = "", nameOf, suggestions }: Props & { suggestions?: Option[] }) {
   const common = { label: label(field.name), hint: <Help text={`${field.description ?? ""} ${note}`.trim()} /> };
   const { required } = field;
   const secret = isMasked(field);
@@ -38,6 +40,7 @@ function Input({ field, control, onInput, note = "", suggestions }: Props & { su
         <ListField
           {...common}
           multiline={multiline}
+          nameOf={nameOf}
           suggestions={field.items?.enum ?? suggestions}
           entries={control.value}
           onInput={(value) => onInput({ ...control, value })}
@@ -140,12 +143,14 @@ export function FieldInput(props: Props) {
     known && field["x-tenure-policy-names"] && control.kind === "list"
       ? listEntries(field, control).filter((name) => !exists(name))
       : [];
+  const referent = control.kind === "text" && props.nameOf(control.value);
   const note = [props.note, known?.partial && `Only the first ${known.options.length} are suggested.`]
     .filter(Boolean)
     .join(" ");
   return (
     <div class="field" onFocusIn={() => setFocused(true)}>
       <Input {...props} note={note} suggestions={known?.options.length ? known.options : undefined} />
+      {referent && <div>{referent}</div>}
       {warning && <div class="hint warning-text">{warning}</div>}
       {unknown.length > 0 && (
         <div class="hint warning-text">No policy is named {unknown.map((name) => `"${name}"`).join(" or ")}.</div>

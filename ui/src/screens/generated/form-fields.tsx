@@ -3,6 +3,7 @@ import type { ComponentChildren } from "preact";
 import { type Data, hasHiddenValue } from "./edits";
 import { FieldInput } from "./field-input";
 import { type Control, toControl, valueAt } from "./field-values";
+import type { NameOf } from "./identity-fields";
 import type { FieldSpec, Operation } from "./openapi";
 
 /** A form with at most this many fields folds none away. */
@@ -30,6 +31,7 @@ interface Props {
   onInput: (edits: Record<string, Control>) => void;
   prefix: string;
   path: string;
+  nameOf: NameOf;
   /** Further controls: those that follow the first fields, and those under "More options". */
   children?: ComponentChildren;
   more?: ComponentChildren;

@@ -2,6 +2,7 @@
 import { useState } from "preact/hooks";
 import { ApiError, orElse } from "../../api/errors";
 import { remove } from "../../api/http";
+import { kindOfPath } from "../../api/identities";
 import { Badge, Button, Tabs } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
 import { Card, Page } from "../../components/page";
@@ -14,7 +15,7 @@ import type { Collection, Task } from "./catalog";
 import { SettingsView } from "./data-view";
 import type { Data } from "./edits";
 import { Help } from "./field-input";
-import { commandFor } from "./field-values";
+import { commandFor, plainText } from "./field-values";
 import { ObjectForm, readObject } from "./object-form";
 import { slug, type TabContext } from "./tab-context";
 import { callOf, TaskView } from "./task";
@@ -77,6 +78,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
       <Card flush>
         <SettingsView
           data={data}
+          owner={kindOfPath(collection.item)}
           declared={updater?.fields ?? []}
           first={`${collection.columns ?? ""} ${collection.fields ?? ""}`}
         />
@@ -115,6 +117,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
       />
     );
   };
+  const title = collection.people === "aliases" ? plainText(lastRead?.name ?? name) : name;
   const status = lastRead && collection.status?.(lastRead);
   const taskTab = (each: Task) => ({
     label: each.title,
@@ -123,7 +126,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   });
   return (
     <Page
-      title={name}
+      title={title}
       crumbs={tab.crumbs}
       badges={status && <Badge tone="danger">{status}</Badge>}
       actions={actions}
@@ -138,7 +141,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
       {content()}
       {confirming && deleter && (
         <ConfirmDialog
-          title={`Delete the ${collection.noun} ${name}?`}
+          title={`Delete the ${collection.noun} ${title}?`}
           action="Delete"
           danger
           command={commandFor(deleter, path)}

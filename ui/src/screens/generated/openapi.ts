@@ -15,6 +15,7 @@ export interface Schema {
   deprecated?: boolean;
   writeOnly?: boolean;
   "x-tenure-sensitive"?: boolean;
+  "x-tenure-restricts-access"?: boolean;
   "x-tenure-unmasked"?: boolean;
   "x-tenure-multiline"?: boolean;
   "x-tenure-base64"?: boolean;

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { ApiError } from "../../api/errors";
 import { Button, Form, SelectField, TextField } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
+import { LiftedNotice, type LiftedRestriction } from "../../components/lifted-notice";
 import { ErrorNotice } from "../../components/states";
 import { CliCommand } from "../../components/values";
 import { useDraft } from "../../lib/drafts";
@@ -12,10 +13,11 @@ import { jsonProblem } from "../../lib/json";
 import { sameJson } from "../../lib/merge";
 import { useUnsavedWarning } from "../../lib/router";
 import type { Backend } from "./backend";
-import { type Change, type Data, findChanges, planWrite, unchangedFields } from "./edits";
+import { type Change, type Data, findChanges, liftedByReset, liftedByWrite, planWrite, unchangedFields } from "./edits";
 import { execute, type Outcome } from "./execute";
 import { commandFor, type Control, type Entry, isSensitive, label, toBody, valueAt } from "./field-values";
 import { FormFields } from "./form-fields";
+import { useNamesInForm } from "./identity-fields";
 import type { Operation } from "./openapi";
 import { FieldChanges, hasLosses, LossDialog, type Losses } from "./save-review";
 
@@ -71,6 +73,16 @@ function fixedEntries({ operation, fixed = {} }: Props): Entry[] {
   return operation.fields.flatMap((field) => (field.name in fixed ? [[field, fixed[field.name]] as const] : []));
 }
 
+/** Writes that update an object although their own path cannot be read. */
+const UNREAD_UPDATE = /^(keys\/\{\}\/config|entity)$/;
+
+/** Returns the restrictions that a request lifts from an existing object. A new object has none yet. */
+function findLifted({ operation, target }: Props, changes: Change[], stored?: Data): LiftedRestriction[] {
+  const unread = target ? !target.reread : UNREAD_UPDATE.test(operation.shape);
+
+  return stored || unread ? liftedByWrite(operation, changes, stored) : [];
+}
+
 /** Rereads the object and sends the request, unless it would lose more than `accepted`. Returns those losses. */
 async function submit(
   props: Props,
@@ -99,7 +111,7 @@ async function submit(
       "invalid",
       `${label(redacted[0].name)} still has the *** with which the server hides credentials. Enter the complete value.`,
     );
-  const losses = { ...plan, blind: replaces && !target?.reread };
+  const losses = { ...plan, blind: replaces && !target?.reread, lifted: findLifted(props, changes, latest) };
   if (hasLosses(losses) && !sameJson(losses, accepted)) return losses;
   const body = operation.freeform ? json : toBody([...fixedEntries(props), ...entries]);
   const result = await execute(operation, backend.path(operation, values), body, wrapTtl);
@@ -187,6 +199,12 @@ export function OperationForm(props: Props) {
   const stores = props.cancel !== undefined;
   useUnsavedWarning(stores && edited);
 
+  const nameOf = useNamesInForm(path, [
+    ...Object.entries(input.base ?? {}),
+    ...changes.map(({ field, after }) => [field.name, after] as const),
+    ...(losses?.conflicts ?? []).map(({ field, before }) => [field.name, before] as const),
+  ]);
+
   const command = describeCommand(props, input, changes, problems.length > 0);
   const run = async () => {
     const problem = problems[0] ?? (operation.freeform && jsonProblem(input.json));
@@ -236,11 +254,13 @@ export function OperationForm(props: Props) {
           onInput={(edits) => update({ edits })}
           prefix={backend.prefix}
           path={path}
+          nameOf={nameOf}
           more={mayWrap && wrapping}
         >
           {wraps && wrapping}
         </FormFields>
-        {stores && <FieldChanges title="Your changes" changes={changes} />}
+        {stores && <FieldChanges title="Your changes" changes={changes} nameOf={nameOf} />}
+        <LiftedNotice lifted={findLifted(props, changes, input.base)} />
         <ErrorNotice error={action.error} />
         <div class="row">
           <Button
@@ -255,7 +275,9 @@ export function OperationForm(props: Props) {
         </div>
         <CliCommand command={command} />
       </Form>
-      {losses && <LossDialog losses={losses} command={command} run={run} onClose={() => setLosses(undefined)} />}
+      {losses && (
+        <LossDialog losses={losses} nameOf={nameOf} command={command} run={run} onClose={() => setLosses(undefined)} />
+      )}
       {confirming && (
         <ConfirmDialog
           title={`${props.submit}?`}
@@ -266,6 +288,9 @@ export function OperationForm(props: Props) {
           onClose={() => setConfirming(false)}
         >
           <p>{operation.summary}</p>
+          {operation.method === "DELETE" && (
+            <LiftedNotice lifted={liftedByReset(backend.find("POST", operation.shape))} />
+          )}
         </ConfirmDialog>
       )}
     </>

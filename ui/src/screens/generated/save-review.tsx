@@ -1,15 +1,28 @@
-// Shows a form's changes, and asks before a save loses something.
+// Shows a form's changes, and asks before a save loses something or lifts a restriction.
 import { Changes } from "../../components/changes";
 import { ConfirmDialog } from "../../components/dialog";
+import { LIFT_ACTION, LiftedNotice, type LiftedRestriction } from "../../components/lifted-notice";
 import { Notice } from "../../components/states";
 import type { Change, Plan } from "./edits";
 import { isMasked, label } from "./field-values";
+import type { NameOf } from "./identity-fields";
 
-export function FieldChanges({ title, changes }: { title: string; changes: readonly Change[] }) {
+export function FieldChanges({
+  title,
+  changes,
+  nameOf,
+}: {
+  title: string;
+  changes: readonly Change[];
+  nameOf: NameOf;
+}) {
+  const named = (value: unknown): unknown =>
+    Array.isArray(value) ? value.map(named) : typeof value === "string" ? (nameOf(value) ?? value) : value;
+
   const display = ({ field, before, after }: Change) => ({
     label: label(field.name),
-    before,
-    after,
+    before: named(before),
+    after: named(after),
     secret: isMasked(field),
   });
   return <Changes title={title} changes={changes.map(display)} />;
@@ -19,32 +32,45 @@ export function FieldChanges({ title, changes }: { title: string; changes: reado
 export interface Losses extends Pick<Plan, "conflicts" | "erased"> {
   /** The write replaces an object that the token cannot read. */
   blind: boolean;
+  lifted: LiftedRestriction[];
 }
 
-export const hasLosses = ({ conflicts, erased, blind }: Losses) => blind || conflicts.length + erased.length > 0;
+export const hasLosses = ({ conflicts, erased, blind, lifted }: Losses) =>
+  blind || conflicts.length + erased.length + lifted.length > 0;
+
+function wording({ conflicts, erased, blind }: Losses): { title: string; action: string } {
+  if (blind) return { title: "Replace all settings?", action: "Overwrite" };
+  if (conflicts.length > 0) return { title: "Overwrite another change?", action: "Overwrite" };
+  if (erased.length > 0) return { title: "Erase a stored value?", action: "Erase and save" };
+
+  return { title: "Lift a restriction?", action: LIFT_ACTION };
+}
 
 export function LossDialog({
-  losses: { conflicts, erased, blind },
+  losses,
+  nameOf,
   ...dialog
 }: {
   losses: Losses;
+  nameOf: NameOf;
   command: string;
   run: () => Promise<void>;
   onClose: () => void;
 }) {
-  const overwrites = blind || conflicts.length > 0;
+  const { conflicts, erased, blind, lifted } = losses;
+
   return (
-    <ConfirmDialog
-      {...dialog}
-      danger
-      title={blind ? "Replace all settings?" : overwrites ? "Overwrite another change?" : "Erase a stored value?"}
-      action={overwrites ? "Overwrite" : "Erase and save"}
-    >
-      {blind && <p>Your token cannot read this object. Saving resets every field that you left empty.</p>}
+    <ConfirmDialog {...dialog} danger {...wording(losses)}>
+      <LiftedNotice lifted={lifted} />
+      {blind && (
+        <p>
+          Your token cannot read this object. Saving resets every field that you left empty, including any restriction.
+        </p>
+      )}
       {conflicts.length > 0 && (
         <p>Someone else changed the same {conflicts.length === 1 ? "field" : "fields"} after you opened this form.</p>
       )}
-      <FieldChanges title="From their value to yours" changes={conflicts} />
+      <FieldChanges title="From their value to yours" changes={conflicts} nameOf={nameOf} />
       {erased.length > 0 && (
         <Notice tone="warning">
           Saving erases <strong>{erased.map(({ name }) => label(name)).join(", ")}</strong>. This write replaces the

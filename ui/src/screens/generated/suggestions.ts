@@ -1,12 +1,11 @@
 // Finds the existing objects that a field can refer to.
-import { list, read } from "../../api/http";
+import { list } from "../../api/http";
+import { displayName, type IdentityKind, IdentityNames, kindOfField, kindOfPath } from "../../api/identities";
 import { visibleMounts } from "../../api/mounts";
 import type { Option } from "../../components/controls";
-import { mapLimited } from "../../lib/async";
 import type { FieldSpec } from "./openapi";
 
-/** Suggesting an entity or a group costs a read, because their lists have no IDs. */
-const MAX_IDENTITY_SUGGESTIONS = 50;
+const MAX_IDENTITY_SUGGESTIONS = 10_000;
 
 interface Suggestions {
   options: Option[];
@@ -14,13 +13,14 @@ interface Suggestions {
   partial?: boolean;
 }
 
-async function identities(kind: string, signal: AbortSignal): Promise<Suggestions> {
-  const { keys } = await list(`identity/${kind}/name/`, { signal });
-  const option = async (name: string) =>
-    [(await read<{ id: string }>(`identity/${kind}/name/${name}`, { signal })).id, name] as const;
+async function identities(kind: IdentityKind): Promise<Suggestions> {
+  const names = new IdentityNames(kind);
+  const complete = await names.loadAll();
+  const options = Array.from(names.known, ([id, identity]) => [id, displayName(identity)] as const);
+
   return {
-    options: await mapLimited(keys.slice(0, MAX_IDENTITY_SUGGESTIONS), 4, option),
-    partial: keys.length > MAX_IDENTITY_SUGGESTIONS,
+    options: options.slice(0, MAX_IDENTITY_SUGGESTIONS),
+    partial: options.length > (complete ? MAX_IDENTITY_SUGGESTIONS : 0),
   };
 }
 
@@ -45,7 +45,7 @@ export async function suggest(
         accessor ? [[accessor, path] as const] : [],
       ),
     };
-  if (/_(entity|group)_ids?$|^canonical_id$/.test(name))
-    return identities((name === "canonical_id" ? path : name).includes("group") ? "group" : "entity", signal);
-  return { options: [] };
+
+  const kind = kindOfField(name, kindOfPath(path));
+  return kind ? identities(kind) : { options: [] };
 }

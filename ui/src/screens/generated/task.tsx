@@ -1,6 +1,7 @@
 // Runs one operation, and shows its result beside the form.
 import { useEffect, useRef, useState } from "preact/hooks";
 import { ApiError } from "../../api/errors";
+import { kindOfPath } from "../../api/identities";
 import { Badge } from "../../components/controls";
 import { Card, Page } from "../../components/page";
 import { Notice } from "../../components/states";
@@ -91,7 +92,12 @@ export function Result({ outcome: { response, text }, operation, warning, onTake
             {hasUserData ? (
               <Unwrapped text={text} />
             ) : (
-              <DataView data={data} display={operation.method === "LIST" ? { declared: [] } : { onTaken }} />
+              <DataView
+                data={data}
+                display={
+                  operation.method === "LIST" ? { declared: [] } : { onTaken, owner: kindOfPath(operation.template) }
+                }
+              />
             )}
           </div>
         </Card>

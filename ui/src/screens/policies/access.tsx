@@ -9,6 +9,7 @@ import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
 import { useLoad } from "../../lib/hooks";
 import { setQuery } from "../../lib/router";
+import { checkAccessor } from "../tokens/pasted";
 import { Capabilities, Decisions } from "./decisions";
 import { explainAccess, policies, splitPaths } from "./model";
 import { useLoadWhileTyping } from "./typing";
@@ -56,6 +57,8 @@ export function Access({ query }: { query: URLSearchParams }) {
     async (signal) => {
       const accessor = typed.trim();
       if (paths.length === 0) return { entries: [] };
+      if (accessor) checkAccessor(accessor);
+
       const entries = await explainAccess(paths, accessor, signal);
       if (!signal.aborted) setQuery({ accessor, paths: paths.filter((path) => path.includes("/")).join("\n") });
       // The command takes a first argument without a slash, or with a leading "@", for a token.

@@ -6,6 +6,7 @@ import { tokenInfo } from "../../api/token";
 import { Changes } from "../../components/changes";
 import { Badge, Button, Checkbox, TextField } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
+import { LIFT_ACTION, LiftedNotice, type LiftedRestriction } from "../../components/lifted-notice";
 import { Page } from "../../components/page";
 import { Async, Empty, ErrorNotice, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
@@ -15,6 +16,7 @@ import { useDraft } from "../../lib/drafts";
 import { useAction, useLoad } from "../../lib/hooks";
 import { sameJson } from "../../lib/merge";
 import { href, navigate, useUnsavedWarning } from "../../lib/router";
+import { SLASHES_LIFTED, WILDCARDS_LIFTED } from "../generated/restrictions";
 import { LIST_PATH as TOKEN_LIST_PATH } from "../tokens/model";
 import { type Draft, FIXED_POLICIES, hasSameContent, policies, policyPath, readPolicy } from "./model";
 import { selectLine, Source } from "./source";
@@ -29,6 +31,11 @@ const NEW_POLICY: Draft = {
   allowSlashesInIdentityTemplates: false,
   allowWildcardsInIdentityTemplates: false,
 };
+
+const TEMPLATE_OPTIONS = [
+  { key: "allowSlashesInIdentityTemplates", label: "Slashes in identity values", consequence: SLASHES_LIFTED },
+  { key: "allowWildcardsInIdentityTemplates", label: "Wildcards in identity values", consequence: WILDCARDS_LIFTED },
+] as const;
 
 function writeCommand(draft: Draft): string {
   const flags = {
@@ -75,12 +82,14 @@ async function mayLockOut(draft: Draft, saved: Draft | undefined): Promise<boole
 interface Risks {
   conflict?: Conflict;
   locksOut: boolean;
+  lifted: LiftedRestriction[];
 }
 
 /** Saves the policy, unless that has other risks than the `accepted` ones. Returns those risks. */
 async function savePolicy(draft: Draft, saved: Draft | undefined, accepted?: Risks): Promise<Risks | undefined> {
-  const risks = { locksOut: await mayLockOut(draft, saved), conflict: await findConflict(draft.name, saved) };
-  if ((risks.conflict || risks.locksOut) && !sameJson(risks, accepted)) return risks;
+  const lifted = TEMPLATE_OPTIONS.filter(({ key }) => saved && !saved[key] && draft[key]);
+  const risks = { lifted, locksOut: await mayLockOut(draft, saved), conflict: await findConflict(draft.name, saved) };
+  if ((risks.conflict || risks.locksOut || lifted.length > 0) && !sameJson(risks, accepted)) return risks;
   const { warnings } = await policies.writePolicy(draft);
   toast([`Saved ${draft.name}.`, ...warnings].join(" "), warnings.length > 0 ? "warning" : "success");
   return undefined;
@@ -88,7 +97,7 @@ async function savePolicy(draft: Draft, saved: Draft | undefined, accepted?: Ris
 
 function RiskDialog({
   draft,
-  risks: { conflict, locksOut },
+  risks: { conflict, locksOut, lifted },
   ...dialog
 }: {
   draft: Draft;
@@ -101,9 +110,10 @@ function RiskDialog({
       {...dialog}
       danger
       title={`Save ${draft.name}?`}
-      action={conflict ? "Overwrite" : "Save anyway"}
+      action={conflict ? "Overwrite" : locksOut ? "Save anyway" : LIFT_ACTION}
       command={writeCommand(draft)}
     >
+      <LiftedNotice lifted={lifted} />
       {conflict && <p>{conflict.message}</p>}
       {conflict?.policy !== undefined && (
         <textarea aria-label="The stored policy" rows={8} readOnly value={conflict.policy} />
@@ -139,16 +149,7 @@ function Diagnostic({
 function PolicyChanges({ saved, draft }: { saved: Draft; draft: Draft }) {
   const changes = [
     { label: "Rules", before: saved.policy, after: draft.policy },
-    {
-      label: "Slashes in identity values",
-      before: saved.allowSlashesInIdentityTemplates,
-      after: draft.allowSlashesInIdentityTemplates,
-    },
-    {
-      label: "Wildcards in identity values",
-      before: saved.allowWildcardsInIdentityTemplates,
-      after: draft.allowWildcardsInIdentityTemplates,
-    },
+    ...TEMPLATE_OPTIONS.map(({ key, label }) => ({ label, before: saved[key], after: draft[key] })),
   ];
   return <Changes title="Your changes" changes={changes.filter(({ before, after }) => before !== after)} />;
 }

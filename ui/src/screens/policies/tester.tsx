@@ -5,6 +5,7 @@ import { SelectField, TextField } from "../../components/controls";
 import { Card } from "../../components/page";
 import { ErrorNotice } from "../../components/states";
 import type { DecidingRule } from "../../gen/tenure/v1/policy_pb";
+import { checkAccessor } from "../tokens/pasted";
 import { Decisions } from "./decisions";
 import { type Draft, hasSameContent, lineOfRule, policies, policyPath, splitNames, splitPaths } from "./model";
 import { useLoadWhileTyping } from "./typing";
@@ -32,6 +33,8 @@ export function DraftTester({
   const result = useLoadWhileTyping(
     async (signal) => {
       if (request.paths.length === 0 || (form.mode === "token" && request.accessor === "")) return { after: undefined };
+      if (request.accessor) checkAccessor(request.accessor);
+
       const check = (policy: Draft) => policies.checkPolicy({ ...policy, ...request }, { signal });
       return {
         after: await check(draft),

@@ -4,12 +4,14 @@ import { request } from "../../api/http";
 import { Changes } from "../../components/changes";
 import { Checkbox, TextField } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
+import { LIFT_ACTION, LiftedNotice } from "../../components/lifted-notice";
 import { PairsField } from "../../components/list-fields";
 import { toast } from "../../components/toast";
 import { cli } from "../../lib/command";
 import { useDraft } from "../../lib/drafts";
 import { merge, sameJson } from "../../lib/merge";
 import { fromPairs, type Pair } from "../../lib/pairs";
+import { CAS_LIFTED } from "../generated/restrictions";
 import { type KvPath, type Metadata, readMetadata } from "./kv";
 
 const LABELS = {
@@ -56,6 +58,8 @@ export function MetadataDialog({
   const changes = (Object.keys(LABELS) as (keyof Settings)[])
     .map((key) => ({ label: LABELS[key], before: form.base[key], after: mine[key] }))
     .filter(({ before, after }) => !sameJson(before, after));
+  const liftsCas = form.base.cas_required && !mine.cas_required;
+
   const save = async () => {
     const latest = await readMetadata(path);
     const theirs = settingsOf(latest);
@@ -93,7 +97,8 @@ export function MetadataDialog({
   return (
     <ConfirmDialog
       title="Edit metadata"
-      action="Save"
+      action={liftsCas ? LIFT_ACTION : "Save"}
+      danger={liftsCas}
       command={cli(`kv metadata ${patches ? "patch" : "put"}`, flags, path.full)}
       disabled={changes.length === 0}
       run={save}
@@ -123,6 +128,7 @@ export function MetadataDialog({
         onChange={(value) => setForm({ ...form, cas_required: value })}
       />
       <Changes title="Your changes" changes={changes} />
+      {liftsCas && <LiftedNotice lifted={[{ label: LABELS.cas_required, consequence: CAS_LIFTED }]} />}
     </ConfirmDialog>
   );
 }

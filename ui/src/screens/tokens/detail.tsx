@@ -16,6 +16,7 @@ import { TokenFacts } from "./facts";
 import { useLiveTokens } from "./live";
 import { LookUpButton } from "./lookup";
 import { LIST_PATH, tokens } from "./model";
+import { checkAccessor } from "./pasted";
 import { REVOKE_PATH, RevokeToken } from "./revoke";
 import { TokenTree } from "./tree";
 
@@ -44,6 +45,8 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
   const [dialog, setDialog] = useState<"renew" | "revoke">();
   const state = useLoad(
     async (signal) => {
+      if (accessor) checkAccessor(accessor);
+
       const { token } = await (accessor
         ? tokens.lookupAccessor({ accessor }, { signal })
         : tokens.lookupSelf({}, { signal }));

@@ -1,16 +1,16 @@
 // The details of a token.
 import { localTime } from "../../api/clock";
+import { IdentityLink, useIdentityNames } from "../../components/identities";
 import { Card } from "../../components/page";
 import { CopyButton, Countdown, Facts, Time } from "../../components/values";
 import type { TokenInfo } from "../../gen/tenure/v1/token_pb";
 import { formatDuration } from "../../lib/format";
 import { href } from "../../lib/router";
 import { PolicyLinks } from "../policies/links";
-import { Entity, useEntityNames } from "./entities";
 import { roleOf } from "./model";
 
 export function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolean }) {
-  const names = useEntityNames();
+  const names = useIdentityNames().entity;
   const seconds = (label: string, value?: { seconds: bigint }) =>
     value !== undefined && ([label, formatDuration(Number(value.seconds))] as const);
   const parent = <code>{token.parentAccessor}</code>;
@@ -37,7 +37,7 @@ export function TokenFacts({ token, linked }: { token: TokenInfo; linked: boolea
             token.identityPolicies.length > 0 && ["Identity policies", <PolicyLinks names={token.identityPolicies} />],
             ["Issued by", token.path],
             roleOf(token) !== "" && ["Role", roleOf(token)],
-            token.entityId !== "" && ["Entity", <Entity id={token.entityId} names={names} />],
+            token.entityId !== "" && ["Entity", <IdentityLink id={token.entityId} names={names} />],
             token.boundCidrs.length > 0 && ["Networks", token.boundCidrs.join(", ")],
             metadata.length > 0 && ["Metadata", metadata],
           ]}

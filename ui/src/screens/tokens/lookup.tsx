@@ -1,8 +1,7 @@
-// Looks up a pasted token. The token is sent in a request body, and never enters a URL.
+// Looks up a pasted token or accessor. The token is sent in a request body, and never enters a URL.
 import { useEffect, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { observeClock } from "../../api/clock";
-import { ApiError, orElse } from "../../api/errors";
 import { Button, Form, TextField } from "../../components/controls";
 import { Dialog } from "../../components/dialog";
 import { ErrorNotice } from "../../components/states";
@@ -13,17 +12,24 @@ import { useAction } from "../../lib/hooks";
 import { href } from "../../lib/router";
 import { TokenFacts } from "./facts";
 import { tokens } from "./model";
+import { findPasted } from "./pasted";
 
 const LOOKUP_PATH = "auth/token/lookup";
+const LOOKUP_PATHS = [LOOKUP_PATH, "auth/token/lookup-accessor"];
 
 function LookUpDialog({ initial, onClose }: { initial: string; onClose: () => void }) {
   const [text, setText] = useState(initial);
   const [found, setFound] = useState<TokenInfo>();
+  const [submitted, setSubmitted] = useState(initial);
   const action = useAction();
   const lookUp = async () => {
-    const token = (await orElse(tokens.lookupToken({ token: text.trim() }), undefined, "not-found"))?.token;
-    if (!token) throw new ApiError("invalid", "The token is unknown, expired or revoked.");
-    observeClock([token]);
+    setSubmitted(text);
+
+    const { token } = await findPasted<{ token?: TokenInfo }>(text, ({ kind, value }) =>
+      kind === "token" ? tokens.lookupToken({ token: value }) : tokens.lookupAccessor({ accessor: value }),
+    );
+
+    observeClock(token ? [token] : []);
     setFound(token);
   };
   useEffect(() => void (initial && action.run(lookUp)), []);
@@ -48,7 +54,7 @@ function LookUpDialog({ initial, onClose }: { initial: string; onClose: () => vo
       <Form onSubmit={() => action.run(lookUp)}>
         <TextField
           label="Token"
-          hint="A lookup does not count as one of the token's uses."
+          hint="Paste a token or its accessor. A lookup does not count as one of the token's uses."
           value={text}
           onInput={setText}
           secret
@@ -56,7 +62,7 @@ function LookUpDialog({ initial, onClose }: { initial: string; onClose: () => vo
           autofocus
         />
         <CliCommand command={cli("write", {}, LOOKUP_PATH, "token=@token.txt")} />
-        <ErrorNotice error={action.error} />
+        {text === submitted && <ErrorNotice error={action.error} />}
         <div class="row end">
           <Button submit variant="primary" busy={action.busy}>
             Look up
@@ -70,7 +76,9 @@ function LookUpDialog({ initial, onClose }: { initial: string; onClose: () => vo
 /** With `token`, the button looks that text up at once. */
 export function LookUpButton({ token = "" }: { token?: string }) {
   const [open, setOpen] = useState(false);
-  if (!useCan([LOOKUP_PATH])(LOOKUP_PATH, "update")) return null;
+  const can = useCan(LOOKUP_PATHS);
+  if (!LOOKUP_PATHS.some((path) => can(path, "update"))) return null;
+
   return (
     <>
       <Button icon="search" onClick={() => setOpen(true)}>

@@ -3,6 +3,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
 import { tokenInfo } from "../../api/token";
 import { Badge, Button } from "../../components/controls";
+import { IdentityLink, useIdentityNames, useLoadedNames } from "../../components/identities";
 import { ListToolbar } from "../../components/list-toolbar";
 import { Async, Empty, Loading, Notice } from "../../components/states";
 import { type Column, Table, Tree } from "../../components/table";
@@ -13,7 +14,6 @@ import { useNow } from "../../lib/hooks";
 import { href } from "../../lib/router";
 import { useSearch } from "../../lib/search";
 import { useStore } from "../../lib/store";
-import { Entity, useEntityNames, useSearchedNames } from "./entities";
 import type { LiveTokens } from "./live";
 import { LookUpButton } from "./lookup";
 import { expiry, MAX_TOKENS, roleOf, type TokenNode } from "./model";
@@ -45,13 +45,13 @@ function Expiry({ node, recheck }: { node: TokenNode; recheck: LiveTokens["reche
 
 /** Searches the tokens. `pending` is set while more can match, and `unnamed` counts the entities that are matched only by ID. */
 function useTokenSearch({ forest, list }: LiveTokens) {
-  const names = useEntityNames();
+  const names = useIdentityNames().entity;
   const [searching, setSearching] = useState(false);
   const entities = useMemo(
     () => [...new Set(Array.from(forest.byAccessor.values(), ({ token }) => token.entityId))].filter(Boolean),
     [forest],
   );
-  const { loading, missing } = useSearchedNames(names, entities, searching);
+  const { loading, missing } = useLoadedNames(names, searching ? entities : []);
   const textOf = ({ token }: TokenNode) =>
     [
       token.displayName,
@@ -59,7 +59,7 @@ function useTokenSearch({ forest, list }: LiveTokens) {
       token.path,
       roleOf(token),
       token.entityId,
-      names.known.get(token.entityId),
+      names.nameOf(token.entityId),
       ...token.policies,
       ...token.identityPolicies,
     ].join(" ");
@@ -115,7 +115,7 @@ export function TokenTree({ live }: { live: LiveTokens }) {
       width: "14%",
       optional: true,
       cell: ({ token }) =>
-        token.entityId ? <Entity id={token.entityId} names={names} short /> : <span class="muted">–</span>,
+        token.entityId ? <IdentityLink id={token.entityId} names={names} short /> : <span class="muted">–</span>,
     },
     { title: "Policies", width: "19%", optional: true, cell: (node) => <Policies {...node} /> },
     {
@@ -200,7 +200,8 @@ export function TokenTree({ live }: { live: LiveTokens }) {
                     <Loading label="Searching" />
                   ) : (
                     <Empty title="No token matches">
-                      {/^\S{20,}$/.test(search.trim()) && <LookUpButton token={search} />}
+                      <p>The search does not cover token values, so it cannot show that a token is invalid.</p>
+                      <LookUpButton token={search} />
                     </Empty>
                   )
                 }
