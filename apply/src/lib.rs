@@ -32,6 +32,7 @@ mod plan;
 mod prune;
 mod rehearse;
 mod report;
+mod reset;
 mod review;
 mod role_ids;
 mod schedule;

@@ -226,7 +226,14 @@ impl Plan {
         let caller = token
             .map(|token| Caller::new(token, &snapshot))
             .unwrap_or_default();
-        let undeclared = prune::undeclared(&objects, &dependencies, &snapshot, &caller, options)?;
+        let undeclared = prune::undeclared(
+            &objects,
+            &changes,
+            &dependencies,
+            &snapshot,
+            &caller,
+            options,
+        )?;
         let (mut undeclared_count, mut errors) = (undeclared.changes.len(), Error::default());
         if options.prune {
             undeclared_count = 0;

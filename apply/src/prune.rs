@@ -7,6 +7,7 @@ use serde_json::Value;
 use tenure_backends::Verb;
 
 use crate::{
+    access::{Engine, RestrictionFinder},
     address::{Address, join},
     api::Api,
     caller::Caller,
@@ -14,10 +15,10 @@ use crate::{
     diff::Change,
     error::{Error, Result},
     issuer,
-    object::Object,
     order::{self, Dependencies},
     plan::Options,
     rehearse::Rehearser,
+    reset::{self, KeptRestrictions, Reset},
     schema::{self, Kind},
     snapshot::{Snapshot, Stored},
     system::{MEMBER_ENTITIES, MEMBER_GROUPS},
@@ -31,12 +32,13 @@ pub(crate) struct Undeclared {
     pub changes: Vec<Change>,
     /// The objects that are spared, each with the reason.
     pub kept: Vec<String>,
-    /// The objects that may or may not be the caller's.
+    /// The objects that may or may not be the caller's, or that cannot be reset safely.
     pub undecided: Error,
 }
 
 pub(crate) fn undeclared(
     declared: &Objects,
+    declared_changes: &[Change],
     dependencies: &Dependencies<'_>,
     snapshot: &Snapshot,
     caller: &Caller,
@@ -46,8 +48,11 @@ pub(crate) fn undeclared(
         .values()
         .flatten()
         .map(|(_, address)| address.key());
-    let (referenced, rehearser) = (BTreeSet::from_iter(referenced), Rehearser::new()?);
-    let (mut found, mut candidates) = (Undeclared::default(), Vec::new());
+    let referenced = BTreeSet::from_iter(referenced);
+
+    let mut found = Undeclared::default();
+    let mut candidates = Vec::new();
+    let mut resets = Vec::new();
     for (key, stored) in snapshot
         .objects
         .iter()
@@ -97,14 +102,68 @@ pub(crate) fn undeclared(
             candidates.push(stored);
         }
         if values != stored.values {
-            found.changes.extend(Change::update(
-                &Object::for_reset(stored, values),
-                stored,
-                false,
-                &rehearser,
-            )?);
+            resets.push(Reset { stored, values });
         }
     }
+
+    let deletions = deletions(candidates);
+    if options.prune && !resets.is_empty() {
+        found.add_keeping_restrictions(
+            resets,
+            deletions,
+            &Engine::new(snapshot, declared_changes),
+        )?;
+    } else {
+        // Without `-prune`, the changes are only counted.
+        found.changes = reset::updates(&resets, &Rehearser::new()?)?;
+        found.changes.extend(deletions);
+    }
+
+    Ok(found)
+}
+
+impl Undeclared {
+    /// Adds the resets and deletions, apart from those that would lift a spared object's restriction.
+    fn add_keeping_restrictions(
+        &mut self,
+        resets: Vec<Reset<'_>>,
+        deletions: Vec<Change>,
+        engine: &Engine<'_>,
+    ) -> Result<()> {
+        let rehearser = Rehearser::new()?;
+        let mut kept = KeptRestrictions::default();
+        let (groups, mut entities): (Vec<_>, Vec<_>) = resets
+            .into_iter()
+            .partition(|reset| reset.stored.address.kind() == Kind::Group);
+
+        // Groups come first, because what restricts an entity depends on its remaining groups.
+        let group_updates = reset::updates(&groups, &rehearser)?;
+        let group_updates = kept.filter_groups(group_updates, engine, &deletions);
+
+        let finder = RestrictionFinder::new(engine, group_updates.iter().chain(&deletions));
+        kept.add_entities(&mut entities, &finder);
+        self.changes = reset::updates(&entities, &rehearser)?;
+        self.changes.extend(group_updates);
+
+        self.kept.extend(kept.warnings);
+        self.undecided.add(kept.errors);
+        for deletion in deletions {
+            let address = &deletion.address;
+            if address.kind() == Kind::Policy && kept.policies.contains(&address.name) {
+                self.kept.push(format!(
+                    "{address} is not pruned: it restricts the entity of a login"
+                ));
+            } else {
+                self.changes.push(deletion);
+            }
+        }
+
+        Ok(())
+    }
+}
+
+/// Returns the deletions of these objects, in order.
+fn deletions(mut candidates: Vec<&Stored>) -> Vec<Change> {
     let mounts = candidates
         .iter()
         .filter(|one| matches!(one.address.kind(), Kind::Mount(_)));
@@ -117,10 +176,8 @@ pub(crate) fn undeclared(
         let refers = !one.address.r#type.resource.references.is_empty();
         std::cmp::Reverse((order::stage(&one.address), refers))
     });
-    found
-        .changes
-        .extend(candidates.into_iter().map(Change::deletion));
-    Ok(found)
+
+    candidates.into_iter().map(Change::deletion).collect()
 }
 
 /// Removes from a group the members that are not the caller's entity or groups.

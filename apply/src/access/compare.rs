@@ -402,7 +402,7 @@ impl<'e> Comparison<'e> {
     }
 }
 
-fn has_built_in(world: &World<'_>, name: &str) -> bool {
+pub(super) fn has_built_in(world: &World<'_>, name: &str) -> bool {
     world
         .policies
         .get(name)

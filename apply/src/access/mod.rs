@@ -13,6 +13,7 @@ mod engine;
 mod principals;
 mod query;
 mod report;
+mod restrictions;
 mod token;
 mod world;
 
@@ -23,6 +24,7 @@ pub(crate) use self::{
     engine::Engine,
     principals::Role,
     report::Report,
+    restrictions::{Attachment, Membership, RestrictionFinder},
     world::affects_access,
 };
 
