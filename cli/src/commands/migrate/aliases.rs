@@ -121,5 +121,14 @@ async fn copy_alias(
         read_path: path,
         ..Record::at(name, fields)
     };
-    Ok(record.copy(migration).await?.0)
+    let (outcome, new_id) = record.copy(migration).await?;
+
+    // In a dry run, the old ID stands in for the one that Tenure would assign.
+    let old_id = text(alias, "id");
+    let new_id = new_id
+        .as_deref()
+        .or(migration.options.dry_run.then_some(old_id));
+    migration.ids.borrow_mut().insert(old_id, new_id);
+
+    Ok(outcome)
 }

@@ -77,6 +77,8 @@ pub(super) async fn connect(
     // Elsewhere the CLI falls back to the VAULT_ variables. Here that would write to the source.
     let source_env = context.env.with_prefixes(&["BAO_", "VAULT_"]);
     let target_env = context.env.with_prefixes(&["TENURE_"]);
+    target_env.require_root_namespace(&["TENURE_NAMESPACE"])?;
+
     let address = (args.source_address.clone()).or_else(|| source_env.setting("ADDR"));
     let address =
         address.ok_or_else(|| missing("source address", "VAULT_ADDR or -source-address"))?;

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::{
     compare::{Fields, is_empty, is_set, select, text},
     error::{Error, Result},
+    id_map::id_variables,
     kv_plan::VERSIONS_MAX,
     migration::Migration,
     record::Record,
@@ -63,6 +64,16 @@ pub(super) fn rewrite_template(migration: &Migration, name: &str, value: &mut Va
     let Some(template) = value.as_str().filter(|text| text.contains("{{")) else {
         return;
     };
+
+    for variable in id_variables(template) {
+        let problem = format!("A template uses {variable}, which has another value in Tenure.");
+        migration.differs(
+            name,
+            &problem,
+            "Update the systems that expect the old IDs.",
+        );
+    }
+
     let rewritten = migration.ids.borrow().rewrite(template);
     for id in rewritten.missing {
         let problem =

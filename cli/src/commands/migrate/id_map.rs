@@ -1,6 +1,6 @@
-//! Maps the source's mount accessors, entity IDs and group IDs to Tenure's.
+//! Maps the source's mount accessors, and its entity, alias and group IDs, to Tenure's.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 /// The parts of templates that an identifier follows.
 const TEMPLATE_PREFIXES: [&str; 2] = ["identity.entity.aliases.", "identity.groups.ids."];
@@ -44,7 +44,9 @@ impl IdMap {
             let is_reference = !out.text.ends_with('/')
                 || [
                     "identity/entity/id/",
+                    "identity/entity-alias/id/",
                     "identity/group/id/",
+                    "identity/group-alias/id/",
                     "sys/locked-users/",
                 ]
                 .iter()
@@ -70,6 +72,29 @@ impl IdMap {
     }
 }
 
+/// Returns the template variables that are filled with an ID which Tenure replaces. One that
+/// names its own object under `identity/` is unaffected.
+pub(super) fn id_variables(text: &str) -> BTreeSet<&str> {
+    let parts: Vec<_> = text.split("{{").collect();
+    let variables = parts.array_windows().filter_map(|[before, part]| {
+        let variable = part.split_once("}}")?.0.trim();
+        let own_path = match variable.split('.').collect::<Vec<_>>()[..] {
+            ["identity", "entity", "id"] => "identity/entity/id/",
+            ["identity", "entity", "aliases", _, "id"] => "identity/entity-alias/id/",
+            ["identity", "groups", _, _, "id"] | ["identity", "entity", "groups", "ids"] => {
+                "identity/group/id/"
+            }
+            _ => return None,
+        };
+
+        let start = before.strip_suffix(own_path);
+        let is_own_path = start.is_some_and(|start| start.trim_end_matches('/').ends_with('"'));
+        (!is_own_path).then_some(variable)
+    });
+
+    variables.collect()
+}
+
 /// Returns the UUIDs in a string, wherever they start.
 pub(super) fn uuids(text: &str) -> impl Iterator<Item = &str> {
     const LENGTH: usize = 36;
@@ -93,6 +118,30 @@ pub(super) fn uuids(text: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn variables_that_depend_on_a_new_id_are_found() {
+        for (path, expected) in [
+            ("kv/{{ identity.entity.aliases.auth_jwt_1.id }}/*", 1),
+            (
+                "kv/{{identity.entity.id}}{{identity.groups.names.ops.id}}",
+                2,
+            ),
+            ("kv/identity/entity/id/{{identity.entity.id}}", 1),
+            ("identity/entity/id/{{identity.entity.id}}", 0),
+            (
+                "kv/{{identity.entity.metadata.id}}/{{identity.entity.name}}",
+                0,
+            ),
+            ("kv/{{identity.entity.aliases.auth_jwt_1.metadata.id}}", 0),
+        ] {
+            assert_eq!(
+                id_variables(&format!("path \"{path}\" {{}}")).len(),
+                expected,
+                "{path}"
+            );
+        }
+    }
 
     #[test]
     fn uuids_are_found_inside_a_segment() {

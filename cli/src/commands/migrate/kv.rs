@@ -84,8 +84,7 @@ pub(super) fn report_ids_in_path(migration: &Migration, name: &str) {
             true => "Move it to a path with the new ID, which the real run reports.".to_owned(),
             false => format!("Move it to a path with {new} instead of {segment}."),
         };
-        let problem =
-            "Its path contains an entity or group ID, and templated policies use the new ID.";
+        let problem = "Its path contains an entity, alias or group ID, and templated policies use the new ID.";
         migration.differs(name, problem, &remedy);
     }
 }

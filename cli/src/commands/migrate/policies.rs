@@ -13,6 +13,7 @@ use tenure_core::{
 use super::{
     compare::{Fields, is_set, text},
     error::{Error, Result},
+    id_map::id_variables,
     migration::Migration,
     mounts::Mount,
     record::Record,
@@ -118,6 +119,16 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
     }
     if name != "default" {
         report_rules(migration, path, &parsed);
+    }
+    for variable in id_variables(text(&source, "policy")) {
+        migration.differs(
+            path,
+            &format!(
+                "It uses {variable}, which has another value in Tenure, so those rules no longer \
+                 grant or deny the same paths."
+            ),
+            "Move the secrets to paths with the new IDs, or use a name in the template.",
+        );
     }
     for id in &rewritten.missing {
         migration.differs(
