@@ -14,6 +14,7 @@ use crate::{
     https_server,
     records::Record,
     request::Request,
+    x509::pinning,
 };
 
 const GITHUB: &str = "https://api.github.com";
@@ -74,7 +75,10 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = request.get("")?.unwrap_or_else(Config::with_defaults);
     let (organization, base_url) = (config.organization.clone(), config.base_url.clone());
+    let old_ca = config.ca_cert.clone();
     config.update(request)?;
+    pinning::check(request, &config.ca_cert, &old_ca)?;
+
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
     if config.organization.is_empty() || !config.organization.chars().all(is_name) {
         let problem = "must be an organization name, as it appears in GitHub URLs";

@@ -22,7 +22,7 @@ use crate::{
     secret_bytes::SecretBytes,
     setting::{Parsed, Setting, trimmed},
     unsupported::Unsupported,
-    x509::rollback,
+    x509::{pinning, rollback},
 };
 
 const CODE: &str = "code";
@@ -152,6 +152,14 @@ impl Record for Config {
 }
 
 impl Config {
+    /// Returns the CA certificates of each server.
+    fn ca_settings(&self) -> impl Iterator<Item = &str> {
+        let key_sets = self.jwks_pairs.iter().chain([&self.jwks]);
+        key_sets
+            .map(|one| one.ca_pem.as_str())
+            .chain([self.discovery_ca_pem.as_str()])
+    }
+
     /// Returns the configuration that a login needs.
     pub fn load(request: &Request<'_>) -> Result<Self, RequestError> {
         request.get::<Self>("")?.ok_or(NOT_CONFIGURED)
@@ -363,10 +371,15 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         state_key: SecretBytes::new(random::array::<32>(request.random).to_vec()),
         ..Config::with_defaults()
     };
-    if let Some(previous) = request.get::<Config>("")? {
-        config.namespace_in_state = previous.namespace_in_state;
-    }
+    let previous = request.get("")?.unwrap_or_else(Config::with_defaults);
+    config.namespace_in_state = previous.namespace_in_state;
     config.update(request)?;
+
+    for pem in config.ca_settings() {
+        let stored = previous.ca_settings().find(|stored| *stored == pem);
+        pinning::check(request, pem, stored.unwrap_or_default())?;
+    }
+
     (config.public_keys.iter()).try_for_each(|key| rollback::check_bundle(request, key))?;
     let mut warnings = Vec::new();
     for (field, url) in config.urls() {

@@ -20,7 +20,7 @@ use crate::{
     records::Record,
     request::Request,
     setting::trimmed,
-    x509::rollback,
+    x509::{pinning, rollback},
 };
 
 /// The issuer of legacy Secret-based tokens.
@@ -124,6 +124,10 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::with_defaults();
     config.update(request)?;
+
+    let previous = request.get::<Config>("")?.unwrap_or_default();
+    pinning::check(request, &config.ca_certificates, &previous.ca_certificates)?;
+
     (config.keys.iter()).try_for_each(|key| rollback::check_pem(request, key))?;
     // Nodes before version 5 skip these keys, and so would deny the logins that others allow.
     let is_new_type = |key: PublicKey| !key.is_for_any(&["RS256", "ES256", "ES384"]);

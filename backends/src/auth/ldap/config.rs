@@ -18,6 +18,7 @@ use crate::{
     records::Record,
     request::{Request, Scope},
     secret_bytes::SecretBytes,
+    x509::pinning,
 };
 
 /// The values of `dereference_aliases`, in the order of their numbers in the protocol.
@@ -310,7 +311,10 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::current(request)?;
+    let old_ca = config.certificate.clone();
     config.update(request)?;
+    pinning::check(request, &config.certificate, &old_ca)?;
+
     request.put("", &config)?;
     Ok(Reply {
         warnings: config.warnings(),

@@ -22,7 +22,7 @@ use crate::{
     password_policy,
     request::{Request, Scope},
     secrets::database::{change::rotation_pending_error, settings, unsupported, username},
-    x509::rollback,
+    x509::{pinning, rollback},
 };
 
 pub(crate) const FIELDS: &[Field] = joined!(
@@ -90,6 +90,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     let mut connection = found.unwrap_or_else(Connection::with_defaults);
     let old_url = connection.url.clone();
+    let old_ca = connection.tls_ca.clone();
     let (old_target, old_user) = (connection.target(), connection.username.clone());
     connection.update_plugin(request)?;
     let (used_fields, ignored_fields): (Vec<Field>, Vec<Field>) =
@@ -98,6 +99,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     connection.update(request)?;
     connection.check_template(request)?;
     check_rollback(request, &connection, &old_url)?;
+    pinning::check(request, &connection.tls_ca, &old_ca)?;
     let mut warnings = Vec::from_iter(connection.update_pool_size(request)?);
     let change = connection.password_change.take();
     let changes_login = request.is_given(&fields.password)
