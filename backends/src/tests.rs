@@ -414,6 +414,9 @@ fn unmounting_leaves_nothing() {
                 // The totp fields are mutually exclusive.
                 let valid_data = match backend.name {
                     "totp" => json!({"key": "GEZDGNBV"}),
+                    "kubernetes" => {
+                        data_without(endpoint, "bound_service_account_namespace_selector")
+                    }
                     _ => data_without(endpoint, "options"),
                 };
                 // Some fields reject arbitrary strings, so also try an empty body.

@@ -22,6 +22,7 @@ REJECTED = [
     ("server.enterpriseLicense.secretName=license", "enterpriseLicense"),
     ("server.ha.config=x", "config"),
     ("server.ha.raft.enabled=false", "server.ha.raft.enabled"),
+    ("server.authDelegator.enabled=false,server.authDelegator.readNamespaces=true", "readNamespaces"),
     ("csi.enabled=true", "csi.enabled"),
     ("global.psp.enable=true", "global.psp.enable"),
     ("injector.metrics.enabled=true", "injector.metrics.enabled"),
@@ -74,6 +75,14 @@ def strategy(resources: Resources) -> str:
 
 
 class Rendering(unittest.TestCase):
+    def test_the_server_can_be_allowed_to_read_namespaces(self) -> None:
+        resources = render("--set", "server.authDelegator.readNamespaces=true")
+        role, binding = (resources[name] for name in sorted(resources.keys() - render().keys()))
+
+        self.assertEqual(role["rules"], [{"apiGroups": [""], "resources": ["namespaces"], "verbs": ["get"]}])
+        self.assertEqual(binding["roleRef"]["name"], role["metadata"]["name"])
+        self.assertEqual([subject["name"] for subject in binding["subjects"]], ["tenure"])
+
     def test_variants_pass_lint_and_the_kubernetes_schemas(self) -> None:
         with tempfile.TemporaryDirectory() as directory:
             files = []

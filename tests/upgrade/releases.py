@@ -41,7 +41,12 @@ RELEASES = [
         version="0.4.0",
         commit="cc2f196d",
         cluster_version=6,
-        gated_request=None,
+        gated_request=(
+            "POST",
+            "auth/gated/role/web",
+            {"bound_service_account_names": "web", "bound_service_account_namespace_selector": "matchLabels: {a: b}"},
+        ),
+        gated_setup=("POST", "sys/auth/gated", {"type": "kubernetes"}),
     ),
     Release(
         version="0.3.0",

@@ -179,6 +179,7 @@ fn includes(field: &Field, wide: &Value, narrow: &Value) -> bool {
         "bound_iam_principal_arn" | "allowed_redirect_uris" | "jwt_validation_pubkeys" => {
             covers(is_equal)
         }
+        "bound_service_account_namespace_selector" => is_empty(narrow),
         // Without any, a JWT must have no audience.
         "bound_audiences" => !is_empty(narrow) && covers(is_equal),
         "allowed_common_names"
@@ -247,6 +248,11 @@ mod tests {
                 json!(["shop-a", "shop-b*"]),
             ),
             ("allowed_entity_aliases", json!(["a"]), json!([])),
+            (
+                "bound_service_account_namespace_selector",
+                json!("matchLabels: {a: b}"),
+                json!(""),
+            ),
             ("allowed_dns_sans", json!([]), json!(["a"])),
             (
                 "token_bound_cidrs",

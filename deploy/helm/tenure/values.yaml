@@ -356,6 +356,8 @@ server:
   # Allow token reviews, which the Kubernetes auth method needs.
   authDelegator:
     enabled: true
+    # Also allow reading namespaces, which a role with a namespace selector needs.
+    readNamespaces: false
 
   networkPolicy:
     enabled: true

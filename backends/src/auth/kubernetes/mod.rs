@@ -1,10 +1,13 @@
 //! The Kubernetes auth method: pods log in with their service account token. The token is verified
 //! with the TokenReview API, the cluster's public keys, or both.
 
+mod api;
 mod claims;
 mod config;
+mod namespace;
 mod review;
 mod role;
+mod selector;
 mod signature;
 
 #[cfg(test)]
@@ -18,13 +21,13 @@ use tenure_core::{
 };
 use zeroize::Zeroizing;
 
-use self::{claims::ServiceAccount, config::Config, role::Role};
+use self::{claims::ServiceAccount, config::Config, namespace::Admission, role::Role};
 use crate::{
     CaseInsensitive,
     auth::token_fields,
     backend::{Backend, Endpoint, EndpointAuth, Login, LoginSupport, MountKind, Reply, Verb},
     declare::Declared,
-    errors::{LOGIN_DENIED, NOT_CONFIGURED},
+    errors::{LOGIN_DENIED, NOT_CONFIGURED, UNREACHABLE},
     fields::{Field, FieldKind},
     request::Request,
     resource::{Configuration, Resource},
@@ -40,10 +43,6 @@ const ANNOTATIONS: Unsupported = Unsupported::rejected(
     "service account annotations are not read",
 )
 .with_default("false");
-const NAMESPACE_SELECTOR: Unsupported = Unsupported::rejected(
-    &["bound_service_account_namespace_selector"],
-    "namespace labels are not read; list the namespaces in bound_service_account_namespaces",
-);
 
 const NAMES: &[CaseInsensitive] = &[CaseInsensitive::new("role/{name}")];
 
@@ -104,11 +103,7 @@ const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         fields: Role::FIELDS,
         exists: Some(role::exists),
-        unsupported: &[
-            NAMESPACE_SELECTOR,
-            token_fields::ALIAS_METADATA,
-            token_fields::STRICTLY_BIND_IP,
-        ],
+        unsupported: &[token_fields::ALIAS_METADATA, token_fields::STRICTLY_BIND_IP],
         ..Endpoint::new(
             Verb::Write,
             "role/{name}",
@@ -151,10 +146,11 @@ struct Renewal {
 fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = request.get::<Config>("")?.ok_or(NOT_CONFIGURED)?;
     let jwt = Zeroizing::new(request.text(&JWT)?.unwrap_or_default());
+    let jwt = jwt.trim();
     let role = role::normalize_name(&request.text(&ROLE)?.unwrap_or_default());
     let claims = match config.keys.is_empty() {
-        true => claims::parse_unverified(&jwt),
-        false => signature::verify(&jwt, &config.keys),
+        true => claims::parse_unverified(jwt),
+        false => signature::verify(jwt, &config.keys),
     };
     let claims = claims.ok_or(LOGIN_DENIED.with_cause(
         "the JWT is not a service account token, or is not signed by any key in pem_keys",
@@ -163,12 +159,21 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let audience = found.as_ref().map_or("", |role| role.audience.as_str());
     match config.host.is_empty() {
         true => claims.check_times(request.context.now)?,
-        false => review::check(request, &config, &jwt, &claims, audience)?,
+        false => review::check(request, &config, jwt, &claims, audience)?,
     }
     config.check_issuer(&claims)?;
     let found = found.ok_or(LOGIN_DENIED.with_cause("the Kubernetes auth role does not exist"))?;
-    found.check(&claims.account)?;
+    found.check_name(&claims.account.name)?;
     found.check_audience(&claims.audiences)?;
+
+    match namespace::admit(request, &config, &found, &claims.account.namespace)? {
+        Admission::Admitted => {}
+        Admission::Denied => {
+            return Err(LOGIN_DENIED.with_cause("the role does not allow this namespace"));
+        }
+        Admission::Unknown(cause) => return Err(LOGIN_DENIED.with_cause(cause)),
+    }
+
     Ok(Reply {
         login: Some(login(
             Renewal {
@@ -188,17 +193,25 @@ fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestErro
     let not_renewable = || TokenError::from(TokenPrecondition::NoLogin);
     let stored = Renewal::decode(renewal).map_err(|_| not_renewable())?;
     let config = request.get::<Config>("")?;
-    config
+    let config = config
         .filter(|config| config.host == stored.cluster)
         .ok_or_else(not_renewable)?;
     let found = request
         .get::<Role>(&stored.role)?
         .ok_or_else(not_renewable)?;
-    found.check(&stored.account).map_err(|_| not_renewable())?;
+    found
+        .check_name(&stored.account.name)
+        .map_err(|_| not_renewable())?;
     found
         .check_audience(&stored.audiences)
         .map_err(|_| not_renewable())?;
-    login(stored, &found)
+
+    match namespace::admit(request, &config, &found, &stored.account.namespace)? {
+        Admission::Admitted => login(stored, &found),
+        Admission::Denied => Err(not_renewable().into()),
+        // Clients retry this error, but give up a token that is not renewable.
+        Admission::Unknown(cause) => Err(UNREACHABLE.with_cause(cause)),
+    }
 }
 
 fn login(stored: Renewal, role: &Role) -> Result<Login, RequestError> {

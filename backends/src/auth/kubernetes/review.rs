@@ -2,12 +2,10 @@
 
 use serde_json::{Value, json};
 use tenure_core::request_error::RequestError;
-use zeroize::Zeroizing;
 
-use super::{claims::Claims, config::Config};
+use super::{api::ApiServer, claims::Claims, config::Config};
 use crate::{
     errors::{LOGIN_DENIED, UNREACHABLE},
-    external_call::HttpsRequest,
     request::Request,
 };
 
@@ -22,14 +20,7 @@ pub fn check(
     claims: &Claims,
     audience: &str,
 ) -> Result<(), RequestError> {
-    let pod = match config.disable_local_ca_jwt {
-        true => None,
-        false => request.service_account()?,
-    };
-    let reviewer_token = match config.reviewer_jwt.as_str() {
-        "" => pod.map(|pod| pod.token.as_str()),
-        reviewer => Some(reviewer),
-    };
+    let api = ApiServer::new(request, config)?;
     let audiences = match audience {
         // Without this, the API rejects a token that was issued for other audiences.
         "" => json!(claims.audiences),
@@ -40,27 +31,12 @@ pub fn check(
         "kind": "TokenReview",
         "spec": { "token": jwt, "audiences": audiences },
     });
-    let header = |name: &str, value: String| (name.to_owned(), Zeroizing::new(value));
-    let (status, body) = request.call_https(HttpsRequest {
-        method: "POST",
-        url: format!("{}{PATH}", config.host),
-        headers: vec![
-            header(
-                "authorization",
-                format!("Bearer {}", reviewer_token.unwrap_or(jwt)),
-            ),
-            header("accept", "application/json".to_owned()),
-            header("content-type", "application/json".to_owned()),
-        ],
-        body: Zeroizing::new(review.to_string().into_bytes()),
-        ca_certs: match (config.ca_certificates.as_str(), pod) {
-            ("", Some(pod)) => pod.ca_certificates.clone(),
-            (ca_certificates, _) => ca_certificates.to_owned(),
-        },
-    })?;
+
+    let token = api.reviewer_token.unwrap_or(jwt);
+    let (status, body) = request.call_https(api.post(PATH, token, &review))?;
     let body = match status {
         200 | 201 => serde_json::from_slice::<Value>(body).ok(),
-        401 | 403 if reviewer_token.is_none() => {
+        401 | 403 if api.reviewer_token.is_none() => {
             return Err(LOGIN_DENIED.with_cause(
                 "Kubernetes rejected the token, or its service account may not review \
                  tokens and token_reviewer_jwt is not set",

@@ -1,14 +1,15 @@
 //! Kubernetes auth roles: the service accounts that may log in, and their token settings.
 
-use tenure_core::{request_error::RequestError, token::matches_glob};
+use tenure_core::{request_error::RequestError, token::matches_glob, types::ClusterVersion};
 
-use super::claims::ServiceAccount;
+use super::{config::Config, selector::Selector};
 use crate::{
     Comparison,
     auth::token_fields::TokenFields,
     backend::Reply,
     declare::{Declared, record},
     errors::{LOGIN_DENIED, NOT_FOUND},
+    fields::Field,
     records::Record,
     request::{Request, Scope},
 };
@@ -25,6 +26,11 @@ record! {
         #[prost(string, repeated, tag = 2)]
         namespaces: Vec<String> =
             StringList.named("bound_service_account_namespaces").grants().restricts();
+        /// Label selector for further namespaces, as JSON or YAML with matchLabels or
+        /// matchExpressions. The labels are read at each login and renewal.
+        #[prost(string, tag = 6)]
+        pub namespace_selector: String = Text.named("bound_service_account_namespace_selector")
+            .multiline().grants().restricts().since(ClusterVersion::V7), check(check_selector);
         /// Audience that service account tokens must have. If empty, any audience is accepted.
         #[prost(string, tag = 3)]
         pub audience: String = Text.restricts(), omit_if_empty();
@@ -50,17 +56,17 @@ impl Record for Role {
 }
 
 impl Role {
-    /// Checks that the role allows this service account.
-    pub fn check(&self, account: &ServiceAccount) -> Result<(), RequestError> {
-        let matches_any =
-            |globs: &[String], name: &str| globs.iter().any(|glob| matches_glob(glob, name));
-        match matches_any(&self.names, &account.name)
-            && matches_any(&self.namespaces, &account.namespace)
-        {
-            true => Ok(()),
-            false => Err(LOGIN_DENIED
-                .with_cause("the role does not allow this service account name or namespace")),
+    /// Checks that the role allows service accounts with this name.
+    pub fn check_name(&self, name: &str) -> Result<(), RequestError> {
+        if self.names.iter().any(|glob| matches_glob(glob, name)) {
+            return Ok(());
         }
+
+        Err(LOGIN_DENIED.with_cause("the role does not allow this service account name"))
+    }
+
+    pub fn lists_namespace(&self, name: &str) -> bool {
+        self.namespaces.iter().any(|glob| matches_glob(glob, name))
     }
 
     pub fn check_audience(&self, audiences: &[String]) -> Result<(), RequestError> {
@@ -72,6 +78,37 @@ impl Role {
             }
         }
     }
+}
+
+fn check_selector(field: &Field, source: String) -> Result<String, RequestError> {
+    if !source.is_empty() {
+        Selector::parse(&source).map_err(|problem| RequestError::argument(field.name, problem))?;
+    }
+
+    Ok(source)
+}
+
+/// Returns why a role's namespace selector has no effect, if it has none.
+fn selector_warning(scope: &Scope<'_>, role: &Role) -> Result<Option<String>, RequestError> {
+    if role.namespace_selector.is_empty() {
+        return Ok(None);
+    }
+
+    let problem = match scope.get::<Config>("")? {
+        _ if role.namespaces == ["*"] => {
+            "has no effect, because bound_service_account_namespaces allows all namespaces"
+        }
+        Some(config) if config.host.is_empty() => "matches nothing until kubernetes_host is set",
+        Some(config) if config.disable_local_ca_jwt && config.reviewer_jwt.is_empty() => {
+            "matches nothing until token_reviewer_jwt is set"
+        }
+        _ => return Ok(None),
+    };
+
+    Ok(Some(format!(
+        "{} {problem}",
+        Role::FIELD.namespace_selector.name
+    )))
 }
 
 /// Returns the canonical form of a role name. Role names are case-insensitive.
@@ -106,12 +143,17 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut role = request.get(&name)?.unwrap_or_else(Role::with_defaults);
     role.token.update_num_uses(request, &Role::FIELD.num_uses)?;
     role.update(request)?;
-    for (field, stored) in [
-        (Role::FIELD.names, &role.names),
-        (Role::FIELD.namespaces, &role.namespaces),
+
+    for (field, stored, is_required) in [
+        (Role::FIELD.names, &role.names, true),
+        (
+            Role::FIELD.namespaces,
+            &role.namespaces,
+            role.namespace_selector.is_empty(),
+        ),
     ] {
         let problem = match stored.len() {
-            0 => "this field is required; use * to allow all",
+            0 if is_required => "this field is required; use * to allow all",
             2.. if stored.iter().any(|name| name == "*") => {
                 "* allows all and cannot be combined with other values"
             }
@@ -119,6 +161,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         };
         return Err(RequestError::argument(field.name, problem));
     }
+
     request.put(&name, &role)?;
-    Ok(Reply::default())
+    Ok(Reply {
+        warnings: Vec::from_iter(selector_warning(request, &role)?),
+        ..Reply::default()
+    })
 }

@@ -1,6 +1,7 @@
 //! Tests of Kubernetes logins, against a mock API server or with public keys.
 
 mod keys;
+mod selectors;
 
 use std::{cell::RefCell, rc::Rc};
 
@@ -135,6 +136,17 @@ fn authenticated_service_account_logs_in() {
         ("POST", url)
     );
     assert_eq!(header(&requests[0], "authorization"), "Bearer own");
+}
+
+#[test]
+fn whitespace_around_the_token_is_ignored() {
+    let mut cluster = new_cluster(1, json!({ "kubernetes_host": "k8s" }));
+    let jwt = unsigned(&claims());
+    mock_api_server(&mut cluster, 201, &jwt);
+
+    cluster
+        .log_in(LOGIN, login_data(&format!(" {jwt}\r\n")))
+        .unwrap();
 }
 
 /// Legacy Secret-based tokens use different claim names.

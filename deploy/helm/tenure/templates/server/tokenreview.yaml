@@ -16,4 +16,36 @@ subjects:
   - kind: ServiceAccount
     name: {{ include "tenure.serviceAccount" . }}
     namespace: {{ quote .Release.Namespace }}
+{{- if .Values.server.authDelegator.readNamespaces }}
+{{- $reader := include "tenure.clusterWideName" (list . (print $name "-namespace-reader")) }}
+---
+# Lets the Kubernetes auth method read the labels that a role's namespace selector matches.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $reader }}
+  labels:
+    app.kubernetes.io/name: {{ $name }}
+rules:
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $reader }}
+  labels:
+    app.kubernetes.io/name: {{ $name }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $reader }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "tenure.serviceAccount" . }}
+    namespace: {{ quote .Release.Namespace }}
+{{- end }}
+{{- else if and (include "tenure.server.enabled" .) .Values.server.authDelegator.readNamespaces }}
+{{- fail "server.authDelegator.readNamespaces needs server.authDelegator.enabled" }}
 {{- end }}
