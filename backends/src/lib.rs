@@ -27,7 +27,9 @@ mod tests;
 
 pub use dispatch::{
     audit::{AuditVisibility, AuditedFields},
-    credentials::{credential_revocation, renew_credential, revoke_local_credentials},
+    credentials::{
+        credential_revocation, credential_ttls, renew_credential, revoke_local_credentials,
+    },
     locked_users::{LockedUser, ManageLockedUsers, locked_users, unlock_user},
     names::find_name,
     periodic::{periodic_mounts, run_periodic},

@@ -7,11 +7,12 @@ pub use serde_json::{Value, json};
 use tenure_core::{
     barrier::{Barrier, Keyring},
     cache::Cache,
+    lease,
     mount::{self, ManageMounts, NewMount},
     policy::{Operation, policy_key},
     random::Random,
     request_error::RequestError,
-    state::{Policies, PolicyRecord, RoleTokenType, Row, Table, Txn, View, range_of},
+    state::{Credentials, Policies, PolicyRecord, RoleTokenType, Row, Table, Txn, View, range_of},
     testing::{MemoryStore, TestRandom},
     token::{
         self, CallerToken, Context, CreatedToken, Plan, Renew, RenewedToken, Revocations,
@@ -447,6 +448,31 @@ impl TestCluster {
             };
             Ok(token::renew(&permit, params, random)?)
         })
+    }
+
+    /// Confirms that the only credential was created.
+    pub fn confirm_credential(&mut self) {
+        let key = self.rows::<Credentials>().remove(0).key;
+        let confirmed =
+            self.commit(|context, random| lease::credential::confirm(context, &key, random));
+        assert!(confirmed.unwrap());
+    }
+
+    /// Renews the lease of the only credential, and returns its TTL in seconds.
+    pub fn renew_lease(&mut self, increment: &str) -> Result<u64, RequestError> {
+        let id = self.rows::<Credentials>().remove(0).value.lease;
+        let root = self.root.clone();
+
+        let renewed = self.commit(|context, random| {
+            let caller = identify(context, &root)?;
+            let action = lease::RenewLease(id.clone(), increment.parse().unwrap());
+            lease::renew(
+                &authorize(context, &caller, action)?,
+                |record, issued| crate::credential_ttls(context, record, issued),
+                random,
+            )
+        })?;
+        Ok(renewed.info.ttl.unwrap().as_seconds())
     }
 
     pub fn request(&mut self, path: &str, request: TestRequest<'_>) -> Result<Reply, RequestError> {

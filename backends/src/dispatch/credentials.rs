@@ -2,7 +2,7 @@
 //! them. The mount is looked up by ID, so it may have moved since.
 
 use tenure_core::{
-    lease::credential::{self, RevocationResult},
+    lease::credential::{self, RevocationResult, RoleTtls},
     random::Random,
     request_error::RequestError,
     state::{CredentialRecord, Credentials, MountRecord, QueuedCredential, Txn},
@@ -17,6 +17,20 @@ use crate::framework::{
     request::{Page, Request, Scope},
     values::Body,
 };
+
+/// Returns the current TTLs of a credential's role. `issued` are those that it was issued with.
+///
+/// # Errors
+/// Fails if its mount no longer exists, or the role cannot be read.
+pub fn credential_ttls(
+    context: Context<'_>,
+    record: &CredentialRecord,
+    issued: RoleTtls,
+) -> Result<RoleTtls, RequestError> {
+    with_issuer(context, record, |hooks, scope| {
+        (hooks.ttls)(scope, record, issued)
+    })
+}
 
 /// Updates a credential's expiry time in the external system when its lease is renewed.
 ///

@@ -113,6 +113,9 @@ pub struct DatabaseUserRevocation {
     pub issuing_path: String,
     /// Whether an earlier attempt to revoke the user failed.
     pub is_retry: bool,
+    /// Further accounts to revoke, if they exist. The user's original revocation statements named
+    /// them, and no longer run.
+    pub companions: Vec<DatabaseUserRevocation>,
 }
 
 impl DatabaseCall {

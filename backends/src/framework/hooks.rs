@@ -3,6 +3,7 @@
 //! the server to execute. They may run again on a newer state, and have no side effects.
 
 use tenure_core::{
+    lease::credential::RoleTtls,
     random::Random,
     request_error::RequestError,
     state::{BackendKey, CredentialRecord, Txn},
@@ -19,6 +20,8 @@ use super::{
 
 /// The hooks of a backend that issues credentials in an external system.
 pub struct CredentialHooks {
+    /// Returns the TTLs for a renewal, given those that the credential was issued with.
+    pub ttls: TtlsHook,
     /// Updates a credential's expiry time. `None` if the external system stores no expiry time.
     pub renew: Option<RenewHook>,
     /// Returns how to revoke a credential.
@@ -41,6 +44,14 @@ pub struct RotationHooks {
     pub finish: FinishRotationHook,
 }
 
+/// Returns the name of the role that issued a credential. Its lease ID ends in `<role>/<suffix>`.
+pub(crate) fn role_name(record: &CredentialRecord) -> String {
+    let lease = record.lease.text();
+    lease.rsplit('/').nth(1).unwrap_or_default().to_owned()
+}
+
+/// See [`CredentialHooks::ttls`].
+pub type TtlsHook = fn(&Scope<'_>, &CredentialRecord, RoleTtls) -> Result<RoleTtls, RequestError>;
 /// Makes a credential valid for the given TTL from now.
 pub type RenewHook =
     fn(&Scope<'_>, &CredentialRecord, Ttl, &ExternalCalls) -> Result<(), RequestError>;

@@ -71,6 +71,7 @@ impl TestCluster {
             let caller = identify(context, caller)?;
             renew(
                 &authorize(context, &caller, RenewLease(id.clone(), increment))?,
+                |_, issued| Ok(issued),
                 random,
             )
         })

@@ -218,6 +218,7 @@ fn without_lease(
         };
         if !has_lease {
             orphans.push(DatabaseUserRevocation {
+                companions: Vec::new(),
                 // Revocation reassigns the objects of all users with the same issuing path to one
                 // owner. This user's path is unknown, so use its name, which gives its objects an
                 // owner of their own.

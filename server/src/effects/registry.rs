@@ -4,7 +4,9 @@
 use tenure_backends::{
     CredentialRevocation,
     aws::{AwsCall, AwsOutcome},
-    database::{DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer},
+    database::{
+        DatabaseCall, DatabaseOperation, DatabaseOutcome, DatabaseServer, DatabaseUserRevocation,
+    },
     follow_up::CreateCredential,
     ldap::{LdapCall, LdapOutcome},
 };
@@ -172,8 +174,44 @@ impl Drivers {
             }
         }
         match servers.last() {
-            Some(server) => self.database(server)?.drop_users(server, &users).await,
+            Some(server) => self.drop_users(server, &users).await,
             None => self.aws.revoke(&aws_users).await,
         }
+    }
+
+    /// Revokes database users, and then their companions. A user is revoked only if all of those
+    /// are.
+    async fn drop_users(
+        &self,
+        server: &DatabaseServer,
+        users: &[DatabaseUserRevocation],
+    ) -> Result<Vec<Option<String>>, String> {
+        let driver = self.database(server)?;
+        let mut errors = driver.drop_users(server, users).await?;
+
+        let attempted = users.iter().take(errors.len());
+        let companions: Vec<_> = attempted.flat_map(|user| user.companions.clone()).collect();
+        if companions.is_empty() {
+            return Ok(errors);
+        }
+
+        let results = driver.drop_users(server, &companions).await;
+        let mut results = results
+            .unwrap_or_else(|problem| vec![Some(problem); companions.len()])
+            .into_iter();
+
+        for (user, error) in users.iter().zip(&mut errors) {
+            for companion in &user.companions {
+                let result = results
+                    .next()
+                    .unwrap_or_else(|| Some("timed out".to_owned()));
+                if let Some(problem) = result {
+                    error
+                        .get_or_insert(format!("failed to revoke {:?}: {problem}", companion.name));
+                }
+            }
+        }
+
+        Ok(errors)
     }
 }

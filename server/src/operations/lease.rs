@@ -1,6 +1,7 @@
 //! The `LeaseService` calls that grant, read, renew and revoke leases.
 
 use tenure_backends::{
+    credential_ttls,
     follow_up::{AwaitedRevocation, FollowUp},
     renew_credential,
 };
@@ -117,7 +118,12 @@ impl Call for v1::RenewLeaseRequest {
         permit: &Permit<'_, RenewLease>,
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let plan = lease::renew(permit, &mut SystemRandom)?;
+        let plan = lease::renew(
+            permit,
+            |record, issued| credential_ttls(permit.context(), record, issued).map_err(Error::from),
+            &mut SystemRandom,
+        )?;
+
         let renewed = plan.response;
         if let Some(credential) = &renewed.credential {
             let ttl = renewed.info.ttl.unwrap_or_default();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 use serde_json::{Value, json};
 use tenure_core::{
-    lease::credential::{self, NewCredential},
+    lease::credential::{self, NewCredential, RoleTtls},
     request_error::RequestError,
     state::{CredentialQueue, CredentialRecord, Credentials, ReadError, Table},
     types::{Path, Secret, Ttl, TtlRequest},
@@ -21,7 +21,7 @@ use crate::{
     backend::Reply,
     errors::external_unreachable,
     fields::{Field, FieldKind},
-    hooks::CredentialRevocation,
+    hooks::{self, CredentialRevocation},
     limits::{AWS_STS_TTL_S_DEFAULT, AWS_STS_TTL_S_MIN, AWS_USER_CREATION_GRACE_MS},
     name_template,
     request::{Request, Scope},
@@ -164,6 +164,31 @@ fn issue_under_prefix(prefix: &str, request: &mut Request<'_>) -> Result<Reply, 
     }
 }
 
+/// Returns the TTLs in `config/lease`, capped by a role's maximum.
+fn user_ttls(scope: &Scope<'_>, role_max: Option<Ttl>) -> Result<RoleTtls, RequestError> {
+    let (default, max) = LeaseConfig::load(scope)?;
+
+    Ok(RoleTtls {
+        default,
+        max: max.into_iter().chain(role_max).min(),
+    })
+}
+
+/// Returns the current TTLs of an IAM user. If its role is gone or now issues another type of
+/// credential, the original maximum applies in place of the role's.
+pub(super) fn renewal_ttls(
+    scope: &Scope<'_>,
+    record: &CredentialRecord,
+    issued: RoleTtls,
+) -> Result<RoleTtls, RequestError> {
+    let role_max = match scope.get::<Role>(&hooks::role_name(record))? {
+        Some(role) if role.credential_type == IAM_USER => optional_ttl(role.max_sts_ttl),
+        _ => issued.max,
+    };
+
+    user_ttls(scope, role_max)
+}
+
 fn issue_user(
     request: &mut Request<'_>,
     (role_name, role): (&str, &Role),
@@ -172,11 +197,7 @@ fn issue_user(
 ) -> Result<Reply, RequestError> {
     let user = generate_name(root.template(), IAM_USER_NAME_TYPE, role_name, request);
     let user = user.map_err(|problem| RequestError::argument("username_template", problem))?;
-    let (ttl, max_ttl) = LeaseConfig::load(request)?;
-    let max_ttl = max_ttl
-        .into_iter()
-        .chain(optional_ttl(role.max_sts_ttl))
-        .min();
+    let ttls = user_ttls(request, optional_ttl(role.max_sts_ttl))?;
     // Record the account ID. By revocation time, the root credentials may belong to another
     // account, which would not find the user.
     let identity = request.call_aws(AwsCall {
@@ -195,8 +216,8 @@ fn issue_user(
         mount: request.mount,
         connection: CONNECTION,
         data: Secret::new(data.encode_to_vec()),
-        ttl: TtlRequest::new(ttl),
-        max_ttl,
+        ttl: TtlRequest::new(ttls.default),
+        max_ttl: ttls.max,
         renewable: true,
     };
     let steps = AwsCredentialSteps {

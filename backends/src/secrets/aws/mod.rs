@@ -46,6 +46,7 @@ pub static BACKEND: Backend = Backend::new(
 .with_configuration(CONFIGURATION)
 .with_periodic(rotation::tidy)
 .with_credentials(CredentialHooks {
+    ttls: creds::renewal_ttls,
     // IAM users have no expiry time.
     renew: None,
     revoke: creds::revocation,

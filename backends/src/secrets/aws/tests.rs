@@ -219,6 +219,34 @@ fn max_sts_ttl_caps_the_lease_of_an_iam_user() {
     }
 }
 
+#[test]
+fn a_renewal_uses_the_current_lease_settings_and_role() {
+    let (mut cluster, _) = aws_cluster();
+    let set_limit = |cluster: &mut TestCluster, limit| {
+        let lease = json!({"lease": "20m", "lease_max": limit});
+        cluster.write("aws/config/lease", lease).unwrap();
+    };
+    cluster
+        .write("aws/roles/app", json!({"credential_type": "iam_user"}))
+        .unwrap();
+    set_limit(&mut cluster, "2h");
+    issue_user(&mut cluster);
+    cluster.confirm_credential();
+
+    set_limit(&mut cluster, "3h");
+    assert_eq!(cluster.renew_lease("720h").unwrap(), 10_800);
+
+    let role = json!({"credential_type": "iam_user", "max_sts_ttl": "30m"});
+    cluster.write("aws/roles/app", role).unwrap();
+    assert_eq!(cluster.renew_lease("720h").unwrap(), 1_800);
+
+    cluster.delete("aws/roles/app").unwrap();
+    assert_eq!(cluster.renew_lease("720h").unwrap(), 7_200);
+
+    set_limit(&mut cluster, "1h");
+    assert_eq!(cluster.renew_lease("720h").unwrap(), 3_600);
+}
+
 /// Plans a read of `aws/creds/app`.
 fn issue_user(cluster: &mut TestCluster) -> (Reply, Option<FollowUp>) {
     let (root, follow_up) = (cluster.root.clone(), RefCell::new(None));

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 use tenure_core::cluster_version::ClusterVersion;
+use tenure_core::state::Credentials;
 
 use super::{tests::database_cluster, *};
 use crate::{database::DatabaseOutcome, testing::*};

@@ -3,6 +3,7 @@
 mod change;
 mod connection;
 mod credential_config;
+mod issued_user;
 pub(crate) mod plugins;
 mod role;
 mod rotation;
@@ -18,6 +19,8 @@ mod field_tests;
 #[cfg(test)]
 mod plugin_tests;
 #[cfg(test)]
+mod role_change_tests;
+#[cfg(test)]
 mod tests;
 
 use prost::Message;
@@ -25,21 +28,18 @@ use serde_json::json;
 use tenure_core::{
     lease::credential::NewCredential,
     request_error::RequestError,
-    state::{BackendKey, CredentialRecord, Credentials, ReadError, Table},
-    types::{Path, Secret, Ttl, TtlRequest},
+    state::BackendKey,
+    types::{Path, Secret, TtlRequest},
 };
 
 pub(crate) use self::watch::WATCH;
-use self::{connection::Connection, role::Role};
+use self::{connection::Connection, issued_user::IssuedUser, role::Role};
 use super::settings::optional_ttl;
 use crate::{
     backend::{Backend, Endpoint, MountKind, Reply, Verb},
-    database::{
-        DatabaseCall, DatabaseOperation, DatabaseServer, DatabaseUserRevocation, Statements,
-    },
+    database::{DatabaseCall, DatabaseOperation, DatabaseServer, Statements},
     declare::Declared,
-    external_call::ExternalCalls,
-    hooks::{CredentialHooks, CredentialRevocation, RotationHooks, ScanPage},
+    hooks::{CredentialHooks, RotationHooks, ScanPage},
     records::{self, Record},
     request::{Request, Scope},
     resource::{Configuration, Resource},
@@ -50,8 +50,9 @@ pub static BACKEND: Backend = Backend::new("database", MountKind::Secrets, "Issu
          expires or is revoked, the user is dropped and its sessions are terminated. A \
          connection defines how to reach the database, and a role defines its users' \
          privileges.", ENDPOINTS).with_configuration(CONFIGURATION).with_credentials(CredentialHooks {
-        renew: Some(renew),
-        revoke: revocation,
+        ttls: issued_user::ttls,
+        renew: Some(issued_user::renew),
+        revoke: issued_user::revocation,
         rotate: Some(RotationHooks {
             connections: scan_connections,
             find_due: rotation::find_due_rotations,
@@ -127,7 +128,8 @@ const ENDPOINTS: &[Endpoint] = &[
             Verb::Write,
             "roles/{name}",
             role::write,
-            "Create or update a role. Omitted fields keep their values.",
+            "Create or update a role. Omitted fields keep their values. Its TTLs, and its \
+             renewal and revocation statements, also apply to existing users.",
         )
     },
     Endpoint::new(
@@ -135,7 +137,7 @@ const ENDPOINTS: &[Endpoint] = &[
         "roles/{name}",
         role::delete,
         "Delete a role. Its existing users remain, and are renewed and revoked with the \
-         role's original statements.",
+         TTLs and statements that they were issued with.",
     ),
     Endpoint::new(
         Verb::Read,
@@ -203,31 +205,6 @@ const ENDPOINTS: &[Endpoint] = &[
         "Rotate a static role's password immediately.",
     ),
 ];
-
-/// The data needed to renew and revoke a user, even if its role is changed or deleted.
-#[derive(prost::Message)]
-struct IssuedUser {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(string, repeated, tag = "2")]
-    revocation: Vec<String>,
-    #[prost(string, repeated, tag = "3")]
-    renewal: Vec<String>,
-    /// The decoded creation statements. Empty for a database with transactional DDL, such as
-    /// PostgreSQL, which is the only one allowed before cluster version 3.
-    #[prost(string, repeated, tag = "4")]
-    creation: Vec<String>,
-}
-
-impl IssuedUser {
-    fn from_record(record: &CredentialRecord) -> Result<Self, RequestError> {
-        let user = Self::decode(record.data.expose().as_slice());
-        let malformed = ReadError::Malformed {
-            table: Credentials::NAME,
-        };
-        Ok(user.map_err(|_| malformed)?)
-    }
-}
 
 fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
@@ -335,49 +312,4 @@ fn scan_connections(
         servers.push(connection.server(scope, &row.value.name));
     }
     Ok((servers, rows.last().map(|row| row.key)))
-}
-
-/// Makes a user valid for `ttl` from now.
-fn renew(
-    scope: &Scope<'_>,
-    record: &CredentialRecord,
-    ttl: Ttl,
-    calls: &ExternalCalls,
-) -> Result<(), RequestError> {
-    let user = IssuedUser::from_record(record)?;
-    let connection = Connection::load(scope, &record.connection)?;
-    let call = DatabaseCall {
-        server: connection.server(scope, &record.connection),
-        operation: DatabaseOperation::Run(Statements {
-            templates: statement_list::decode(&user.renewal),
-            name: user.name,
-            password: None,
-            sends_plaintext_password: false,
-            ttl: Some(ttl),
-        }),
-    };
-    calls.call_database(call)?.check()
-}
-
-/// Returns the database server on which to revoke a user, and how to revoke the user.
-fn revocation(
-    scope: &Scope<'_>,
-    record: &CredentialRecord,
-) -> Result<CredentialRevocation, RequestError> {
-    let user = IssuedUser::from_record(record)?;
-    let connection = Connection::load(scope, &record.connection)?;
-    let lease = record.lease.text();
-    let issuing_path = lease
-        .rsplit_once('/')
-        .map_or(lease.as_str(), |(path, _)| path);
-    let revocation = DatabaseUserRevocation {
-        issuing_path: issuing_path.to_owned(),
-        is_retry: record.failures > 0,
-        name: user.name,
-        templates: statement_list::decode(&user.revocation),
-        creation: user.creation,
-        hosts: Vec::new(),
-    };
-    let server = connection.server(scope, &record.connection);
-    Ok(CredentialRevocation::Database(server, revocation))
 }

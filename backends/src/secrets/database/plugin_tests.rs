@@ -1,6 +1,7 @@
 //! Tests of connections that use a plugin other than the default, PostgreSQL.
 
 use tenure_core::cluster_version::ClusterVersion;
+use tenure_core::state::Credentials;
 
 use super::{tests::database_cluster, *};
 use crate::testing::*;

@@ -6,6 +6,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{CredentialQueue, Credentials, Leases, Mounts, RevocationStage, Txn},
     token::Plan,
+    types::Ttl,
 };
 
 use super::*;

@@ -189,18 +189,31 @@ fn ttl_bounds(mount: &MountRecord, system: &TtlConfig, max: Option<Ttl>) -> TtlC
     TtlConfig::new(bounds.default_ttl().min(max), max).unwrap_or(bounds)
 }
 
-/// Returns the max TTL of a credential's lease under the mount's current settings.
-pub(in crate::lease) fn max_ttl(
+/// The TTLs that a role sets for its credentials. Where it sets none, the mount's apply.
+#[derive(Clone, Copy, Debug)]
+pub struct RoleTtls {
+    /// The TTL of a renewal without an increment.
+    pub default: Option<Ttl>,
+    /// The max TTL, further capped by the mount's.
+    pub max: Option<Ttl>,
+}
+
+/// Returns the default and max TTLs of a credential's lease under the mount's current settings.
+pub(in crate::lease) fn renewal_ttls(
     context: Context<'_>,
-    credential: &LeasedCredential,
-) -> Result<Ttl, ReadError> {
+    mount: MountId,
+    role: RoleTtls,
+) -> Result<(Ttl, Ttl), ReadError> {
     let mounts = context.cache.mounts.singleton(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mount = mounts.find(|mount| mount.id == credential.mount);
-    let max = mount.map_or(context.ttl.max_ttl(), |mount| {
-        mount.effective_ttls(context.ttl).max_ttl()
-    });
-    Ok(credential.max_ttl.map_or(max, |role_max| role_max.min(max)))
+    let mount = mounts.find(|found| found.id == mount);
+    let bounds = mount.map_or(*context.ttl, |mount| mount.effective_ttls(context.ttl));
+
+    let max = role
+        .max
+        .map_or(bounds.max_ttl(), |max| max.min(bounds.max_ttl()));
+    let default = role.default.unwrap_or(bounds.default_ttl().min(max));
+    Ok((default, max))
 }
 
 /// Confirms that the credential was created, and extends its lease to the full TTL from now.

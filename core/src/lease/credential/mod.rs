@@ -11,10 +11,10 @@ mod issuance;
 mod revocation_queue;
 mod waiting;
 
-pub(super) use issuance::max_ttl;
+pub(super) use issuance::renewal_ttls;
 pub use issuance::{
-    ChangeOutcome, LocalCredential, NewCredential, abandon, confirm, grant_self_expiring, issue,
-    issue_local,
+    ChangeOutcome, LocalCredential, NewCredential, RoleTtls, abandon, confirm, grant_self_expiring,
+    issue, issue_local,
 };
 pub(crate) use revocation_queue::mount_has_credentials;
 pub(super) use revocation_queue::queue;

@@ -37,7 +37,11 @@ fn plan_renew(cluster: &mut TestCluster, caller: &TokenId, id: &LeaseId) -> (Vie
     plan(cluster, |context, random| -> Result<_, LeaseError> {
         let caller = identify(context, caller)?;
         let action = RenewLease(id.clone(), TtlRequest::Default);
-        renew(&authorize(context, &caller, action)?, random)
+        renew(
+            &authorize(context, &caller, action)?,
+            |_, issued| Ok::<_, LeaseError>(issued),
+            random,
+        )
     })
 }
 

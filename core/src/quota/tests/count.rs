@@ -252,7 +252,11 @@ impl Simulation {
                 let _ = self.cluster.commit(|context, random| {
                     let caller = identify(context, &caller)?;
                     let action = RenewLease(id.clone(), minutes(count));
-                    lease::renew(&authorize(context, &caller, action)?, random)
+                    lease::renew(
+                        &authorize(context, &caller, action)?,
+                        |_, issued| Ok::<_, crate::lease::LeaseError>(issued),
+                        random,
+                    )
                 });
             }
             Step::Revoke(lease) => {

@@ -94,7 +94,11 @@ impl TestCluster {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             let action = RenewLease(id.clone(), ttl_request("10h"));
-            crate::lease::renew(&authorize(context, &caller, action)?, random)
+            crate::lease::renew(
+                &authorize(context, &caller, action)?,
+                |_, issued| Ok::<_, crate::lease::LeaseError>(issued),
+                random,
+            )
         })
         .map(|renewed| renewed.info)
     }

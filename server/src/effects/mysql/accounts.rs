@@ -92,6 +92,7 @@ pub(super) async fn exists(
     match session.run(&probe, deadline).await {
         Ok(_) => Ok(true),
         Err(error) if error.code() == Some(code::ACCOUNT_OPERATION_FAILED) => Ok(false),
+        Err(error) if error.code() == Some(code::NAME_TOO_LONG) => Ok(false),
         Err(error) => Err(error),
     }
 }

@@ -30,6 +30,7 @@ pub(super) mod code {
     pub const KILL_DENIED: u16 = 1095;
     /// The account of an account statement is missing, or already exists.
     pub const ACCOUNT_OPERATION_FAILED: u16 = 1396;
+    pub const NAME_TOO_LONG: u16 = 1470;
     /// A privilege is missing: on a database, a table, a column, the server or a routine.
     pub const ACCESS_DENIED: [u16; 5] = [1044, 1142, 1143, 1227, 1370];
     /// The account, grant or role that a statement removes does not exist.

@@ -33,6 +33,7 @@ pub(super) async fn check_new_user(
     // Use the default revocation, because the role's own statements might keep the user and its
     // memberships.
     let user = DatabaseUserRevocation {
+        companions: Vec::new(),
         name: name.to_owned(),
         templates: Vec::new(),
         creation: Vec::new(),

@@ -340,6 +340,7 @@ mod tests {
 
     fn user(texts: &[&str]) -> DatabaseUserRevocation {
         DatabaseUserRevocation {
+            companions: Vec::new(),
             creation: Vec::new(),
             hosts: Vec::new(),
             name: "v-\"a".to_owned(),

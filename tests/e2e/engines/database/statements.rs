@@ -60,3 +60,35 @@ fn statements_written_for_vault_work() {
         db.expect_query("SELECT count(*) FROM pg_roles WHERE rolname = 'owner'", "1")
     });
 }
+
+#[test]
+fn corrected_statements_apply_to_earlier_users() {
+    run(async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        let mistaken = json!({
+            "creation_statements": format!(r#"{CREATION}; CREATE ROLE "{{{{name}}}}_ro" LOGIN"#),
+            "renew_statements": "SELECT 1 / 0",
+            "revocation_statements": r#"DROP ROLE "{{name}}_typo", "{{name}}_ro""#,
+        });
+        write_role(&mut db.http, "vault", mistaken).await?;
+        let failed = db.issue("vault").await?;
+        let live = db.issue("vault").await?;
+
+        let lease = json!({"lease_id": live.lease}).to_string();
+        expect_error(db.http.request("POST", "sys/leases/renew", &lease).await?, "division")?;
+        expect_error(db.revoke(&failed).await?, "does not exist")?;
+
+        // The role no longer creates or drops a second account.
+        let corrected = json!({
+            "creation_statements": CREATION,
+            "renew_statements": "",
+            "revocation_statements": r#"DROP ROLE "{{name}}""#,
+        });
+        write_role(&mut db.http, "vault", corrected).await?;
+
+        db.http.request("POST", "sys/leases/renew", &lease).await?.must_be(200)?;
+        db.revoke_fully(&failed).await?;
+        db.revoke_fully(&live).await?;
+        db.expect_query("SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'", "0")
+    });
+}

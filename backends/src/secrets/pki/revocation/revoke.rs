@@ -85,6 +85,7 @@ pub(in crate::secrets::pki) const ENDPOINTS: &[Endpoint] = &[
 
 /// Revokes a certificate when its lease ends before the certificate does.
 pub(in crate::secrets::pki) const LEASE_HOOKS: CredentialHooks = CredentialHooks {
+    ttls: |_, _, issued| Ok(issued),
     renew: None,
     revoke: |_, _| Ok(CredentialRevocation::Local(revoke_leased)),
     rotate: None,

@@ -13,6 +13,7 @@ fn no_account_or_session_outlives_its_lease() {
             revocation_finds_every_host(&mut db, connection).await?;
             failed_creation_leaves_no_account(&mut db, connection).await?;
             revocation_statements_are_completed(&mut db, connection).await?;
+            an_edited_role_leaves_no_account(&mut db, connection).await?;
             a_taken_name_is_rejected(&mut db, connection).await?;
         }
         let markers = "SELECT User FROM mysql.user WHERE User LIKE 'tenure:%'";
@@ -24,6 +25,21 @@ fn no_account_or_session_outlives_its_lease() {
         sessions_that_remain_fail_the_revocation(&mut db).await?;
         renewal_runs_its_statements(&mut db).await
     });
+}
+
+async fn an_edited_role_leaves_no_account(db: &mut Fixture, connection: &str) -> TestResult {
+    let creation = format!("{CREATE_USER} CREATE USER '{{{{name}}}}_ro'@'127.%'");
+    let revocation = "DROP USER '{{name}}'@'%', '{{name}}_ro'@'127.%'; DROP DATABASE `db_{{name}}`";
+    // The second account's name must fit too.
+    let short_names = json!({"username_template": "v-{{random 20}}"});
+    db.post(&format!("config/{connection}"), short_names).await?.must_be(204)?;
+    let user = db.issue_with(connection, (&creation, revocation)).await?;
+
+    let other_host = ("CREATE USER '{{name}}'@'a.test'", "DROP USER '{{name}}'@'a.test'");
+    db.write_role("custom", connection, other_host).await?;
+
+    db.revoke_leaving(&user, "").await?;
+    db.expect_hosts(&format!("{}_ro", user.name), "")
 }
 
 async fn revocation_closes_sessions(db: &mut Fixture, connection: &str) -> TestResult {
