@@ -43,6 +43,7 @@ test("restrictions: only the permissive direction of a change lifts one", { quic
     ["cn_validations", ["email"], ["Disabled"]],
     ["not_after_bound", "2030-01-01T00:00:00Z", "permit"],
     ["min_decryption_version", 10, 9],
+    ["policy_arns", ["a", "b"], ["a"], { credential_type: "iam_user" }],
     ["policy_arns", ["a"], [], { credential_type: "assumed_role" }],
   ];
 

@@ -47,12 +47,12 @@ export function isEmpty(value: unknown): boolean {
   );
 }
 
-const UNIT_SECONDS: Record<string, number> = { "": 1, s: 1, m: 60, h: 3600, d: 86400 };
+const UNIT_SECONDS: Record<string, number> = { "": 1, ms: 0.001, s: 1, m: 60, h: 3600, d: 86400 };
 
 /** Parses a duration such as "90" or "1h30m". */
 export function toSeconds(text: string): number | undefined {
-  if (!/^(\d+(\.\d+)?[smhd])*\d*$/.test(text)) return undefined;
-  return [...text.matchAll(/([\d.]+)([smhd]?)/g)].reduce(
+  if (!/^(\d+(\.\d+)?(ms|[smhd]))*\d*$/.test(text)) return undefined;
+  return [...text.matchAll(/([\d.]+)(ms|[smhd]?)/g)].reduce(
     (sum, [, count, unit = ""]) => sum + Number(count) * (UNIT_SECONDS[unit] ?? 1),
     0,
   );

@@ -144,9 +144,6 @@ const sessionPolicy: Rule = ({ after, saved }) =>
   saved.credential_type !== "iam_user" &&
   "These policies will no longer limit temporary credentials.";
 
-const iamWildcard: Rule = ({ before, after }) =>
-  plainText(after).split("*").length > plainText(before).split("*").length && "The policy gains a wildcard.";
-
 /** For a field that has no permissive value: it allows only what it names. */
 const never: Rule = () => false;
 
@@ -234,8 +231,8 @@ const MARKED = byName({
   "cas_required metadata_cas_required": turnedOff(CAS_LIFTED),
   mfa_serial_number: emptied("Credentials will be issued without an MFA code."),
   permissions_boundary_arn: emptied("New IAM users will have no permissions boundary."),
-  policy_arns: sessionPolicy,
-  policy_document: anyOf(sessionPolicy, iamWildcard),
+  policy_arns: anyOf(sessionPolicy, removed("Any denials in these policies will no longer apply")),
+  policy_document: anyOf(sessionPolicy, unknownEffect),
   "role_arns allowed_roles": wildcardAdded,
   disable_upsert: turnedOff("Callers who can encrypt may also create keys."),
   "exportable allow_plaintext_backup": turnedOn("The key material can leave the server. This cannot be undone."),

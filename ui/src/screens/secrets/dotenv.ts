@@ -4,7 +4,7 @@ import { displayText, type Fields, isString } from "./fields";
 
 const NAME = /^[A-Za-z_][\w.-]*$/;
 const ASSIGNMENT = /(?:export[ \t]+)?([A-Za-z_][\w.-]*)[ \t]*=/y;
-const BLANK = /[ \t]*(?:#[^\n]*)?(?:\n|$)/y;
+const BLANK = /[ \t]*(?:#[^\n\r]*\r*)?(?:\n|$)/y;
 const QUOTED = /[ \t]*(?:'([^']*)'|"((?:[^"\\]|\\[^])*)")/y;
 const ESCAPE = /\\([^])/g;
 const ESCAPES: Record<string, string> = { n: "\n", r: "\r", t: "\t", "\\": "\\", '"': '"', $: "$", "`": "`" };
@@ -46,6 +46,7 @@ function readAssignments(text: string): [key: string, ParsedValue][] {
     const quoted = take(QUOTED);
     if (!quoted) {
       if (take(/[ \t]*['"]/y)) throw problem("has a quote that is not closed");
+      if (take(/[^\n\r]*\r+[^\n\r]/y)) throw problem("has a carriage return outside quotes");
 
       const value = (take(/[^\n]*/y)?.[0] ?? "").replace(/[ \t]#.*/s, "").trim();
       return { value, hasReference: REFERENCE.test(value) };
