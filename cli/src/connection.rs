@@ -130,17 +130,21 @@ impl ConnectionArgs {
         }
     }
 
-    /// Returns the server addresses, separated by commas.
-    pub(crate) fn addresses(&self, env: &Env) -> String {
-        self.address
+    /// Returns the server addresses, separated by commas. Fails if the environment selects a
+    /// namespace on those servers.
+    pub(crate) fn addresses(&self, env: &Env) -> Result<String, Failure> {
+        env.require_root_namespace(&["TENURE_NAMESPACE", "BAO_NAMESPACE", "VAULT_NAMESPACE"])?;
+
+        Ok(self
+            .address
             .clone()
             .or_else(|| env.setting("AGENT_ADDR"))
             .or_else(|| env.setting("ADDR"))
-            .unwrap_or_else(|| DEFAULT_ADDRESS.to_owned())
+            .unwrap_or_else(|| DEFAULT_ADDRESS.to_owned()))
     }
 
     fn build(&self, env: &Env, token: Option<Secret>) -> Result<Client, Failure> {
-        let addresses = self.addresses(env);
+        let addresses = self.addresses(env)?;
         let mut builder = Client::builder()
             .addresses(addresses.split(',').map(str::trim))
             .deadline(DEADLINE)
@@ -183,6 +187,29 @@ impl ConnectionArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_namespace_in_the_environment_is_rejected() {
+        let addresses = |pairs| ConnectionArgs::default().addresses(&Env::from_pairs(pairs));
+
+        for pairs in [
+            &[("VAULT_NAMESPACE", "staging")][..],
+            &[("BAO_NAMESPACE", "root/a")],
+            &[("VAULT_NAMESPACE", "a"), ("TENURE_NAMESPACE", "")],
+            &[("TENURE_NAMESPACE", "a"), ("VAULT_NAMESPACE", "root")],
+        ] {
+            let failure = addresses(pairs).unwrap_err();
+            assert!(
+                failure
+                    .message()
+                    .unwrap()
+                    .contains(&format!("in {}", pairs[0].0))
+            );
+        }
+
+        assert!(addresses(&[("VAULT_NAMESPACE", "/root/")]).is_ok());
+        assert!(addresses(&[("VAULT_NAMESPACE", "a"), ("TENURE_NAMESPACE", "root")]).is_ok());
+    }
 
     #[tokio::test]
     async fn addresses_come_from_the_flag_then_the_environment_then_the_default() {

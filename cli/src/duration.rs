@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use tenure_core::types::duration::{DurationError, parse_seconds};
+use tenure_core::types::duration::{DurationError, parse_rounded};
 
 /// The largest protobuf `Duration`, in seconds (about 10,000 years).
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
-/// Parses a duration that is a whole number of seconds.
+/// Parses a duration and rounds it to seconds, as the API does.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let problem = match parse_seconds(text, DURATION_SECONDS_MAX) {
+    let problem = match parse_rounded(text, DURATION_SECONDS_MAX) {
         Ok(seconds) => return Ok(Duration::from_secs(seconds)),
         Err(DurationError::Negative) => "must not be negative",
         Err(DurationError::TooLong) => "must be at most 315576000000 seconds",
@@ -57,6 +57,8 @@ mod tests {
             ("1h30m", 5_400),
             ("1.5h", 5_400),
             ("60000ms", 60),
+            ("1.5s", 1),
+            ("1ms", 1),
             ("1d2h3m4s", 93_784),
             ("315576000000", DURATION_SECONDS_MAX),
         ] {
@@ -72,12 +74,10 @@ mod tests {
             "10x",
             "-5s",
             "1h30",
-            "1.5s",
             " 1h",
             "1h ",
             "10 h",
             "٣s",
-            "1ms",
             "99999999999999999999",
             "9999999999999999d",
             "315576000001",

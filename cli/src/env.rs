@@ -2,6 +2,10 @@
 
 use std::{path::PathBuf, rc::Rc};
 
+use tenure_core::types::namespace;
+
+use crate::failure::Failure;
+
 /// Returns the value of a variable.
 type Lookup = dyn Fn(&str) -> Option<String>;
 
@@ -15,7 +19,7 @@ pub(crate) struct Env {
 impl Env {
     /// Returns the environment of this process.
     pub(crate) fn process() -> Self {
-        Self::new(|name| std::env::var(name).ok())
+        Self::new(|name| Some(std::env::var_os(name)?.to_string_lossy().into_owned()))
     }
 
     fn new(lookup: impl Fn(&str) -> Option<String> + 'static) -> Self {
@@ -46,6 +50,19 @@ impl Env {
         self.prefixes
             .iter()
             .find_map(|prefix| self.get(&format!("{prefix}{name}")))
+    }
+
+    /// Fails if the first of these variables that is set names a namespace other than the root.
+    pub(crate) fn require_root_namespace(&self, variables: &[&str]) -> Result<(), Failure> {
+        let first = variables
+            .iter()
+            .find_map(|name| Some((name, self.get(name)?)));
+        let Some((name, value)) = first else {
+            return Ok(());
+        };
+
+        namespace::check_variable(&value)
+            .map_err(|problem| Failure::local(format!("Error in {name}: {problem}")))
     }
 
     /// Returns the path of a file in the home directory.

@@ -197,6 +197,9 @@ fn append_unsupported_keys(tables: &[&KeyTable], out: &mut String) {
                 UnsupportedKey::RejectedUnlessFalse(reason) => {
                     ("error, unless false".to_owned(), reason)
                 }
+                UnsupportedKey::RejectedUnlessRoot(reason) => {
+                    ("error, unless `root`".to_owned(), reason)
+                }
                 UnsupportedKey::RejectedUnless(same, reason) => {
                     (format!("error, unless `{same}`"), reason)
                 }

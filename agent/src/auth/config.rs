@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use tenure_client::Secret;
+use tenure_core::types::namespace;
 use tenure_edge::config::defaults::{DAY, HOUR, SECOND};
-use tenure_edge::config::keys::UnsupportedKey::RejectedUnless;
+use tenure_edge::config::keys::UnsupportedKey::RejectedUnlessRoot;
 use tenure_edge::config::keys::{
     KeyTable, ValueType, default_false, format_duration, key, no_default, required,
 };
@@ -97,13 +98,7 @@ pub const METHOD: KeyTable = KeyTable {
              for requests.",
         ),
     ],
-    unsupported: &[(
-        "namespace",
-        RejectedUnless(
-            "root",
-            "namespaces are not supported; only the root namespace exists",
-        ),
-    )],
+    unsupported: &[("namespace", RejectedUnlessRoot(namespace::UNSUPPORTED))],
 };
 
 /// The `auto_auth` configuration.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use tenure_client::{Builder, Client, Secret};
-use tenure_core::hcl::NodeKind;
+use tenure_core::{hcl::NodeKind, types::namespace};
 use tenure_edge::config::{
     ApiUrl, ConfigError, Environment, HostPort, Section, Value, as_bool, as_string, defaults,
 };
@@ -93,6 +93,8 @@ impl Draft {
         env: &Environment,
         warnings: &mut Vec<String>,
     ) -> Result<ClusterConfig, ConfigError> {
+        from_env(env, "NAMESPACE", namespace::check_variable)?;
+
         let path = |parse_string| from_env(env, parse_string, |text| Ok(PathBuf::from(text)));
         let parse_flag = |text: &str| {
             Ok(!matches!(

@@ -1,7 +1,8 @@
 //! The top-level and `vault` configuration keys. `docs/reference/agent-configuration.md` is
 //! generated from these tables and those of the other stanzas, which are listed here.
 
-use tenure_edge::config::keys::UnsupportedKey::Ignored;
+use tenure_core::types::namespace;
+use tenure_edge::config::keys::UnsupportedKey::{Ignored, RejectedUnlessRoot};
 use tenure_edge::config::keys::{
     KeyTable, LOG_FORMAT, LOG_LEVEL, PATH, TEXT, UnsupportedKeys, ValueType, default_false, key,
     no_default,
@@ -142,7 +143,8 @@ pub const CLUSTER: KeyTable = KeyTable {
          override the environment (`TENURE_ADDR`, `TENURE_CACERT`, `TENURE_CAPATH`, \
          `TENURE_CACERT_BYTES`, `TENURE_CLIENT_CERT`, `TENURE_CLIENT_KEY`, \
          `TENURE_TLS_SERVER_NAME`, and their `VAULT_` equivalents), which overrides the \
-         file.",
+         file. The agent does not start if `TENURE_NAMESPACE`, or else its `BAO_` or `VAULT_` \
+         equivalent, names a namespace other than `root`.",
     keys: &[
         key(
             "address",
@@ -194,10 +196,7 @@ pub const CLUSTER: KeyTable = KeyTable {
         ),
     ],
     unsupported: &[
-        (
-            "namespace",
-            Ignored("namespaces are not supported; only the root namespace exists"),
-        ),
+        ("namespace", RejectedUnlessRoot(namespace::UNSUPPORTED)),
         (
             "tls_min_version",
             Ignored("TLS 1.2 and 1.3 are always supported"),

@@ -153,6 +153,19 @@ impl Draft {
                 problem: "is required when use_auto_auth_token is set",
             });
         }
+
+        let is_wrapped = self
+            .auto_auth
+            .as_ref()
+            .is_some_and(|auth| auth.method.wrap_ttl.is_some());
+        if is_wrapped && self.proxy.token != TokenUse::Never {
+            self.warnings.push(
+                "use_auto_auth_token: ignored: the agent never sees its token, because the method \
+                 sets wrap_ttl"
+                    .to_owned(),
+            );
+        }
+
         self.warnings.extend(self.proxy.warnings());
         self.template.check()?;
         if self.auto_auth.is_none() && !self.template.is_empty() {

@@ -178,3 +178,40 @@ fn errors_name_the_location_and_problem() {
     assert_eq!(method.mount, "approle");
     assert_eq!(method.max_backoff, Duration::from_secs(60));
 }
+
+#[test]
+fn a_namespace_other_than_the_root_is_rejected_wherever_it_is_set() {
+    for (name, is_root) in [
+        ("staging", false),
+        ("root/a", false),
+        ("/root/", true),
+        ("", true),
+    ] {
+        let before = |key| BASE_CONFIG.replace(key, &format!("namespace = {name:?} {key}"));
+        let env = Environment::from_pairs([("VAULT_NAMESPACE".into(), name.into())], None);
+
+        for result in [
+            load(&before("address"), &empty_env()),
+            load(&before("mount_path"), &empty_env()),
+            load(BASE_CONFIG, &env),
+        ] {
+            match result {
+                Ok(_) => assert!(is_root, "{name}"),
+                Err(error) => assert!(!is_root && error.contains("root namespace"), "{error}"),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_wrapped_token_cannot_be_used_for_requests() {
+    let text = BASE_CONFIG.replace("mount_path", "wrap_ttl = \"1m\" mount_path")
+        + "api_proxy { use_auto_auth_token = true }\n\
+           listener \"tcp\" { address = \"127.0.0.1:8100\" tls_disable = true }";
+
+    let warnings = load(&text, &empty_env()).unwrap().warnings;
+    assert!(
+        warnings.iter().any(|warning| warning.contains("wrap_ttl")),
+        "{warnings:?}"
+    );
+}

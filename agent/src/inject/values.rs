@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
+use tenure_core::types::namespace;
+
 use super::annotation::{Annotation, PREFIXES, Suffix, Unsupported, flag};
+use super::table;
 use super::table::ALL;
 
 /// An invalid annotation, which causes the pod to be rejected.
@@ -96,7 +99,8 @@ impl<'a> Annotations<'a> {
                 warnings.push(format!("annotation {full_name} is unknown and is ignored"));
                 continue;
             };
-            if value.is_empty() {
+            let is_root = annotation.name == table::NAMESPACE.name && namespace::is_root(value);
+            if value.is_empty() || is_root {
                 continue;
             }
             match annotation.unsupported {

@@ -1,10 +1,13 @@
 //! The agent's own `/agent/v1/…` API. As in Vault Agent, it requires no token: anyone who can reach
 //! the listener can use and clear the cache.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode, header::CONTENT_TYPE};
 use serde::Deserialize;
 use tenure_client::{Relayed, Secret};
+use tenure_core::types::namespace;
 use tenure_edge::telemetry::{Metrics, OPEN_METRICS, summary};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
@@ -76,6 +79,11 @@ fn parse_clear_request(body: &[u8]) -> Result<ClearTarget, String> {
         target: cache::LOG,
         "received cache-clear request: type={kind} namespace={namespace} value={value}"
     );
+
+    if !namespace::is_root(namespace) {
+        return Err(namespace::UNSUPPORTED.to_owned());
+    }
+
     let required_value = || match request.value.is_empty() {
         true => Err(format!("value is required for type {kind}")),
         false => Ok(request.value.clone()),
@@ -118,7 +126,7 @@ fn metrics_response(request: &Request<Bytes>, metrics: &Metrics) -> Relayed {
         Some("prometheus") => {}
         None | Some("") if is_scraper => {}
         None | Some("" | "json") => {
-            response.body = summary(&text).to_string().into();
+            response.body = summary(&text, SystemTime::now()).to_string().into();
             return response;
         }
         Some(_) => return json(StatusCode::BAD_REQUEST, "format must be json or prometheus"),

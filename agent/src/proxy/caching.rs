@@ -47,7 +47,6 @@ impl Proxy {
             method,
             target.as_bytes(),
             token.as_bytes(),
-            header("x-vault-namespace"),
             content_type,
             body,
         ]);

@@ -10,7 +10,8 @@ use http_body_util::BodyExt;
 use tenure_client::{proto, remove_connection_headers};
 use tenure_edge::listen::{
     Applied, BodyBudget, BoxedService, ClientListener, Edge, HealthListener, ListenError, Methods,
-    OperatorMatcher, Protocol, TlsReload, error_status, is_upload, serve_clients, serve_health,
+    OperatorMatcher, Protocol, TlsReload, check_namespace, error_status, is_upload, serve_clients,
+    serve_health,
 };
 use tenure_edge::telemetry::Metrics;
 use tokio::task::JoinSet;
@@ -200,6 +201,13 @@ impl Gate {
             );
             return reply::http_error(&status);
         }
+
+        // The cluster cannot check this for a response from the cache.
+        if let Err(status) = check_namespace(headers) {
+            let protocol = Protocol::from_request(&request);
+            return reply::response(protocol, reply::from_status(protocol, &status));
+        }
+
         // Hop-by-hop headers do not reach the cluster, so they must not affect decisions here
         // either.
         remove_connection_headers(request.headers_mut());

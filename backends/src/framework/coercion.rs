@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde_json::{Value, json};
 use tenure_core::{
     request_error::RequestError,
-    types::{AsWritten, Cidrs, Ttl, TtlError},
+    types::{AsWritten, Cidrs, Ttl},
 };
 
 use super::fields::{BlankEntries, EmptyValues, Field, FieldKind};
@@ -150,10 +150,7 @@ impl Field {
         match text.as_deref() {
             None => Err(self.invalid("must be a duration")),
             Some("") => Ok(Ttl::ZERO),
-            Some(text) => text
-                .trim()
-                .parse()
-                .map_err(|error: TtlError| self.invalid(error)),
+            Some(text) => Ttl::parse_rounded(text.trim()).map_err(|error| self.invalid(error)),
         }
     }
 
@@ -281,7 +278,7 @@ fn is_null_or_empty(value: &str) -> bool {
 /// Returns whether a value is a negative duration.
 pub(crate) fn is_negative(value: &str) -> bool {
     let text = json::scalar(value).unwrap_or_default();
-    let size = text.strip_prefix('-').map(str::parse::<Ttl>);
+    let size = text.strip_prefix('-').map(Ttl::parse_rounded);
     matches!(size, Some(Ok(size)) if !size.is_zero())
 }
 
@@ -407,6 +404,7 @@ mod tests {
             (r#""""#, "0", false),
             (r#"" 1h\n""#, "3600", false),
             (r#"" ""#, "f: ", false),
+            (r#""59m59.998712s""#, "3599", false),
             ("1.5", "f: ", false),
             ("true", "f: must be a duration", false),
             ("-5", "f: ", true),

@@ -9,8 +9,9 @@ use tenure_core::{
 };
 
 use super::{
+    NAMESPACE_ID,
     fields::{self, CANONICAL_ID, CUSTOM_METADATA, MOUNT_ACCESSOR, NAME, meta, non_empty_text},
-    list_by, meta_json,
+    list_with_details, meta_json,
 };
 use crate::{
     backend::{LoginSupport, Reply},
@@ -20,9 +21,15 @@ use crate::{
 };
 
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    list_by::<Entities>(request, |entity| {
-        let aliases = entity.aliases.iter();
-        aliases.map(|alias| alias.id.to_string()).collect()
+    list_with_details::<Entities>(request, |entity| {
+        let describe = |alias: &AliasRecord| {
+            Ok((
+                alias.id.to_string(),
+                list_details(request, entity.id, alias)?,
+            ))
+        };
+
+        entity.aliases.iter().map(describe).collect()
     })
 }
 
@@ -92,17 +99,40 @@ pub(super) fn to_json(
     owner: impl ToString,
     alias: &AliasRecord,
 ) -> Result<Value, RequestError> {
+    let mut data = list_details(scope, owner, alias)?;
+    data["creation_time"] = json!(time(alias.created));
+    data["last_update_time"] = json!(time(alias.updated));
+    data["merged_from_canonical_ids"] = Value::Null;
+    data["namespace_id"] = json!(NAMESPACE_ID);
+
+    Ok(data)
+}
+
+/// Returns an alias's `key_info` in the list of aliases.
+fn list_details(
+    scope: &Scope<'_>,
+    owner: impl ToString,
+    alias: &AliasRecord,
+) -> Result<Value, RequestError> {
+    let mut details = summary(scope, alias)?;
+    details["canonical_id"] = json!(owner.to_string());
+    details["custom_metadata"] = meta_json(&alias.custom_metadata);
+    details["metadata"] = meta_json(&alias.metadata);
+    // Every alias is replicated.
+    details["local"] = json!(false);
+
+    Ok(details)
+}
+
+/// Returns an alias's ID, name and auth method.
+pub(super) fn summary(scope: &Scope<'_>, alias: &AliasRecord) -> Result<Value, RequestError> {
     // An alias outlives its auth method.
     let mount = identity::auth_mount(scope.context, &alias.mount)?;
     let mount = mount.as_ref();
     let path = mount.map(|mount| format!("{}/", mount.path.as_str()));
+
     Ok(json!({
-        "canonical_id": owner.to_string(),
-        "creation_time": time(alias.created),
-        "custom_metadata": meta_json(&alias.custom_metadata),
         "id": alias.id.to_string(),
-        "last_update_time": time(alias.updated),
-        "metadata": meta_json(&alias.metadata),
         "mount_accessor": alias.mount,
         "mount_path": path.unwrap_or_default(),
         "mount_type": mount.map_or("", |mount| mount.backend.as_str()),

@@ -13,7 +13,7 @@ use tenure_core::{
 use super::{
     NAMESPACE_ID, alias,
     fields::{self, ALIASES_TO_KEEP, Criterion, DISABLED, FROM_ENTITIES, METADATA, TO_ENTITY},
-    ids_or_null, list_by, meta_json,
+    ids_or_null, list_by, list_with_details, meta_json,
 };
 use crate::{
     backend::Reply,
@@ -95,7 +95,18 @@ pub(super) fn merge(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    list_by::<Entities>(request, |entity| vec![entity.id.to_string()])
+    list_with_details::<Entities>(request, |entity| {
+        let mut details = json!({ "name": entity.name });
+        if !entity.aliases.is_empty() {
+            let aliases = entity
+                .aliases
+                .iter()
+                .map(|one| alias::summary(request, one));
+            details["aliases"] = aliases.collect::<Result<_, _>>()?;
+        }
+
+        Ok(vec![(entity.id.to_string(), details)])
+    })
 }
 
 pub(super) fn list_names(request: &mut Request<'_>) -> Result<Reply, RequestError> {

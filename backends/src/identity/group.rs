@@ -82,11 +82,18 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     list_with_details::<Groups>(request, |group| {
-        let mut details = json!({ "name": group.name });
+        let members = identity::direct_members(request.context.view, group.id)?;
+        let parents = identity::direct_groups(request.context, Member::Group(group.id))?;
+
+        let mut details = json!({
+            "name": group.name,
+            "num_member_entities": members.entities.len(),
+            "num_parent_groups": parents.len(),
+        });
         if let Some(alias) = &group.alias {
             details["alias"] = alias::to_json(request, group.id, alias)?;
         }
-        Ok(Some((group.id.to_string(), details)))
+        Ok(vec![(group.id.to_string(), details)])
     })
 }
 

@@ -19,9 +19,9 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     list_with_details::<Groups>(request, |group| match &group.alias {
         Some(alias) => {
             let details = to_json(request, group.id, alias)?;
-            Ok(Some((alias.id.to_string(), details)))
+            Ok(vec![(alias.id.to_string(), details)])
         }
-        None => Ok(None),
+        None => Ok(Vec::new()),
     })
 }
 

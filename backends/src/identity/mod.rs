@@ -285,14 +285,14 @@ fn list_by<T: Table>(
     })
 }
 
-/// Like [`list_by`], for a list with `key_info`. `describe` returns a record's key and details, or
-/// `None` to omit it.
+/// Like [`list_by`], for a list with `key_info`. `describe` returns a record's keys, each with its
+/// details.
 fn list_with_details<T: Table>(
     request: &Request<'_>,
-    describe: impl Fn(T::Value) -> Result<Option<(String, Value)>, RequestError>,
+    describe: impl Fn(T::Value) -> Result<Vec<(String, Value)>, RequestError>,
 ) -> Result<Reply, RequestError> {
     list_page::<T>(request, |record, reply| {
-        if let Some((key, details)) = describe(record)? {
+        for (key, details) in describe(record)? {
             reply.key_info.insert(key.clone(), details.to_string());
             reply.keys.push(key);
         }

@@ -6,6 +6,8 @@ use std::{num::IntErrorKind, time::Duration};
 const SECOND_NANOS: u128 = 1_000_000_000;
 /// The maximum number of digits after a decimal point.
 const FRACTION_DIGITS_MAX: usize = 9;
+/// The same in a request, where a client may have formatted a floating-point number.
+const ROUNDED_FRACTION_DIGITS_MAX: usize = 19;
 
 /// The reason that a string is not a valid duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +23,14 @@ pub enum DurationError {
 /// Parses a duration of at most `max`: seconds (`90`), or numbers with the units `d`, `h`, `m`,
 /// `s`, `ms`, `us` and `ns` (`1h30m`, `1.5h`). Surrounding whitespace is ignored.
 pub fn parse(text: &str, max: Duration) -> Result<Duration, DurationError> {
-    let text = text.trim();
+    parse_with_precision(text.trim(), max, FRACTION_DIGITS_MAX)
+}
+
+fn parse_with_precision(
+    text: &str,
+    max: Duration,
+    digits_max: usize,
+) -> Result<Duration, DurationError> {
     if text.starts_with('-') {
         return Err(DurationError::Negative);
     }
@@ -29,7 +38,7 @@ pub fn parse(text: &str, max: Duration) -> Result<Duration, DurationError> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     let nanos = match digits.bytes().all(|byte| byte.is_ascii_digit()) {
         true => integer(digits)? * SECOND_NANOS,
-        false => sum_of_parts(text)?,
+        false => sum_of_parts(text, digits_max)?,
     };
     match nanos <= max.as_nanos() {
         true => Ok(Duration::from_nanos_u128(nanos)),
@@ -37,21 +46,37 @@ pub fn parse(text: &str, max: Duration) -> Result<Duration, DurationError> {
     }
 }
 
-/// Like [`parse`], with the stricter rules of the API and the CLI: the duration must be a whole
-/// number of seconds, without a sign or surrounding whitespace.
+/// Parses a duration in a request or a flag, and rounds it down to seconds. Less than a second
+/// becomes one second, because zero would select a default or remove a limit.
+pub fn parse_rounded(text: &str, max_seconds: u64) -> Result<u64, DurationError> {
+    let max = Duration::from_secs(max_seconds);
+    let duration = parse_with_precision(unadorned(text)?, max, ROUNDED_FRACTION_DIGITS_MAX)?;
+    let is_positive = text.contains(|digit| matches!(digit, '1'..='9'));
+
+    Ok(duration.as_secs().max(is_positive.into()))
+}
+
+/// Parses a whole number of seconds. Use it for text that is stored and parsed again, such as a
+/// policy, because every release must read that in the same way.
 pub fn parse_seconds(text: &str, max_seconds: u64) -> Result<u64, DurationError> {
-    if text.trim() != text || text.starts_with('+') {
-        return Err(DurationError::Malformed);
-    }
-    let duration = parse(text, Duration::from_secs(max_seconds))?;
+    let duration = parse(unadorned(text)?, Duration::from_secs(max_seconds))?;
     match duration.subsec_nanos() {
         0 => Ok(duration.as_secs()),
         _ => Err(DurationError::Malformed),
     }
 }
 
+/// Rejects a plus sign and surrounding whitespace.
+fn unadorned(text: &str) -> Result<&str, DurationError> {
+    if text.trim() != text || text.starts_with('+') {
+        return Err(DurationError::Malformed);
+    }
+
+    Ok(text)
+}
+
 /// Adds up numbers with units, in nanoseconds.
-fn sum_of_parts(mut rest: &str) -> Result<u128, DurationError> {
+fn sum_of_parts(mut rest: &str, digits_max: usize) -> Result<u128, DurationError> {
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let mut total: u128 = 0;
     while !rest.is_empty() {
@@ -73,7 +98,7 @@ fn sum_of_parts(mut rest: &str) -> Result<u128, DurationError> {
             Some((whole, "")) => (whole, "0"),
             parts => parts.unwrap_or((number, "0")),
         };
-        if fraction.len() > FRACTION_DIGITS_MAX {
+        if fraction.len() > digits_max {
             return Err(DurationError::Malformed);
         }
         let scale = 10u128.pow(fraction.len() as u32);
@@ -156,6 +181,22 @@ mod tests {
             (" 1", Err(Malformed)),
         ] {
             assert_eq!(parse_seconds(text, 5_400), expected, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_fraction_is_rounded_down_but_never_to_zero() {
+        for (text, expected) in [
+            ("59m59.998712s", Ok(3_599)),
+            ("3599.9987120628357s", Ok(3_599)),
+            ("1500ms", Ok(1)),
+            ("500ms", Ok(1)),
+            ("0.0000000001s", Ok(1)),
+            ("0.000s", Ok(0)),
+            ("-0.5s", Err(Negative)),
+            ("2h0.5s", Err(TooLong)),
+        ] {
+            assert_eq!(parse_rounded(text, 5_400), expected, "{text:?}");
         }
     }
 

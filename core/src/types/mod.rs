@@ -9,6 +9,7 @@ pub mod duration;
 mod lease_id;
 pub mod limits;
 mod meta;
+pub mod namespace;
 mod path;
 mod policy_name;
 mod rfc3339;

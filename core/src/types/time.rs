@@ -67,7 +67,7 @@ pub enum TtlError {
     TooLong,
     /// The syntax is invalid, or the duration is not a whole number of seconds.
     #[error(
-        "invalid duration; use seconds (90) or whole numbers with units (60s, 20m, 1h30m, 10d)"
+        "invalid duration; use whole seconds (90) or numbers with units (60s, 20m, 1h30m, 10d)"
     )]
     Malformed,
 }
@@ -93,6 +93,27 @@ impl Ttl {
         Self::from_seconds(seconds.unsigned_abs())
     }
 
+    /// Parses a duration in a request. Unlike [`FromStr`], it rounds a fraction of a second.
+    pub fn parse_rounded(text: &str) -> Result<Self, TtlError> {
+        Self::parse_with(duration::parse_rounded, text)
+    }
+
+    fn parse_with(
+        parse: fn(&str, u64) -> Result<u64, DurationError>,
+        text: &str,
+    ) -> Result<Self, TtlError> {
+        if text.len() > TTL_TEXT_BYTES_MAX {
+            return Err(TtlError::Malformed);
+        }
+
+        match parse(text, TTL_SECONDS_MAX) {
+            Ok(seconds) => Ok(Self(seconds)),
+            Err(DurationError::Negative) => Err(TtlError::Negative),
+            Err(DurationError::TooLong) => Err(TtlError::TooLong),
+            Err(DurationError::Malformed) => Err(TtlError::Malformed),
+        }
+    }
+
     /// Returns the duration in seconds.
     pub const fn as_seconds(self) -> u64 {
         self.0
@@ -115,15 +136,7 @@ impl FromStr for Ttl {
 
     /// Parses a whole number of seconds, such as `90`, `1h30m` or `1.5h`.
     fn from_str(text: &str) -> Result<Self, TtlError> {
-        if text.len() > TTL_TEXT_BYTES_MAX {
-            return Err(TtlError::Malformed);
-        }
-        match duration::parse_seconds(text, TTL_SECONDS_MAX) {
-            Ok(seconds) => Ok(Self(seconds)),
-            Err(DurationError::Negative) => Err(TtlError::Negative),
-            Err(DurationError::TooLong) => Err(TtlError::TooLong),
-            Err(DurationError::Malformed) => Err(TtlError::Malformed),
-        }
+        Self::parse_with(duration::parse_seconds, text)
     }
 }
 
@@ -187,7 +200,7 @@ impl FromStr for TtlRequest {
         if text.is_empty() {
             Ok(Self::Default)
         } else {
-            text.parse::<Ttl>().map(Self::from)
+            Ttl::parse_rounded(text).map(Self::from)
         }
     }
 }

@@ -45,10 +45,17 @@ impl Environment {
         let mut environment = Self::default();
         for (name, value) in std::env::vars_os() {
             let mut prefixes = PREFIXES.iter().chain(&SEAL_PREFIXES).chain(&CLOUD_PREFIXES);
-            if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
+            if let Some(name) = name.to_str()
                 && prefixes.any(|prefix| name.starts_with(prefix))
             {
-                environment.insert(name, value);
+                match value.to_str() {
+                    Some(value) => environment.insert(name, value),
+                    // Skipping it would select the root namespace.
+                    None if name.ends_with("_NAMESPACE") => {
+                        environment.insert(name, &value.to_string_lossy())
+                    }
+                    None => {}
+                }
             }
         }
         // This works only on Linux. Elsewhere, `node_id` must be configured.

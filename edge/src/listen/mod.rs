@@ -8,6 +8,7 @@ mod conn;
 mod counting_io;
 mod layers;
 mod methods;
+mod namespace;
 mod polling;
 mod protocol;
 pub mod proxy;
@@ -31,10 +32,14 @@ pub use layers::{
     Reservation, ResponseBudget, WriteShare, WriteTicket,
 };
 pub use methods::Methods;
+pub use namespace::check_namespace;
 pub use protocol::{Protocol, is_upload};
 pub use shedding::Shedding;
 pub use socket::bindable_address;
-pub use status::{APPLIED_KEY, Applied, ERROR_DOMAIN, error_status, error_status_with_details};
+pub use status::{
+    APPLIED_KEY, Applied, ERROR_DOMAIN, error_status, error_status_with_details,
+    restore_plain_trailers, without_plain_trailers,
+};
 pub use tls::{CertificateValidity, TlsError, TlsReload};
 pub use upgrade::{Upgrade, UpgradedIo};
 

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use tonic::{Code, Status};
+use tonic::{Code, Status, metadata::MetadataMap};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::limits::ERROR_MESSAGE_BYTES_MAX;
@@ -12,6 +12,10 @@ use crate::limits::ERROR_MESSAGE_BYTES_MAX;
 pub const ERROR_DOMAIN: &str = "tenure";
 /// The `ErrorInfo` metadata key that reports whether a write may have been applied.
 pub const APPLIED_KEY: &str = "applied";
+
+/// The trailers that repeat the reason and `applied`, for clients that cannot decode `ErrorInfo`.
+const REASON_TRAILER: &str = "tenure-reason";
+const APPLIED_TRAILER: &str = "tenure-applied";
 
 /// Whether a failed call may have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +56,36 @@ pub fn error_status_with_details(
     if let Some(retry_after) = retry_after {
         details.set_retry_info(Some(retry_after));
     }
-    Status::with_error_details(code, truncate(message), details)
+
+    let mut status = Status::with_error_details(code, truncate(message), details);
+    add_plain_trailers(&mut status, reason, applied.as_str());
+    status
+}
+
+/// Adds the plain trailers to a status that another node sent with only its details.
+pub fn restore_plain_trailers(mut status: Status) -> Status {
+    if let Some(info) = status.get_details_error_info()
+        && let Some(applied) = info.metadata.get(APPLIED_KEY)
+    {
+        add_plain_trailers(&mut status, &info.reason, applied);
+    }
+
+    status
+}
+
+/// Returns the part of an error's metadata that also applies to a successful response.
+pub fn without_plain_trailers(mut metadata: MetadataMap) -> MetadataMap {
+    metadata.remove(REASON_TRAILER);
+    metadata.remove(APPLIED_TRAILER);
+    metadata
+}
+
+fn add_plain_trailers(status: &mut Status, reason: &str, applied: &str) {
+    for (name, value) in [(REASON_TRAILER, reason), (APPLIED_TRAILER, applied)] {
+        if let Ok(value) = value.parse() {
+            status.metadata_mut().insert(name, value);
+        }
+    }
 }
 
 /// Truncates a message so that it fits in response headers.

@@ -1,8 +1,12 @@
 //! Converts OpenMetrics text to the JSON metrics format of Vault and OpenBao.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::SystemTime};
 
 use serde_json::{Map, Value, json};
+use tenure_core::{go_time, types::UnixMillis};
+
+/// The largest number up to which an `f64` holds every integer.
+const EXACT_INTEGER_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 
 /// The parts of a histogram that Vault's format includes.
 #[derive(Default)]
@@ -13,7 +17,7 @@ struct Sample {
 
 /// Converts encoded metrics to Vault's JSON format: gauges, counters, and each histogram's count,
 /// sum and mean.
-pub fn summary(text: &str) -> Value {
+pub fn summary(text: &str, now: SystemTime) -> Value {
     let mut kinds: BTreeMap<&str, &str> = BTreeMap::new();
     let (mut gauges, mut counters) = (Vec::new(), Vec::new());
     let mut samples: BTreeMap<(&str, &str), Sample> = BTreeMap::new();
@@ -30,10 +34,13 @@ pub fn summary(text: &str) -> Value {
             (kinds.get(name) == Some(&kind)).then_some(name)
         };
         if let Some(name) = base_name("", "gauge") {
-            gauges.push(json!({ "Name": name, "Value": value, "Labels": parse_labels(labels) }));
+            gauges.push(
+                json!({ "Name": name, "Value": number(value), "Labels": parse_labels(labels) }),
+            );
         } else if let Some(name) = base_name("_total", "counter") {
             counters.push(json!({
-                "Name": name, "Count": value, "Sum": value, "Labels": parse_labels(labels),
+                "Name": name, "Count": value as u64, "Sum": number(value),
+                "Labels": parse_labels(labels),
             }));
         } else if let Some(name) = base_name("_count", "histogram") {
             samples.entry((name, labels)).or_default().count = value;
@@ -46,15 +53,37 @@ pub fn summary(text: &str) -> Value {
         .map(|((name, labels), Sample { count, sum })| {
             let mean = if count > 0.0 { sum / count } else { 0.0 };
             json!({
-                "Name": name, "Count": count, "Sum": sum, "Mean": mean, "Labels": parse_labels(labels),
+                "Name": name, "Count": count as u64, "Sum": sum, "Mean": mean,
+                "Labels": parse_labels(labels),
             })
         });
+
     json!({
+        "Timestamp": timestamp(now),
         "Gauges": gauges,
         "Points": [],
         "Counters": counters,
         "Samples": samples.collect::<Vec<_>>(),
     })
+}
+
+/// Returns a whole number as an integer, because Go cannot decode `32.0` into one.
+fn number(value: f64) -> Value {
+    if value.fract() == 0.0 && value.abs() <= EXACT_INTEGER_MAX {
+        json!(value as i64)
+    } else {
+        json!(value)
+    }
+}
+
+/// Formats a time in the layout that Telegraf parses.
+fn timestamp(time: SystemTime) -> String {
+    let elapsed = time
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
+    let time = UnixMillis::new(elapsed.as_secs().saturating_mul(1000));
+
+    format!("{} +0000 UTC", go_time::format(time, "2006-01-02 15:04:05"))
 }
 
 /// Splits a sample line into its name, labels and value.
@@ -87,16 +116,18 @@ mod tests {
             # TYPE d_seconds histogram\n# UNIT d_seconds seconds\nd_seconds_sum{m=\"x\"} 1.5\n\
             d_seconds_count{m=\"x\"} 3\nd_seconds_bucket{le=\"1\",m=\"x\"} 3\n# EOF\n";
         let expected = json!({
-            "Gauges": [{"Name": "a", "Value": 3.0, "Labels": {}}],
+            "Timestamp": "2023-11-14 22:13:20 +0000 UTC",
+            "Gauges": [{"Name": "a", "Value": 3, "Labels": {}}],
             "Points": [],
             "Counters": [{
-                "Name": "b", "Count": 2.0, "Sum": 2.0,
+                "Name": "b", "Count": 2, "Sum": 2,
                 "Labels": {"m": "/v1/{x...}", "c": "OK"},
             }],
             "Samples": [{
-                "Name": "d_seconds", "Count": 3.0, "Sum": 1.5, "Mean": 0.5, "Labels": {"m": "x"},
+                "Name": "d_seconds", "Count": 3, "Sum": 1.5, "Mean": 0.5, "Labels": {"m": "x"},
             }],
         });
-        assert_eq!(summary(text), expected);
+        let now = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(1_700_000_000);
+        assert_eq!(summary(text, now), expected);
     }
 }

@@ -819,7 +819,7 @@ type RenewLeaseRequest struct {
 	LeaseId string `protobuf:"bytes,1,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
 	// The requested TTL, counted from now. It must be positive, and may be shorter than the remaining
 	// TTL. The server may cap it, with a warning. Defaults to the last increment, or else the
-	// lease's creation TTL.
+	// current default TTL of a credential's role, or else the lease's creation TTL.
 	Increment *durationpb.Duration `protobuf:"bytes,2,opt,name=increment,proto3" json:"increment,omitempty"`
 }
 

@@ -749,7 +749,7 @@ type ListResponse struct {
 	// Human-readable warnings.
 	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// A JSON object with details for each name, on paths that provide them, such as a pki mount's
-	// `issuers`.
+	// `issuers`. Under `identity/`, it is omitted with a warning if the page would exceed 4 MiB.
 	KeyInfo map[string]string `protobuf:"bytes,4,rep,name=key_info,json=keyInfo,proto3" json:"key_info,omitempty" protobuf_key:"bytes,1,opt,name=key,proto3" protobuf_val:"bytes,2,opt,name=value,proto3"`
 }
 

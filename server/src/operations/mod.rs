@@ -20,10 +20,25 @@ macro_rules! pagination {
 
         fn append(response: &mut Self::Answer, page: Self::Answer) -> usize {
             response.$rows.extend(page.$rows);
-            $(response.$details.extend(page.$details);)?
+            $(
+                response.$details.extend(page.$details);
+
+                // Details are complete or absent.
+                let mut warnings = response.warnings.iter().chain(&page.warnings);
+                if warnings.any(|warning| warning == $crate::operations::DETAILS_OMITTED) {
+                    $crate::operations::omit_details(&mut response.$details, &mut response.warnings);
+                }
+            )?
             response.next_page_token = page.next_page_token;
             response.$rows.len()
         }
+
+        $(fn omit_details(&self, response: &mut Self::Answer) {
+            // Elsewhere, as in `detailed-metadata/`, the details are the purpose of the list.
+            if self.path.trim_start_matches('/').starts_with("identity/") {
+                $crate::operations::omit_details(&mut response.$details, &mut response.warnings);
+            }
+        })?
 
         fn retain_window(
             &self,
@@ -81,7 +96,11 @@ mod token_maintenance;
 mod token_role;
 mod wrapping;
 
-use std::{collections::HashMap, net::SocketAddr, sync::LazyLock};
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::SocketAddr,
+    sync::LazyLock,
+};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -190,8 +209,18 @@ pub fn forwarded_method(path: &str) -> Option<MethodHandler> {
     other.map(|(_, method)| method).or_else(|| method(path))
 }
 
+/// The warning of a list that is returned without its details.
+const DETAILS_OMITTED: &str =
+    "key_info was omitted because the list is too large; request fewer names at a time";
+
+fn omit_details(details: &mut BTreeMap<String, String>, warnings: &mut Vec<String>) {
+    details.clear();
+    warnings.retain(|warning| warning != DETAILS_OMITTED);
+    warnings.push(DETAILS_OMITTED.to_owned());
+}
+
 /// Removes the details of the names that a list does not have.
-fn retain_details(names: &[String], details: &mut std::collections::BTreeMap<String, String>) {
+fn retain_details(names: &[String], details: &mut BTreeMap<String, String>) {
     if !details.is_empty() {
         let retained = names.iter().filter_map(|name| details.remove_entry(name));
         *details = retained.collect();

@@ -57,7 +57,7 @@ impl Refused {
 
     /// Creates a request for a path that has no route.
     pub fn no_route() -> Self {
-        let message = "no handler for route";
+        let message = "no handler for route: unsupported path";
         Self::from_error(&Error::new(Code::NotFound, "NO_ROUTE", message))
     }
 

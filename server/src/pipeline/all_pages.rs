@@ -96,11 +96,22 @@ fn trim_to_window<C: Call>(
         call.retain_window(response, &window.with_lookahead());
     }
     let rows = rows.min(window.limit.unwrap_or(usize::MAX));
-    let bytes = response.encoded_len();
+    let bytes = shrink_to_fit(call, response);
     match rows > LIST_ROWS_MAX || bytes > LIST_BYTES_MAX {
         true => Err(too_many_rows()),
         false => Ok(bytes),
     }
+}
+
+/// Omits a list's details if it is too large with them. Returns the remaining size in bytes.
+pub(super) fn shrink_to_fit<C: Call>(call: &C, response: &mut C::Answer) -> usize {
+    let bytes = response.encoded_len();
+    if bytes <= LIST_BYTES_MAX {
+        return bytes;
+    }
+
+    call.omit_details(response);
+    response.encoded_len()
 }
 
 fn too_many_rows() -> Error {
@@ -338,6 +349,33 @@ mod tests {
             let expected = (0..10).map(|n| format!("n{:07}", n * 1_000 + 500));
             assert!(seen.into_iter().eq(expected));
         });
+    }
+
+    #[test]
+    fn details_that_do_not_fit_are_omitted_from_every_page() {
+        let page = |name: &str, bytes| v1::ListResponse {
+            keys: vec![name.to_owned()],
+            key_info: [(name.to_owned(), "x".repeat(bytes))].into(),
+            ..v1::ListResponse::default()
+        };
+        let call = v1::ListRequest {
+            path: "identity/entity/id".to_owned(),
+            ..Default::default()
+        };
+
+        let mut list = page("a", LIST_BYTES_MAX / 2);
+        for (next, details) in [
+            (page("b", 1), 2),
+            (page("c", LIST_BYTES_MAX / 2), 0),
+            (page("d", 1), 0),
+        ] {
+            let rows = v1::ListRequest::append(&mut list, next);
+            trim_to_window(&call, &ListWindow::default(), &mut list, rows).unwrap();
+            assert_eq!(list.key_info.len(), details);
+        }
+
+        assert_eq!(list.keys, ["a", "b", "c", "d"]);
+        assert_eq!(list.warnings.len(), 1);
     }
 
     /// The size limit must also apply to the first page.

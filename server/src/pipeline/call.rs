@@ -192,6 +192,10 @@ pub trait Call: Rpc {
         false
     }
 
+    /// Removes the details of a list's names and adds a warning. A list that is too
+    /// large with its details may still fit without them.
+    fn omit_details(&self, _response: &mut Self::Answer) {}
+
     /// Appends a page to the response, and returns the new number of rows.
     fn append(_response: &mut Self::Answer, _page: Self::Answer) -> usize {
         0

@@ -18,6 +18,7 @@ use std::{error::Error as _, time::Duration};
 
 use bytes::Bytes;
 use tenure_edge::listen::Applied;
+use tenure_edge::listen::restore_plain_trailers;
 use tenure_proto::internal::{
     ForwardHeader, ForwardRequest, ForwardResponse, ForwardWrap,
     forward_service_client::ForwardServiceClient,
@@ -65,7 +66,9 @@ impl Failure {
                 Error::no_active_node()
             }
             // A status with details is the leader's own error. One without comes from the transport.
-            Self::Status(status) if !status.details().is_empty() => return status,
+            Self::Status(status) if !status.details().is_empty() => {
+                return restore_plain_trailers(status);
+            }
             Self::Status(status) if never_sent(&status) => Error::no_active_node(),
             Self::Status(status) if status.code() == Code::DeadlineExceeded => {
                 Error::deadline(Applied::Maybe)

@@ -46,6 +46,8 @@ pub(super) fn plan<C: Call>(
         }
     };
     filter(&mut planned.response)?;
+    all_pages::shrink_to_fit(call, &mut planned.response);
+
     Ok(planned)
 }
 

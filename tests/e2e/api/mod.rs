@@ -7,6 +7,7 @@ mod extreme_values;
 mod field_values;
 mod health;
 mod invalid_input;
+mod namespace;
 mod not_found;
 mod reflection;
 pub mod request_fields;

@@ -328,7 +328,7 @@ fn invalid_requests_get_the_right_status() {
             ensure!(result.status == expected, "{label}: {result:?}, not {expected}");
             ensure!(result.head.contains("cache-control: no-store"), "{label}: {result:?}");
             if expected == 403 {
-                let uniform = json!({ "errors": ["permission denied"] });
+                let uniform = json!({ "errors": ["permission denied", "invalid token"] });
                 ensure!(result.json() == uniform, "{label}: {result:?}");
             } else if expected >= 400 && method != "HEAD" {
                 ensure!(result.json()["errors"].is_array(), "{label}: {result:?}");

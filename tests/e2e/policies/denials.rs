@@ -82,7 +82,7 @@ fn http_denial_starts_with_vaults_phrase() {
         );
         let rejected = http.with_token("hvs.unknown").request("GET", "sys/mounts", "").await?;
         let errors = rejected.must_be(403)?.json()["errors"].clone();
-        ensure!(errors == serde_json::json!(["permission denied"]), "{errors}");
+        ensure!(errors == serde_json::json!(["permission denied", "invalid token"]), "{errors}");
         Ok(())
     });
 }

@@ -106,6 +106,12 @@ pub fn details(status: &Status) -> TestResult<(String, String)> {
         bail!("ErrorInfo of the domain {:?}: {status:?}", info.domain);
     }
     let applied = info.metadata.get("applied").cloned().unwrap_or_default();
+
+    for (name, expected) in [("tenure-reason", &info.reason), ("tenure-applied", &applied)] {
+        let values: Vec<_> = status.metadata().get_all(name).iter().collect();
+        ensure!(values == [expected], "the trailer {name} differs from ErrorInfo: {status:?}");
+    }
+
     Ok((info.reason.clone(), applied))
 }
 

@@ -234,7 +234,9 @@ impl Config {
         match self.issuer_id(reference) {
             Some(id) => Issuer::load(scope, id),
             None if reference == DEFAULT => Err(RequestError::invalid(
-                "no default issuer is configured; generate or import a CA, or set config/issuers",
+                // The last phrase is Vault's.
+                "no default issuer is configured; generate or import a CA, or set config/issuers \
+                 (no default issuer currently configured)",
             )),
             None => Err(RequestError::argument("issuer_ref", NO_SUCH_ISSUER.message)),
         }

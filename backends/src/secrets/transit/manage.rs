@@ -233,6 +233,7 @@ fn key_reply_with_context(
                 "name": key_type.curve().map_or(key_type.name(), |curve| curve.name),
                 "creation_time": time(created),
                 "public_key": public,
+                "certificate_chain": "",
             }),
             false => created.as_seconds().into(),
         };

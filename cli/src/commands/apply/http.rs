@@ -36,7 +36,7 @@ impl HttpCluster {
         Ok(Self {
             nodes: connection
                 .tls(env)
-                .http_clients("the client", &connection.addresses(env))?,
+                .http_clients("the client", &connection.addresses(env)?)?,
             current: AtomicUsize::new(0),
             headers: vec![
                 header("X-Vault-Request", "true"),

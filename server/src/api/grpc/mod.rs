@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use prost::Message;
-use tenure_edge::limits::REQUEST_BYTES_CEILING;
+use tenure_edge::{limits::REQUEST_BYTES_CEILING, listen::check_namespace};
 use tenure_proto::{BytesCodec, Rpc, v1};
 use tonic::{
     Status,
@@ -85,6 +85,10 @@ impl Service<Request<Body>> for GrpcApi {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if let Err(status) = check_namespace(request.headers()) {
+            return Box::pin(async move { Ok(status.into_http()) });
+        }
+
         let services = Arc::clone(&self.services);
         // Check streams first, because their messages are also in the operations table.
         if let Some(serve) = streams::handler(request.uri().path()) {

@@ -7,7 +7,10 @@ use tenure_proto::v1::ErrorReason as Reason;
 use tonic::{Code, Status, body::Body};
 use tonic_types::{ErrorInfo, StatusExt};
 
-use super::{error_messages::vault_message, reply::Reply};
+use super::{
+    error_messages::{INVALID_TOKEN, vault_message},
+    reply::Reply,
+};
 use crate::error::{MOUNT, ONLY_OWN_LEASES_SEARCHED};
 
 /// Returns the HTTP status of an error. It also depends on the route `pattern`, because Vault and
@@ -15,8 +18,8 @@ use crate::error::{MOUNT, ONLY_OWN_LEASES_SEARCHED};
 ///
 /// | Error | HTTP |
 /// |---|---|
-/// | missing, unknown, expired or revoked token | 403, with one message for all |
-/// | permission denied | 403, with the same message and the missing capability |
+/// | missing, unknown, expired or revoked token | 403, with `permission denied` and `invalid token` |
+/// | permission denied | 403, with `permission denied` and the missing capability |
 /// | lookup of an unknown token | 403 |
 /// | revocation of an unknown lease | 204 |
 /// | the same without sudo, since the lease may be another token's | 403 |
@@ -122,10 +125,18 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
         _ => &text,
     };
     let mut reply = Reply::error(status, error.code(), message);
-    // Only an authenticated caller learns which permission it lacks.
-    if status == StatusCode::FORBIDDEN && error.code() == Code::PermissionDenied {
-        reply.explain(error.message());
+    if status == StatusCode::FORBIDDEN {
+        match error.code() {
+            Code::Unauthenticated => reply.explain(INVALID_TOKEN),
+            // Only an authenticated caller learns which permission it lacks. The message quotes
+            // the path, which could contain the phrase.
+            Code::PermissionDenied => {
+                reply.explain(&error.message().replace(INVALID_TOKEN, "invalid%20token"));
+            }
+            _ => {}
+        }
     }
+
     reply.add_rate_limits(error.metadata());
     // A 4xx means that nothing was applied, unless this header says otherwise. For example, a lease
     // may be revoked while its credential still exists.
@@ -149,6 +160,28 @@ mod tests {
 
     use super::*;
     use crate::error::Error;
+
+    #[tokio::test]
+    async fn only_an_unusable_token_is_called_invalid() {
+        let denial = "permission denied: read on kv/invalid token";
+        for (error, expected) in [
+            (Error::invalid_token(), true),
+            (
+                Error::new(Code::PermissionDenied, "PERMISSION_DENIED", denial),
+                false,
+            ),
+        ] {
+            let body = error_response(&error.into()).into_body();
+            let body = http_body_util::BodyExt::collect(body)
+                .await
+                .unwrap()
+                .to_bytes();
+            assert_eq!(
+                str::from_utf8(&body).unwrap().contains("invalid token"),
+                expected
+            );
+        }
+    }
 
     #[test]
     fn errors_map_to_http_statuses() {

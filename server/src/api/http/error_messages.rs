@@ -12,6 +12,9 @@ const MOUNT: &str = "{mount}";
 /// The route prefix of auth methods.
 const AUTH_ROUTES: &str = "/v1/sys/auth";
 
+/// Vault Agent logs in again if a 403 contains this, so a policy's denial must not.
+pub const INVALID_TOKEN: &str = "invalid token";
+
 /// The whole message for a missing transit key, which has no reason of its own.
 const NO_TRANSIT_KEY: &str = "encryption key not found";
 
@@ -24,8 +27,10 @@ enum Suffix {
     TenureMessage,
     /// The same, unless the token was never renewable, which the phrase already states.
     RenewalCause,
+    /// A full stop, which some clients include in the phrase, and Tenure's own message.
+    Sentence,
 }
-use Suffix::{Nothing, RenewalCause, TenureMessage};
+use Suffix::{Nothing, RenewalCause, Sentence, TenureMessage};
 
 /// Rows of error reason, route prefix (empty for all routes), phrase and suffix. The first matching
 /// row applies.
@@ -186,6 +191,18 @@ const PHRASES: &[(Reason, &str, &str, Suffix)] = &[
     ),
     (
         Reason::MountNotFound,
+        "/v1/sys/auth/{path...}/tune",
+        "No auth engine at {mount}: cannot fetch sysview for path \"auth/{mount}\"",
+        Nothing,
+    ),
+    (
+        Reason::MountNotFound,
+        "/v1/sys/mounts/{path...}/tune",
+        "No secret engine mount at {mount}: cannot fetch sysview for path \"{mount}\"",
+        Nothing,
+    ),
+    (
+        Reason::MountNotFound,
         AUTH_ROUTES,
         "No auth engine at {mount}",
         Nothing,
@@ -214,6 +231,14 @@ const PHRASES: &[(Reason, &str, &str, Suffix)] = &[
         "cannot downgrade mount from version 2",
         Nothing,
     ),
+    // `vault pki health-check` and Consul skip a feature whose endpoint returns one of these.
+    (Reason::NoRoute, "", "unsupported path", TenureMessage),
+    (
+        Reason::UnsupportedOperation,
+        "",
+        "unsupported operation",
+        TenureMessage,
+    ),
     // Secrets.
     (
         Reason::CasRequired,
@@ -232,7 +257,7 @@ const PHRASES: &[(Reason, &str, &str, Suffix)] = &[
         Reason::NotAVersionedPath,
         "",
         "Invalid path for a versioned K/V secrets engine",
-        TenureMessage,
+        Sentence,
     ),
     (
         Reason::PolicyMalformed,
@@ -250,12 +275,6 @@ const PHRASES: &[(Reason, &str, &str, Suffix)] = &[
         Reason::QuotaExceeded,
         "",
         "lease count quota exceeded",
-        TenureMessage,
-    ),
-    (
-        Reason::NoNamespace,
-        "",
-        "namespace not found",
         TenureMessage,
     ),
     // Vault's CLIs recognize a sealed node by this phrase.
@@ -296,7 +315,8 @@ pub fn vault_message<'m>(
     match suffix {
         Nothing => phrase.into(),
         RenewalCause if message == TokenPrecondition::NotRenewable.to_string() => phrase.into(),
-        TenureMessage if message.starts_with(&format!("{phrase}: ")) => message.into(),
+        Sentence => format!("{phrase}. {message}").into(),
+        TenureMessage if message.is_empty() || message.contains(&phrase) => message.into(),
         TenureMessage | RenewalCause => format!("{phrase}: {message}").into(),
     }
 }
@@ -394,7 +414,23 @@ mod tests {
                 "/v1/sys/init",
                 "Vault is already initialized",
             ),
+            (
+                Reason::MountNotFound,
+                "/v1/sys/mounts/{path...}/tune",
+                r#"No secret engine mount at a/: cannot fetch sysview for path "a/""#,
+            ),
             (Reason::Sealed, "", "Vault is sealed"),
+            (Reason::NoRoute, "/v1/{path...}", "unsupported path: ours"),
+            (
+                Reason::UnsupportedOperation,
+                "/v1/{path...}",
+                "unsupported operation: ours",
+            ),
+            (
+                Reason::NotAVersionedPath,
+                "",
+                "Invalid path for a versioned K/V secrets engine. ours",
+            ),
             (Reason::InvalidArgument, "", "ours"),
         ];
         for (reason, pattern, expected) in rows {

@@ -1,6 +1,8 @@
 //! The `sys/metrics` route. It returns OpenMetrics text with `format=prometheus` or to a scraper
 //! that asks for it in the `Accept` header, and otherwise Vault's JSON format.
 
+use std::time::SystemTime;
+
 use tenure_backends::fields::{Field, FieldKind::Choice};
 use tenure_edge::telemetry::{OPEN_METRICS, summary};
 use tenure_proto::v1;
@@ -40,7 +42,10 @@ impl HttpCall for v1::GetMetricsRequest {
         };
         match is_text {
             true => Reply::plain(response.text, OPEN_METRICS),
-            false => Reply::bare(http::StatusCode::OK, summary(&response.text)),
+            false => Reply::bare(
+                http::StatusCode::OK,
+                summary(&response.text, SystemTime::now()),
+            ),
         }
     }
 }

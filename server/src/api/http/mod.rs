@@ -50,11 +50,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri,
+    HeaderValue, Method, Request, Response, StatusCode, Uri,
     header::{ACCEPT, CONTENT_TYPE},
     uri::PathAndQuery,
 };
 use tenure_edge::listen::RequestId;
+use tenure_edge::listen::check_namespace;
 use tonic::{Code, Status, body::Body, metadata::MetadataMap};
 
 use self::{
@@ -304,22 +305,6 @@ fn unsupported_method(verb: &Method) -> Reply {
         _ => (StatusCode::METHOD_NOT_ALLOWED, "unsupported operation"),
     };
     Reply::error(status, Code::Unimplemented, message)
-}
-
-/// Rejects any namespace other than `root`, so that a request is never served from the wrong one.
-fn check_namespace(headers: &HeaderMap) -> Result<(), Error> {
-    static NAMESPACE: HeaderName = HeaderName::from_static("x-vault-namespace");
-    let mut namespaces = headers.get_all(&NAMESPACE).iter();
-    let is_root = |name: &HeaderValue| {
-        let name = name.to_str().ok();
-        let name = name.map(|name| name.trim_matches(|character| matches!(character, '/' | ' ')));
-        matches!(name, Some("" | "root"))
-    };
-    if namespaces.all(is_root) {
-        return Ok(());
-    }
-    let message = "only the root namespace is supported; remove the X-Vault-Namespace header";
-    Err(Error::new(Code::NotFound, "NO_NAMESPACE", message))
 }
 
 #[cfg(test)]

@@ -48,6 +48,11 @@ pub const DESCRIPTION: Field = Field::new(
     "Human-readable description, at most 512 bytes.",
 )
 .cleared_by_null();
+pub const CONFIG_DESCRIPTION: Field = Field::new(
+    "description",
+    Text,
+    "Description of the mount, unless the top-level field sets one.",
+);
 pub const OPTIONS: Field = Field::new(
     "options",
     Map,
@@ -153,6 +158,7 @@ pub const LOCKOUT: Field = Field::nested(
 pub const CONFIG: Field = Field::nested(
     "config",
     &[
+        CONFIG_DESCRIPTION,
         DEFAULT_LEASE_TTL,
         MAX_LEASE_TTL,
         TOKEN_TYPE,

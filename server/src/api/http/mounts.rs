@@ -116,10 +116,19 @@ impl HttpCall for v1::MountRequest {
         let config = fields.object(&field::CONFIG)?.unwrap_or_default();
         let names = |list| config.list(list).map(Option::unwrap_or_default);
         let ignores_case = config.optional_flag(&field::CASE_INSENSITIVE_ALIASES)?;
+
+        // Vault's Java driver sends both.
+        let description = fields.text(&field::DESCRIPTION)?;
+        let nested_description = config.text(&field::CONFIG_DESCRIPTION)?;
+
         Ok(Self {
             path: path(input),
             r#type: fields.text(&field::TYPE)?,
-            description: fields.text(&field::DESCRIPTION)?,
+            description: if description.is_empty() {
+                nested_description
+            } else {
+                description
+            },
             config: Some(v1::MountConfig {
                 default_lease_ttl: lease_ttl(&config, &field::DEFAULT_LEASE_TTL)?,
                 max_lease_ttl: lease_ttl(&config, &field::MAX_LEASE_TTL)?,

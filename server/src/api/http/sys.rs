@@ -190,6 +190,7 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
         "sealed": status.sealed,
         "standby": !status.ha.as_ref().is_some_and(|ha| ha.active),
         "performance_standby": false,
+        "enterprise": false,
         "replication_performance_mode": "disabled",
         "replication_dr_mode": "disabled",
         "server_time_utc": now.map_or(0, |since| since.as_secs()),

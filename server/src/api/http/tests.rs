@@ -9,27 +9,6 @@ mod declarations;
 mod openapi;
 mod rules;
 
-fn headers(name: &'static str, value: &str) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    headers.insert(name, value.parse().unwrap());
-    headers
-}
-
-/// Every namespace header must be checked, not only the first.
-#[test]
-fn only_the_root_namespace_is_accepted() {
-    let ok = |value: &str| check_namespace(&headers("x-vault-namespace", value)).is_ok();
-    assert!(check_namespace(&HeaderMap::new()).is_ok());
-    assert!(ok("") && ok("/") && ok(" "));
-    assert!(ok("root") && ok("root/") && ok("/root/"));
-    for name in ["a", "/a", "a/", "root/a", "a/root", "Root", "../", "ro ot"] {
-        assert!(!ok(name), "{name}");
-    }
-    let mut twice = headers("x-vault-namespace", "");
-    twice.append("x-vault-namespace", "a".parse().unwrap());
-    assert!(check_namespace(&twice).is_err());
-}
-
 /// The raw parameters may be large and hold secrets, and a standby would forward them.
 #[test]
 fn rejected_request_drops_its_raw_parameters() {

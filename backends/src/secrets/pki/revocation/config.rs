@@ -59,10 +59,16 @@ impl Setting for Period {
     /// An empty string keeps the stored value.
     fn parse(request: &Request<'_>, field: &Field) -> Parsed<Self> {
         let text = request.text(field)?.filter(|text| !text.is_empty());
-        let seconds = request.duration(field)?.map(Ttl::as_seconds);
-        Ok(seconds
-            .zip(text)
-            .map(|(seconds, text)| Self { seconds, text }))
+        let Some((ttl, text)) = request.duration(field)?.zip(text) else {
+            return Ok(None);
+        };
+
+        // A rounded duration reads back as the one that applies.
+        let is_exact = text.trim().parse::<Ttl>().is_ok();
+        Ok(Some(Self {
+            seconds: ttl.as_seconds(),
+            text: if is_exact { text } else { ttl.to_string() },
+        }))
     }
 
     fn to_json(&self, _: &Field) -> Value {

@@ -27,6 +27,7 @@ use std::{collections::HashMap, sync::LazyLock};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tenure_edge::listen::Deadline;
+use tenure_edge::listen::without_plain_trailers;
 use tenure_proto::Rpc;
 use tonic::{Request, Response, Status};
 
@@ -135,7 +136,7 @@ fn serve<C: TypedCall>(
                 };
                 // The metadata holds the rate limit headers.
                 let mut reply = Response::new(CallResponse::new(response));
-                *reply.metadata_mut() = status.metadata().clone();
+                *reply.metadata_mut() = without_plain_trailers(status.metadata().clone());
                 return Ok(reply);
             }
         };

@@ -276,9 +276,12 @@ fn declared_fields_get_one_decision_over_http_and_grpc() {
                         object.is_none(),
                     ),
                 ] {
+                    // Over gRPC, a mount's description is never inside `config`.
+                    let is_moved =
+                        name == "description" && rule == "denied_parameters = { config = [] }";
                     assert_eq!(
                         evaluate::<C>(&rule, &body),
-                        (expected, expected),
+                        (expected, expected || is_moved),
                         "{rule}: {body}"
                     );
                 }
