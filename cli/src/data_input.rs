@@ -8,10 +8,11 @@ use std::{
     os::unix::fs::FileTypeExt,
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::value::{RawValue, to_raw_value};
 use tenure_core::types::text;
 
-use crate::{console::Console, failure::Failure, files};
+use crate::{console::Console, dotenv, failure::Failure, files};
 
 /// Field values as raw JSON, so that large numbers keep their precision.
 pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
@@ -24,8 +25,29 @@ pub(crate) const HELP: &str = "Pass fields as key=value. key=@file reads the val
      from standard input. @file or - by itself reads all fields as one JSON object. Other \
      users of this machine can see command arguments.";
 
+/// Parses a file that has all fields.
+type Parser = fn(&str) -> Result<Fields, Failure>;
+
 /// Parses the data arguments, reading any files that they name.
 pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
+    read_fields(arguments, json_values).await
+}
+
+/// Like [`fields`], and also accepts `.env` files. That is only for kv secrets: elsewhere, a line of
+/// HCL such as `a = ["b"]` would be misread as a string, and a restriction would not apply.
+pub(crate) async fn secret_fields(arguments: &[String]) -> Result<Fields, Failure> {
+    let parse = |content: &str| {
+        if content.trim_start().starts_with(['{', '[']) {
+            json_values(content)
+        } else {
+            dotenv_values(content)
+        }
+    };
+
+    read_fields(arguments, parse).await
+}
+
+async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Failure> {
     let mut fields = Fields::new();
     let mut stdin_is_read = false;
     let mut pipes_read = Vec::new();
@@ -57,43 +79,96 @@ pub(crate) async fn fields(arguments: &[String]) -> Result<Fields, Failure> {
             pipes_read.push(pipe);
         }
 
-        let value = match source {
-            "-" => decode_utf8("standard input", stdin().await)?,
-            // `key=\@x` escapes the `@` and yields the value `@x`, as in Vault.
-            _ if key.is_some() && source.starts_with("\\@") => {
-                source.get(1..).unwrap_or_default().to_owned()
-            }
-            _ => match source.strip_prefix('@') {
-                Some(path) => decode_utf8(path, File::open(path).and_then(read_bounded))?,
-                None => source.to_owned(),
-            },
-        };
+        let (name, bytes) = read(source).await?;
         match key {
             Some(key) => {
-                if value.starts_with(text::BOM) {
-                    Console::new().error(&format!(
-                        "WARNING! The value of {key:?} starts with a byte order mark, which is sent \
-                         as part of it. If that is not intended, save the file without the mark."
-                    ));
-                }
-                let value = to_raw_value(&value)
-                    .map_err(|_| Failure::local("Error: failed to encode a value as JSON"))?;
-                fields.insert(key.to_owned(), value);
+                fields.insert(key.to_owned(), single_value(key, name, &bytes)?);
             }
             None => {
-                let object: Fields = serde_json::from_str(text::without_bom(&value))
-                    .map_err(|error| {
-                        // The parser's own message can quote a value.
-                        let (line, column) = (error.line(), error.column());
-                        Failure::local(format!(
-                            "Error: the input is not a JSON object: see line {line}, column {column}"
-                        ))
-                    })?;
-                fields.extend(object);
+                let content = dotenv::decode(&bytes)
+                    .ok_or_else(|| read_error(name, "it is not valid UTF-8 or UTF-16"))?;
+                fields.extend(parse(&content)?);
             }
         }
     }
     Ok(fields)
+}
+
+/// Returns the name of a source for errors, and its content.
+async fn read(source: &str) -> Result<(&str, Vec<u8>), Failure> {
+    let (name, result) = if source == "-" {
+        ("standard input", stdin().await)
+    } else if let Some(path) = source.strip_prefix('@') {
+        (path, File::open(path).and_then(read_bounded))
+    } else {
+        // `key=\@x` escapes the `@` and yields the value `@x`, as in Vault.
+        let escaped = source
+            .strip_prefix('\\')
+            .filter(|rest| rest.starts_with('@'));
+        ("the command line", Ok(escaped.unwrap_or(source).into()))
+    };
+
+    Ok((name, result.map_err(|error| read_error(name, error))?))
+}
+
+fn single_value(key: &str, source_name: &str, bytes: &[u8]) -> Result<Box<RawValue>, Failure> {
+    let value = text::from_utf8(bytes).map_err(|error| read_error(source_name, error))?;
+    if value.starts_with(text::BOM) {
+        Console::new().error(&format!(
+            "WARNING! The value of {key:?} starts with a byte order mark, which is sent \
+             as part of it. If that is not intended, save the file without the mark."
+        ));
+    }
+
+    json_string(value)
+}
+
+fn json_values(content: &str) -> Result<Fields, Failure> {
+    serde_json::from_str(content).map_err(|error| {
+        // The parser's own message can quote a value.
+        Failure::local(format!(
+            "Error: the input is not a JSON object: see line {}, column {}",
+            error.line(),
+            error.column()
+        ))
+    })
+}
+
+fn dotenv_values(content: &str) -> Result<Fields, Failure> {
+    let invalid = |problem: &str| {
+        Failure::local(format!(
+            "Error: the input is not a JSON object or a .env file: {problem}"
+        ))
+    };
+    let import = dotenv::Import::parse(content).map_err(|problem| invalid(&problem))?;
+
+    // The output of a failed command must not erase a secret.
+    if import.values.is_empty() {
+        return Err(invalid("it has no assignments"));
+    }
+
+    // A base64 value would otherwise become a key, which the audit log does not hash.
+    if content
+        .split_whitespace()
+        .all(|word| STANDARD.decode(word).is_ok())
+    {
+        return Err(invalid(
+            "it is base64; to read one field from it, use key=@file or key=-",
+        ));
+    }
+
+    for warning in import.warnings() {
+        Console::new().error(&warning);
+    }
+
+    let values = import.values.into_iter();
+    values
+        .map(|(key, value)| Ok((key, json_string(&value)?)))
+        .collect()
+}
+
+fn json_string(value: &str) -> Result<Box<RawValue>, Failure> {
+    to_raw_value(value).map_err(|_| Failure::local("Error: failed to encode a value as JSON"))
 }
 
 /// Identifies the pipe that `-` or `@file` refers to. Returns `None` for any other source.
@@ -131,15 +206,10 @@ fn read_bounded(reader: impl Read) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn decode_utf8(source_name: &str, read: io::Result<Vec<u8>>) -> Result<String, Failure> {
-    let failed = |reason: &dyn std::fmt::Display| {
-        Failure::local(format!(
-            "Error reading a value from {source_name}: {reason}"
-        ))
-    };
-    let bytes = read.map_err(|error| failed(&error))?;
-    let text = text::from_utf8(&bytes).map_err(|error| failed(&error))?;
-    Ok(text.to_owned())
+fn read_error(source_name: &str, reason: impl std::fmt::Display) -> Failure {
+    Failure::local(format!(
+        "Error reading a value from {source_name}: {reason}"
+    ))
 }
 
 #[cfg(test)]

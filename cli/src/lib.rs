@@ -9,6 +9,7 @@ mod commands;
 mod connection;
 mod console;
 mod data_input;
+mod dotenv;
 mod duration;
 mod env;
 mod examples;
@@ -81,6 +82,7 @@ Environment (the TENURE_ form takes precedence; an empty variable counts as unse
   TENURE_TLS_SERVER_NAME, VAULT_TLS_SERVER_NAME  Same as -tls-server-name
   TENURE_FORMAT, VAULT_FORMAT                    Same as -format
   TENURE_WRAP_TTL, VAULT_WRAP_TTL                Same as -wrap-ttl
+  TENURE_NAMESPACE, VAULT_NAMESPACE              Must be root, if set. BAO_NAMESPACE counts too
 
 If neither token variable is set, the token is read from ~/.tenure-token, which `tenure login`
 writes, and then from ~/.vault-token.";

@@ -35,7 +35,7 @@ pub(crate) fn show_line(
     console: &mut Console,
 ) -> Result<(), Failure> {
     match format {
-        Format::Table => console.line(line),
+        Format::Table | Format::Env => console.line(line),
         Format::Json => console.line(&serde_json::to_string(fields).map_err(json_error)?),
         Format::Yaml => console.print(&format!("---\n{}", yaml(fields)?)),
     }

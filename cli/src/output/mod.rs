@@ -15,7 +15,10 @@ mod table;
 mod token;
 mod wrapped;
 
-use clap::{Args, ValueEnum};
+use clap::{
+    Args, ValueEnum,
+    builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
+};
 use serde::Serialize;
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -48,6 +51,23 @@ pub(crate) enum Format {
     Json,
     /// YAML with the same fields as JSON
     Yaml,
+    /// A `.env` file. Only `kv get` accepts and prints it.
+    #[value(skip)]
+    Env,
+}
+
+impl Format {
+    /// Makes a command's `-format` flag also accept `env`.
+    pub(crate) fn allow_env(flag: clap::Arg) -> clap::Arg {
+        let usual = Self::value_variants()
+            .iter()
+            .filter_map(Self::to_possible_value);
+        let env = PossibleValue::new("env").help("The secret's fields as a .env file");
+        let parser = PossibleValuesParser::new(usual.chain([env]));
+
+        flag.help("Output format. Default: table. Environment, except for env: TENURE_FORMAT or VAULT_FORMAT")
+            .value_parser(parser.map(|name| Self::from_str(&name, true).unwrap_or(Self::Env)))
+    }
 }
 
 /// Output flags, shared by every command that prints a response.
@@ -122,7 +142,9 @@ impl OutputArgs {
         terminal: bool,
     ) -> Result<Zeroizing<String>, Failure> {
         if let Some(name) = &self.field {
-            let value = report.fields.find(name).ok_or_else(|| {
+            let value = report.fields.find(name);
+            let value = value.or_else(|| report.fields.implicit(name, &report.document));
+            let value = value.ok_or_else(|| {
                 let available = match report.fields.names().as_slice() {
                     [] => "it has no fields".to_owned(),
                     names => format!("available fields: {}", names.join(", ").escape_debug()),
@@ -132,7 +154,7 @@ impl OutputArgs {
                 ))
             })?;
             let mut text = Zeroizing::new(match format {
-                Format::Table => value.plain(),
+                Format::Table | Format::Env => value.plain(),
                 Format::Json => serde_json::to_string(&value).map_err(json_error)?,
                 Format::Yaml => yaml(&value)?.trim_end().to_owned(),
             });
@@ -142,7 +164,7 @@ impl OutputArgs {
             return Ok(text);
         }
         let text = match format {
-            Format::Table => report.table.clone(),
+            Format::Table | Format::Env => report.table.clone(),
             Format::Json => {
                 let mut text =
                     serde_json::to_string_pretty(&report.document).map_err(json_error)?;
@@ -174,6 +196,24 @@ pub(crate) trait FieldLookup {
 
     /// Returns the names of all fields.
     fn names(&self) -> Vec<&str>;
+
+    /// Returns a field that Vault's CLI supplies from the response's envelope. It applies only if
+    /// no other field has that name.
+    fn implicit(&self, name: &str, document: &impl Serialize) -> Option<ExactJson> {
+        (name == "data").then(|| envelope_field(document, name))?
+    }
+}
+
+/// Returns a top-level field of a response that has data, unless it is an empty string.
+fn envelope_field(document: &impl Serialize, name: &str) -> Option<ExactJson> {
+    let text = Zeroizing::new(serde_json::to_string(document).ok()?);
+    let envelope = Fields::parse(&text).ok()?;
+
+    match (envelope.get("data")?, envelope.get(name)?) {
+        (_, ExactJson::Text(text)) if text.is_empty() => None,
+        (ExactJson::Object(_), value) => Some(value.clone()),
+        _ => None,
+    }
 }
 
 impl FieldLookup for serde_json::Map<String, Value> {
@@ -193,6 +233,16 @@ impl FieldLookup for Fields {
 
     fn names(&self) -> Vec<&str> {
         self.0.iter().map(|(name, _)| name.as_str()).collect()
+    }
+
+    fn implicit(&self, name: &str, document: &impl Serialize) -> Option<ExactJson> {
+        match name {
+            "refresh_interval" => envelope_field(document, "lease_duration"),
+            "data" | "lease_duration" | "renewable" | "request_id" => {
+                envelope_field(document, name)
+            }
+            _ => None,
+        }
     }
 }
 
@@ -219,7 +269,7 @@ fn yaml<D: Serialize>(document: &D) -> Result<String, Failure> {
         .map_err(|error| Failure::local(format!("Error writing YAML: {error}")))
 }
 
-fn json_error(error: serde_json::Error) -> Failure {
+pub(crate) fn json_error(error: serde_json::Error) -> Failure {
     Failure::local(format!("Error writing JSON: {error}"))
 }
 

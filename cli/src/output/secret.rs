@@ -6,7 +6,8 @@ use serde_json::{Map, Value, json};
 use tenure_client::proto;
 
 use super::{
-    Envelope, ExactJson, Fields, Report, columns, key_values, or_na, plain, role::token_kind,
+    Envelope, ExactJson, FieldLookup, Fields, Report, columns, key_values, or_na, plain,
+    role::token_kind,
 };
 use crate::{duration, failure::Failure};
 
@@ -106,43 +107,65 @@ pub(crate) fn leased_report(
     Ok(report)
 }
 
+/// The fields of a kv secret. A deleted version has none.
+pub(crate) struct SecretFields(pub(crate) Option<Fields>);
+
+impl FieldLookup for SecretFields {
+    fn find(&self, name: &str) -> Option<ExactJson> {
+        self.0.as_ref()?.find(name)
+    }
+
+    fn names(&self) -> Vec<&str> {
+        self.0.iter().flat_map(Fields::names).collect()
+    }
+
+    /// Supplies only `data`, so that a missing key such as `request_id` stays an error.
+    fn implicit(&self, name: &str, _: &impl serde::Serialize) -> Option<ExactJson> {
+        self.0
+            .clone()
+            .filter(|_| name == "data")
+            .map(ExactJson::Object)
+    }
+}
+
 /// Builds the output of `kv get`. The table has metadata and data sections, and `-field` selects
 /// from the secret's own fields.
 pub(crate) fn kv_report(
     path: &str,
+    is_versioned: bool,
     data: &[u8],
     lease_duration: Option<tenure_client::proto::Duration>,
     warnings: Vec<String>,
     request_id: Option<String>,
-) -> Result<Report<DataEnvelope, Fields>, Failure> {
+) -> Result<Report<DataEnvelope, SecretFields>, Failure> {
     let data = parse_sorted_fields(data)?;
     let nested_object = |name: &str| match data.get(name) {
-        Some(ExactJson::Object(fields)) => Some(fields.clone()),
+        Some(ExactJson::Object(fields)) if is_versioned => Some(fields.clone()),
         _ => None,
     };
-    let (fields, metadata) = (nested_object("data"), nested_object("metadata"));
+    let metadata = nested_object("metadata");
+    let fields = if is_versioned {
+        nested_object("data")
+    } else {
+        Some(data.clone())
+    };
+
     let mut table = String::new();
     push_section(&mut table, "Secret Path", &format!("{path}\n"));
     if let Some(metadata) = &metadata {
         push_section(&mut table, "Metadata", &key_values(&rows(metadata)));
     }
-    match (&fields, &metadata) {
-        (Some(fields), _) => push_section(&mut table, "Data", &key_values(&rows(fields))),
-        (None, None) => push_section(&mut table, "Data", &key_values(&rows(&data))),
-        // A deleted version has no data.
-        (None, Some(_)) => {}
+    if let Some(fields) = &fields {
+        push_section(&mut table, "Data", &key_values(&rows(fields)));
     }
-    let versioned = metadata.is_some();
+
     let seconds = lease_duration.map_or(0, |duration| duration.seconds);
     Ok(Report {
         table: table.trim_start_matches('\n').to_owned(),
         document: Envelope::data(data.clone())
             .with_ttl_and_warnings(seconds, &warnings)
             .with_request_id(request_id),
-        fields: match versioned {
-            true => fields.unwrap_or_default(),
-            false => data,
-        },
+        fields: SecretFields(fields),
         warnings,
     })
 }
@@ -332,13 +355,13 @@ mod tests {
     #[test]
     fn numbers_in_secrets_keep_their_precision() {
         let data = br#"{"data":{"z":1.50,"id":12345678901234567890123},"metadata":{"version":1}}"#;
-        let report = kv_report("kv/data/a", data, None, Vec::new(), None).unwrap();
+        let report = kv_report("kv/data/a", true, data, None, Vec::new(), None).unwrap();
         for text in ["1.50", "12345678901234567890123"] {
             assert!(report.table.contains(text), "{}", report.table);
             let document = serde_json::to_string(&report.document).unwrap();
             assert!(document.contains(text), "{document}");
         }
-        let id = report.fields.get("id").map(ExactJson::plain);
+        let id = report.fields.find("id").map(|id| id.plain());
         assert_eq!(id.as_deref(), Some("12345678901234567890123"));
     }
 }

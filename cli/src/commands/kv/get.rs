@@ -10,12 +10,15 @@ use super::{
     location::{PathArgs, SecretLocation, print_write_response, version_body},
 };
 use crate::{
+    console::Console,
+    dotenv::Export,
     failure::{Failure, code},
-    output::kv_report,
+    output::{Fields, Format, json_error, kv_report, print_warnings},
 };
 
 /// Flags of `tenure kv get`.
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("format", Format::allow_env))]
 pub(crate) struct GetArgs {
     /// Version to read. Default: the latest
     #[arg(long, value_name = "NUMBER")]
@@ -55,27 +58,60 @@ pub(super) fn parse_secret_version(data: &[u8]) -> Result<SecretVersion, Failure
 }
 
 pub(super) async fn run(args: GetArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
+    let common = &args.path.common;
+    let is_env = common.output.format == Some(Format::Env);
+    if is_env && (common.output.field.is_some() || common.wrap_ttl(context.env)?.is_some()) {
+        return Err(Failure::local(
+            "Error: -format=env cannot be combined with -field or response wrapping",
+        ));
+    }
+
     let location = args.path.resolve(context).await?;
     if args.version.is_some() {
         location.require_versioned()?;
     }
+
     let read = read(&location, args.version.unwrap_or(0)).await?;
     let id = location.client.last_request_id();
     let report = kv_report(
         &location.path("data"),
+        location.versioned,
         &read.data,
         read.lease_duration,
         read.warnings,
         id,
     )?;
-    args.path
-        .common
-        .output
-        .show(&report, context.env, context.console)?;
-    Ok(match read.deleted {
-        true => code::REJECTED,
-        false => code::OK,
+
+    if is_env {
+        print_warnings(&report.warnings, context.console);
+        print_env(report.fields.0.as_ref(), context.console)?;
+    } else {
+        common.output.show(&report, context.env, context.console)?;
+    }
+
+    Ok(if read.deleted {
+        code::REJECTED
+    } else {
+        code::OK
     })
+}
+
+fn print_env(fields: Option<&Fields>, console: &mut Console) -> Result<(), Failure> {
+    let fields = fields
+        .ok_or_else(|| Failure::not_found("Error: cannot export a deleted or destroyed version"))?;
+    let export = Export::new(fields).map_err(json_error)?;
+
+    for warning in export.warnings() {
+        console.error(&warning);
+    }
+
+    if export.text.is_empty() && !fields.0.is_empty() {
+        return Err(Failure::local(
+            "Error: no key of the secret can be exported; use -format=json",
+        ));
+    }
+
+    console.print(&export.text)
 }
 
 /// Reads `version`, or the latest version if it is 0.

@@ -36,7 +36,7 @@ pub(super) enum PatchMethod {
 
 pub(super) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let PatchArgs { method, put } = args;
-    let updates = data_input::fields(&put.data).await?;
+    let updates = data_input::secret_fields(&put.data).await?;
     let location = put.path.resolve(context).await?;
     location.require_versioned()?;
     let (data, warnings) = match method {

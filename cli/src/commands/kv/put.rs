@@ -18,14 +18,15 @@ pub(crate) struct PutArgs {
     #[command(flatten)]
     pub(super) path: PathArgs,
 
-    /// Fields to write: key=value, key=@file or key=-, or @file or - for a JSON object
+    /// Fields to write: key=value, key=@file or key=-, or @file or - for a JSON object or a .env
+    /// file
     #[arg(value_name = "KEY=VALUE", required = true)]
     pub(super) data: Vec<String>,
 }
 
 impl PutArgs {
     pub(super) async fn fields(&self) -> Result<String, Failure> {
-        data_input::object(&data_input::fields(&self.data).await?)
+        data_input::object(&data_input::secret_fields(&self.data).await?)
     }
 
     /// Looks up the mount, and returns the request body in the form that its version expects.

@@ -195,3 +195,87 @@ fn revoking_a_lease_succeeds_only_if_it_is_gone_afterwards() {
     assert_eq!(server.run(revoke), "Success! Revoked lease\n");
     assert!(server.run(revoke).starts_with("Nothing to revoke"));
 }
+
+#[test]
+fn the_field_data_is_the_whole_secret_unless_a_key_has_that_name() {
+    let server = DevServer::start();
+    server.run("tenure secrets enable kv");
+    let secret = r#"{"metadata":{"a":1},"n":12345678901234567890123}"#;
+
+    for path in ["secret/a", "kv/a"] {
+        let get = format!("tenure kv get -format=json -field=data {path}");
+        server.run(&format!("tenure kv put {path} data=own"));
+        assert_eq!(server.run(&get), r#""own""#);
+
+        server.run(&format!("echo '{secret}' | tenure kv put {path} -"));
+        assert_eq!(server.run(&get), secret);
+    }
+
+    assert_eq!(
+        server.run("tenure read -format=json -field=data kv/a"),
+        secret
+    );
+    assert_eq!(
+        server.run("tenure read -field=refresh_interval kv/a"),
+        "2764800"
+    );
+    server.assert_fails("tenure kv get -field=request_id secret/a", 1, "no field");
+
+    server.run("tenure kv delete secret/a");
+    server.assert_fails("tenure kv get -field=data secret/a", 1, "no field");
+}
+
+#[test]
+fn a_secret_is_imported_from_and_exported_to_a_dotenv_file() {
+    let server = DevServer::start();
+    let output = server.run(
+        r#"printf '%s\r\n' 'export A="x y" # note' 'B=${A}' >.env; tenure kv put secret/a @.env 2>&1"#,
+    );
+    assert!(output.contains(r#"not expanded: "B""#), "{output}");
+
+    let sourced =
+        r#"tenure kv get -format=env secret/a >out 2>warnings; . ./out; printf %s "$A|$B""#;
+    assert_eq!(server.run(sourced), "x y|${A}");
+    assert!(server.run("cat warnings").contains("python-dotenv"));
+
+    server.assert_fails("true | tenure kv put secret/a -", 1, "no assignments");
+    server.assert_fails("echo c2VjcmV0cw== | tenure kv put secret/a -", 1, "base64");
+    server.assert_fails("tenure kv get -format=env -field=A secret/a", 1, "-field");
+    server.assert_fails(
+        "tenure write auth/token/roles/a @.env",
+        1,
+        "not a JSON object",
+    );
+    server.assert_fails("tenure token create -format=env", 1, "invalid value");
+
+    server.run("tenure kv delete secret/a");
+    server.assert_fails("tenure kv get -format=env secret/a", 2, "deleted");
+}
+
+#[test]
+fn no_command_ignores_a_namespace() {
+    let server = DevServer::start();
+    server.run("VAULT_NAMESPACE=root/ tenure kv put secret/a k=root");
+
+    for command in [
+        "kv put secret/a k=staging",
+        "write -output-curl-string secret/a k=staging",
+        "export out",
+        "login -no-store token=x",
+        "run -env=K=secret/a#k -- true",
+    ] {
+        let output = server.shell(&format!("VAULT_NAMESPACE=staging tenure {command}"));
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && error.contains("VAULT_NAMESPACE"),
+            "{command}: {error}"
+        );
+    }
+
+    server.assert_fails(
+        "TENURE_NAMESPACE=staging tenure migrate",
+        1,
+        "TENURE_NAMESPACE",
+    );
+    assert_eq!(server.run("tenure kv get -field=k secret/a"), "root");
+}

@@ -1,0 +1,227 @@
+//! Parses a `.env` file.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tenure_core::types::text::{BOM, without_bom};
+
+use super::{is_name, warning};
+
+const BLANKS: [char; 2] = [' ', '\t'];
+const UNCLOSED: &str = "has a quote that is not closed";
+
+/// Decodes UTF-16 with a byte order mark, which PowerShell writes, or else UTF-8.
+pub(crate) fn decode(bytes: &[u8]) -> Option<String> {
+    let utf16 = |bytes: &[u8], to_unit: fn([u8; 2]) -> u16| match bytes.as_chunks() {
+        (pairs, []) => char::decode_utf16(pairs.iter().copied().map(to_unit))
+            .map(Result::ok)
+            .collect(),
+        _ => None,
+    };
+
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => Some(without_bom(str::from_utf8(bytes).ok()?).to_owned()),
+    }
+}
+
+/// The contents of a file.
+#[derive(Default)]
+pub(crate) struct Import {
+    /// Each key with its last value.
+    pub values: BTreeMap<String, String>,
+    pub(super) duplicates: BTreeSet<String>,
+    /// The keys whose values have a reference that other readers expand.
+    pub(super) references: BTreeSet<String>,
+}
+
+impl Import {
+    /// Parses a file. The error names the first invalid line.
+    pub fn parse(file: &str) -> Result<Self, String> {
+        let line_end = if file.contains('\n') { "\r\n" } else { "\r" };
+        let text = without_bom(file).replace(line_end, "\n");
+        let mut reader = Reader { rest: &text };
+
+        reader.assignments().map_err(|reason| {
+            let line = 1 + text.matches('\n').count() - reader.rest.matches('\n').count();
+            format!("line {line} {reason}")
+        })
+    }
+
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let lists = [
+            (
+                "These keys are repeated, and their last value is used",
+                &self.duplicates,
+            ),
+            (
+                "These values refer to a variable or a command, which is stored as written and not expanded",
+                &self.references,
+            ),
+        ];
+
+        lists
+            .into_iter()
+            .filter_map(|(message, keys)| warning(message, &Vec::from_iter(keys.clone())))
+    }
+}
+
+struct Value {
+    text: String,
+    has_reference: bool,
+}
+
+struct Reader<'a> {
+    /// The unread text. After an error, it starts in the invalid line.
+    rest: &'a str,
+}
+
+impl<'a> Reader<'a> {
+    fn assignments(&mut self) -> Result<Import, &'static str> {
+        let mut import = Import::default();
+        while !self.rest.is_empty() {
+            if self.skip_blank_line() {
+                continue;
+            }
+
+            let key = self.key().ok_or("is not of the form KEY=value")?;
+            let value = self.value()?;
+
+            if value.has_reference {
+                import.references.insert(key.to_owned());
+            } else {
+                import.references.remove(key);
+            }
+
+            if import.values.insert(key.to_owned(), value.text).is_some() {
+                import.duplicates.insert(key.to_owned());
+            }
+        }
+
+        Ok(import)
+    }
+
+    /// Returns the rest of the current line, and the text after it.
+    fn split_line(&self) -> (&'a str, &'a str) {
+        self.rest.split_once('\n').unwrap_or((self.rest, ""))
+    }
+
+    /// Skips the rest of the line if it is blank or a comment, and returns whether it was.
+    fn skip_blank_line(&mut self) -> bool {
+        let (line, after) = self.split_line();
+        let line = line.trim_start_matches(BLANKS);
+
+        let is_blank = line.is_empty()
+            || (line.starts_with('#') && !line.trim_end_matches('\r').contains('\r'));
+        if is_blank {
+            self.rest = after;
+        }
+        is_blank
+    }
+
+    /// Reads `KEY=` or `export KEY=`.
+    fn key(&mut self) -> Option<&'a str> {
+        let (before, after) = self.rest.split_once('=')?;
+        let before = before.trim_matches(BLANKS);
+        let key = match before.strip_prefix("export") {
+            Some(key) if key.starts_with(BLANKS) => key.trim_start_matches(BLANKS),
+            _ => before,
+        };
+
+        if !is_name(key) {
+            return None;
+        }
+
+        self.rest = after;
+        Some(key)
+    }
+
+    /// Reads a value and the rest of its last line.
+    fn value(&mut self) -> Result<Value, &'static str> {
+        let start = self.rest.trim_start_matches(BLANKS);
+        let quoted = match start.split_at_checked(1) {
+            Some(("'", inside)) => single_quoted(inside),
+            Some(("\"", inside)) => double_quoted(inside),
+            _ if self.split_line().0.trim_end_matches('\r').contains('\r') => {
+                return Err("has a carriage return outside quotes");
+            }
+            _ => return Ok(self.unquoted()),
+        };
+
+        let (value, after) = quoted.ok_or(UNCLOSED)?;
+        self.rest = after;
+        if !self.skip_blank_line() {
+            return Err("has text after its closing quote");
+        }
+
+        Ok(value)
+    }
+
+    fn unquoted(&mut self) -> Value {
+        let (mut line, after) = self.split_line();
+        self.rest = after;
+
+        for comment in [" #", "\t#"] {
+            line = line.split_once(comment).map_or(line, |(before, _)| before);
+        }
+
+        // This is the whitespace of JavaScript, in which the console is written.
+        let text =
+            line.trim_matches(|c: char| BOM.contains(c) || (c.is_whitespace() && c != '\u{85}'));
+        Value {
+            text: text.to_owned(),
+            has_reference: text.contains('`')
+                || text.split('$').skip(1).any(follows_dollar)
+                || text.contains("$$"),
+        }
+    }
+}
+
+/// Reads up to the closing quote, and also returns the text after it.
+fn single_quoted(inside: &str) -> Option<(Value, &str)> {
+    let (text, after) = inside.split_once('\'')?;
+    let value = Value {
+        text: text.to_owned(),
+        has_reference: false,
+    };
+
+    Some((value, after))
+}
+
+/// Like [`single_quoted`], and resolves escapes.
+fn double_quoted(inside: &str) -> Option<(Value, &str)> {
+    let mut characters = inside.chars();
+    let mut text = String::new();
+    let mut has_reference = false;
+
+    loop {
+        match characters.next()? {
+            '"' => {
+                return Some((
+                    Value {
+                        text,
+                        has_reference,
+                    },
+                    characters.as_str(),
+                ));
+            }
+            '\\' => match characters.next()? {
+                'n' => text.push('\n'),
+                'r' => text.push('\r'),
+                't' => text.push('\t'),
+                escaped @ ('\\' | '"' | '$' | '`') => text.push(escaped),
+                other => text.extend(['\\', other]),
+            },
+            other => {
+                has_reference |=
+                    other == '`' || (other == '$' && follows_dollar(characters.as_str()));
+                text.push(other);
+            }
+        }
+    }
+}
+
+/// Returns whether a shell would substitute something for a `$` that precedes this text.
+fn follows_dollar(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphanumeric() || "_{($".contains(c))
+}
