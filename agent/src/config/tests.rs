@@ -188,7 +188,7 @@ fn a_namespace_other_than_the_root_is_rejected_wherever_it_is_set() {
         ("", true),
     ] {
         let before = |key| BASE_CONFIG.replace(key, &format!("namespace = {name:?} {key}"));
-        let env = Environment::from_pairs([("VAULT_NAMESPACE".into(), name.into())], None);
+        let env = Environment::from_pairs([("VAULT_NAMESPACE", name)], None);
 
         for result in [
             load(&before("address"), &empty_env()),
