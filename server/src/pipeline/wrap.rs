@@ -316,7 +316,8 @@ mod tests {
             [parse_ttl(""), parse_ttl("0"), parse_ttl("0s")],
             [Ok(None), Ok(None), Ok(None)]
         );
-        for invalid in ["soon", "-5s", "-1", "1.5s"] {
+        assert_eq!(parse_ttl("500ms"), Ok(Some(1)));
+        for invalid in ["soon", "-5s", "-1", "1.5"] {
             assert_eq!(parse_ttl(invalid), Err("INVALID_ARGUMENT"), "{invalid}");
         }
     }
