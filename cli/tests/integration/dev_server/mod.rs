@@ -51,6 +51,7 @@ impl DevServer {
         let home = TempDir::new().unwrap();
         let config = home.path().join("server.hcl");
         std::fs::write(&config, "unsafe_allow_api_audit_creation = true\n").unwrap();
+        let log = tempfile::NamedTempFile::new().unwrap();
         let process = Command::new(BINARY)
             .args(["server", "-dev", "-dev-no-store-token"])
             .args([
@@ -63,7 +64,7 @@ impl DevServer {
             .env_clear()
             .env("TMPDIR", home.path())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
+            .stderr(log.reopen().unwrap())
             .spawn()
             .unwrap();
         let mut server = Self {
@@ -76,7 +77,12 @@ impl DevServer {
             let address = line.trim().strip_prefix("export TENURE_ADDR=")?;
             Some(address.trim_matches('\'').to_owned())
         });
-        server.address = address.unwrap();
+        server.address = address.unwrap_or_else(|| {
+            panic!(
+                "the server exited: {}",
+                std::fs::read_to_string(&log).unwrap()
+            )
+        });
         server
     }
 
