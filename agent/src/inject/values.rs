@@ -7,8 +7,7 @@ use serde_json::{Map, Value};
 use tenure_core::types::namespace;
 
 use super::annotation::{Annotation, PREFIXES, Suffix, Unsupported, flag};
-use super::table;
-use super::table::ALL;
+use super::table::{self, ALL};
 
 /// An invalid annotation, which causes the pod to be rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

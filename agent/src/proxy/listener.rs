@@ -273,21 +273,45 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn hop_by_hop_headers_are_ignored() {
+    fn gate() -> Gate {
         let metrics = Arc::new(Metrics::new());
         let client = Client::builder().address("http://127.0.0.1:1");
         let (_clients, clients) = watch::channel(client.build().unwrap());
         let (_sessions, sessions) = watch::channel(None);
         let config = ProxyConfig::default();
         let proxy = Proxy::new(&config, clients, sessions, &metrics).unwrap();
-        let gate = Gate {
+
+        Gate {
             proxy,
             metrics,
             requires_header: true,
             metrics_only: false,
             quit: None,
+        }
+    }
+
+    /// Cache keys omit the namespace, so the agent must not leave this to the cluster.
+    #[tokio::test]
+    async fn the_agent_itself_rejects_a_namespace() {
+        let request = |content_type| {
+            Request::post("/v1/secret/a")
+                .header(REQUEST_HEADER, "true")
+                .header("content-type", content_type)
+                .header("x-vault-namespace", "staging")
+                .body(Body::empty())
+                .unwrap()
         };
+
+        let http = gate().handle(request("application/json")).await;
+        assert_eq!(http.status(), 404);
+
+        let grpc = gate().handle(request("application/grpc")).await;
+        assert_eq!(grpc.headers()["tenure-reason"], "NO_NAMESPACE");
+    }
+
+    #[tokio::test]
+    async fn hop_by_hop_headers_are_ignored() {
+        let gate = gate();
         let request = Request::get("/v1/auth/token/lookup-self")
             .header("connection", "content-type")
             .header("content-type", "application/grpc");

@@ -17,8 +17,7 @@ mod tests;
 use std::{error::Error as _, time::Duration};
 
 use bytes::Bytes;
-use tenure_edge::listen::Applied;
-use tenure_edge::listen::restore_plain_trailers;
+use tenure_edge::listen::{Applied, restore_plain_trailers};
 use tenure_proto::internal::{
     ForwardHeader, ForwardRequest, ForwardResponse, ForwardWrap,
     forward_service_client::ForwardServiceClient,

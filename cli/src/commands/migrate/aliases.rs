@@ -123,7 +123,7 @@ async fn copy_alias(
     };
     let (outcome, new_id) = record.copy(migration).await?;
 
-    // In a dry run, the old ID stands in for the one that Tenure would assign.
+    // A dry run assigns no ID, so it uses the old one as a placeholder.
     let old_id = text(alias, "id");
     let new_id = new_id
         .as_deref()

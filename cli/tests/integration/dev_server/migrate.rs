@@ -19,3 +19,33 @@ fn system_settings_are_reported_until_both_servers_agree() {
     target.run(settings);
     assert_eq!(is_reported(target.run(&migrate)), [false; 2]);
 }
+
+#[test]
+fn a_template_and_a_path_that_depend_on_an_alias_id_are_reported() {
+    let source = DevServer::start();
+    let target = DevServer::start();
+    source.run(
+        r#"tenure auth enable userpass
+        accessor=$(tenure read -field=accessor sys/auth/userpass)
+        entity=$(tenure write -field=id identity/entity name=ann)
+        alias=$(tenure write -field=id identity/entity-alias name=ann canonical_id=$entity mount_accessor=$accessor)
+        tenure kv put secret/$alias k=v
+        printf 'path "secret/data/{{identity.entity.aliases.%s.id}}" { capabilities = ["read"] }' $accessor |
+          tenure policy write own -"#,
+    );
+
+    let report = target.run(&format!(
+        "VAULT_TOKEN={ROOT_TOKEN} VAULT_ADDR={} tenure migrate",
+        source.address
+    ));
+    let new_id = target.run("tenure list identity/entity-alias/id | tail -n 1");
+
+    assert!(
+        report.contains("It uses identity.entity.aliases."),
+        "{report}"
+    );
+    assert!(
+        report.contains(&format!("a path with {} instead", new_id.trim())),
+        "{report}"
+    );
+}
