@@ -25,6 +25,8 @@ type Record = (Vec<u8>, u64, u64);
 const EXPIRATION_HOLD_KEY: [u8; 2] = [2, 4];
 /// Key of the record that marks when the state was restored.
 const RESTORE_MARKER_KEY: [u8; 2] = [2, 64];
+/// Key of the version history, which a node writes in the background once it is active.
+const VERSION_HISTORY_KEY: [u8; 2] = [2, 70];
 
 /// Saves a snapshot.
 pub async fn save(client: &Client) -> TestResult<Vec<u8>> {
@@ -47,7 +49,7 @@ pub async fn restore(
     client.restore_snapshot(force, open).await
 }
 
-/// Decodes a raw or archived snapshot, omitting the records that a restore writes.
+/// Decodes a raw or archived snapshot, omitting the records that a restore or an activation writes.
 pub fn snapshot_records(file: &[u8]) -> TestResult<BTreeMap<Vec<u8>, Record>> {
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
     unpacker.push(file);
@@ -68,6 +70,7 @@ pub fn snapshot_records(file: &[u8]) -> TestResult<BTreeMap<Vec<u8>, Record>> {
     decoder.finish()?;
     found.remove(EXPIRATION_HOLD_KEY.as_slice());
     found.remove(RESTORE_MARKER_KEY.as_slice());
+    found.remove(VERSION_HISTORY_KEY.as_slice());
     Ok(found)
 }
 
