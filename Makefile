@@ -6,10 +6,10 @@ RELEASE := "$${CARGO_TARGET_DIR:-target}/release/tenure"
 DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 DIST_VERSION = $(shell deploy/package/version)
 PREFIX ?= /usr/local
-BENCH := $(CARGO) run --locked --profile=dist -q -p tenure-bench --
+BENCH := "$${CARGO_TARGET_DIR:-target}/release/tenure-bench"
 .DEFAULT_GOAL := help
-.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build dist-image dist-chart dist-sbom test-dist demo demo-agent test stress test-features t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build bench bench-quick conformance compare bench-failover bench-fleet \
-	bench-compare bench-growth bench-agent bench-database bench-pki bench-ready bench-replicas bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
+.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build dist-image dist-chart dist-sbom test-dist demo demo-agent test stress test-features t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build conformance compare bench-failover bench-fleet \
+	bench-compare bench-growth bench-database bench-crl bench-ready bench-replicas bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 24
@@ -94,7 +94,7 @@ simulate: ## the simulator, on new seeds for SECONDS (600), JOBS at a time; SEED
 suite: ## a suite that `make test` leaves out: `make suite S=upgrade`; without S, lists them
 	@target=$$(.ci/find-target suite S '$(S)') && $(MAKE) --no-print-directory "$$target"
 
-benchmark: ## a benchmark, on a dist build: `make benchmark B=compare`; without B, lists them
+benchmark: ## a benchmark, on a release build: `make benchmark B=compare`, with options in ARGS; without B, lists them
 	@target=$$(.ci/find-target benchmark B '$(B)') && $(MAKE) --no-print-directory "$$target"
 
 test-slow: test-setup #: S=slow the tests that have a time bound, with that bound, and the full input sweeps (about 10 minutes)
@@ -213,58 +213,50 @@ check: lint ## formatting, lints, licences and advisories
 	cargo fmt --all --check
 	.ci/deny
 
-bench-compare: bench-build #: B=compare common workloads beside OpenBao, and Vault and etcd if installed (over 15 minutes)
-	$(BENCH) compare --openbao "$$(.ci/bao)" \
-	  $(addprefix --vault=,$(shell command -v vault)) $(addprefix --etcd=,$(shell command -v etcd))
+# The comparison reports any peer that could not be installed.
+bench-compare: bench-build #: B=compare every published comparison with OpenBao, Vault (needs micromamba) and etcd (about 12 minutes)
+	$(BENCH) compare $(addprefix --openbao=,$(shell .ci/bao)) \
+	  $(addprefix --vault=,$(shell .ci/vault)) $(addprefix --etcd=,$(shell .ci/etcd)) $(ARGS)
 
 bench-growth: bench-build #: B=growth a million tokens: throughput, memory, disk, recovery; rewrites docs/operations/sizing.md (about 5 minutes)
-	$(BENCH) growth --page docs/operations/sizing.md
-
-bench: bench-build #: B=operations operations a second: Tenure, the bare stack under it, OpenBao (about 40 minutes)
-	$(BENCH) operations --openbao "$$(.ci/bao)"
-
-bench-quick: bench-build #: B=quick operations a second, for three nodes and 64 clients only (about 5 minutes)
-	$(BENCH) operations --nodes 3 --clients 64 --rounds 2 --seconds 2 --openbao "$$(.ci/bao)"
+	$(BENCH) growth --page docs/operations/sizing.md $(ARGS)
 
 bench-failover: bench-build #: B=failover the gap in writes when the active node is killed with SIGKILL
-	$(BENCH) failover
+	$(BENCH) failover $(ARGS)
 
 bench-fleet: bench-build #: B=fleet 10,000 clients with streams: memory, idle CPU, and resuming after a leader kill (about 3 minutes)
-	$(BENCH) fleet
+	$(BENCH) fleet $(ARGS)
 
 bench-ready: bench-build #: B=ready time to ready with 1,000 and with 200,000 live leases: fails when it grows
-	$(BENCH) ready
+	$(BENCH) ready $(ARGS)
 
 bench-tree: bench-build #: B=tree trees and prefixes of 10,000 and 100,000 revoked at once, and their clean-up (about 5 minutes)
-	$(BENCH) tree --openbao "$$(.ci/bao)"
+	$(BENCH) tree --openbao "$$(.ci/bao)" $(ARGS)
 
 bench-expiry: bench-build #: B=expiry 10,000 and 50,000 tokens and leases that are due at once (about 5 minutes)
-	$(BENCH) expiry --openbao "$$(.ci/bao)"
+	$(BENCH) expiry --openbao "$$(.ci/bao)" $(ARGS)
 
 bench-database: bench-build #: B=database 10,000 database users due at once, and 100,000 while the database is down for a day (about 20 minutes)
-	$(BENCH) database
-
-bench-agent: bench-build #: B=agent `tenure agent` beside `bao agent`: latency, rates, memory, how long it serves revoked secrets (about 2 minutes)
-	$(BENCH) agent --openbao "$$(.ci/bao)"
+	$(BENCH) database $(ARGS)
 
 bench-transit: bench-build #: B=transit encryptions by one node and by three: fails if a request is forwarded
-	$(BENCH) transit
+	$(BENCH) transit $(ARGS)
 
 bench-replicas: bench-build #: B=replicas the leader's CPU time for reads that one and three non-voters serve
-	$(BENCH) replicas
+	$(BENCH) replicas $(ARGS)
 
-bench-pki: bench-build #: B=pki P-256 certificates issued beside OpenBao, and a CRL of 100,000 entries (about 3 minutes)
-	$(BENCH) pki --openbao "$$(.ci/bao)"
+bench-crl: bench-build #: B=crl rotating and fetching a CRL of 100,000 entries (about 2 minutes)
+	$(BENCH) crl $(ARGS)
 
 bench-steady: bench-build #: B=steady ten minutes of full load: fails on a spurious election
-	$(BENCH) steady
+	$(BENCH) steady $(ARGS)
 
-bench-console: dist-build test-setup #: B=console the web console with 10,000 secrets and 10,000 tokens: first rows and scrolling
-	.ci/console test $(DIST)/tenure --benchmark
+bench-console: release test-setup #: B=console the web console with 10,000 secrets and 10,000 tokens: first rows and scrolling
+	.ci/console test $(RELEASE) --benchmark
 
-# Neither has failpoints: the harness, as the bench uses it, is without its default features.
+# Together, they have the features of `make release`. Built alone, the load generator would compile its dependencies again.
 bench-build:
-	$(CARGO) build --locked --profile=dist -p tenure-cli -p tenure-bench
+	$(CARGO) build --locked --release -p tenure-cli -p tenure-bench
 
 agent-full: build #: S=agent-full an agent renews 10,000 leases and 10,000 tokens across a failover (about 10 minutes)
 	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests --test e2e -- --include-ignored --nocapture \

@@ -1,9 +1,10 @@
-//! Compiles the gRPC services of the bare stack and of etcd.
+//! Compiles the client of etcd's gRPC services.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
-    let files = protox::compile(["bare.proto", "etcd.proto"], ["proto"])?;
+    let files = protox::compile(["etcd.proto"], ["proto"])?;
     tonic_prost_build::configure()
+        .build_server(false)
         .bytes(".")
         .compile_fds(files)?;
     Ok(())

@@ -18,9 +18,10 @@ use self::proto::{
     lease_client::LeaseClient, maintenance_client::MaintenanceClient,
 };
 use crate::{
-    closed_loop::{Repeat, Sample, Window, measure},
+    closed_loop::{Repeat, Window, measure},
     limits::{KEEP_ALIVE_LEASES, KEEP_ALIVE_STREAMS, POOL_TOKENS},
     operation::{Operation, TargetNode},
+    sample::Sample,
     tenure::{connect, describe_status},
 };
 
@@ -117,7 +118,7 @@ impl Etcd {
     /// grant, and a put for any other write.
     ///
     /// # Errors
-    /// Fails if no request completed.
+    /// Fails if a connection cannot be established.
     pub async fn measure(
         &self,
         operation: Operation,
@@ -155,7 +156,7 @@ impl Etcd {
     /// Measures lease renewals over streams. etcd does not write them to disk.
     ///
     /// # Errors
-    /// Fails if no renewal completed.
+    /// Fails if the leases or streams cannot be created.
     pub async fn measure_keep_alive(&self, window: Window) -> Outcome<Sample> {
         let mut workers = Vec::new();
         for channel in self

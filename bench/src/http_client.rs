@@ -7,10 +7,10 @@ use http::{Method, Request, header::HOST};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::aws_lc_rs};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde_json::Value;
-use tenure_tests::server_cluster::{Outcome, TestCa};
+use tenure_tests::server_cluster::Outcome;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -26,17 +26,28 @@ pub struct HttpEndpoint {
     pub tls: Option<Arc<ClientConfig>>,
 }
 
-/// Returns TLS settings that trust `ca`.
+/// Returns TLS settings that trust a CA. Each connection does a full handshake, like the first
+/// connection of a process.
 ///
 /// # Errors
 /// Fails if its certificate is invalid.
-pub fn tls_config(ca: &TestCa) -> Outcome<Arc<ClientConfig>> {
-    let certificate = CertificateDer::from_pem_slice(ca.pem().as_bytes());
+pub fn tls_config(ca_pem: &str) -> Outcome<Arc<ClientConfig>> {
+    let certificate = CertificateDer::from_pem_slice(ca_pem.as_bytes());
     let mut roots = RootCertStore::empty();
     let added = roots.add(certificate.map_err(|error| error.to_string())?);
     added.map_err(|error| error.to_string())?;
-    let config = ClientConfig::builder().with_root_certificates(roots);
-    Ok(Arc::new(config.with_no_client_auth()))
+
+    // Servers prefer different key exchanges, whose costs differ.
+    let mut provider = aws_lc_rs::default_provider();
+    provider.kx_groups = vec![aws_lc_rs::kx_group::X25519];
+
+    let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
 }
 
 impl HttpEndpoint {
@@ -84,6 +95,11 @@ impl HttpClient {
     /// Fails if the connection cannot be established.
     pub async fn connect(address: SocketAddr) -> Outcome<Self> {
         HttpEndpoint { address, tls: None }.connect().await
+    }
+
+    /// Waits until the connection can take a request. Returns false if it was closed.
+    pub async fn is_open(&mut self) -> bool {
+        self.send.ready().await.is_ok()
     }
 
     /// Sends a request, and returns the response's status and body.

@@ -1,10 +1,8 @@
-//! The load generator. It benchmarks Tenure, OpenBao and the bare stack (Tenure's gRPC, Raft and
-//! RocksDB layers alone) on this machine, each through its own protocol. Clusters are real
-//! processes in temporary directories, which are deleted on exit.
+//! The load generator. It benchmarks Tenure, OpenBao, Vault and etcd on this machine. Clusters are
+//! real processes in temporary directories, which are deleted on exit.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod agent;
-mod bare;
 mod client;
 mod closed_loop;
 mod creator;
@@ -12,15 +10,18 @@ mod data_dir;
 mod etcd;
 mod foreground;
 mod http_client;
+mod http_cluster;
 mod limits;
 mod memory;
 mod metrics;
 mod openbao;
 mod operation;
+mod production;
 mod report;
+mod request;
 mod runs;
+mod sample;
 mod system;
-mod table;
 mod tenure;
 mod workload;
 
@@ -33,38 +34,30 @@ use tokio::{
     task::LocalSet,
 };
 
-// The same allocator as the server's, so that the bare stack is a fair baseline.
+// The generator shares its cores with the servers, so it needs a fast allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Benchmark Tenure on this machine, and compare it with its bare stack and with OpenBao
+/// Benchmark Tenure on this machine, and compare it with OpenBao, Vault and etcd
+///
+/// The server is the `tenure` binary next to this program, or the one that
+/// `TENURE_TEST_BINARY` names.
 #[derive(Debug, Parser)]
-#[command(name = "tenure-bench", version)]
+#[command(name = "tenure-bench", version, args_override_self = true)]
 struct Arguments {
     #[command(subcommand)]
-    command: Command,
+    run: Run,
     /// Directory for cluster data, on the disk to measure. Defaults to the build's target directory
     #[arg(long, global = true)]
     dir: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
-    #[command(flatten)]
-    Run(Run),
-    /// Run one node of the bare stack (started by `operations`)
-    #[command(hide = true)]
-    BareNode(bare::NodeArguments),
-}
-
-#[derive(Debug, Subcommand)]
 enum Run {
-    /// Compare Tenure with OpenBao, Vault, the bare stack and etcd on common workloads
+    /// Compare Tenure with OpenBao, Vault and etcd
     Compare(runs::compare::Arguments),
     /// Measure throughput, memory, disk and recovery with a million tokens
     Growth(runs::growth::Arguments),
-    /// Measure the throughput of Tenure, the bare stack and OpenBao
-    Operations(runs::operations::Arguments),
     /// Measure the pause in writes when the active node is killed
     Failover(runs::failover::Arguments),
     /// Measure memory, idle CPU usage and failover with thousands of connected clients
@@ -81,25 +74,18 @@ enum Run {
     Transit(runs::transit::Arguments),
     /// Measure the leader's CPU time for reads that non-voters serve
     Replicas(runs::replicas::Arguments),
-    /// Compare certificate issuance with OpenBao's, and measure a large CRL
-    Pki(runs::pki::Arguments),
-    /// Compare `tenure agent` with `bao agent`
-    Agent(runs::agent::Arguments),
+    /// Measure the rotation and download of a large CRL
+    Crl(runs::crl::Arguments),
     /// Apply full load for several minutes, and fail on a spurious election
     Steady(runs::steady::Arguments),
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    match arguments.command {
-        Command::BareNode(arguments) => match Builder::new_multi_thread().enable_all().build() {
-            Ok(runtime) => runtime.block_on(bare::run(arguments)),
-            Err(error) => failed(&error.to_string()),
-        },
-        Command::Run(run) => match Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => run_until_interrupted(&runtime, run, arguments.dir),
-            Err(error) => failed(&error.to_string()),
-        },
+
+    match Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => run_until_interrupted(&runtime, arguments.run, arguments.dir),
+        Err(error) => failed(&error.to_string()),
     }
 }
 
@@ -126,7 +112,6 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
     match run {
         Run::Compare(arguments) => runs::compare::run(arguments, &dir).await,
         Run::Growth(arguments) => runs::growth::run(arguments, &dir).await,
-        Run::Operations(arguments) => runs::operations::run(arguments, &dir).await,
         Run::Failover(arguments) => runs::failover::run(arguments, &dir).await,
         Run::Fleet(arguments) => runs::fleet::run(arguments, &dir).await,
         Run::Ready(arguments) => runs::ready::run(arguments, &dir).await,
@@ -135,8 +120,7 @@ async fn run_benchmark(run: Run, dir: Option<PathBuf>) -> Outcome<()> {
         Run::Database(arguments) => runs::database::run(arguments, &dir).await,
         Run::Transit(arguments) => runs::transit::run(arguments, &dir).await,
         Run::Replicas(arguments) => runs::replicas::run(arguments, &dir).await,
-        Run::Pki(arguments) => runs::pki::run(arguments, &dir).await,
-        Run::Agent(arguments) => runs::agent::run(arguments, &dir).await,
+        Run::Crl(arguments) => runs::crl::run(arguments, &dir).await,
         Run::Steady(arguments) => runs::steady::run(arguments, &dir).await,
     }
 }

@@ -1,4 +1,4 @@
-//! Scrapes node metrics, and derives write volume and request counts from them.
+//! Scrapes node metrics, and derives request counts from them.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -20,39 +20,6 @@ pub async fn scrape(address: SocketAddr) -> Outcome<MetricValues> {
         Some((name.to_owned(), value.parse().ok()?))
     });
     Ok(values.collect())
-}
-
-/// The average write volume of one request.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct WriteStats {
-    /// Keys written.
-    pub keys: f64,
-    /// Bytes of keys and values.
-    pub bytes: f64,
-    /// Transactions per log entry.
-    pub transactions_per_entry: f64,
-}
-
-impl WriteStats {
-    /// Computes the averages from two scrapes of the active node.
-    ///
-    /// # Errors
-    /// Fails if a metric is missing or nothing was written.
-    pub fn between(before: &MetricValues, after: &MetricValues) -> Outcome<Self> {
-        let increase = |what: &str| {
-            let name = format!("tenure_raft_proposed_{what}_total");
-            Ok::<_, String>(value(after, &name)? - value(before, &name)?)
-        };
-        let (transactions, entries) = (increase("transactions")?, increase("entries")?);
-        if transactions <= 0.0 || entries <= 0.0 {
-            return Err("the active node's metrics show no transactions".to_owned());
-        }
-        Ok(Self {
-            keys: increase("operations")? / transactions,
-            bytes: increase("bytes")? / transactions,
-            transactions_per_entry: transactions / entries,
-        })
-    }
 }
 
 /// Returns the value of one metric.

@@ -5,8 +5,6 @@ use std::{fs, path::Path};
 
 use tenure_tests::server_cluster::Outcome;
 
-use crate::closed_loop::Sample;
-
 /// The line that closes a generated table in a page.
 const END_MARKER: &str = "<!-- end of results -->";
 
@@ -21,7 +19,7 @@ pub struct Report {
 impl Report {
     /// Starts a table. `name` identifies its place in a page.
     pub fn start_table(&mut self, name: &'static str, columns: &[&str]) {
-        println!("\n{name}:");
+        println!("\n{name}:\n");
         self.tables.push((name, String::new()));
         self.add_row(columns);
         let alignment = (0..columns.len()).map(|column| if column == 0 { "---" } else { "--:" });
@@ -85,22 +83,6 @@ pub fn format_count(value: f64) -> String {
         text.push(digit);
     }
     text
-}
-
-/// Formats a rate with its p99 latency in milliseconds, and the number of failures if there are any.
-pub fn format_sample(sample: Option<&Sample>) -> String {
-    let Some(sample) = sample else {
-        return "–".to_owned();
-    };
-    let text = format!(
-        "{} ({})",
-        format_count(sample.rate),
-        format_count(sample.p99_ms)
-    );
-    match sample.failures {
-        0 => text,
-        failures => format!("{text}, {} failed", format_count(failures as f64)),
-    }
 }
 
 #[cfg(test)]

@@ -9,11 +9,12 @@ use tenure_tests::server_cluster::{Outcome, Traffic, wait_until};
 
 use super::{format_millis, median, temp_dir};
 use crate::{
-    closed_loop::{Sample, Window},
+    closed_loop::Window,
     limits::FILL_CLIENTS,
     memory,
     operation::TargetNode,
     report::{Report, format_count},
+    sample::Sample,
     tenure::Tenure,
     workload::{Fixture, Workload},
 };
@@ -65,10 +66,14 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let empty = measure(&mut tenure, &fixture).await?;
     let (mut rates, mut created, mut failed_logins) = (Vec::new(), 0.0, 0);
     while created < f64::from(arguments.tokens) {
-        let Sample { rate, failures, .. } =
-            run_slice(&mut tenure, &fixture, Workload::Login).await?;
+        let Sample {
+            rate,
+            successes,
+            failures,
+            ..
+        } = run_slice(&mut tenure, &fixture, Workload::Login).await?;
         failed_logins += failures;
-        created += rate * SLICE.measured.as_secs_f64();
+        created += successes as f64;
         rates.push(rate);
         eprintln!(
             "{} tokens, {rate:.0} logins per second",
@@ -149,6 +154,10 @@ async fn run_slice(tenure: &mut Tenure, fixture: &Fixture, workload: Workload) -
     if let Some(error) = &sample.first_failure {
         eprintln!("{workload}: a request failed: {error}");
     }
+    if sample.successes == 0 {
+        return Err(format!("{workload}: every request failed"));
+    }
+
     Ok(sample)
 }
 
@@ -169,7 +178,7 @@ async fn measure(tenure: &mut Tenure, fixture: &Fixture) -> Outcome<Figures> {
     }
     Ok(Figures {
         failed_reads: reads.iter().map(|sample| sample.failures).sum(),
-        reads_per_second: Sample::median(reads).map_or(0.0, |sample| sample.rate),
+        reads_per_second: Sample::median(&reads).rate,
         memory_mib,
         disk_mib,
         failover: median(&mut failovers),

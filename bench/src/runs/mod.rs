@@ -1,14 +1,12 @@
 //! The benchmarks, one per module.
 
-pub mod agent;
 pub mod compare;
+pub mod crl;
 pub mod database;
 pub mod expiry;
 pub mod failover;
 pub mod fleet;
 pub mod growth;
-pub mod operations;
-pub mod pki;
 pub mod ready;
 pub mod replicas;
 pub mod steady;

@@ -7,9 +7,10 @@ use tenure_tests::server_cluster::Outcome;
 
 use super::temp_dir;
 use crate::{
-    closed_loop::{Sample, Window},
-    operation::TargetNode,
+    closed_loop::Window,
+    operation::{Operation, TargetNode},
     report::{Report, format_count},
+    sample::Sample,
     tenure::Tenure,
 };
 
@@ -92,9 +93,10 @@ async fn measure(
     let mut rounds = Vec::new();
     for _ in 0..ROUNDS {
         let before = tenure.cluster.node_mut(leader)?.process()?.cpu_time()?;
-        let sample = tenure.look_up_tokens(nodes, arguments.clients, window);
+        let sample = tenure.measure_on(Operation::LookupSelf, nodes, arguments.clients, window);
         let Sample {
             rate,
+            successes,
             first_failure,
             ..
         } = sample.await?;
@@ -102,7 +104,7 @@ async fn measure(
         if let Some(reason) = first_failure {
             return Err(format!("a lookup failed: {reason}"));
         }
-        rounds.push((rate, used.div_duration_f64(window.measured) / rate * 1e6));
+        rounds.push((rate, used.as_secs_f64() / successes as f64 * 1e6));
     }
     rounds.sort_by(|one, other| one.1.total_cmp(&other.1));
     Ok(rounds[ROUNDS / 2])

@@ -39,7 +39,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let mut tenure = Tenure::start(temp.path(), 3, false).await?;
     let term = terms(&tenure).await?;
     let end = Instant::now() + Duration::from_secs(arguments.minutes * 60);
-    let (mut calls, mut phases) = (0.0, 0_usize);
+    let mut calls = 0;
+    let mut phases = 0_usize;
     while Instant::now() < end {
         let operation = match phases % 3 {
             0 => Operation::Create,
@@ -51,7 +52,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             measured: PHASE,
         };
         let measured = tenure.measure(operation, TargetNode::Active, arguments.clients, window);
-        let (sample, _) = measured.await?;
+        let sample = measured.await?;
         if let Some(reason) = sample.first_failure {
             return Err(format!("{} requests failed: {reason}", sample.failures));
         }
@@ -62,11 +63,11 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             ));
         }
         println!("{operation}: {:.0} per second, terms {term:?}", sample.rate);
-        calls += sample.rate * PHASE.as_secs_f64();
+        calls += sample.successes;
         phases += 1;
     }
     println!(
-        "{} minutes, {} clients, {calls:.0} writes: no elections and no failed requests",
+        "{} minutes, {} clients, {calls} writes: no elections and no failed requests",
         arguments.minutes, arguments.clients
     );
     Ok(())

@@ -8,7 +8,7 @@ use tenure_tests::server_cluster::Outcome;
 
 use super::temp_dir;
 use crate::{
-    closed_loop::{StepResult, Window, Worker, measure},
+    closed_loop::{Window, Worker, measure},
     metrics,
     operation::TargetNode,
     tenure::{Client, Tenure},
@@ -36,9 +36,8 @@ pub struct Arguments {
 struct EncryptWorker(Client);
 
 impl Worker for EncryptWorker {
-    async fn step(&mut self) -> Result<StepResult, String> {
-        self.0.write(ENCRYPT_PATH, PLAINTEXT).await?;
-        Ok(StepResult::Served)
+    async fn step(&mut self) -> Outcome<()> {
+        self.0.write(ENCRYPT_PATH, PLAINTEXT).await
     }
 }
 

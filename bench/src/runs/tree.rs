@@ -75,7 +75,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     }
     drop(tenure);
     if let Some(program) = &arguments.openbao {
-        let mut openbao = OpenBao::start(program, &temp.path().join("openbao"), 3).await?;
+        let mut openbao = OpenBao::start(program, &temp.path().join("openbao")).await?;
         openbao.write_creator_policy().await?;
         let count = arguments.openbao_count;
         revoke_tree(&mut openbao, count, arguments.lookups).await?;

@@ -22,6 +22,7 @@ use crate::{
     client::SystemClient,
     creator::{Created, Creator},
     limits::{ATTEMPTS_MAX, HOUR, PAYLOAD_BYTES},
+    operation::Operation,
     system::CREATOR_POLICY,
 };
 
@@ -94,6 +95,24 @@ impl Client {
             secrets: SecretsServiceClient::new(channel.clone()),
             root: bearer(root)?,
         })
+    }
+
+    /// Sends one request. A lookup or a renewal uses `token`.
+    pub(super) async fn send(&mut self, operation: Operation, token: &Token) -> Outcome<()> {
+        match operation {
+            Operation::Create => self.create_token().await.map(drop),
+            Operation::LookupSelf => self.lookup_self(token).await,
+            Operation::RenewSelf => {
+                let call = with_token(RenewSelfRequest::default(), &token.header);
+                let response = self.tokens.renew_self(call).await;
+                response.map(drop).map_err(describe_status)
+            }
+            Operation::GrantLease => {
+                let call = with_token(lease_request(HOUR), &self.root);
+                let response = self.leases.grant_lease(call).await;
+                response.map(drop).map_err(describe_status)
+            }
+        }
     }
 
     /// Writes the JSON object `data` to a path, as root.
@@ -177,22 +196,10 @@ impl SystemClient for Client {
         response.map(drop).map_err(describe_status)
     }
 
-    async fn renew_self(&mut self, token: &Token) -> Outcome<()> {
-        let call = with_token(RenewSelfRequest::default(), &token.header);
-        let response = self.tokens.renew_self(call).await;
-        response.map(drop).map_err(describe_status)
-    }
-
     async fn revoke(&mut self, token: &Token) -> Outcome<()> {
         let token = token.text.clone();
         let call = with_token(RevokeTokenRequest { token }, &self.root);
         let response = self.tokens.revoke_token(call).await;
-        response.map(drop).map_err(describe_status)
-    }
-
-    async fn grant_lease(&mut self) -> Outcome<()> {
-        let call = with_token(lease_request(HOUR), &self.root);
-        let response = self.leases.grant_lease(call).await;
         response.map(drop).map_err(describe_status)
     }
 }

@@ -7,16 +7,17 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{Tenure, bearer, describe_status, lease_request, with_token};
 use crate::{
-    closed_loop::{Repeat, Sample, Window, measure},
+    closed_loop::{Repeat, Window, measure},
     limits::{HOUR, KEEP_ALIVE_LEASES, KEEP_ALIVE_STREAMS},
     operation::TargetNode,
+    sample::Sample,
 };
 
 impl Tenure {
     /// Measures renewals on the active node. Each message renews all leases of its stream.
     ///
     /// # Errors
-    /// Fails if no renewal completed.
+    /// Fails if the leases or streams cannot be created.
     pub async fn measure_keep_alive(&mut self, window: Window) -> Outcome<Sample> {
         let active = self.node_index(TargetNode::Active).await?;
         let root = bearer(self.keys.root.expose())?;

@@ -14,25 +14,17 @@ pub use self::client::{
     token_request, with_token,
 };
 use crate::{
-    client::{Pool, create_pool, create_revocable_tokens, creator_count, measure_operation},
-    closed_loop::{Sample, Window},
+    client::{Pool, create_pool},
+    closed_loop::{Repeat, Window, measure},
     http_client::HttpEndpoint,
     limits::CHANNELS_MAX,
-    metrics::{self, WriteStats, value},
+    metrics::{self, value},
     operation::{Operation, TargetNode},
+    sample::Sample,
     system::{CREATOR_POLICY, CREATOR_POLICY_TEXT, System},
 };
 
 const LOOKUP_SELF_RPC: &str = "/tenure.v1.TokenService/LookupSelf";
-
-/// Server-side counts taken during a measurement.
-#[derive(Clone, Debug, Default)]
-pub struct ServerCounts {
-    /// The average write volume of one request.
-    pub written: WriteStats,
-    /// Reads that each node served itself.
-    pub served_locally: Vec<u64>,
-}
 
 /// A running Tenure cluster.
 pub struct Tenure {
@@ -115,7 +107,7 @@ impl Tenure {
     /// Fails if there is no such node.
     pub async fn http_endpoint(&mut self, target_node: TargetNode) -> Outcome<HttpEndpoint> {
         let node = self.node_index(target_node).await?;
-        let ca = self.tls.then_some(&self.cluster.ca);
+        let ca = self.tls.then_some(self.cluster.ca.pem());
         Ok(HttpEndpoint {
             address: self.cluster.node(node)?.api,
             tls: ca.map(crate::http_client::tls_config).transpose()?,
@@ -149,67 +141,56 @@ impl Tenure {
     /// Measures one operation.
     ///
     /// # Errors
-    /// Fails if no request completed, or a read was served by another node.
+    /// Fails if a connection cannot be established, or a read was served by another node.
     pub async fn measure(
         &mut self,
         operation: Operation,
         target_node: TargetNode,
         clients: usize,
         window: Window,
-    ) -> Outcome<(Sample, ServerCounts)> {
+    ) -> Outcome<Sample> {
         let node = self.node_index(target_node).await?;
-        let active = self.node_index(TargetNode::Active).await?;
-        let revocable = match operation {
-            Operation::Revoke => {
-                create_revocable_tokens(self.clients(active, creator_count(clients)).await?, window)
-                    .await?
-            }
-            _ => Vec::new(),
-        };
-        let clients = self.clients(node, clients).await?;
         let before = self.scrape().await?;
-        let sample = measure_operation(clients, operation, &self.pool, revocable, window).await?;
-        let after = self.scrape().await?;
-        let mut counts = ServerCounts::default();
-        if operation.is_read() {
-            counts.served_locally = metrics::served_locally(&before, &after, LOOKUP_SELF_RPC);
-            // Check that only the target node served reads. Without this check, a standby that
-            // forwards its reads would be credited with serving them.
-            let mut others = (0..)
-                .zip(&counts.served_locally)
-                .filter(|(at, _)| *at != node);
-            if others.any(|(_, served)| *served > 0)
-                || counts
-                    .served_locally
-                    .get(node)
-                    .is_none_or(|served| *served == 0)
-            {
+        let sample = self.measure_on(operation, &[node], clients, window).await?;
+
+        // Without this check, a standby that forwards its reads would be credited with serving them.
+        if operation == Operation::LookupSelf {
+            let served = metrics::served_locally(&before, &self.scrape().await?, LOOKUP_SELF_RPC);
+            let serving_nodes = (0..served.len()).filter(|index| served[*index] > 0);
+            if serving_nodes.ne([node]) {
                 return Err(format!(
-                    "reads were sent to node {node}, but the counts served by each node are {:?}",
-                    counts.served_locally
+                    "reads were sent to node {node}, but the counts served by each node are {served:?}"
                 ));
             }
-        } else if let (Some(before), Some(after)) = (before.get(active), after.get(active)) {
-            counts.written = WriteStats::between(before, after)?;
         }
-        Ok((sample, counts))
+
+        Ok(sample)
     }
 
-    /// Measures token lookups on several nodes at once, with `clients` clients for each.
+    /// Measures one operation on several nodes at once, with `clients` clients for each.
     ///
     /// # Errors
-    /// Fails if no request completed.
-    pub async fn look_up_tokens(
+    /// Fails if a connection cannot be established.
+    pub async fn measure_on(
         &self,
+        operation: Operation,
         nodes: &[usize],
         clients: usize,
         window: Window,
     ) -> Outcome<Sample> {
-        let mut all = Vec::new();
+        let mut workers = Vec::new();
         for node in nodes {
-            all.extend(self.clients(*node, clients).await?);
+            for mut client in self.clients(*node, clients).await? {
+                let pool = Rc::clone(&self.pool);
+                let mut index = workers.len() * pool.len() / (nodes.len() * clients);
+                workers.push(Repeat(async move || {
+                    index = (index + 1) % pool.len();
+                    client.send(operation, &pool[index]).await
+                }));
+            }
         }
-        measure_operation(all, Operation::LookupSelf, &self.pool, Vec::new(), window).await
+
+        measure(workers, window).await
     }
 
     /// Returns the metrics of all nodes.

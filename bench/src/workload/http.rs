@@ -1,21 +1,22 @@
 //! The workloads over HTTP/1.1, with one connection for each client.
 
-use ::http::Method;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use tenure_tests::server_cluster::Outcome;
 
 use super::{Fixture, VALUE_BYTES, Workload, fixture::secret};
 use crate::{
-    closed_loop::{Repeat, Sample, Window, measure},
+    closed_loop::{Repeat, Window, measure},
     http_client::HttpEndpoint,
+    request::{Connection, Request},
+    sample::Sample,
 };
 
 impl Fixture {
     /// Measures a workload over HTTP.
     ///
     /// # Errors
-    /// Fails if no request completed.
+    /// Fails if a connection cannot be established.
     pub async fn measure_http(
         &self,
         workload: Workload,
@@ -23,37 +24,39 @@ impl Fixture {
         clients: usize,
         window: Window,
     ) -> Outcome<Sample> {
-        let (method, body) = match self.body(workload) {
-            Some(body) => (Method::POST, Bytes::from(body.to_string())),
-            None => (Method::GET, Bytes::new()),
-        };
+        let body = self
+            .body(workload)
+            .map(|body| Bytes::from(body.to_string()));
+
         let mut workers = Vec::new();
         for _ in 0..clients {
-            let mut http = endpoint.connect().await?;
-            let (fixture, method, body) = (self.clone(), method.clone(), body.clone());
+            let mut connection = Connection::open(endpoint).await?;
+            let fixture = self.clone();
+            let body = body.clone();
             workers.push(Repeat(async move || {
-                let path = fixture.next_path(workload);
-                let sent = http.call(method.clone(), &path, &fixture.token, body.clone());
-                match sent.await? {
-                    (200, _) => Ok(()),
-                    (status, _) => Err(format!("{path}: status {status}")),
-                }
+                let request =
+                    Request::new(&fixture.next_path(workload), &fixture.token, body.clone());
+                connection
+                    .send(&request.expecting(expected_content(workload)))
+                    .await
+                    .map(drop)
             }));
         }
+
         measure(workers, window).await
     }
 
     fn next_path(&self, workload: Workload) -> String {
         match workload {
             Workload::KvRead | Workload::KvWriteNew | Workload::KvWriteOneKey => {
-                format!("/v1/kv/data/{}", self.next_secret(workload))
+                format!("kv/data/{}", self.next_secret(workload))
             }
-            Workload::TokenLookup => "/v1/auth/token/lookup-self".to_owned(),
-            Workload::TransitEncrypt => "/v1/transit/encrypt/k".to_owned(),
-            Workload::TokenCreate => "/v1/auth/token/create".to_owned(),
-            Workload::RenewOneToken => "/v1/auth/token/renew-self".to_owned(),
+            Workload::TokenLookup => "auth/token/lookup-self".to_owned(),
+            Workload::TransitEncrypt => "transit/encrypt/k".to_owned(),
+            Workload::TokenCreate => "auth/token/create".to_owned(),
+            Workload::RenewOneToken => "auth/token/renew-self".to_owned(),
             Workload::Login | Workload::LoginCounted | Workload::LoginUnderQuota => {
-                format!("/v1/auth/{}/login", self.role(workload).mount)
+                format!("auth/{}/login", self.role(workload).mount)
             }
         }
     }
@@ -69,5 +72,19 @@ impl Fixture {
                 self.role(workload).credentials()
             }
         })
+    }
+}
+
+fn expected_content(workload: Workload) -> &'static str {
+    match workload {
+        Workload::KvRead => r#""password":"xxx"#,
+        Workload::TokenLookup => r#""policies""#,
+        Workload::TransitEncrypt => "vault:v1:",
+        Workload::KvWriteNew | Workload::KvWriteOneKey => r#""version""#,
+        Workload::TokenCreate
+        | Workload::RenewOneToken
+        | Workload::Login
+        | Workload::LoginCounted
+        | Workload::LoginUnderQuota => r#""client_token""#,
     }
 }

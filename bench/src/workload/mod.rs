@@ -1,8 +1,7 @@
-//! Workloads that applications run against a secrets server. Each is a request of Vault's HTTP API,
-//! which is sent unchanged to every server, and has an equivalent in Tenure's gRPC API.
+//! Workloads in which all clients share one token or role. Each is a request of Vault's HTTP API,
+//! which is sent unchanged to every server.
 
 mod fixture;
-mod grpc;
 mod http;
 
 use std::fmt;
@@ -37,32 +36,6 @@ pub enum Workload {
     LoginCounted,
     /// Log in under a lease-count quota. Only Tenure has one; the others serve a plain login.
     LoginUnderQuota,
-}
-
-impl Workload {
-    /// All workloads, in the order of the results table.
-    pub const ALL: [Self; 10] = [
-        Self::KvRead,
-        Self::TokenLookup,
-        Self::TransitEncrypt,
-        Self::TokenCreate,
-        Self::Login,
-        Self::KvWriteNew,
-        Self::KvWriteOneKey,
-        Self::RenewOneToken,
-        Self::LoginCounted,
-        Self::LoginUnderQuota,
-    ];
-
-    /// Returns the target throughput without TLS and auditing, as a multiple of the faster of
-    /// OpenBao and Vault.
-    pub fn target(self) -> f64 {
-        match self {
-            Self::TokenCreate | Self::Login => 12.0,
-            Self::KvWriteNew => 6.0,
-            _ => 8.0,
-        }
-    }
 }
 
 impl fmt::Display for Workload {

@@ -1,115 +1,65 @@
-//! Compares Tenure with other servers.
+//! Compares Tenure with its peers, and prints the tables of `docs/benchmarks.md`.
 
-mod secrets_servers;
-mod stores;
+mod agent;
+mod arguments;
+mod comparison;
+mod grpc;
+mod hot_token;
+mod production;
 
-use std::{
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::path::Path;
 
-use tenure_tests::server_cluster::Outcome;
+use tenure_tests::server_cluster::{Outcome, tenure_binary};
 
-use self::secrets_servers::Setup;
-use crate::{
-    closed_loop::{Sample, Window},
-    report::Report,
-    workload::Workload,
-};
+pub use self::arguments::Arguments;
+use self::arguments::Table;
+use crate::report::Report;
 
-/// A table of results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Table {
-    /// The workloads beside OpenBao and Vault
-    Plain,
-    /// The same with TLS and auditing
-    Secure,
-    /// gRPC calls beside the bare stack and etcd
-    Stores,
-}
-
-/// Options of the comparison.
-#[derive(Debug, clap::Args)]
-pub struct Arguments {
-    /// Path to the `bao` executable
-    #[arg(long)]
-    openbao: Option<PathBuf>,
-    /// Path to the `vault` executable
-    #[arg(long)]
-    vault: Option<PathBuf>,
-    /// Path to the `etcd` executable
-    #[arg(long)]
-    etcd: Option<PathBuf>,
-    /// Tables to measure
-    #[arg(
-        long,
-        value_enum,
-        value_delimiter = ',',
-        default_value = "plain,secure,stores"
-    )]
-    tables: Vec<Table>,
-    /// Workloads to measure in the plain and secure tables
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Workload::ALL)]
-    workloads: Vec<Workload>,
-    /// Number of concurrent clients
-    #[arg(long, default_value_t = 64)]
-    clients: usize,
-    /// Duration of each measurement, in milliseconds. A warm-up of 20% precedes it
-    #[arg(long, default_value_t = 2_000)]
-    millis: u64,
-    /// Number of rounds, in which the systems alternate; the median is reported
-    #[arg(long, default_value_t = 3)]
-    rounds: usize,
-}
-
-impl Arguments {
-    fn window(&self) -> Window {
-        let measured = Duration::from_millis(self.millis);
-        Window {
-            warm_up: measured / 5,
-            measured,
-        }
-    }
-
-    /// Measures each of `systems` once a round, and returns the medians. The order rotates, because
-    /// a system inherits the disk activity of the one before it.
-    async fn take_turns(
-        &self,
-        systems: usize,
-        mut measure: impl AsyncFnMut(usize) -> Outcome<Option<Sample>>,
-    ) -> Outcome<Vec<Option<Sample>>> {
-        let mut samples = vec![Vec::new(); systems];
-        for round in 0..self.rounds {
-            for system in (0..systems).map(|turn| (round + turn) % systems) {
-                samples[system].extend(measure(system).await?);
-            }
-        }
-        let median = |samples: Vec<Sample>| {
-            if let Some(error) = samples.iter().find_map(|one| one.first_failure.as_ref()) {
-                eprintln!("a request for the next row failed: {error}");
-            }
-            let failures = samples.iter().map(|sample| sample.failures).sum();
-            Sample::median(samples).map(|median| Sample { failures, ..median })
-        };
-        Ok(samples.into_iter().map(median).collect())
-    }
-}
-
-/// Measures the tables. Systems whose executable is not given are skipped.
+/// Measures the selected tables.
 ///
 /// # Errors
-/// Fails if a cluster does not start, a measurement fails, or a target is missed.
+/// Fails if a cluster does not start, or an operation fails on Tenure.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
-    println!("Cells are requests per second, with the p99 latency in milliseconds.");
+    let tables = arguments.selected_tables()?;
+
+    println!();
+    print_version("Tenure", Some(&tenure_binary()?))?;
+    print_version("OpenBao", arguments.openbao.as_deref())?;
+    print_version("Vault", arguments.vault.as_deref())?;
+    print_version("etcd", arguments.etcd.as_deref())?;
+    println!(
+        "\nCells are operations per second (p99 in ms), and in the production table the cluster's \
+         CPU time for each.\nRatios are to the better peer, and above 1 if Tenure is better. \
+         Figures are medians of {} × {:?}.",
+        arguments.rounds, arguments.seconds
+    );
+
     let mut report = Report::default();
-    for table in &arguments.tables {
+    for table in tables {
         let temp = super::temp_dir(dir)?;
-        let (dir, report) = (temp.path(), &mut report);
         match table {
-            Table::Plain => secrets_servers::run(&arguments, Setup::Plain, dir, report).await?,
-            Table::Secure => secrets_servers::run(&arguments, Setup::Secure, dir, report).await?,
-            Table::Stores => stores::run(&arguments, dir, report).await?,
+            Table::Production => production::run(&arguments, temp.path(), &mut report).await?,
+            Table::HotToken => hot_token::run(&arguments, temp.path(), &mut report).await?,
+            Table::Grpc => grpc::run(&arguments, temp.path(), &mut report).await?,
+            Table::Agent => agent::run(&arguments, temp.path(), &mut report).await?,
         }
     }
+
     report.finish(None)
+}
+
+/// Prints a server's version, or that the server is missing.
+fn print_version(name: &str, program: Option<&Path>) -> Outcome<()> {
+    let Some(program) = program else {
+        let flag = name.to_lowercase();
+        println!("- {name}: NOT MEASURED. Install it, and pass its path with --{flag}.");
+        return Ok(());
+    };
+
+    let output = tenure_tests::command(program).arg("--version").output();
+    let output = output.map_err(|error| format!("failed to run {}: {error}", program.display()))?;
+    let version = String::from_utf8_lossy(&output.stdout);
+
+    println!("- {}", version.lines().next().unwrap_or(name));
+    Ok(())
 }

@@ -1,6 +1,4 @@
-//! Runs the same load against OpenBao, over HTTP, with its integrated Raft storage.
-
-mod cluster;
+//! Runs the revocation and expiry benchmarks against OpenBao, over HTTP.
 
 use std::{net::SocketAddr, path::Path, rc::Rc, time::Duration};
 
@@ -9,14 +7,10 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use tenure_tests::server_cluster::Outcome;
 
-pub use self::cluster::{Cluster, Options, Product};
 use crate::{
-    client::{
-        Pool, SystemClient, create_pool, create_revocable_tokens, creator_count, measure_operation,
-    },
-    closed_loop::{Sample, Window},
+    client::{Pool, SystemClient, create_pool},
     http_client::HttpClient,
-    operation::{Operation, TargetNode},
+    http_cluster::{Cluster, Product, Program},
     system::{CREATOR_POLICY, CREATOR_POLICY_TEXT, System},
 };
 
@@ -31,43 +25,20 @@ pub struct OpenBao {
 }
 
 impl OpenBao {
-    /// Starts `nodes` unsealed voters from the `bao` executable `program`, and creates the token
+    /// Starts three unsealed voters from the `bao` executable `program`, and creates the token
     /// pool.
     ///
     /// # Errors
     /// Fails if the cluster does not start or a request fails.
-    pub async fn start(program: &Path, dir: &Path, nodes: usize) -> Outcome<Self> {
-        let cluster = Cluster::start(program, dir, nodes).await?;
-        let active = cluster.active().await?;
+    pub async fn start(program: &Path, dir: &Path) -> Outcome<Self> {
+        let program = Program {
+            product: Product::OpenBao,
+            path: program.to_owned(),
+        };
+        let cluster = Cluster::start(&program, dir, None).await?;
+        let active = cluster.active().await?.api.address;
         let pool = create_pool(Client::connect(active, &cluster.root).await?).await?;
         Ok(Self { cluster, pool })
-    }
-
-    /// Measures one operation.
-    ///
-    /// # Errors
-    /// Fails if no request completed, or OpenBao has no such operation.
-    pub async fn measure(
-        &self,
-        operation: Operation,
-        target_node: TargetNode,
-        clients: usize,
-        window: Window,
-    ) -> Outcome<Sample> {
-        let active = self.cluster.active().await?;
-        let address = match target_node {
-            TargetNode::Active => active,
-            TargetNode::Standby => self.cluster.standby().await?,
-        };
-        let revocable = match operation {
-            Operation::Revoke => {
-                create_revocable_tokens(self.clients(active, creator_count(clients)).await?, window)
-                    .await?
-            }
-            _ => Vec::new(),
-        };
-        let clients = self.clients(address, clients).await?;
-        measure_operation(clients, operation, &self.pool, revocable, window).await
     }
 
     async fn clients(&self, address: SocketAddr, clients: usize) -> Outcome<Vec<Client>> {
@@ -85,20 +56,26 @@ impl System for OpenBao {
     const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
     fn nodes(&self) -> usize {
-        self.cluster.addresses().len()
+        self.cluster.nodes.len()
     }
 
     async fn active(&mut self) -> Outcome<usize> {
-        let active = self.cluster.active().await?;
-        let addresses = self.cluster.addresses();
-        let found = addresses.iter().position(|address| *address == active);
+        let active = self.cluster.active().await?.api.address;
+        let found = self
+            .cluster
+            .nodes
+            .iter()
+            .position(|node| node.api.address == active);
         found.ok_or_else(|| "no OpenBao node is active".to_owned())
     }
 
     async fn connect(&self, node: usize, clients: usize) -> Outcome<Vec<Client>> {
-        let addresses = self.cluster.addresses();
-        let address = addresses.get(node).ok_or("node index out of range")?;
-        self.clients(*address, clients).await
+        let node = self
+            .cluster
+            .nodes
+            .get(node)
+            .ok_or("node index out of range")?;
+        self.clients(node.api.address, clients).await
     }
 
     fn pool(&self) -> Pool<Client> {
@@ -106,7 +83,7 @@ impl System for OpenBao {
     }
 
     async fn write_creator_policy(&mut self) -> Outcome<()> {
-        let mut http = HttpClient::connect(self.cluster.active().await?).await?;
+        let mut http = HttpClient::connect(self.cluster.active().await?.api.address).await?;
         let path = format!("/v1/sys/policies/acl/{CREATOR_POLICY}");
         let body = json!({ "policy": CREATOR_POLICY_TEXT });
         let written = http.json(Method::PUT, &path, &self.cluster.root, &body);
@@ -121,7 +98,7 @@ impl System for OpenBao {
     /// Returns the number of remaining token accessors, negated. OpenBao has no counter of expired
     /// tokens, but this value also rises by one for each token that is deleted.
     async fn expired_count(&mut self) -> Outcome<i64> {
-        let mut http = HttpClient::connect(self.cluster.active().await?).await?;
+        let mut http = HttpClient::connect(self.cluster.active().await?.api.address).await?;
         let path = "/v1/auth/token/accessors?list=true";
         let listed = http.json(Method::GET, path, &self.cluster.root, &Value::Null);
         let listed = listed.await?;
@@ -206,20 +183,10 @@ impl SystemClient for Client {
         response.map(drop)
     }
 
-    async fn renew_self(&mut self, token: &String) -> Outcome<()> {
-        let path = "/v1/auth/token/renew-self";
-        let response = self.call(Method::POST, path, token, Bytes::new()).await;
-        response.map(drop)
-    }
-
     async fn revoke(&mut self, token: &String) -> Outcome<()> {
         let (root, path) = (self.root.clone(), "/v1/auth/token/revoke");
         let body = json!({ "token": token }).to_string().into();
         let response = self.call(Method::POST, path, &root, body).await;
         response.map(drop)
-    }
-
-    async fn grant_lease(&mut self) -> Outcome<()> {
-        Err("OpenBao does not support granting leases directly".to_owned())
     }
 }

@@ -3,7 +3,7 @@
 //! is still served, and how long a changed secret takes to reach a rendered file.
 
 use std::{
-    path::{Path, PathBuf},
+    path::Path,
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -14,42 +14,23 @@ use serde_json::json;
 use tenure_tests::server_cluster::{Outcome, WAIT_TIMEOUT};
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{format_millis, temp_dir};
+use super::Arguments;
 use crate::{
     agent::{
         Agent, AgentKind, LEASED_PATH, RENDERED_SECRET, UNCACHED_PATH, Upstream, lease_request_body,
     },
-    closed_loop::{Sample, StepResult, Window, Worker, measure},
+    closed_loop::{Worker, measure},
     http_client::HttpClient,
     limits::FILL_CLIENTS,
+    report::{Report, format_count},
+    runs::{format_millis, median},
+    sample::Sample,
 };
 
-/// Options of the agent benchmark.
-#[derive(Debug, clap::Args)]
-pub struct Arguments {
-    /// Path to the `bao` executable (`.ci/bao` prints one)
-    #[arg(long)]
-    openbao: PathBuf,
-    /// Number of concurrent clients for the throughput measurements
-    #[arg(long, default_value_t = 64)]
-    clients: usize,
-    /// Number of rounds; the median is reported
-    #[arg(long, default_value_t = 3)]
-    rounds: usize,
-    /// Duration of each measurement, in seconds
-    #[arg(long, default_value_t = 3)]
-    seconds: u64,
-    /// Numbers of cached leases at which to measure memory
-    #[arg(long = "kept", value_delimiter = ',', default_value = "1000,10000")]
-    cache_sizes: Vec<usize>,
-    /// Maximum time to wait for a revoked lease to be evicted, in seconds
-    #[arg(long, default_value_t = 5)]
-    patience: u64,
-    /// Number of secret changes whose time to reach a rendered file is measured
-    #[arg(long, default_value_t = 30)]
-    changes: u64,
-}
-
+/// Maximum time to wait for a revoked lease to be evicted.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Number of secret changes in each round whose time to reach a rendered file is measured.
+const CHANGES_PER_ROUND: u64 = 5;
 /// Number of identical concurrent requests in the deduplication test.
 const IDENTICAL_REQUESTS: usize = 1_000;
 /// Delay between the last request and a memory measurement.
@@ -68,8 +49,8 @@ struct AgentResults {
     upstream_requests_for_duplicates: u64,
     /// How long a revoked lease was still served.
     revoked_lease_served_for: Option<Duration>,
-    /// The times from the start of a write until the rendered file has the value, sorted.
-    write_to_file: Vec<Duration>,
+    /// The median time from the start of a write until the rendered file has the value.
+    write_to_file: Duration,
     /// Memory in MiB with an empty cache, and then at each cache size.
     memory_mib: Vec<u64>,
     /// Upstream requests needed to fill the cache to its final size.
@@ -84,53 +65,61 @@ struct RequestWorker {
 }
 
 impl Worker for RequestWorker {
-    async fn step(&mut self) -> Result<StepResult, String> {
+    async fn step(&mut self) -> Outcome<()> {
         let call = self
             .http
             .call(self.method.clone(), self.path, "", self.body.clone());
         match call.await? {
-            (200, _) => Ok(StepResult::Served),
+            (200, _) => Ok(()),
             (status, _) => Err(format!("{}: status {status}", self.path)),
         }
     }
 }
 
-/// Runs the benchmark and prints a table.
+/// Adds the table to the report.
 ///
 /// # Errors
 /// Fails if a request fails, or a cached request reaches the cluster.
-pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
-    let temp = temp_dir(dir)?;
-    let upstream = Upstream::start(temp.path(), &arguments.openbao).await?;
-    let (mut tenure, mut bao) = (AgentResults::default(), AgentResults::default());
+pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outcome<()> {
+    let Some(openbao) = &arguments.openbao else {
+        println!("\nagent: NOT MEASURED, because the table needs OpenBao.");
+        return Ok(());
+    };
+
+    let upstream = Upstream::start(dir, openbao).await?;
+    let mut tenure = AgentResults::default();
+    let mut bao = AgentResults::default();
+
     let agents = (
         upstream.start_agent(AgentKind::Tenure).await?,
         upstream.start_agent(AgentKind::OpenBao).await?,
     );
-    for round in 0..arguments.rounds.max(1) {
+    for round in 0..arguments.rounds.get() {
         let mut turns = [(&agents.0, &mut tenure), (&agents.1, &mut bao)];
         if round % 2 == 1 {
             turns.reverse();
         }
         for (agent, results) in turns {
-            measure_throughput(&upstream, agent, results, &arguments).await?;
+            measure_throughput(&upstream, agent, results, arguments).await?;
         }
     }
     for (agent, results) in [(&agents.0, &mut tenure), (&agents.1, &mut bao)] {
         results.upstream_requests_for_duplicates =
             count_upstream_requests_for_duplicates(&upstream, agent).await?;
-        results.revoked_lease_served_for =
-            measure_staleness(&upstream, agent, arguments.patience).await?;
+        results.revoked_lease_served_for = measure_staleness(&upstream, agent).await?;
     }
     drop(agents);
+
+    let changes = CHANGES_PER_ROUND * arguments.rounds.get() as u64;
     for (kind, results) in [
         (AgentKind::Tenure, &mut tenure),
         (AgentKind::OpenBao, &mut bao),
     ] {
-        results.write_to_file = measure_write_to_file(&upstream, kind, arguments.changes).await?;
-        measure_memory(&upstream, kind, results, &arguments.cache_sizes).await?;
+        results.write_to_file = measure_write_to_file(&upstream, kind, changes).await?;
+        measure_memory(&upstream, kind, results, &arguments.agent_leases).await?;
     }
-    print_table(&arguments, &tenure, &bao);
+
+    add_table(arguments, [&tenure, &bao], report);
     Ok(())
 }
 
@@ -144,21 +133,17 @@ async fn measure_throughput(
         .request_lease(&mut agent.connect().await?, LEASED_PATH)
         .await?;
     let before = upstream.request_count(true).await?;
-    let window = Window {
-        warm_up: Duration::from_millis(500),
-        measured: Duration::from_secs(arguments.seconds.max(1)),
-    };
     for (clients, is_hit, samples) in [
         (1, true, &mut results.single_client_hits),
-        (arguments.clients, true, &mut results.hits),
-        (arguments.clients, false, &mut results.proxied),
+        (arguments.clients.get(), true, &mut results.hits),
+        (arguments.clients.get(), false, &mut results.proxied),
     ] {
         let (method, path, body) = match is_hit {
             true => (Method::POST, LEASED_PATH, lease_request_body()),
             false => (Method::GET, UNCACHED_PATH, Bytes::new()),
         };
         let mut workers = Vec::new();
-        for _ in 0..clients.max(1) {
+        for _ in 0..clients {
             workers.push(RequestWorker {
                 http: agent.connect().await?,
                 method: method.clone(),
@@ -166,7 +151,7 @@ async fn measure_throughput(
                 body: body.clone(),
             });
         }
-        let sample = measure(workers, window).await?;
+        let sample = measure(workers, arguments.window()).await?;
         if let Some(reason) = &sample.first_failure {
             return Err(format!("{} requests failed: {reason}", sample.failures));
         }
@@ -224,11 +209,7 @@ async fn request_leases(
 
 /// Returns how long the agent still serves a lease that was revoked at the cluster, or `None` on
 /// timeout.
-async fn measure_staleness(
-    upstream: &Upstream,
-    agent: &Agent,
-    timeout_secs: u64,
-) -> Outcome<Option<Duration>> {
+async fn measure_staleness(upstream: &Upstream, agent: &Agent) -> Outcome<Option<Duration>> {
     let mut http = agent.connect().await?;
     let lease = agent.request_lease(&mut http, LEASED_PATH).await?;
     let body = json!({ "lease_id": lease });
@@ -236,7 +217,7 @@ async fn measure_staleness(
         .root_request(Method::POST, "sys/leases/revoke", &body)
         .await?;
     let revoked = Instant::now();
-    while revoked.elapsed() < Duration::from_secs(timeout_secs) {
+    while revoked.elapsed() < EVICTION_TIMEOUT {
         if agent.request_lease(&mut http, LEASED_PATH).await? != lease {
             return Ok(Some(revoked.elapsed()));
         }
@@ -245,12 +226,12 @@ async fn measure_staleness(
     Ok(None)
 }
 
-/// Returns the sorted times from the start of a write until the rendered file has the new value.
+/// Returns the median time from the start of a write until the rendered file has the new value.
 async fn measure_write_to_file(
     upstream: &Upstream,
     kind: AgentKind,
     changes: u64,
-) -> Outcome<Vec<Duration>> {
+) -> Outcome<Duration> {
     let (_agent, file) = upstream.start_rendering_agent(kind).await?;
     let mut times = Vec::new();
     for change in 0..=changes {
@@ -270,8 +251,7 @@ async fn measure_write_to_file(
         // The first write only waits for the agent's first rendering.
         times.extend((change > 0).then(|| started.elapsed()));
     }
-    times.sort();
-    Ok(times)
+    Ok(median(&mut times))
 }
 
 /// Measures the memory of a new agent as its cache grows.
@@ -299,86 +279,55 @@ async fn measure_memory(
     Ok(())
 }
 
-fn print_table(arguments: &Arguments, tenure: &AgentResults, bao: &AgentResults) {
-    let Arguments {
-        clients,
-        cache_sizes,
-        ..
-    } = arguments;
-    println!("| | `tenure agent` | `bao agent` | ratio |\n|---|---|---|---|");
-    let row = |label: &str, tenure: f64, bao: f64, digits: usize, ratio: f64| {
-        println!("| {label} | {tenure:.digits$} | {bao:.digits$} | {ratio:.1}× |");
+fn add_table(arguments: &Arguments, agents: [&AgentResults; 2], report: &mut Report) {
+    report.start_table("agent", &["Measurement", "`tenure agent`", "`bao agent`"]);
+    let mut row = |label: &str, cell: &dyn Fn(&AgentResults) -> String| {
+        report.add_row(&[label, &cell(agents[0]), &cell(agents[1])]);
     };
-    let lower_is_better = |label: &str, tenure: f64, bao: f64, digits: usize| {
-        row(label, tenure, bao, digits, bao / tenure);
-    };
-    if let (Some(tenure), Some(bao)) = (
-        Sample::median(tenure.single_client_hits.clone()),
-        Sample::median(bao.single_client_hits.clone()),
-    ) {
-        lower_is_better(
-            "cache hit, one client: p50, ms",
-            tenure.p50_ms,
-            bao.p50_ms,
-            3,
-        );
-        lower_is_better("… p99, ms", tenure.p99_ms, bao.p99_ms, 3);
-    }
-    for (label, tenure, bao) in [
-        ("cache hits", &tenure.hits, &bao.hits),
-        ("proxied `kv` reads", &tenure.proxied, &bao.proxied),
-    ] {
-        let (Some(tenure), Some(bao)) =
-            (Sample::median(tenure.clone()), Sample::median(bao.clone()))
-        else {
-            continue;
-        };
-        let bound = match tenure.is_generator_bound() {
-            true => " (lower bound: the load generator was saturated)",
-            false => "",
-        };
-        let label = format!("{label} per second, {clients} clients{bound}");
-        row(&label, tenure.rate, bao.rate, 0, tenure.rate / bao.rate);
-        lower_is_better("… p99, ms", tenure.p99_ms, bao.p99_ms, 2);
-    }
-    let calls = format!("upstream requests for {IDENTICAL_REQUESTS} identical concurrent requests");
-    lower_is_better(
-        &calls,
-        tenure.upstream_requests_for_duplicates as f64,
-        bao.upstream_requests_for_duplicates as f64,
-        0,
+
+    row(
+        "Cache hit latency, one client (p50 / p99 in ms)",
+        &|agent| {
+            let sample = Sample::median(&agent.single_client_hits);
+            format!("{:.2} / {:.2}", sample.p50_ms, sample.p99_ms)
+        },
     );
-    if let Some(most) = cache_sizes.last() {
-        let calls = format!("upstream requests for {most} leases");
-        lower_is_better(
-            &calls,
-            tenure.upstream_requests_to_fill as f64,
-            bao.upstream_requests_to_fill as f64,
-            0,
-        );
-    }
-    let cached = std::iter::once(&0).chain(cache_sizes);
-    for (cached, (tenure, bao)) in cached.zip(tenure.memory_mib.iter().zip(&bao.memory_mib)) {
-        let label = format!("memory with {cached} leases, MiB");
-        lower_is_better(&label, *tenure as f64, *bao as f64, 0);
-    }
-    for (label, percent) in [("write to rendered file: p50, ms", 50), ("… p99, ms", 99)] {
-        let millis = |times: &[Duration]| {
-            times
-                .get(times.len() * percent / 100)
-                .map(|time| time.as_secs_f64() * 1_000.0)
-        };
-        if let Some((tenure, bao)) = millis(&tenure.write_to_file).zip(millis(&bao.write_to_file)) {
-            lower_is_better(label, tenure, bao, 0);
-        }
-    }
-    let stale = |stale: Option<Duration>| match stale {
-        Some(time) => format_millis(time),
-        None => format!("longer than {} s", arguments.patience),
-    };
-    let (tenure, bao) = (
-        stale(tenure.revoked_lease_served_for),
-        stale(bao.revoked_lease_served_for),
+
+    let unit = format!("per second, {} clients (p99 in ms)", arguments.clients);
+    row(&format!("Cache hits {unit}"), &|agent| {
+        Sample::median(&agent.hits).to_string()
+    });
+    row(&format!("Proxied kv reads {unit}"), &|agent| {
+        Sample::median(&agent.proxied).to_string()
+    });
+
+    let identical = format_count(IDENTICAL_REQUESTS as f64);
+    row(
+        &format!("Upstream requests for {identical} identical concurrent requests"),
+        &|agent| format_count(agent.upstream_requests_for_duplicates as f64),
     );
-    println!("| time for which a revoked lease is still served | {tenure} | {bao} | |");
+
+    let leases = arguments.agent_leases.iter().max().unwrap_or(&0);
+    let leases = format_count(*leases as f64);
+    row(
+        &format!("Upstream requests for {leases} leases"),
+        &|agent| format_count(agent.upstream_requests_to_fill as f64),
+    );
+
+    for (index, leases) in [0].iter().chain(&arguments.agent_leases).enumerate() {
+        let label = format!("Memory with {} leases", format_count(*leases as f64));
+        row(&label, &|agent| format!("{} MiB", agent.memory_mib[index]));
+    }
+
+    row(
+        "Median time from a kv write to the rendered file",
+        &|agent| format_millis(agent.write_to_file),
+    );
+    row(
+        "Time for which a revoked lease is still served",
+        &|agent| match agent.revoked_lease_served_for {
+            Some(time) => format_millis(time),
+            None => format!("Longer than {} s", EVICTION_TIMEOUT.as_secs()),
+        },
+    );
 }

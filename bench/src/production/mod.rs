@@ -1,0 +1,95 @@
+//! Workloads on a production configuration. Each service has its own JWT, token, entity and two
+//! secrets. It is in four groups (team, department, company and project), and has seven policies,
+//! two of them templated.
+
+mod bulk;
+mod client;
+mod dataset;
+mod policies;
+mod setup;
+mod workload;
+
+use std::{net::SocketAddr, rc::Rc, time::Duration};
+
+use tenure_tests::{Random, server_cluster::Outcome};
+use tokio::time::sleep;
+
+use self::{client::Client, setup::Tokens};
+pub use self::{dataset::Dataset, workload::Workload};
+use crate::{
+    closed_loop::{Window, measure},
+    http_cluster::Cluster,
+    sample::Sample,
+};
+
+/// How long followers get to apply the last writes before their CPU time is read.
+const APPLY_TIME: Duration = Duration::from_millis(200);
+/// The least that an audited operation adds to the logs.
+const AUDIT_BYTES_MIN: u64 = 500;
+
+/// A cluster that holds the dataset.
+pub struct Deployment {
+    /// The cluster.
+    pub cluster: Cluster,
+    dataset: Rc<Dataset>,
+    tokens: Rc<Tokens>,
+    random: Random,
+}
+
+impl Deployment {
+    /// Loads the dataset into a new cluster, and connects it to PostgreSQL if an address is given.
+    ///
+    /// # Errors
+    /// Fails if a request fails repeatedly.
+    pub async fn create(
+        cluster: Cluster,
+        dataset: Rc<Dataset>,
+        postgres: Option<SocketAddr>,
+    ) -> Outcome<Self> {
+        let tokens = Rc::new(setup::run(&cluster, &dataset, postgres).await?);
+
+        Ok(Self {
+            cluster,
+            dataset,
+            tokens,
+            random: Random::new(1),
+        })
+    }
+
+    /// Measures a workload and its CPU cost, with the clients spread over all nodes.
+    ///
+    /// # Errors
+    /// Fails if a node is down, or the operations were not audited.
+    pub async fn measure(&mut self, workload: Workload, measured: Duration) -> Outcome<Sample> {
+        let mut clients = Vec::new();
+        for number in 0..workload.clients() {
+            clients.push(Client::connect(self, workload, number).await?);
+        }
+        self.cluster.truncate_audit_logs()?;
+
+        // The setup has filled the caches, and a warm-up would add to the CPU time.
+        let window = Window {
+            warm_up: Duration::ZERO,
+            measured,
+        };
+        let cpu_before = self.cluster.cpu_time()?;
+        let mut sample = measure(clients, window).await?;
+        if workload.writes() {
+            sleep(APPLY_TIME).await;
+        }
+
+        let cpu = self.cluster.cpu_time()? - cpu_before;
+        let operations = sample.successes;
+        sample.cluster_cpu_us =
+            (operations > 0).then(|| cpu.as_micros() as f64 / operations as f64);
+
+        let audited = self.cluster.truncate_audit_logs()?;
+        if audited < operations * AUDIT_BYTES_MIN {
+            return Err(format!(
+                "the audit logs have only {audited} bytes for {operations} operations"
+            ));
+        }
+
+        Ok(sample)
+    }
+}
