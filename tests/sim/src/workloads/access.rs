@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tenure_proto::{Rpc, v1};
 use tokio::{sync::Semaphore, time::sleep};
 
-use super::{Load, Workload, kv, policy_request};
+use super::{Load, Workload, kv, own_access, policy_request};
 use crate::{
     model::{Effect, Span, Subject},
     world::{model, random, world},
@@ -33,6 +33,14 @@ pub async fn start(load: &'static Load) {
         client.insist(&policy)
     );
     load.every(Workload::Access, 300..=1_500, grant_and_withdraw);
+
+    if world().plan.liveness.is_none() {
+        load.every(
+            Workload::Access,
+            300..=1_500,
+            own_access::withdraw_concurrently,
+        );
+    }
 }
 
 /// Returns how many policies may change at once. Each change can need its own commit,
@@ -68,15 +76,22 @@ async fn change_policy(load: &Load, request: &impl Rpc) -> (Span, Effect) {
     as_root(load, request).await
 }
 
-async fn grant_and_withdraw(load: &Load) -> Option<()> {
-    let (name, by_group) = (format!("a{}", world().unique()), random().chance(50));
+/// Creates a token with a new entity, and with a policy that does not exist yet.
+pub(super) async fn create_token(load: &Load, name: &str) -> Option<v1::Auth> {
     let create = v1::CreateTokenRequest {
-        policies: vec![name.clone()],
+        policies: vec![name.to_owned()],
         role: GATE.to_owned(),
-        entity_alias: name.clone(),
+        entity_alias: name.to_owned(),
         ..Default::default()
     };
+
     let (auth, _) = load.send_creation(None, create).await?;
+    Some(auth)
+}
+
+async fn grant_and_withdraw(load: &Load) -> Option<()> {
+    let (name, by_group) = (format!("a{}", world().unique()), random().chance(50));
+    let auth = create_token(load, &name).await?;
     let (span, effect) = match by_group {
         true => as_root(load, &write_group(&name, &format!("{:?}", auth.entity_id))).await,
         false => change_policy(load, &read_policy(&name, GATE_PATH)).await,
@@ -127,7 +142,7 @@ async fn expect_no_access(load: &Load, name: &str, token: &str) {
     }
 }
 
-async fn read_gate(load: &Load, node: usize, token: &str, subject: Subject) {
+pub(super) async fn read_gate(load: &Load, node: usize, token: &str, subject: Subject) {
     let reply = load
         .client
         .send_to(node, token, &kv::get_request(GATE))

@@ -8,6 +8,7 @@ mod follow;
 mod kv;
 mod leases;
 mod logins;
+mod own_access;
 mod quota;
 pub mod restore;
 mod retries;
