@@ -11,6 +11,7 @@ use std::sync::Arc;
 use openraft::Raft;
 use tenure_platform::{pause_point, reached};
 use tokio::{
+    runtime::Handle,
     sync::{mpsc, oneshot},
     time::{Instant, timeout_at},
 };
@@ -90,10 +91,10 @@ struct ReadBatcher(mpsc::UnboundedSender<Waiter>);
 impl ReadBatcher {
     /// Spawns a task that runs one round for all reads queued before the round starts. The queue is
     /// bounded indirectly: each request has one waiter, and the listeners limit requests.
-    fn start(confirmer: &Arc<ReadConfirmer>, round: Round) -> Self {
+    fn start(confirmer: &Arc<ReadConfirmer>, round: Round, runtime: &Handle) -> Self {
         let confirmer = Arc::clone(confirmer);
         let (queue, mut waiting) = mpsc::unbounded_channel::<Waiter>();
-        tokio::spawn(async move {
+        runtime.spawn(async move {
             while let Some(first) = waiting.recv().await {
                 // A round costs far more than a read, so let the requests that are ready to run
                 // join this one.
@@ -141,7 +142,8 @@ pub struct Reads {
 }
 
 impl Reads {
-    /// Starts the confirmation tasks for a running Raft node.
+    /// Starts the confirmation tasks for a running Raft node. Those for this node's reads run on
+    /// `requests`, the runtime of the readers.
     pub fn start(
         raft: Raft<TypeConfig, StateMachine>,
         log: LogStore,
@@ -149,6 +151,7 @@ impl Reads {
         clock: Arc<ClusterClock>,
         peers: Peers,
         timing: Timing,
+        requests: &Handle,
     ) -> Self {
         let confirmer = Arc::new(ReadConfirmer {
             raft,
@@ -160,9 +163,9 @@ impl Reads {
         });
         Self {
             state,
-            lease: ReadBatcher::start(&confirmer, Round::Local(Consistency::Lease)),
-            quorum: ReadBatcher::start(&confirmer, Round::Local(Consistency::Quorum)),
-            members: ReadBatcher::start(&confirmer, Round::ForMembers),
+            lease: ReadBatcher::start(&confirmer, Round::Local(Consistency::Lease), requests),
+            quorum: ReadBatcher::start(&confirmer, Round::Local(Consistency::Quorum), requests),
+            members: ReadBatcher::start(&confirmer, Round::ForMembers, &Handle::current()),
             confirmer,
         }
     }

@@ -6,6 +6,7 @@ mod dev;
 mod error;
 mod listen;
 mod reload;
+mod runtimes;
 mod settings;
 mod signals;
 
@@ -23,7 +24,7 @@ use tenure_edge::{
     telemetry::{Metrics, install_logs},
 };
 use tenure_raft::node::Node;
-use tokio::{task::JoinSet, time::timeout};
+use tokio::{runtime::Handle, task::JoinSet, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
@@ -31,6 +32,7 @@ use self::{
     client_listener::RunningListener,
     listen::listen,
     reload::Reloader,
+    runtimes::with_runtimes,
     settings::{cap_connections, node_config, ttl_config},
     signals::{Control, Listening, until_stopped},
 };
@@ -42,7 +44,7 @@ use crate::{
     api::{ForwardReceiver, Services, http},
     audit::Audit,
     backup::{Scheduler, SnapshotSaver},
-    config::{Config, TemporaryData},
+    config::Config,
     effects::{
         credentials::{self, CredentialManager},
         orphans, passwords,
@@ -76,10 +78,9 @@ pub fn serve(paths: &[PathBuf], applier: Arc<dyn FileApplier>) -> Result<(), Run
     let _failpoints = fail::has_failpoints().then(fail::FailScenario::setup);
     let config = Config::load(paths, &Environment::from_process())?;
     let temporary_data = config.storage.temporary.clone();
-    with_runtime(
-        temporary_data,
-        run(config, paths.to_vec(), None, Some(applier)),
-    )
+    with_runtimes(temporary_data, async |raft| {
+        run(config, paths.to_vec(), None, Some(applier), raft).await
+    })
 }
 
 /// Runs a development server until SIGTERM or SIGINT.
@@ -93,7 +94,9 @@ pub fn dev(dev: Dev) -> Result<(), RunError> {
     })?;
     let config = config.dev_with(&dev.config)?;
     let temporary_data = config.storage.temporary.clone();
-    with_runtime(temporary_data, run(config, Vec::new(), Some(dev), None))
+    with_runtimes(temporary_data, async |raft| {
+        run(config, Vec::new(), Some(dev), None, raft).await
+    })
 }
 
 /// Runs a server on the caller's runtime until `stop` is cancelled. It installs no signal handlers
@@ -104,32 +107,17 @@ pub fn serve_until(
     stop: CancellationToken,
 ) -> LocalBoxFuture<'static, Result<(), RunError>> {
     let metrics = Arc::new(Metrics::new());
-    Box::pin(run_server(
-        config,
-        None,
-        None,
-        metrics,
-        Control::Token(stop),
-    ))
-}
-
-/// Runs `main` on a new runtime. `data` is dropped last, because a store that is still closing
-/// would report its files as missing.
-fn with_runtime(
-    temporary_data: Option<Arc<TemporaryData>>,
-    main: impl Future<Output = Result<(), RunError>>,
-) -> Result<(), RunError> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|source| RunError::Io {
-            what: "start the async runtime",
-            source,
-        })?;
-    let result = runtime.block_on(main);
-    runtime.shutdown_timeout(Duration::from_millis(limits::RUNTIME_SHUTDOWN_MS_MAX));
-    drop(temporary_data);
-    result
+    Box::pin(async {
+        run_server(
+            config,
+            None,
+            None,
+            metrics,
+            Control::Token(stop),
+            Handle::current(),
+        )
+        .await
+    })
 }
 
 async fn run(
@@ -137,6 +125,7 @@ async fn run(
     paths: Vec<PathBuf>,
     dev: Option<Dev>,
     applier: Applier,
+    raft_runtime: Handle,
 ) -> Result<(), RunError> {
     let metrics = Arc::new(Metrics::new());
     let logs = install_logs(config.log, &metrics).map_err(|source| RunError::Io {
@@ -153,7 +142,7 @@ async fn run(
         paths,
         logs: Arc::clone(&logs),
     };
-    let result = run_server(config, dev, applier, metrics, control).await;
+    let result = run_server(config, dev, applier, metrics, control, raft_runtime).await;
     if let Err(error) = &result {
         tracing::error!(%error, "server is exiting with an error");
     }
@@ -167,6 +156,7 @@ async fn run_server(
     applier: Applier,
     metrics: Arc<Metrics>,
     control: Control,
+    raft_runtime: Handle,
 ) -> Result<(), RunError> {
     let ttl = ttl_config(&config)?;
     let keys = Arc::new(Keys::default());
@@ -179,7 +169,7 @@ async fn run_server(
     // The peer port starts before the pipeline exists, so the receiver of forwarded requests gets a
     // slot that is filled later.
     let pipeline_slot: Arc<OnceLock<Arc<Pipeline>>> = Arc::default();
-    let receiver = ForwardReceiver(Arc::clone(&pipeline_slot)).service();
+    let receiver = ForwardReceiver::new(Arc::clone(&pipeline_slot)).service();
     let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
     let mut gate = SealJoinGate::new(
         Arc::clone(&keys),
@@ -189,7 +179,8 @@ async fn run_server(
     if let Some(self_init) = &config.self_init {
         gate.set_founder(self_init.founder.as_str());
     }
-    let node = Node::start(
+    let node = Node::start_on(
+        raft_runtime,
         node_config(&config),
         Arc::new(StateObserver {
             keys: Arc::clone(&keys),

@@ -12,7 +12,6 @@ use http::{Request, Response};
 use tenure_admission::{AdmissionError, ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -21,6 +20,7 @@ use tower::Service;
 
 use super::client_certificate::verified_chain;
 use super::conn::{self, Activity, CloseReason, ConnInfo};
+use super::handshake::HandshakePacer;
 use super::proxy;
 use super::shedding::Shedding;
 use super::socket::{Socket, Stream};
@@ -56,6 +56,7 @@ struct Shared<S> {
     limits: EdgeLimits,
     proxies: ProxyTrust,
     limiter: FairLimiter<ClientNetwork>,
+    handshakes: HandshakePacer,
     service: S,
     metrics: ListenerMetrics,
     shedding: Shedding,
@@ -99,6 +100,7 @@ where
             limits,
             proxies,
             limiter,
+            handshakes: HandshakePacer::new(),
             service,
             metrics,
             shedding,
@@ -259,7 +261,8 @@ where
         let reason = match &self.tls {
             None => self.serve(stream, info).await,
             Some(tls) => {
-                let handshake = TlsAcceptor::from(tls.current()).accept(stream);
+                // Boxed, so that the connection does not keep the handshake's memory.
+                let handshake = Box::pin(self.handshakes.accept(tls.current(), stream));
                 let stream = match self.with_handshake_timeout(&activity, handshake).await {
                     Ok(Some(stream)) => stream,
                     Ok(None) => return,

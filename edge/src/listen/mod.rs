@@ -6,6 +6,7 @@ mod browser;
 mod client_certificate;
 mod conn;
 mod counting_io;
+mod handshake;
 mod layers;
 mod methods;
 mod namespace;

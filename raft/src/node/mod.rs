@@ -48,6 +48,7 @@ use arc_swap::ArcSwapOption;
 use openraft::Raft;
 use tenure_platform::blocking::spawn_blocking;
 use tokio::{
+    runtime::Handle,
     sync::watch,
     time::{Instant, timeout},
 };
@@ -163,6 +164,10 @@ pub struct Node {
 
 pub(crate) struct Shared {
     config: NodeConfig,
+    /// Runs Raft and the peer port.
+    runtime: Handle,
+    /// Runs the callers of this node.
+    request_runtime: Handle,
     key: Arc<NodeKey>,
     peers: Peers,
     join_gate: Arc<dyn JoinGate>,

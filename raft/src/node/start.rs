@@ -9,8 +9,8 @@ use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use openraft::Raft;
 use tenure_platform::net::TcpListener;
-use tokio::{sync::watch, time::Instant};
-use tokio_util::sync::CancellationToken;
+use tokio::{runtime::Handle, sync::watch, time::Instant};
+use tokio_util::{context::TokioContext, sync::CancellationToken};
 
 use super::{Core, JoinGate, Node, NodeConfig, Shared, StartError, member_health::MemberHealth};
 use crate::{
@@ -42,10 +42,27 @@ impl Node {
         gate: Arc<dyn JoinGate>,
         extra_routes: tonic::service::Routes,
     ) -> Result<Self, StartError> {
+        Self::start_on(Handle::current(), config, observer, gate, extra_routes).await
+    }
+
+    /// Like [`Self::start`], but Raft and the peer port, including `extra_routes`, run on `runtime`.
+    /// The tasks that batch reads and writes stay with their callers, on the current runtime.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start_on(
+        runtime: Handle,
+        config: NodeConfig,
+        observer: Arc<dyn ApplyObserver>,
+        gate: Arc<dyn JoinGate>,
+        extra_routes: tonic::service::Routes,
+    ) -> Result<Self, StartError> {
         let key = Arc::new(NodeKey::open(&config.data_dir, &config.tls)?);
         let peers = Peers::new(Arc::clone(&key), config.tls.clone())
             .map_err(|error| StartError::Raft(error.to_string()))?;
-        let listener = TcpListener::bind(config.peer_listen)
+        peers.set_runtime(runtime.clone());
+
+        let listener = TokioContext::new(TcpListener::bind(config.peer_listen), runtime.clone())
             .await
             .map_err(|source| StartError::Io {
                 what: format!("failed to listen for peers on {}", config.peer_listen),
@@ -56,6 +73,8 @@ impl Node {
             shared: Arc::new(Shared {
                 member_health: Mutex::new(MemberHealth::new(config.timing.lag_limit())),
                 config,
+                runtime,
+                request_runtime: Handle::current(),
                 key,
                 peers,
                 join_gate: gate,
@@ -92,13 +111,18 @@ impl Node {
         Ok(node)
     }
 
+    /// Returns the runtime that runs Raft. Its tasks must never compute for long.
+    pub fn runtime(&self) -> &Handle {
+        &self.shared.runtime
+    }
+
     /// Starts Raft. The future is boxed so that it is compiled once, in this crate. An `async fn`
     /// would be compiled into every binary, together with all of openraft.
     pub(super) fn start_core(
         &self,
         identity: NodeIdentity,
     ) -> BoxFuture<'_, Result<(), StartError>> {
-        Box::pin(async move {
+        let start = async move {
             let shared = &self.shared;
             let cluster_id = identity.cluster_id;
             let observer = Arc::clone(&shared.observer);
@@ -129,6 +153,7 @@ impl Node {
                 Arc::clone(&clock),
                 shared.peers.clone(),
                 shared.config.timing,
+                &shared.request_runtime,
             );
             let core = Core {
                 identity,
@@ -151,7 +176,10 @@ impl Node {
             }
             self.start_background_tasks();
             Ok(())
-        })
+        };
+
+        // The tasks that this spawns, including openraft's, then belong to Raft's runtime.
+        Box::pin(TokioContext::new(start, self.shared.runtime.clone()))
     }
 
     /// Makes this node the first member of a new cluster.
@@ -197,7 +225,7 @@ impl Node {
         let handler: Arc<dyn PeerHandler> = Arc::new(self.clone());
         let peers = self.shared.peers.clone();
         let stop = self.shared.stop.clone();
-        tokio::spawn(async move {
+        self.shared.runtime.spawn(async move {
             let stopped = stop.clone().cancelled_owned();
             if let Err(error) = serve(listener, peers, handler, extra_routes, stopped).await {
                 tracing::error!(%error, "the peer listener failed");

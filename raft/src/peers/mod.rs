@@ -6,14 +6,14 @@ use std::{
     collections::{BTreeMap, HashMap},
     fmt, io,
     net::IpAddr,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use tenure_proto::internal::{PeerAddress, raft_service_client::RaftServiceClient};
 use thiserror::Error;
-use tokio::sync::watch;
+use tokio::{runtime::Handle, sync::watch};
 use tonic::{service::interceptor::InterceptedService, transport::Channel};
 
 use crate::{
@@ -97,6 +97,7 @@ struct Shared {
     rejections: watch::Sender<u64>,
     progress: Progress,
     catch_ups: CatchUps,
+    runtime: OnceLock<Handle>,
 }
 
 struct CachedChannel {
@@ -129,8 +130,14 @@ impl Peers {
                 rejections: watch::Sender::new(0),
                 progress: Progress::default(),
                 catch_ups: CatchUps::default(),
+                runtime: OnceLock::new(),
             }),
         })
+    }
+
+    /// Runs Raft's connections on `runtime`, whichever task uses one first.
+    pub(crate) fn set_runtime(&self, runtime: Handle) {
+        self.shared.runtime.get_or_init(|| runtime);
     }
 
     /// Sets the cluster ID, which is sent with every later call.
@@ -275,6 +282,14 @@ impl Peers {
             public_key: member.public_key.clone(),
             membership_address: member.peer_address.as_str().into(),
         };
+
+        // A channel's tasks belong to the runtime in which it is created.
+        let runtime = self
+            .shared
+            .runtime
+            .get()
+            .filter(|_| traffic_class != TrafficClass::Forward);
+        let _entered = runtime.map(Handle::enter);
         let channel = InterceptedService::new(
             dial::lazy_channel(target, config, traffic_class),
             self.header_interceptor(),

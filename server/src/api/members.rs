@@ -6,7 +6,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream::BoxStream};
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use prost::Message;
 use tenure_core::types::Ttl;
 use tenure_edge::limits::RESTORE_MS_MAX;
@@ -19,7 +22,8 @@ use tenure_proto::{
     v1,
 };
 use tenure_raft::limits::{FORMAT, PEER_MESSAGE_BYTES_MAX};
-use tokio::time::Instant;
+use tokio::{runtime::Handle, sync::mpsc, time::Instant};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
@@ -36,10 +40,34 @@ use crate::{
     },
 };
 
-/// Executes forwarded calls. The pipeline is set once it has been constructed.
-pub struct ForwardReceiver(pub Arc<OnceLock<Arc<Pipeline>>>);
+/// Executes forwarded calls. They arrive on Raft's runtime, and must not run there.
+pub struct ForwardReceiver {
+    /// Set once the pipeline has been constructed.
+    pipeline: Arc<OnceLock<Arc<Pipeline>>>,
+    runtime: Handle,
+}
 
 impl ForwardReceiver {
+    /// Creates a receiver that executes calls on the current runtime.
+    pub fn new(pipeline: Arc<OnceLock<Arc<Pipeline>>>) -> Self {
+        Self {
+            pipeline,
+            runtime: Handle::current(),
+        }
+    }
+
+    /// Runs a call on the runtime for requests, until it completes or the future is dropped.
+    async fn run(
+        &self,
+        call: impl Future<Output = Result<ForwardResponse, Status>> + Send + 'static,
+    ) -> Result<Response<ForwardResponse>, Status> {
+        match AbortOnDropHandle::new(self.runtime.spawn(call)).await {
+            Ok(result) => result.map(Response::new),
+            // This error has no details, so the standby assumes that the call may have been applied.
+            Err(_) => Err(Status::internal("the forwarded call was interrupted")),
+        }
+    }
+
     /// Returns the gRPC service for the peer port.
     pub fn service(self) -> ForwardServiceServer<Self> {
         ForwardServiceServer::new(self)
@@ -54,8 +82,8 @@ impl ForwardService for ForwardReceiver {
         &self,
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
-        let response = execute(Arc::clone(&self.0), request.into_inner()).await?;
-        Ok(Response::new(response))
+        self.run(execute(Arc::clone(&self.pipeline), request.into_inner()))
+            .await
     }
 
     type ForwardBatchStream = BoxStream<'static, Result<ForwardBatchResponse, Status>>;
@@ -64,48 +92,72 @@ impl ForwardService for ForwardReceiver {
         &self,
         request: Request<Streaming<ForwardBatchRequest>>,
     ) -> Result<Response<Self::ForwardBatchStream>, Status> {
-        let (requests, pipeline) = (request.into_inner().boxed(), Arc::clone(&self.0));
-        let responses = serve_batches(requests, move |call| execute(Arc::clone(&pipeline), call));
-        Ok(Response::new(responses))
+        let pipeline = Arc::clone(&self.pipeline);
+        let execute = move |call| execute(Arc::clone(&pipeline), call);
+        let mut responses = serve_batches(request.into_inner().boxed(), execute);
+
+        let (sender, mut receiver) = mpsc::channel(1);
+        let task = AbortOnDropHandle::new(self.runtime.spawn(async move {
+            while let Ok(slot) = sender.reserve().await
+                && let Some(message) = responses.next().await
+            {
+                slot.send(message);
+            }
+        }));
+
+        let responses = stream::poll_fn(move |context| {
+            let _aborted_with_the_stream = &task;
+            receiver.poll_recv(context)
+        });
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn forward_restore(
         &self,
         request: Request<Streaming<ForwardRestoreRequest>>,
     ) -> Result<Response<ForwardResponse>, Status> {
-        use forward_restore_request::Part;
-        let mut parts = request.into_inner();
-        let malformed = || {
-            Status::from(Error::invalid_argument(
-                "the forwarded restore request is malformed or incomplete",
-            ))
-        };
-        let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
-        let first = tokio::time::timeout(idle_timeout, parts.message()).await;
-        let first = first.map_err(|_| malformed())??;
-        let Some(Part::Call(mut call)) = first.and_then(|first| first.part) else {
-            return Err(malformed());
-        };
-        let context = forwarded_context(&mut call)?;
-        let options = v1::RestoreOptions::decode(call.body).map_err(|_| malformed())?;
-        let pipeline = self.0.get().ok_or_else(Error::no_active_node)?;
-        let file: SnapshotUpload = Box::pin(parts.map(move |part| match part?.part {
-            Some(Part::Data(data)) => Ok(data),
-            _ => Err(malformed()),
-        }));
-        let span = tracing::info_span!(
-            "forwarded",
-            method = call.method,
-            request_id = context.trace_id,
-            peer = context.remote,
-        );
-        let restored = backup::restore_locally(pipeline, options, &context, file);
-        let body = restored.instrument(span).await?.encode_to_vec().into();
-        Ok(Response::new(ForwardResponse {
-            body,
-            ..ForwardResponse::default()
-        }))
+        self.run(restore(Arc::clone(&self.pipeline), request.into_inner()))
+            .await
     }
+}
+
+/// Executes a forwarded restore.
+async fn restore(
+    pipeline: Arc<OnceLock<Arc<Pipeline>>>,
+    mut parts: Streaming<ForwardRestoreRequest>,
+) -> Result<ForwardResponse, Status> {
+    use forward_restore_request::Part;
+
+    let malformed = || {
+        Status::from(Error::invalid_argument(
+            "the forwarded restore request is malformed or incomplete",
+        ))
+    };
+    let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
+    let first = tokio::time::timeout(idle_timeout, parts.message()).await;
+    let first = first.map_err(|_| malformed())??;
+    let Some(Part::Call(mut call)) = first.and_then(|first| first.part) else {
+        return Err(malformed());
+    };
+    let context = forwarded_context(&mut call)?;
+    let options = v1::RestoreOptions::decode(call.body).map_err(|_| malformed())?;
+    let pipeline = pipeline.get().ok_or_else(Error::no_active_node)?;
+    let file: SnapshotUpload = Box::pin(parts.map(move |part| match part?.part {
+        Some(Part::Data(data)) => Ok(data),
+        _ => Err(malformed()),
+    }));
+    let span = tracing::info_span!(
+        "forwarded",
+        method = call.method,
+        request_id = context.trace_id,
+        peer = context.remote,
+    );
+    let restored = backup::restore_locally(pipeline, options, &context, file);
+    let body = restored.instrument(span).await?.encode_to_vec().into();
+    Ok(ForwardResponse {
+        body,
+        ..ForwardResponse::default()
+    })
 }
 
 /// Executes one forwarded call.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use tenure_edge::{
     listen::{
         BodyBudget, BoxedService, ClientListener, Edge, GrpcWebTranslator, HealthListener, Methods,
@@ -12,7 +13,7 @@ use tenure_edge::{
 use tenure_proto::v1;
 use tenure_raft::node::Node;
 use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{context::TokioContext, sync::CancellationToken};
 use tonic::service::Routes;
 
 use super::{RunError, client_listener::RunningListener};
@@ -94,13 +95,13 @@ pub(super) async fn listen(
         let client = RunningListener::new(address, bound, router, edge.clone(), stop.clone());
         listeners.push(client);
         if let Some(address) = listener.edge.health_address {
-            let bound = HealthListener::bind(address).await?;
+            // Probes must not wait behind requests, or an overloaded node would be restarted.
+            let bound =
+                TokioContext::new(HealthListener::bind(address), node.runtime().clone()).await?;
             tracing::info!(address = %bound.address(), "listening for health checks without TLS");
             let health = BoxedService::new(Routes::new(health.clone().into_server()));
             let serving = serve_health(bound, health, edge.clone(), stop.clone());
-            tasks.spawn(async move {
-                serving.await;
-            });
+            tasks.spawn_on(serving.map(drop), node.runtime());
         }
     }
     if let Some(address) = config.telemetry.prometheus_address {
