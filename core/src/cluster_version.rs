@@ -5,7 +5,10 @@
 //! decreases, so a check does not have to be part of a transaction's read set.
 
 pub use crate::types::ClusterVersion;
-use crate::{state::View, types::limits::BOUND_CIDRS_V2_MAX};
+use crate::{
+    state::View,
+    types::limits::{BOUND_CIDRS_V2_MAX, POLICIES_V6_MAX},
+};
 
 /// The command that raises the cluster version.
 pub const RAISE_COMMAND: &str = "tenure operator cluster-version raise";
@@ -74,6 +77,17 @@ pub fn require_for_cidrs(view: &View<'_>, count: usize) -> Result<(), VersionToo
             "a list of more than 64 CIDR blocks",
         ),
     }
+}
+
+/// Checks that every node can read a record that holds `count` policy names.
+///
+/// # Errors
+/// The list is too long for the cluster version.
+pub fn require_for_policies(view: &View<'_>, count: usize) -> Result<(), VersionTooLow> {
+    if count <= POLICIES_V6_MAX {
+        return Ok(());
+    }
+    require(view, ClusterVersion::V7, "a list of more than 256 policies")
 }
 
 #[cfg(test)]

@@ -30,7 +30,6 @@ pub mod random;
 pub mod request_error;
 pub mod seal;
 pub mod shared_map;
-mod sized_lru;
 pub mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

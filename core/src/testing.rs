@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{
     cluster_version::ClusterVersion,
     random::Random,
-    state::{Op, Store, StoreError, StoredRecord},
+    state::{Op, Store, StoreError, StoredRecord, has_access_keys, is_access_key},
     types::UnixMillis,
 };
 
@@ -75,6 +75,7 @@ pub enum Change {
 pub struct MemoryStore {
     records: BTreeMap<Bytes, StoredRecord>,
     revision: u64,
+    access_revision: u64,
     /// `None`: the current version, as in a new cluster.
     cluster_version: Option<ClusterVersion>,
     /// The time of the last log entry. With `None`, every expiry is final at once.
@@ -128,6 +129,15 @@ impl MemoryStore {
                 }
             }
         }
+
+        let changes_access = changes.iter().any(|change| match change {
+            Change::Put(key, _) | Change::Delete(key) => is_access_key(key),
+            Change::DeleteRange(start, end) => has_access_keys(start, end),
+        });
+        if changes_access {
+            self.access_revision = revision;
+        }
+
         changes
     }
 
@@ -171,6 +181,10 @@ impl Store for MemoryStore {
 
     fn revision(&self) -> u64 {
         self.revision
+    }
+
+    fn access_revision(&self) -> Option<u64> {
+        Some(self.access_revision)
     }
 
     fn committed_time(&self) -> UnixMillis {

@@ -80,8 +80,8 @@ impl View {
     }
 
     /// Returns the value that the observer derived from exactly this applied state, if it is a `T`.
-    pub fn derived<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
-        self.clone_derived()?.downcast().ok()
+    pub fn derived<T: Any + Send + Sync>(&self) -> Option<&T> {
+        self.0.derived.get()?.as_deref()?.downcast_ref()
     }
 
     pub(crate) fn clone_derived(&self) -> Derived {

@@ -40,13 +40,16 @@ pub const STRICTLY_BIND_IP: Unsupported = Unsupported::rejected(
 /// Validates the names of policies for login tokens, and returns them as written.
 ///
 /// # Errors
-/// Fails if a name is invalid or is `root`.
-pub fn parse_login_policies(
+/// Fails if a name is invalid or is `root`, or if there are too many.
+pub fn check_login_policies(
+    request: &Request<'_>,
     field: &Field,
     names: Vec<String>,
 ) -> Result<Vec<String>, RequestError> {
     let policies = AsWritten::policies(&names);
     let policies = policies.map_err(|error| RequestError::argument(field.name, error))?;
+    cluster_version::require_for_policies(request.context.view, names.len())?;
+
     match policies.is_root() {
         true => Err(RequestError::argument(
             field.name,
@@ -78,7 +81,7 @@ record! {
         /// Policies to attach to issued tokens.
         #[prost(string, repeated, tag = 5)]
         token_policies: Vec<String> =
-            StringList.grants().legacy(&["policies"]), check(parse_login_policies);
+            StringList.grants().legacy(&["policies"]), parse(parse_policies);
         /// If true, issued tokens do not get the "default" policy.
         #[prost(bool, tag = 6)]
         token_no_default_policy: bool = Bool.restricts();
@@ -106,6 +109,13 @@ record! {
     }
     check = Self::check;
     respond = Self::add_legacy_names;
+}
+
+fn parse_policies(request: &Request<'_>, field: &Field) -> Parsed<Vec<String>> {
+    let names = request.string_list(field)?;
+    names
+        .map(|names| check_login_policies(request, field, names))
+        .transpose()
 }
 
 fn parse_type(request: &Request<'_>, field: &Field) -> Parsed<String> {
@@ -158,7 +168,7 @@ impl TokenFields {
     pub fn update_policies(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let field = request.as_sent(&Self::FIELD.token_policies);
         if let Some(names) = request.string_list(&field)? {
-            self.token_policies = parse_login_policies(&field, names)?;
+            self.token_policies = check_login_policies(request, &field, names)?;
         }
         self.record_names(request, &[Self::FIELD.token_policies]);
         Ok(())

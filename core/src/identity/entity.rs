@@ -7,6 +7,7 @@ use super::{
     table::{check_name, generated_name, remove, save},
 };
 use crate::{
+    cluster_version,
     random::Random,
     state::{EntityRecord, Member, Txn},
     token::{Context, Plan, TokenError},
@@ -90,6 +91,10 @@ pub fn write(
             "an entity cannot have the root policy",
         ));
     }
+    if let Some(policies) = &change.policies {
+        cluster_version::require_for_policies(context.view, policies.items().len())?;
+    }
+
     let is_new = found.is_none();
     let current = found.map_or_else(
         || new_entity(context, random),

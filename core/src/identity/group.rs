@@ -179,6 +179,7 @@ pub fn write_group(
         policies: change.policies.unwrap_or(current.policies),
         ..current
     };
+    cluster_version::require_for_policies(context.view, group.policies.items().len())?;
     if group.policies.is_root() {
         return invalid("policies", "a group cannot have the root policy");
     }

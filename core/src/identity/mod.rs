@@ -37,6 +37,6 @@ pub use group_alias::{GroupAliasChange, delete_group_alias, write_group_alias};
 pub use membership::{DirectMembers, direct_groups, direct_members};
 pub use merge::merge;
 pub use resolve::ResolvedEntity;
-pub(crate) use resolve::resolve_token_entity;
+pub(crate) use resolve::{ResolutionId, resolve_token_entity};
 pub(crate) use table::check_name;
 pub use table::{EntityLookup, RecordPage, find, list, read};

@@ -1,30 +1,41 @@
 //! Resolves an entity's groups, and the policies that its tokens get from it and from them.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Weak},
+};
 
 use super::{EntityLookup, direct_groups, find, read};
 use crate::{
+    cache::{HeapSize, allocation_bytes},
     state::{EntityRecord, GroupRecord, Member, ReadError},
     token::Context,
-    types::{EntityId, PolicySet},
+    types::{EntityId, PolicyName, PolicySet},
 };
 
 /// An entity with all its groups, as of one view. Everything that it was read from is in that
-/// view's read set.
+/// view's read set. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResolvedEntity {
-    record: Arc<EntityRecord>,
-    /// `None` if the entity is in no group.
-    groups: Option<Arc<ResolvedGroups>>,
-}
+pub struct ResolvedEntity(Arc<Resolution>);
 
 #[derive(Debug, PartialEq, Eq)]
-struct ResolvedGroups {
+struct Resolution {
+    record: Arc<EntityRecord>,
     /// The direct groups, followed by the inherited ones.
-    all: Vec<Arc<GroupRecord>>,
+    groups: Vec<Arc<GroupRecord>>,
     direct_count: usize,
     /// The policies of the entity and of all its groups.
     policies: PolicySet,
+}
+
+/// Identifies a [`ResolvedEntity`] and its clones, without keeping their records in memory.
+#[derive(Clone)]
+pub(crate) struct ResolutionId(Weak<Resolution>);
+
+impl PartialEq for ResolutionId {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
 }
 
 impl ResolvedEntity {
@@ -43,12 +54,6 @@ impl ResolvedEntity {
         record: Arc<EntityRecord>,
         mut all: Vec<Arc<GroupRecord>>,
     ) -> Result<Self, ReadError> {
-        if all.is_empty() {
-            return Ok(Self {
-                record,
-                groups: None,
-            });
-        }
         let direct_count = all.len();
         let mut seen: BTreeSet<_> = all.iter().map(|group| group.id).collect();
         let mut next = 0;
@@ -57,38 +62,52 @@ impl ResolvedEntity {
             all.extend(parents.into_iter().filter(|parent| seen.insert(parent.id)));
             next += 1;
         }
+
         let sets = all.iter().map(|group| group.policies.parsed());
         let policies = PolicySet::union_all(sets.chain([record.policies.parsed()]));
-        let groups = Some(Arc::new(ResolvedGroups {
-            all,
+
+        all.shrink_to_fit();
+        Ok(Self(Arc::new(Resolution {
+            record,
+            groups: all,
             direct_count,
             policies,
-        }));
-        Ok(Self { record, groups })
+        })))
     }
 
     /// Returns the entity.
     pub fn record(&self) -> &EntityRecord {
-        &self.record
+        &self.0.record
     }
 
     /// Returns the policies of the entity and of all its groups. They never include `root`.
     pub fn policies(&self) -> &PolicySet {
-        match &self.groups {
-            Some(groups) => &groups.policies,
-            None => self.record.policies.parsed(),
-        }
+        &self.0.policies
     }
 
     /// Returns the entity's direct and inherited groups.
     pub fn groups(&self) -> &[Arc<GroupRecord>] {
-        self.groups.as_ref().map_or(&[], |groups| &groups.all)
+        &self.0.groups
     }
 
     /// Returns the groups that have the entity as a direct member, and its other groups.
     pub fn direct_and_inherited_groups(&self) -> (&[Arc<GroupRecord>], &[Arc<GroupRecord>]) {
-        let direct_count = self.groups.as_ref().map_or(0, |groups| groups.direct_count);
-        self.groups().split_at(direct_count)
+        self.groups().split_at(self.0.direct_count)
+    }
+
+    /// Returns an ID that differs each time that the entity is resolved again.
+    pub(crate) fn resolution_id(&self) -> ResolutionId {
+        ResolutionId(Arc::downgrade(&self.0))
+    }
+}
+
+impl HeapSize for ResolvedEntity {
+    /// Leaves out the groups and their policy names, which the group cache accounts for.
+    fn heap_bytes(&self) -> usize {
+        allocation_bytes(size_of::<Resolution>())
+            + self.0.record.heap_bytes()
+            + allocation_bytes(size_of_val(self.groups()))
+            + allocation_bytes(self.policies().len() * size_of::<PolicyName>())
     }
 }
 
@@ -101,10 +120,21 @@ pub(crate) fn resolve_token_entity(
     let Some(id) = id else {
         return Ok(None);
     };
-    let record = match read(context, &id)? {
-        None => find(context, EntityLookup::MergedId(id))?,
-        found => found,
+
+    let cache = context.cache;
+    let resolve = || {
+        if cache.groups.take_turnover() {
+            cache.memberships.clear();
+        }
+
+        let record = match read(context, &id)? {
+            None => find(context, EntityLookup::MergedId(id))?,
+            found => found,
+        };
+        record
+            .map(|record| ResolvedEntity::new(context, record))
+            .transpose()
     };
-    let resolved = record.map(|record| ResolvedEntity::new(context, record));
-    resolved.transpose()
+
+    cache.memberships.get(context.view, &id, |_| true, resolve)
 }

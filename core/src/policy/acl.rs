@@ -1,15 +1,18 @@
 //! A token's compiled policies: an index from paths to grants. The caller's identity is applied at
 //! compile time, so evaluation does not depend on it.
 
-use std::cmp::Reverse;
+use std::borrow::Cow;
+use std::cmp::{Ordering, Reverse};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use super::capability::{Capability, Operation};
+use super::pattern::Pattern;
 use super::requirements::Requirements;
 use super::rule::{Grant, Policy};
-use super::rule_set::{MergedRule, RuleSet};
+use super::rule_set::{MergedRule, RejectedRule, RuleSet};
 use super::template::Identity;
 use super::underlying_list::underlying_list;
 use crate::state::ReadError;
@@ -25,10 +28,43 @@ use crate::types::limits::ACL_SHADOW_CHECKS_MAX;
 #[derive(Clone)]
 pub struct Acl {
     pub(super) root: bool,
-    /// The rules that are not in `shared`. One that is in both sets is complete in this one.
-    pub(super) own: Arc<RuleSet>,
-    /// The rules of large policies, which are compiled once for all ACLs that include them.
-    pub(super) shared: Option<Arc<RuleSet>>,
+    /// The rules, in the order of their policies. Other ACLs may share a set, so rules that have
+    /// the same pattern in several sets are merged at each lookup.
+    sets: Arc<[Arc<RuleSet>]>,
+    /// The earliest expiry time in any set.
+    expires: Option<UnixMillis>,
+    /// Whether any set has a rule with parameter constraints.
+    has_constraints: bool,
+    /// Whether any set has a rejected rule.
+    has_rejected: bool,
+}
+
+/// A pattern, with the merged grants that all of an ACL's policies have on it.
+pub(super) struct MatchedRule<'a> {
+    pub pattern: &'a Pattern,
+    pub grant: Cow<'a, Grant>,
+}
+
+impl<'a> MatchedRule<'a> {
+    /// Merges the rules that have the most specific pattern. All must match the same path.
+    fn most_specific(mut rules: impl Iterator<Item = &'a MergedRule>) -> Option<Self> {
+        let rank =
+            |pattern: &'a Pattern| (pattern.head().len(), pattern.precedence(), Reverse(pattern));
+        let new = |rule: &'a MergedRule| Self {
+            pattern: &rule.pattern,
+            grant: Cow::Borrowed(&rule.grant),
+        };
+
+        let mut best = new(rules.next()?);
+        for rule in rules {
+            match rank(&rule.pattern).cmp(&rank(best.pattern)) {
+                Ordering::Greater => best = new(rule),
+                Ordering::Equal => best.grant.to_mut().merge(&rule.grant),
+                Ordering::Less => {}
+            }
+        }
+        Some(best)
+    }
 }
 
 /// The capabilities that an ACL grants on one path pattern.
@@ -54,21 +90,31 @@ impl Acl {
     /// Rules that have expired by `now` are omitted. Use [`Self::is_current`] to detect later
     /// expiry.
     pub fn compile(policies: &[&Policy], identity: Option<&Identity>, now: UnixMillis) -> Self {
+        let root = policies.iter().any(|policy| policy.root);
+        Self::from_sets(
+            vec![Arc::new(RuleSet::compile(policies, identity, now))],
+            root,
+        )
+    }
+
+    pub(super) fn from_sets(sets: Vec<Arc<RuleSet>>, root: bool) -> Self {
         Self {
-            root: policies.iter().any(|policy| policy.root),
-            own: Arc::new(RuleSet::compile(policies, None, identity, now)),
-            shared: None,
+            root,
+            expires: sets.iter().filter_map(|set| set.expires).min(),
+            has_constraints: sets.iter().any(|set| set.constrains_parameters),
+            has_rejected: sets.iter().any(|set| !set.rejected.is_empty()),
+            sets: sets.into(),
         }
     }
 
     /// Returns whether no rule has expired since the ACL was compiled.
     pub fn is_current(&self, now: UnixMillis) -> bool {
-        self.own.is_current(now)
+        self.expires.is_none_or(|expires| now < expires)
     }
 
     /// Returns when the next rule expires.
     pub fn expires(&self) -> Option<UnixMillis> {
-        self.own.expires
+        self.expires
     }
 
     /// Returns whether the deciding rule constrains the parameters of this request. If not, the caller
@@ -76,7 +122,7 @@ impl Acl {
     pub fn constrains_parameters(&self, path: &str, operation: Operation) -> bool {
         !self.root
             && operation.has_parameters()
-            && self.rule_sets().any(|set| set.constrains_parameters)
+            && self.has_constraints
             && self
                 .grant(path, false)
                 .is_some_and(|grant| !grant.constraints.is_empty())
@@ -96,24 +142,23 @@ impl Acl {
         if !is_canonical_path(path) {
             return vec![Capability::Deny.as_str()];
         }
-        capability_names(self.grant(path, path.ends_with('/')))
+        capability_names(self.grant(path, path.ends_with('/')).as_deref())
     }
 
     /// Returns the merged rules, or `None` if the ACL allows everything.
     pub fn effective_rules(&self) -> Option<Vec<EffectiveRule>> {
-        let rules = self.rule_sets().flat_map(|set| &set.rules);
-        let mut rules: Vec<_> = rules.filter(|rule| self.is_complete(rule)).collect();
-        let rejected = self.own.rejected.iter();
-        let restricting = rejected.filter(|rule| rule.intended.has_restrictions());
-        // The sort is stable, so a denial replaces another rule with its pattern.
-        rules.splice(..0, restricting.map(|rule| &rule.denial));
-        rules.sort_by_key(|rule| &rule.pattern);
-        rules.dedup_by(|later, first| later.pattern == first.pattern);
-        let rules = rules.into_iter().map(|rule| EffectiveRule {
-            path: rule.pattern.to_string(),
-            is_wildcard: !rule.pattern.is_exact(),
-            capabilities: capability_names(Some(&rule.grant)),
-            event_types: rule.grant.subscribed_types().cloned().collect(),
+        let mut rules = self.merged_rules();
+        for (_, RejectedRule { denial, intended }) in self.rejected_rules() {
+            if intended.has_restrictions() {
+                rules.insert(&denial.pattern, Cow::Borrowed(&denial.grant));
+            }
+        }
+
+        let rules = rules.into_iter().map(|(pattern, grant)| EffectiveRule {
+            path: pattern.to_string(),
+            is_wildcard: !pattern.is_exact(),
+            capabilities: capability_names(Some(&grant)),
+            event_types: grant.subscribed_types().cloned().collect(),
         });
         (!self.root).then(|| rules.collect())
     }
@@ -129,8 +174,13 @@ impl Acl {
         }
         let trimmed = prefix.trim_end_matches('/');
         let prefix = [trimmed, "/"].concat();
-        let grants_anything =
-            |rule: &MergedRule| !rule.grant.capabilities.grants_nothing() && self.is_complete(rule);
+        let grants_anything = |rule: &MergedRule| {
+            let mut same = self
+                .rule_sets()
+                .filter_map(|set| set.with_pattern(&rule.pattern));
+            !rule.grant.capabilities.grants_nothing()
+                && !same.any(|same| same.grant.capabilities.contains(Capability::Deny))
+        };
         let mut exact_under_prefix = self.rule_sets().flat_map(|set| set.exact_under(&prefix));
         let is_granted = |path: &String| {
             // A list treats a trailing slash as a directory, and other operations treat it as part
@@ -140,17 +190,23 @@ impl Acl {
                 .filter_map(|list| self.grant(path, list));
             rules.any(|grant| !grant.capabilities.grants_nothing())
         };
+
         // Rules that grant nothing cannot make the prefix accessible, so skip them.
+        let mut seen = BTreeSet::new();
         let wildcards = self
             .rule_sets()
             .flat_map(|set| set.wildcards_under(&prefix))
-            .filter(|(rule, paths)| grants_anything(rule) && !paths.is_empty());
+            .filter(|(rule, paths)| {
+                !paths.is_empty() && grants_anything(rule) && seen.insert(&rule.pattern)
+            });
         let mut examined = 0;
         let mut wildcards = wildcards.map(|(_, paths)| {
             examined += 1;
             examined > ACL_SHADOW_CHECKS_MAX || paths.iter().any(is_granted)
         });
-        self.exact(trimmed).is_some_and(grants_anything)
+
+        self.exact(trimmed)
+            .is_some_and(|rule| !rule.grant.capabilities.grants_nothing())
             || exact_under_prefix.any(grants_anything)
             || wildcards.any(|reached| reached)
     }
@@ -194,20 +250,19 @@ impl Acl {
     }
 
     /// Returns the grant of the deciding rule, which is the most specific rule that matches.
-    pub(super) fn grant(&self, path: &str, is_list: bool) -> Option<&Grant> {
-        self.find(path, is_list).map(|rule| &rule.grant)
-    }
-
-    /// Returns the deciding rule.
-    pub(super) fn find(&self, path: &str, is_list: bool) -> Option<&MergedRule> {
+    pub(super) fn grant(&self, path: &str, is_list: bool) -> Option<Cow<'_, Grant>> {
         let found = self.most_specific(path, is_list);
-        self.rejected_rule(path, is_list, found).or(found)
+
+        match self.rejected_rule(path, is_list, found.as_ref()) {
+            Some((_, denial)) => Some(Cow::Borrowed(&denial.grant)),
+            None => found.map(|rule| rule.grant),
+        }
     }
 
     /// Returns the most specific rule that matches. If `is_list` is true, a path with a trailing
     /// slash also matches rules without it. Exact rules win over wildcards, and within each kind a
     /// match with the slash wins.
-    pub(super) fn most_specific(&self, path: &str, is_list: bool) -> Option<&MergedRule> {
+    pub(super) fn most_specific(&self, path: &str, is_list: bool) -> Option<MatchedRule<'_>> {
         let trimmed = path.strip_suffix('/').filter(|_| is_list);
         self.exact(path)
             .or_else(|| self.exact(trimmed?))
@@ -215,18 +270,18 @@ impl Acl {
             .or_else(|| self.wildcard(trimmed?))
     }
 
-    /// Returns the denial of a rejected rule that covers `path`, unless that rule would allow
-    /// everything that `found`, the most specific other rule, allows.
+    /// Returns the set and the denial of a rejected rule that covers `path`, unless that rule would
+    /// allow everything that `found`, the most specific other rule, allows.
     pub(super) fn rejected_rule(
         &self,
         path: &str,
         is_list: bool,
-        found: Option<&MergedRule>,
-    ) -> Option<&MergedRule> {
+        found: Option<&MatchedRule<'_>>,
+    ) -> Option<(&RuleSet, &MergedRule)> {
         let trimmed = path.strip_suffix('/').filter(|_| is_list);
-        let rejected = self.own.rejected.iter().find(|rule| {
+        let rejected = self.rejected_rules().find(|(_, rule)| {
             let matches = |path| rule.denial.pattern.matches(path);
-            let restricts = |found: &MergedRule| {
+            let restricts = |found: &MatchedRule<'_>| {
                 // An exact rule would win over the rejected one, or be merged with it.
                 match found.pattern.is_exact() && found.pattern.head() == path {
                     true => rule.intended.has_restrictions(),
@@ -235,33 +290,38 @@ impl Acl {
             };
             found.is_none_or(restricts) && (matches(path) || trimmed.is_some_and(matches))
         });
-        rejected.map(|rule| &rule.denial)
+        rejected.map(|(set, rule)| (set, &rule.denial))
     }
 
-    fn exact(&self, path: &str) -> Option<&MergedRule> {
-        self.rule_sets().find_map(|set| set.exact(path))
+    fn exact(&self, path: &str) -> Option<MatchedRule<'_>> {
+        MatchedRule::most_specific(self.rule_sets().filter_map(|set| set.exact(path)))
     }
 
-    fn wildcard(&self, path: &str) -> Option<&MergedRule> {
-        let matches = self.rule_sets().filter_map(|set| set.wildcard(path));
-        // Of two rules with the same pattern, this returns the first, which is the complete one.
-        matches.min_by_key(|rule| {
-            let pattern = &rule.pattern;
-            let rank = (pattern.head().len(), pattern.precedence());
-            (Reverse(rank), pattern)
-        })
+    fn wildcard(&self, path: &str) -> Option<MatchedRule<'_>> {
+        MatchedRule::most_specific(self.rule_sets().filter_map(|set| set.wildcard(path)))
     }
 
-    /// Returns the ACL's own rules, then the shared ones.
     pub(super) fn rule_sets(&self) -> impl Iterator<Item = &RuleSet> {
-        [&*self.own].into_iter().chain(self.shared.as_deref())
+        self.sets.iter().map(|set| &**set)
     }
 
-    /// Returns whether a rule has the grants of all policies on its pattern. That is false for a
-    /// shared rule whose pattern is also among the ACL's own rules.
-    fn is_complete(&self, rule: &MergedRule) -> bool {
-        let own = self.own.with_pattern(&rule.pattern);
-        own.is_none_or(|own| std::ptr::eq(own, rule))
+    /// Returns the rules that the identity cannot fill, each with its set.
+    pub(super) fn rejected_rules(&self) -> impl Iterator<Item = (&RuleSet, &RejectedRule)> {
+        let sets = self.rule_sets().take_while(|_| self.has_rejected);
+        sets.flat_map(|set| set.rejected.iter().map(move |rule| (set, rule)))
+    }
+
+    /// Returns the merged grant of each pattern.
+    pub(super) fn merged_rules(&self) -> BTreeMap<&Pattern, Cow<'_, Grant>> {
+        let mut merged = BTreeMap::new();
+
+        for rule in self.rule_sets().flat_map(|set| &set.rules) {
+            merged
+                .entry(&rule.pattern)
+                .and_modify(|grant: &mut Cow<'_, Grant>| grant.to_mut().merge(&rule.grant))
+                .or_insert(Cow::Borrowed(&rule.grant));
+        }
+        merged
     }
 }
 

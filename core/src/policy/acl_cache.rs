@@ -1,136 +1,100 @@
-//! Loads a token's stored policies and compiles them into an ACL. Cached ACLs are checked against
-//! the revisions of their policies, so they are never stale.
+//! Builds a token's ACL from its stored policies.
 //!
-//! Large policies are compiled and cached apart from a token's other policies, so that many services
-//! with a small policy each can have a large one in common.
+//! Each policy is compiled once, and all ACLs that include it share its rules. An ACL has its own
+//! copy of only the rules whose templates were filled for its entity.
 
-#![expect(
-    clippy::disallowed_types,
-    reason = "the cache is shared between the server's threads and does not affect results"
-)]
-
-use std::{
-    borrow::Cow,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::sync::Arc;
 
 use super::{
-    Acl, Alias, DEFAULT_POLICY_TEXT, Group, Identity, Policy, RESPONSE_WRAPPING_POLICY_TEXT, parse,
+    Acl, Alias, Group, Identity, Policy,
     rule_set::RuleSet,
+    stored::{parse_stored, record},
 };
 use crate::{
-    barrier::{Barrier, NameHash},
-    identity::ResolvedEntity,
-    sized_lru::SizedLru,
-    state::{AliasRecord, Entities, GroupRecord, Policies, PolicyRecord, ReadError, Table, View},
+    cache::{CacheUsage, DerivedCache, HeapSize, allocation_bytes},
+    identity::{ResolutionId, ResolvedEntity},
+    state::{AliasRecord, Entities, GroupRecord, ReadError, View},
     types::{
         EntityId, Meta, PolicyName, PolicySet, UnixMillis,
-        limits::{ACL_CACHE_ENTRY_BYTES, ACL_CACHE_TEXT_BYTES_MAX, SHARED_POLICY_BYTES_MIN},
+        limits::{ACL_CACHE_BYTES_MAX, POLICY_CACHE_BYTES_MAX},
     },
 };
 
-/// Returns the storage key of a policy.
-pub fn policy_key(barrier: &Barrier, name: &PolicyName) -> NameHash {
-    // Path segments cannot contain control characters, so a policy never hashes like a path with
-    // the same name.
-    let policies = barrier.name_hash(&NameHash::ROOT, "\0policy");
-    barrier.name_hash(&policies, name.as_str())
-}
-
-/// Returns a stored or built-in policy, or `None` if it does not exist.
-///
-/// # Errors
-/// Fails if storage cannot be read.
-pub fn record(view: &View<'_>, name: &PolicyName) -> Result<Option<PolicyRecord>, ReadError> {
-    let built_in = |text: &str| Some(PolicyRecord::new(name.clone(), text.to_owned()));
-    if *name == PolicyName::response_wrapping() {
-        return Ok(built_in(RESPONSE_WRAPPING_POLICY_TEXT));
-    }
-    let row = view.get::<Policies>(&policy_key(view.barrier(), name))?;
-    Ok(match row {
-        Some(row) => Some(row.value),
-        None if *name == PolicyName::default_policy() => built_in(DEFAULT_POLICY_TEXT),
-        None => None,
-    })
-}
-
-/// Parses a stored policy, under its name and with its template options.
-pub(super) fn parse_stored(record: &PolicyRecord) -> Result<Policy, ReadError> {
-    let policy = parse(&record.text).map_err(|_| ReadError::Malformed {
-        table: Policies::NAME,
-    })?;
-    let policy = policy.with_template_options(record.templates);
-    Ok(policy.named(record.name.clone()))
-}
-
-/// Returns whether the policy exists.
-///
-/// # Errors
-/// Fails if storage cannot be read.
-pub fn exists(view: &View<'_>, name: &PolicyName) -> Result<bool, ReadError> {
-    if name.is_root() || *name == PolicyName::default_policy() {
-        return Ok(true);
-    }
-    let row = view.mod_revision::<Policies>(&policy_key(view.barrier(), name))?;
-    Ok(row.is_some())
-}
-
-/// A compiled policy set, with the rows and revisions that it was compiled from.
-struct CompiledSet {
-    rows: Vec<NameHash>,
-    revisions: Vec<Option<u64>>,
-    /// The policies that have their own cache entry, and are omitted from the fields below.
-    shared: Option<PolicySet>,
-    /// The rules for tokens without an entity.
-    rules: Arc<RuleSet>,
-    /// Whether `rules` can be the shared rules of another set.
-    is_shareable: bool,
-    /// The parsed policies if any has a template, so that they can be compiled again for each
-    /// entity. Otherwise empty.
-    templates: Vec<Policy>,
-    /// The size of the entry in bytes of policy text.
-    size: usize,
-}
-
-/// Rules whose templates were filled for one entity.
+/// A policy that is compiled as far as is possible without an identity.
 #[derive(Clone)]
-struct EntityRules {
-    entity: ResolvedEntity,
-    source: Arc<CompiledSet>,
-    rules: Arc<RuleSet>,
+pub(super) struct CompiledPolicy {
+    plain: Arc<RuleSet>,
+    /// The rules that are compiled for each entity, if there are any.
+    templated: Option<Arc<Policy>>,
 }
 
-struct CacheEntries {
-    sets: SizedLru<PolicySet, Arc<CompiledSet>>,
-    /// The latest rules of each entity. One entry is enough, because an entity's tokens nearly
-    /// always have the same policies.
-    entities: SizedLru<EntityId, EntityRules>,
+impl CompiledPolicy {
+    pub fn new(mut policy: Policy, now: UnixMillis) -> Self {
+        let templated = policy.take_templated_rules().map(Arc::new);
+        let plain = Arc::new(RuleSet::compile(&[&policy], None, now));
+        Self { plain, templated }
+    }
+
+    /// Combines policies into an ACL. Also returns the memory that it does not share with them.
+    pub fn combine(
+        policies: Vec<Self>,
+        identity: Option<&Identity>,
+        now: UnixMillis,
+    ) -> (Acl, usize) {
+        let mut sets = Vec::with_capacity(policies.len());
+        let mut own_bytes = 0;
+
+        for policy in policies {
+            sets.push(policy.plain);
+
+            if let Some(templated) = policy.templated {
+                let filled = Arc::new(RuleSet::compile(&[&templated], identity, now));
+                own_bytes += filled.heap_bytes();
+                sets.push(filled);
+            }
+        }
+
+        own_bytes += allocation_bytes(size_of_val(sets.as_slice()));
+        (Acl::from_sets(sets, false), own_bytes)
+    }
 }
 
-/// A cache of recently compiled ACLs. It affects only performance: an entry is used only at the
-/// revisions that it was compiled from. It holds plaintext policies, so it is dropped when the node
-/// seals.
+impl HeapSize for CompiledPolicy {
+    fn heap_bytes(&self) -> usize {
+        self.plain.heap_bytes() + self.templated.heap_bytes()
+    }
+}
+
+#[derive(Clone)]
+struct CachedAcl {
+    acl: Acl,
+    /// The state of the entity that supplied further policies and filled the templates.
+    entity: Option<ResolutionId>,
+    own_bytes: usize,
+}
+
+impl HeapSize for CachedAcl {
+    fn heap_bytes(&self) -> usize {
+        self.own_bytes
+    }
+}
+
+/// A cache of compiled policies and of the ACLs that combine them.
 pub struct AclCache {
     root: Acl,
-    compiled: Mutex<CacheEntries>,
+    /// The value is `None` for a policy that does not exist.
+    policies: DerivedCache<PolicyName, Option<CompiledPolicy>>,
+    /// By a token's own policies and its entity.
+    acls: DerivedCache<(PolicySet, Option<EntityId>), CachedAcl>,
 }
 
 impl Default for AclCache {
     fn default() -> Self {
         Self {
             root: Acl::compile(&[&Policy::root()], None, UnixMillis::new(0)),
-            compiled: Mutex::new(CacheEntries {
-                sets: SizedLru::new(ACL_CACHE_TEXT_BYTES_MAX),
-                entities: SizedLru::new(ACL_CACHE_TEXT_BYTES_MAX),
-            }),
+            policies: DerivedCache::new(POLICY_CACHE_BYTES_MAX),
+            acls: DerivedCache::new(ACL_CACHE_BYTES_MAX),
         }
-    }
-}
-
-impl fmt::Debug for AclCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AclCache(..)")
     }
 }
 
@@ -153,125 +117,75 @@ impl AclCache {
         if policies.is_root() {
             return Ok(self.root.clone());
         }
-        let entity_policies = entity.map(ResolvedEntity::policies);
-        let policies = match entity_policies.filter(|entity_policies| !entity_policies.is_empty()) {
-            Some(entity_policies) => Cow::Owned(policies.union(entity_policies)),
-            None => Cow::Borrowed(policies),
+
+        let key = (policies.clone(), entity.map(|entity| entity.record().id));
+        let is_usable = |cached: &CachedAcl| {
+            cached.entity == entity.map(ResolvedEntity::resolution_id) && cached.acl.is_current(now)
         };
-        let compiled = self.compiled(view, &policies, now)?;
-        let shared = match &compiled.shared {
-            Some(shared) => Some(Arc::clone(&self.compiled(view, shared, now)?.rules)),
-            None => None,
-        };
-        let own = match entity {
-            Some(entity) if !compiled.templates.is_empty() => {
-                self.entity_rules(view, entity, compiled, shared.as_deref(), now)?
-            }
-            _ => Arc::clone(&compiled.rules),
-        };
-        Ok(Acl {
-            root: false,
-            own,
-            shared,
-        })
+        let build = || self.build(view, policies, entity, now);
+
+        Ok(self.acls.get(view, &key, is_usable, build)?.acl)
     }
 
-    /// Returns the rules with templates filled for `entity`. They must never be shared with another
-    /// entity.
-    fn entity_rules(
-        &self,
-        view: &View<'_>,
-        entity: &ResolvedEntity,
-        source: Arc<CompiledSet>,
-        shared: Option<&RuleSet>,
-        now: UnixMillis,
-    ) -> Result<Arc<RuleSet>, ReadError> {
-        let id = entity.record().id;
-        let cached = self.lock_entries().entities.get(&id).cloned();
-        let is_current =
-            |cached: &EntityRules| Arc::ptr_eq(&cached.source, &source) && cached.entity == *entity;
-        if let Some(cached) = cached.filter(is_current) {
-            return Ok(cached.rules);
-        }
-        let policies: Vec<_> = source.templates.iter().collect();
-        let rules = Arc::new(RuleSet::compile(
-            &policies,
-            shared,
-            Some(&identity(entity)),
-            now,
-        ));
-        let size = source.size;
-        let entry = EntityRules {
-            entity: entity.clone(),
-            source,
-            rules: Arc::clone(&rules),
-        };
-        let revision = view.peek_revision::<Entities>(&id)?;
-        if revision.is_none_or(|revision| view.is_committed(revision)) {
-            self.lock_entries().entities.insert(id, entry, size);
-        }
-        Ok(rules)
-    }
-
-    fn compiled(
+    fn build(
         &self,
         view: &View<'_>,
         policies: &PolicySet,
+        entity: Option<&ResolvedEntity>,
         now: UnixMillis,
-    ) -> Result<Arc<CompiledSet>, ReadError> {
-        let cached = self.lock_entries().sets.get(policies).cloned();
-        if let Some(cached) = cached
-            && cached.rules.is_current(now)
-            && cached.revisions == revisions(view, &cached.rows)?
-        {
-            return Ok(cached);
+    ) -> Result<CachedAcl, ReadError> {
+        if self.policies.take_turnover() {
+            self.acls.clear();
         }
-        let entry = Arc::new(self.compile(view, policies, now)?);
-        let sets = &mut self.lock_entries().sets;
-        sets.insert(policies.clone(), Arc::clone(&entry), entry.size);
-        Ok(entry)
-    }
 
-    fn compile(
-        &self,
-        view: &View<'_>,
-        policies: &PolicySet,
-        now: UnixMillis,
-    ) -> Result<CompiledSet, ReadError> {
-        let mut records = Vec::new();
-        for name in policies.iter() {
-            records.extend(record(view, name)?);
+        let mut names = policies.clone();
+        if let Some(entity) = entity {
+            // This keeps the ACL out of the cache while the entity is uncommitted.
+            view.depend_on::<Entities>(&entity.record().id);
+            names = names.union(entity.policies());
         }
-        let (mut shared, mut shared_rules) = (None, None);
-        if let Some(large) = large_policies(&records).filter(|large| large != policies) {
-            let compiled = self.compiled(view, &large, now)?;
-            if compiled.is_shareable {
-                records.retain(|record| !large.contains(&record.name));
-                (shared, shared_rules) = (Some(large), Some(Arc::clone(&compiled.rules)));
-            }
+
+        let mut compiled = Vec::with_capacity(names.len());
+        for name in names.iter() {
+            compiled.extend(self.policy(view, name, now)?);
         }
-        let parsed: Result<Vec<_>, _> = records.iter().map(parse_stored).collect();
-        let parsed = parsed?;
-        let own: Vec<_> = parsed.iter().collect();
-        let rows = policies.iter().map(|name| policy_key(view.barrier(), name));
-        let rows: Vec<_> = rows.collect();
-        Ok(CompiledSet {
-            revisions: revisions(view, &rows)?,
-            size: ACL_CACHE_ENTRY_BYTES * rows.len().max(1)
-                + records.iter().map(|one| one.text.len()).sum::<usize>(),
-            rows,
-            shared,
-            rules: Arc::new(RuleSet::compile(&own, shared_rules.as_deref(), None, now)),
-            is_shareable: parsed.iter().all(Policy::is_shareable),
-            templates: match parsed.iter().any(Policy::has_templates) {
-                true => parsed,
-                false => Vec::new(),
-            },
+
+        let has_templates = compiled.iter().any(|policy| policy.templated.is_some());
+        let identity = entity.filter(|_| has_templates).map(identity);
+        let (acl, own_bytes) = CompiledPolicy::combine(compiled, identity.as_ref(), now);
+
+        Ok(CachedAcl {
+            acl,
+            entity: entity.map(ResolvedEntity::resolution_id),
+            own_bytes,
         })
     }
 
-    fn lock_entries(&self) -> MutexGuard<'_, CacheEntries> {
-        self.compiled.lock().unwrap_or_else(PoisonError::into_inner)
+    fn policy(
+        &self,
+        view: &View<'_>,
+        name: &PolicyName,
+        now: UnixMillis,
+    ) -> Result<Option<CompiledPolicy>, ReadError> {
+        let is_usable = |cached: &Option<CompiledPolicy>| {
+            cached
+                .as_ref()
+                .is_none_or(|policy| policy.plain.is_current(now))
+        };
+        let compile = || {
+            let policy = record(view, name)?.as_ref().map(parse_stored).transpose()?;
+            Ok(policy.map(|policy| CompiledPolicy::new(policy, now)))
+        };
+
+        self.policies.get(view, name, is_usable, compile)
+    }
+
+    pub(crate) fn take_policy_usage(&self) -> CacheUsage {
+        self.policies.take_usage()
+    }
+
+    pub(crate) fn take_acl_usage(&self) -> CacheUsage {
+        self.acls.take_usage()
     }
 }
 
@@ -304,18 +218,4 @@ pub(crate) fn identity(resolved: &ResolvedEntity) -> Identity {
         aliases: entity.aliases.iter().map(alias).collect(),
         groups: resolved.groups().iter().map(group).collect(),
     }
-}
-
-fn revisions(view: &View<'_>, rows: &[NameHash]) -> Result<Vec<Option<u64>>, ReadError> {
-    let revisions = rows.iter().map(|row| view.mod_revision::<Policies>(row));
-    revisions.collect()
-}
-
-/// Returns the policies that are worth sharing, as far as that is known without parsing them.
-fn large_policies(records: &[PolicyRecord]) -> Option<PolicySet> {
-    let large = records
-        .iter()
-        .filter(|one| one.text.len() >= SHARED_POLICY_BYTES_MIN && !one.text.contains("{{"));
-    let large = PolicySet::new(large.map(|one| one.name.clone()));
-    large.ok().filter(|large| !large.is_empty())
 }

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::{
     Acl, NameRoute,
     pattern::{Pattern, Segment},
-    rule::Grant,
 };
 use crate::types::is_canonical_path;
 
@@ -29,16 +28,14 @@ pub struct PathClasses {
 impl PathClasses {
     /// Finds every class on which the ACLs may differ. Subtracts its work from `steps`.
     pub fn between(acls: &[Acl], names: &[NameRoute], steps: &mut usize) -> Self {
-        let mut grants: BTreeMap<&Pattern, Vec<&Grant>> = BTreeMap::new();
+        let mut grants: BTreeMap<&Pattern, Vec<_>> = BTreeMap::new();
         let mut patterns = Vec::new();
         for acl in acls {
-            let mut seen = BTreeSet::new();
-            let rules = acl.rule_sets().flat_map(|set| &set.rules);
-            for rule in rules.filter(|rule| seen.insert(&rule.pattern)) {
-                grants.entry(&rule.pattern).or_default().push(&rule.grant);
+            for (pattern, grant) in acl.merged_rules() {
+                grants.entry(pattern).or_default().push(grant);
             }
-            let rejected = acl.own.rejected.iter();
-            patterns.extend(rejected.map(|rule| (rule.denial.pattern.clone(), true)));
+            let rejected = acl.rejected_rules();
+            patterns.extend(rejected.map(|(_, rule)| (rule.denial.pattern.clone(), true)));
             patterns.extend(acl.root.then(|| (parse("*"), true)));
         }
         patterns.extend(grants.into_iter().map(|(pattern, grants)| {

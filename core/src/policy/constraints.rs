@@ -7,6 +7,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use super::parameters::{EntryKind, Origin, Parameter, Parameters, Value};
+use crate::cache::{HeapSize, allocation_bytes};
 
 /// Values by lower-case parameter name. An empty list matches any value.
 pub(super) type ValuesByName = BTreeMap<String, Vec<Value<'static>>>;
@@ -272,5 +273,22 @@ fn glob(pattern: &str, text: &str) -> bool {
         (Some(end), None) => text.ends_with(end),
         (None, Some(start)) => text.starts_with(start),
         (None, None) => pattern == text,
+    }
+}
+
+impl HeapSize for Constraints {
+    fn heap_bytes(&self) -> usize {
+        self.allowed.heap_bytes() + self.denied.heap_bytes() + self.required.heap_bytes()
+    }
+}
+
+impl HeapSize for Value<'_> {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Text(text) => allocation_bytes(text.len()),
+            Self::List(values) => values.heap_bytes(),
+            // A policy cannot contain a map.
+            Self::Null | Self::Bool(_) | Self::Number(_) | Self::Map(_) => 0,
+        }
     }
 }

@@ -69,7 +69,7 @@ impl Acl {
         let constraints = (!privileges.is_empty()).then(|| Grant {
             capabilities: CapabilitySet::EMPTY,
             event_types: BTreeSet::new(),
-            ..grant.clone()
+            ..grant.into_owned()
         });
         let rule = self.deciding_rule(path);
         Permissions {

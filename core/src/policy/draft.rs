@@ -3,8 +3,8 @@
 
 use super::{
     Acl, CapabilityReport, ManagePolicyError, Policy, ShowCapabilities,
-    acl_cache::{parse_stored, record},
     manage::{reports, require_readable, validate},
+    stored::{parse_stored, record},
 };
 use crate::{
     hcl::Position,

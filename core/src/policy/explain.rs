@@ -4,9 +4,7 @@
 
 use std::fmt;
 
-use super::{
-    Acl, Capability, Operation, Parameters, capability::CapabilitySet, rule_set::MergedRule,
-};
+use super::{Acl, Capability, Operation, Parameters, acl::MatchedRule, capability::CapabilitySet};
 use crate::types::PolicyName;
 
 /// The rule that decides on a path.
@@ -44,16 +42,19 @@ impl Acl {
 
     fn describe_rule(&self, path: &str, is_list: bool) -> DecidingRule {
         let found = self.most_specific(path, is_list).filter(|_| !self.root);
-        if let Some(rule) = (self.rejected_rule(path, is_list, found)).filter(|_| !self.root) {
+        if let Some((set, rule)) = self
+            .rejected_rule(path, is_list, found.as_ref())
+            .filter(|_| !self.root)
+        {
             return DecidingRule {
                 path: Some(rule.pattern.to_string()),
-                policies: sorted(self.own.policies_of(Some(rule))),
+                policies: sorted(set.policies_of(Some(rule))),
                 capabilities: rule.grant.capabilities,
                 is_rejected: true,
                 ..DecidingRule::default()
             };
         }
-        let Some(MergedRule { pattern, grant, .. }) = found else {
+        let Some(MatchedRule { pattern, grant }) = found else {
             return DecidingRule {
                 policies: sorted(self.rule_sets().flat_map(|set| &set.names)),
                 ..DecidingRule::default()
@@ -86,6 +87,7 @@ impl Acl {
 fn sorted<'n>(names: impl Iterator<Item = &'n PolicyName>) -> Vec<PolicyName> {
     let mut names: Vec<_> = names.cloned().collect();
     names.sort();
+    names.dedup();
     names
 }
 

@@ -37,7 +37,7 @@ impl Policy {
             let applied = path.and_then(|path| acl.grant(&path, false));
             let applied = applied.filter(|grant| !grant.capabilities.grants_nothing());
             ignored.grant.has_restrictions()
-                || applied.is_some_and(|applied| ignored.grant.is_narrower_than(applied))
+                || applied.is_some_and(|applied| ignored.grant.is_narrower_than(&applied))
         };
         match self.ignored.iter().find(restricts) {
             Some(ignored) => {

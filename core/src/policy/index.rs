@@ -2,6 +2,7 @@
 //! built once, and `find` does not allocate.
 
 use super::pattern::{Pattern, Tail};
+use crate::cache::HeapSize;
 
 /// Wildcard rules indexed by head.
 ///
@@ -52,6 +53,8 @@ impl HeadIndex {
                 rules: vec![(pattern.tail(), rule)],
             });
         }
+
+        heads.shrink_to_fit();
         Self { heads }
     }
 
@@ -94,5 +97,17 @@ impl HeadIndex {
             index = head.parent;
         }
         None
+    }
+}
+
+impl HeapSize for HeadIndex {
+    fn heap_bytes(&self) -> usize {
+        self.heads.heap_bytes()
+    }
+}
+
+impl HeapSize for Head {
+    fn heap_bytes(&self) -> usize {
+        self.text.heap_bytes() + self.rules.heap_bytes()
     }
 }

@@ -3,8 +3,8 @@
 
 use super::{
     Acl, Capability, DecidingRule, EffectiveRule, Normalized, Operation, Policy, PolicyError,
-    acl_cache::{policy_key, record},
     decode_base64, parse,
+    stored::{policy_key, record},
     underlying_list::underlying_list,
 };
 use crate::{

@@ -1,5 +1,6 @@
 //! Policies: text → [`Policy`] → [`Acl`] → [`Decision`]. Evaluation is pure; only `acl_cache`,
-//! `draft` and `manage` access stored state. `Debug` output never includes rules or parameters.
+//! `draft`, `manage` and `stored` access stored state. `Debug` output never includes rules or
+//! parameters.
 //!
 //! ```text
 //! parse(text) ─▶ Policy ─┐
@@ -45,6 +46,7 @@ mod pattern;
 mod requirements;
 mod rule;
 mod rule_set;
+mod stored;
 mod subscriptions;
 mod template;
 mod underlying_list;
@@ -54,8 +56,8 @@ mod wrapping;
 mod tests;
 
 pub use acl::{Acl, EffectiveRule, ListRules};
+pub use acl_cache::AclCache;
 pub(crate) use acl_cache::identity as template_identity;
-pub use acl_cache::{AclCache, exists, policy_key};
 pub use builtin::{DEFAULT_POLICY_TEXT, RESPONSE_WRAPPING_POLICY_TEXT};
 pub use capability::{Capability, CapabilitySet, Operation};
 pub use classes::PathClasses;
@@ -76,5 +78,6 @@ pub use parameters::{
 };
 pub use parse::{decode_base64, fmt, parse, parse_base64};
 pub use rule::Policy;
+pub use stored::{exists, policy_key};
 pub use template::{Alias, Group, Identity};
 pub use wrapping::WrappingBounds;

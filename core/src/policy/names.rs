@@ -143,8 +143,8 @@ impl Acl {
         // A list looks its path up with and without a trailing slash.
         let trimmed = path.trim_end_matches('/');
         let lookups = [trimmed, &[trimmed, "/"].concat()];
-        let mut rules = Vec::new();
-        for set in self.rule_sets() {
+
+        let set = RuleSet::normalized(self, name, |set| {
             // Of the rules that normalizing leaves unchanged, only the most specific can decide.
             let best = lookups
                 .iter()
@@ -154,20 +154,19 @@ impl Acl {
                 let start = lookups[1].get(..head.len());
                 !head.is_ascii() || start.is_some_and(|start| start.eq_ignore_ascii_case(head))
             });
+
+            let mut rules = Vec::new();
             for rule in best.flatten().chain(others) {
                 let mut patterns = rule.pattern.normalized(name);
                 let matching =
                     patterns.find(|pattern| lookups.iter().any(|path| pattern.matches(path)));
-                rules.extend(matching.map(|pattern| (pattern, set, rule)));
+                rules.extend(matching.map(|pattern| (pattern, rule)));
             }
-        }
-        let own = Arc::new(RuleSet::normalized(self, name, rules));
+            rules
+        });
+
         Normalized {
-            acl: Cow::Owned(Self {
-                root: self.root,
-                own,
-                shared: None,
-            }),
+            acl: Cow::Owned(Self::from_sets(vec![Arc::new(set)], self.root)),
             path: Cow::Owned(path),
         }
     }

@@ -3,6 +3,7 @@
 use std::{fmt, ops::Range};
 
 use super::names::{NameInPath, has_capitals};
+use crate::cache::HeapSize;
 
 /// A path pattern. Rules with equal patterns are merged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -245,5 +246,20 @@ impl Tail {
             }
         }
         parts.next().is_none()
+    }
+}
+
+impl HeapSize for Pattern {
+    fn heap_bytes(&self) -> usize {
+        self.text.heap_bytes() + self.plus_offsets.heap_bytes()
+    }
+}
+
+impl HeapSize for Tail {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Anything => 0,
+            Self::Segments { segments, .. } => segments.heap_bytes(),
+        }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::num::NonZeroU32;
 
+use crate::cache::HeapSize;
+
 /// A rule's requirements other than capabilities, parameters and wrapping.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Requirements {
@@ -97,4 +99,19 @@ fn replace(text: &str, replacements: &[(String, String)]) -> String {
     replacements
         .iter()
         .fold(start, |text, (from, to)| text.replace(from, to))
+}
+
+impl HeapSize for ListFilter {
+    fn heap_bytes(&self) -> usize {
+        self.0.heap_bytes()
+    }
+}
+
+impl HeapSize for Part {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Text(text) => text.heap_bytes(),
+            Self::Directory(replacements) | Self::Name(replacements) => replacements.heap_bytes(),
+        }
+    }
 }

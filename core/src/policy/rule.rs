@@ -9,6 +9,7 @@ use super::ignored::IgnoredPath;
 use super::requirements::Requirements;
 use super::template::PathTemplate;
 use super::wrapping::WrappingBounds;
+use crate::cache::HeapSize;
 use crate::hcl::Position;
 use crate::state::TemplateOptions;
 use crate::types::{PolicyName, UnixMillis};
@@ -95,16 +96,27 @@ impl Policy {
             .collect()
     }
 
-    /// Returns whether any path depends on the caller's identity.
-    pub(super) fn has_templates(&self) -> bool {
-        self.rules.iter().any(|rule| rule.path.has_directives())
-    }
+    /// Moves the rules that depend on the caller's identity to a new policy, if there are any. Rules
+    /// with a list filter move too and so keep their order, because the first filter on a path wins.
+    pub(super) fn take_templated_rules(&mut self) -> Option<Self> {
+        if !self.rules.iter().any(|rule| rule.path.has_directives()) {
+            return None;
+        }
 
-    /// Returns whether the policy's rules can be compiled apart from a token's other policies and
-    /// its identity. List filters cannot, because the first one on a path wins.
-    pub(super) fn is_shareable(&self) -> bool {
-        let has_filter = |rule: &Rule| rule.grant.requirements.list_filter.is_some();
-        !self.has_templates() && !self.rules.iter().any(has_filter)
+        let moves = |rule: &mut Rule| {
+            rule.path.has_directives() || rule.grant.requirements.list_filter.is_some()
+        };
+
+        Some(Self {
+            name: self.name.clone(),
+            root: false,
+            rules: self.rules.extract_if(.., moves).collect(),
+            templates: self.templates,
+            warnings: Vec::new(),
+            ignored: Vec::new(),
+            v3_feature: None,
+            names_subscriptions: false,
+        })
     }
 
     /// Returns the number of rules.
@@ -186,5 +198,25 @@ impl Grant {
         self.wrapping = self.wrapping.merge(other.wrapping);
         self.requirements.merge(&other.requirements);
         self.event_types.extend(other.event_types.iter().cloned());
+    }
+}
+
+impl HeapSize for Policy {
+    fn heap_bytes(&self) -> usize {
+        self.name.heap_bytes() + self.rules.heap_bytes()
+    }
+}
+
+impl HeapSize for Rule {
+    fn heap_bytes(&self) -> usize {
+        self.path.heap_bytes() + self.grant.heap_bytes()
+    }
+}
+
+impl HeapSize for Grant {
+    fn heap_bytes(&self) -> usize {
+        self.constraints.heap_bytes()
+            + self.requirements.list_filter.heap_bytes()
+            + self.event_types.heap_bytes()
     }
 }

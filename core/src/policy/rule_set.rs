@@ -9,6 +9,7 @@ use super::names::NameInPath;
 use super::pattern::Pattern;
 use super::rule::{Grant, Policy, Rule};
 use super::template::{Filled, Identity};
+use crate::cache::HeapSize;
 use crate::types::{PolicyName, UnixMillis};
 
 /// All rules on one path pattern, merged.
@@ -65,14 +66,8 @@ pub(super) struct RuleSet {
 }
 
 impl RuleSet {
-    /// Merges the rules of `policies`; see [`super::Acl::compile`]. A rule whose pattern is also in
-    /// `shared` includes the grant that it has there.
-    pub fn compile(
-        policies: &[&Policy],
-        shared: Option<&Self>,
-        identity: Option<&Identity>,
-        now: UnixMillis,
-    ) -> Self {
+    /// Merges the rules of `policies`; see [`super::Acl::compile`].
+    pub fn compile(policies: &[&Policy], identity: Option<&Identity>, now: UnixMillis) -> Self {
         let mut merged: BTreeMap<Pattern, (Grant, Vec<usize>)> = BTreeMap::new();
         let (mut names, mut rejected) = (Vec::new(), Vec::new());
         let is_unexpired = |rule: &&Rule| rule.expires.is_none_or(|end| now < end);
@@ -102,76 +97,71 @@ impl RuleSet {
                 );
             }
         }
-        let mut rules = Vec::with_capacity(merged.len());
-        for (pattern, (mut grant, policies)) in merged {
-            if let Some(same) = shared.and_then(|shared| shared.with_pattern(&pattern)) {
-                grant.merge(&same.grant);
-            }
-            rules.push(MergedRule {
+
+        let rules = merged
+            .into_iter()
+            .map(|(pattern, (grant, policies))| MergedRule {
                 pattern,
                 grant,
                 policies,
             });
-        }
         let source_rules = policies.iter().flat_map(|policy| &policy.rules);
         let expiry_times = source_rules
             .filter(is_unexpired)
             .filter_map(|rule| rule.expires);
         Self {
-            expires: expiry_times
-                .chain(shared.and_then(|shared| shared.expires))
-                .min(),
-            ..Self::index(rules, rejected, names)
+            expires: expiry_times.min(),
+            ..Self::index(rules.collect(), rejected, names)
         }
     }
 
     /// Merges some rules of `acl` under their normalized patterns, and adds its rejected rules.
-    pub fn normalized(
-        acl: &Acl,
+    /// `select` returns those rules for each of the ACL's sets.
+    pub fn normalized<'a>(
+        acl: &'a Acl,
         name: NameInPath,
-        rules: Vec<(Pattern, &Self, &MergedRule)>,
+        select: impl Fn(&'a Self) -> Vec<(Pattern, &'a MergedRule)>,
     ) -> Self {
         let mut merged: BTreeMap<Pattern, MergedRule> = BTreeMap::new();
-        for (pattern, set, rule) in rules {
-            let same = merged.entry(pattern.clone());
-            let same = same
-                .and_modify(|same| same.grant.merge(&rule.grant))
-                .or_insert_with(|| MergedRule {
-                    pattern,
-                    grant: rule.grant.clone(),
-                    policies: Vec::new(),
-                });
-            // The names of the shared policies follow the ACL's own.
-            let offset = if std::ptr::eq(set, &*acl.own) {
-                0
-            } else {
-                acl.own.names.len()
-            };
-            same.policies
-                .extend(rule.policies.iter().map(|index| offset + index));
-            same.policies.sort_unstable();
-            same.policies.dedup();
-        }
-        let rejected = acl
-            .own
-            .rejected
-            .iter()
-            .flat_map(|RejectedRule { denial, intended }| {
+        let mut rejected = Vec::new();
+        let mut names = Vec::new();
+
+        for set in acl.rule_sets() {
+            let offset = names.len();
+            names.extend_from_slice(&set.names);
+
+            for (pattern, rule) in select(set) {
+                let same = merged
+                    .entry(pattern.clone())
+                    .and_modify(|same| same.grant.merge(&rule.grant))
+                    .or_insert_with(|| MergedRule {
+                        pattern,
+                        grant: rule.grant.clone(),
+                        policies: Vec::new(),
+                    });
+                same.policies
+                    .extend(rule.policies.iter().map(|index| offset + index));
+            }
+
+            for RejectedRule { denial, intended } in &set.rejected {
+                let policy = denial.policies.first().map(|index| offset + index);
                 let patterns = denial.pattern.normalized(name);
-                patterns.map(|pattern| {
-                    RejectedRule::new(pattern, intended, denial.policies.first().copied())
-                })
-            });
-        let names = acl.rule_sets().flat_map(|set| &set.names).cloned();
-        Self::index(
-            merged.into_values().collect(),
-            rejected.collect(),
-            names.collect(),
-        )
+                rejected
+                    .extend(patterns.map(|pattern| RejectedRule::new(pattern, intended, policy)));
+            }
+        }
+
+        Self::index(merged.into_values().collect(), rejected, names)
     }
 
     /// Indexes rules that are sorted by pattern.
-    fn index(rules: Vec<MergedRule>, rejected: Vec<RejectedRule>, names: Vec<PolicyName>) -> Self {
+    fn index(
+        mut rules: Vec<MergedRule>,
+        rejected: Vec<RejectedRule>,
+        names: Vec<PolicyName>,
+    ) -> Self {
+        rules.shrink_to_fit();
+
         let patterns = rules.iter().map(|rule| &rule.pattern).zip(0..);
         let with_capitals = patterns
             .clone()
@@ -257,5 +247,28 @@ impl RuleSet {
     ) -> impl Iterator<Item = (&'s MergedRule, Vec<String>)> {
         let candidates = self.wildcards.candidates_under(prefix);
         candidates.filter_map(|(index, paths)| Some((self.rules.get(index)?, paths)))
+    }
+}
+
+impl HeapSize for RuleSet {
+    fn heap_bytes(&self) -> usize {
+        self.rules.heap_bytes()
+            + self.rejected.heap_bytes()
+            + self.exact.heap_bytes()
+            + self.wildcards.heap_bytes()
+            + self.with_capitals.heap_bytes()
+            + self.names.heap_bytes()
+    }
+}
+
+impl HeapSize for MergedRule {
+    fn heap_bytes(&self) -> usize {
+        self.pattern.heap_bytes() + self.grant.heap_bytes() + self.policies.heap_bytes()
+    }
+}
+
+impl HeapSize for RejectedRule {
+    fn heap_bytes(&self) -> usize {
+        self.denial.heap_bytes() + self.intended.heap_bytes()
     }
 }

@@ -39,7 +39,11 @@ impl Acl {
     /// Returns whether an event of this type about `path` may be received.
     pub fn allows_event(&self, path: &str, event_type: &str) -> bool {
         let matches = |pattern: &String| matches_glob(pattern, event_type);
-        is_canonical_path(path) && (self.root || self.event_types(path).any(matches))
+        is_canonical_path(path)
+            && (self.root
+                || self
+                    .grant(path, false)
+                    .is_some_and(|grant| grant.subscribed_types().any(matches)))
     }
 
     /// Returns everything that is granted on `path`, for comparing two ACLs: the
@@ -50,14 +54,10 @@ impl Acl {
         let granted = capabilities.filter(|name| *name != Capability::Deny.as_str());
         let mut privileges: BTreeSet<_> = granted.map(str::to_owned).collect();
         if privileges.contains(Capability::Subscribe.as_str()) {
-            let patterns = self.event_types(path);
+            let grant = self.grant(path, false);
+            let patterns = grant.iter().flat_map(|grant| grant.subscribed_types());
             privileges.extend(patterns.map(|pattern| format!("subscribe({pattern})")));
         }
         privileges
-    }
-
-    fn event_types(&self, path: &str) -> impl Iterator<Item = &String> {
-        let grant = self.grant(path, false);
-        grant.into_iter().flat_map(Grant::subscribed_types)
     }
 }

@@ -5,6 +5,7 @@
 use std::{collections::BTreeMap, fmt, ops::Range};
 
 use super::pattern::{Pattern, SAMPLE_SEGMENT};
+use crate::cache::HeapSize;
 use crate::state::TemplateOptions;
 use crate::types::is_canonical_path;
 
@@ -398,6 +399,33 @@ impl Field {
             Self::Name => Some(name),
             Self::Metadata(key) => metadata.get(key).map(String::as_str),
             Self::CustomMetadata(_) => None,
+        }
+    }
+}
+
+impl HeapSize for PathTemplate {
+    fn heap_bytes(&self) -> usize {
+        self.pieces.heap_bytes()
+    }
+}
+
+impl HeapSize for Piece {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Literal(text) | Self::Directive(Directive::Unknown(text)) => text.heap_bytes(),
+            Self::Directive(Directive::Entity(field)) => field.heap_bytes(),
+            Self::Directive(Directive::Alias(key, field) | Directive::Group { key, field, .. }) => {
+                key.heap_bytes() + field.heap_bytes()
+            }
+        }
+    }
+}
+
+impl HeapSize for Field {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Id | Self::Name => 0,
+            Self::Metadata(key) | Self::CustomMetadata(key) => key.heap_bytes(),
         }
     }
 }

@@ -12,7 +12,7 @@ use super::{
 use crate::types::{EntityId, GroupId};
 
 const ENTITY: u8 = 1;
-const GROUP: u8 = 2;
+pub(super) const GROUP: u8 = 2;
 
 /// A direct member of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -79,6 +79,7 @@ mod credential_queue;
 mod cubbyhole;
 mod cubbyhole_secret;
 mod dedupe;
+mod dependencies;
 mod entity;
 mod entity_key;
 mod event;
@@ -142,6 +143,8 @@ pub use credential_queue::{ConnectionKey, CredentialQueue, QueuedCredential, Rev
 pub use cubbyhole::{CubbyholeRecord, Cubbyholes};
 pub use cubbyhole_secret::{CubbyholeSecretKey, CubbyholeSecretRecord, CubbyholeSecrets};
 pub use dedupe::{DedupeRecord, Dedupes, IssueAttempt};
+pub(crate) use dependencies::Dependencies;
+pub use dependencies::{has_access_keys, is_access_key};
 pub use entity::{AliasRecord, Entities, EntityRecord};
 pub use entity_key::EntityKeys;
 pub use event::{Event, EventKind, EventSubject, Events};

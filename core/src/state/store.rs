@@ -58,6 +58,13 @@ pub trait Store: Send + Sync {
         self.revision()
     }
 
+    /// Returns a revision after which this state has no change to an
+    /// [access row](super::is_access_key), or `None` if the store does not track that. Two states
+    /// with the same result therefore have the same access rows.
+    fn access_revision(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the cluster time of the last applied log entry. No renewal that is still uncommitted
     /// can extend an expiry time up to this one. The default suits stores that commit at once.
     fn committed_time(&self) -> UnixMillis {

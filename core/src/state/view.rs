@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    Row, Store, StoreError, StoredRecord, Table, key_of,
+    Dependencies, Row, Store, StoreError, StoredRecord, Table, key_of,
     read_set::{ReadLog, ReadMark, ViewReadSet},
     table::{associated_data, strip_table_prefix},
 };
@@ -143,6 +143,28 @@ impl<'a> View<'a> {
     /// Removes the reads since `mark` from the read set, because no write depends on them.
     pub fn forget_reads_since(&self, mark: ReadMark) {
         self.reads.borrow_mut().truncate(mark);
+    }
+
+    /// Returns the rows that were read since `mark`. Returns `None` if a value that was computed from
+    /// them must not be cached, because one is uncommitted or a range was read.
+    pub(crate) fn dependencies_since(
+        &self,
+        mark: ReadMark,
+    ) -> Result<Option<Dependencies>, ReadError> {
+        match self.reads.borrow().keys_since(mark) {
+            Some(keys) => Ok(Dependencies::read(self.store, keys)?),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns whether the rows have the same revisions in this view. If so, they enter the read
+    /// set.
+    pub(crate) fn depend_if_unchanged(&self, rows: Arc<Dependencies>) -> Result<bool, ReadError> {
+        let are_unchanged = rows.are_unchanged(self.store)?;
+        if are_unchanged {
+            self.reads.borrow_mut().add_shared(rows);
+        }
+        Ok(are_unchanged)
     }
 
     /// Returns the read set, and starts a new one.

@@ -3,7 +3,7 @@
 //!
 //! A table belongs on this list only if its rows are always read through a [`View`](super::View).
 //! Tables that a node mirrors in memory, such as tombstones and the keyring, must stay off it. So
-//! do policies and mounts, which are cached by revision.
+//! do policies, groups and mounts, which are cached by revision.
 
 use super::{
     Accessors, BackendRows, BatchLeases, CleanupQueue, CredentialQueue, Credentials,
@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The tables whose rows may be read before they commit.
-const READABLE_BEFORE_COMMIT: &[u8] = &[
+pub(super) const READABLE_BEFORE_COMMIT: &[u8] = &[
     Accessors::ID,
     BackendRows::ID,
     BatchLeases::ID,

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     barrier::TokenHash,
+    cluster_version,
     identity::ResolvedEntity,
     policy, quota,
     random::Random,
@@ -351,6 +352,8 @@ pub(crate) fn plan_token(
     warnings: Vec<String>,
     random: &mut dyn Random,
 ) -> Result<Plan<CreatedToken>, TokenError> {
+    cluster_version::require_for_policies(context.view, record.policies.len())?;
+
     if record.accessor.is_none() {
         return plan_batch(context, record, entity, warnings, random);
     }

@@ -55,8 +55,10 @@ pub const TOKENS_SCANNED_MAX: usize = 1_000;
 
 /// Maximum length of a policy name.
 pub const POLICY_NAME_BYTES_MAX: usize = 256;
-/// Maximum number of policies on a token.
-pub const POLICIES_MAX: usize = 256;
+/// Maximum number of policies of a token, a login role, an entity or a group.
+pub const POLICIES_MAX: usize = 2_048;
+/// Maximum number of policies in one list that a node of cluster version 6 can read.
+pub const POLICIES_V6_MAX: usize = 256;
 /// Maximum size of a policy's HCL or JSON text.
 pub const POLICY_TEXT_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of a policy that a node of cluster version 2 can read.
@@ -114,22 +116,23 @@ pub const CREDENTIAL_REVOKE_FAILURES_MAX: u32 = 6;
 /// Maximum stored length of an external service's error message.
 pub const CREDENTIAL_PROBLEM_BYTES_MAX: usize = 512;
 /// Maximum number of paths in one capabilities request.
-pub const CAPABILITY_PATHS_MAX: usize = 256;
+pub const CAPABILITY_PATHS_MAX: usize = 4_096;
 /// When testing whether a token has any access under a prefix, the maximum number of granting rules
 /// that are checked for being overridden by a more specific rule. Each check may scan all rules, so
 /// further rules are assumed to grant access.
 pub const ACL_SHADOW_CHECKS_MAX: usize = 32;
-/// The size that each policy counts for in an ACL cache entry, in addition to its text.
-pub const ACL_CACHE_ENTRY_BYTES: usize = 256;
-/// Minimum size of a policy text whose compiled rules are shared between ACLs.
-pub const SHARED_POLICY_BYTES_MIN: usize = 4 << 10;
-/// Maximum number of decoded rows cached per table.
-pub const ROW_CACHE_ENTRIES_MAX: usize = 16_384;
+/// Maximum memory of the cached entities, and of the cached groups.
+pub const ROW_CACHE_BYTES_MAX: usize = 16 << 20;
+/// Maximum memory of the cached group memberships of entities.
+pub const MEMBERSHIP_CACHE_BYTES_MAX: usize = 48 << 20;
 /// Maximum memory of the cached token records. It fits about 10,000 typical ones.
 pub const TOKEN_CACHE_BYTES_MAX: usize = 16 << 20;
-/// Maximum total size of the policy texts in each of the ACL caches, by policy set and by entity.
-/// The compiled form is several times larger.
-pub const ACL_CACHE_TEXT_BYTES_MAX: usize = 16 << 20;
+/// Maximum memory of the parsed private keys. It fits about 1,700 RSA-2048 keys.
+pub const PRIVATE_KEY_CACHE_BYTES_MAX: usize = 16 << 20;
+/// Maximum memory of the compiled policies. It fits about 250,000 rules.
+pub const POLICY_CACHE_BYTES_MAX: usize = 128 << 20;
+/// Maximum memory of the cached ACLs, which includes the templated rules of each entity.
+pub const ACL_CACHE_BYTES_MAX: usize = 48 << 20;
 /// Maximum number of leases that a token without `sudo` can revoke by one prefix.
 pub const LEASES_REVOKED_AT_ONCE_MAX: usize = 256;
 /// Maximum number of leases that one keep-alive message renews.

@@ -1,7 +1,7 @@
 //! Policy names and sets. Names are canonicalized only here, so that no alternative spelling can
 //! reach a policy that the canonical name does not.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use super::limits::{POLICIES_MAX, POLICY_NAME_BYTES_MAX};
 
@@ -15,7 +15,7 @@ const RESPONSE_WRAPPING: &str = "response-wrapping";
 /// Non-ASCII characters are rejected rather than folded, so that no Unicode spelling can become
 /// `root`. As in Vault and OpenBao, a comma is not a separator: `a,b` is one policy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PolicyName(String);
+pub struct PolicyName(Arc<str>);
 
 /// An error from parsing a policy name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,27 +47,27 @@ impl PolicyName {
         {
             return Err(PolicyNameError::Characters);
         }
-        Ok(Self(text.to_ascii_lowercase()))
+        Ok(Self(text.to_ascii_lowercase().into()))
     }
 
     /// Returns the name of the policy that allows everything.
     pub fn root() -> Self {
-        Self(ROOT.to_owned())
+        Self(ROOT.into())
     }
 
     /// Returns the name of the policy that tokens get unless they opt out.
     pub fn default_policy() -> Self {
-        Self(DEFAULT.to_owned())
+        Self(DEFAULT.into())
     }
 
     /// Returns the name of the policy that only wrapping tokens have.
     pub fn response_wrapping() -> Self {
-        Self(RESPONSE_WRAPPING.to_owned())
+        Self(RESPONSE_WRAPPING.into())
     }
 
     /// Returns whether this is `root`.
     pub fn is_root(&self) -> bool {
-        self.0 == ROOT
+        self.as_str() == ROOT
     }
 
     /// Returns the canonical name.
@@ -83,9 +83,9 @@ impl fmt::Display for PolicyName {
 }
 
 /// A token's policies, sorted and deduplicated. If the set contains `root`, it contains nothing
-/// else.
+/// else. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PolicySet(Vec<PolicyName>);
+pub struct PolicySet(Arc<[PolicyName]>);
 
 /// An error from building a policy set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -113,7 +113,7 @@ impl PolicySet {
         names.dedup();
         match names.iter().any(PolicyName::is_root) {
             true => Self::root(),
-            false => Self(names),
+            false => Self(names.into()),
         }
     }
 
@@ -135,28 +135,33 @@ impl PolicySet {
 
     /// Returns the set that contains only `root`.
     pub fn root() -> Self {
-        Self(vec![PolicyName::root()])
+        Self([PolicyName::root()].into())
     }
 
     /// Returns the policy set of wrapping tokens.
     pub fn response_wrapping() -> Self {
-        Self(vec![PolicyName::response_wrapping()])
+        Self([PolicyName::response_wrapping()].into())
     }
 
     /// Removes `default`.
-    pub fn without_default(mut self) -> Self {
-        self.0.retain(|name| name.as_str() != DEFAULT);
-        self
+    pub fn without_default(self) -> Self {
+        let others = self.iter().filter(|name| name.as_str() != DEFAULT);
+        Self(others.cloned().collect())
     }
 
     /// Adds `default`, unless the set is `root`.
     pub fn with_default(self) -> Result<Self, PolicySetError> {
-        Self::new(self.0.into_iter().chain([PolicyName::default_policy()]))
+        Self::new(self.iter().cloned().chain([PolicyName::default_policy()]))
     }
 
     /// Returns whether the set is `root`.
     pub fn is_root(&self) -> bool {
-        self.0.iter().any(PolicyName::is_root)
+        self.0.first().is_some_and(PolicyName::is_root)
+    }
+
+    /// Returns the number of policies.
+    pub fn len(&self) -> usize {
+        self.0.len()
     }
 
     /// Returns whether the set is empty.

@@ -2,6 +2,7 @@
 //! node's state, and never affect its readiness.
 
 mod backlog;
+mod caches;
 mod certificates;
 mod non_voters;
 mod quotas;
@@ -18,9 +19,9 @@ use tenure_platform::blocking::spawn_blocking;
 use tokio::time::sleep;
 
 use self::{
-    backlog::BacklogCheck, certificates::CertificateCheck, non_voters::NonVoterCheck,
-    quotas::QuotaGauges, record_counts::RecordCounter, replication::ReplicationCheck,
-    voters::VoterCheck, write_backlog::WriteBacklogCheck,
+    backlog::BacklogCheck, caches::CacheMonitor, certificates::CertificateCheck,
+    non_voters::NonVoterCheck, quotas::QuotaGauges, record_counts::RecordCounter,
+    replication::ReplicationCheck, voters::VoterCheck, write_backlog::WriteBacklogCheck,
 };
 use crate::{
     instance::Instance,
@@ -54,7 +55,10 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
     let mut non_voters = NonVoterCheck::new(metrics, instance.sealer.join_role(false));
     let replication = ReplicationCheck::new(metrics);
     let mut writes = WriteBacklogCheck::default();
+    let caches = CacheMonitor::new(metrics);
+
     loop {
+        caches.update(instance.state.keys.get());
         certificates.check(problems);
         writes.check(instance.state.node.has_write_backlog(), problems);
         if let Some(status) = instance.state.node.status() {

@@ -13,12 +13,20 @@
 use std::sync::Arc;
 
 use tenure_core::{
-    state::{CleanupQueue, CredentialQueue, TimeIndex},
+    state::{CleanupQueue, CredentialQueue, TimeIndex, has_access_keys, is_access_key},
     token::Revocations,
 };
 use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, Derived, State};
 
 use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView, WatchIndex};
+
+/// What is published with each view of the state.
+#[derive(Clone)]
+pub(super) struct DerivedState {
+    pub revocations: Arc<Revocations>,
+    /// See [`tenure_core::state::Store::access_revision`].
+    pub access_revision: u64,
+}
 
 /// The components to notify when Raft entries are applied.
 pub struct StateObserver {
@@ -34,6 +42,43 @@ pub struct StateObserver {
     pub watches: Arc<WatchIndex>,
     /// Called when an external credential is queued for revocation.
     pub on_revocation_queued: Box<dyn Fn() + Send + Sync>,
+}
+
+impl StateObserver {
+    /// Returns the derived state after an entry, unless the entry leaves it unchanged.
+    fn derive(&self, before: &DerivedState, applied: &AppliedBatch<'_>) -> Option<DerivedState> {
+        let affects = |has_key: fn(&[u8]) -> bool, overlaps: fn(&[u8], &[u8]) -> bool| {
+            applied.changes.iter().any(|change| match change {
+                Change::Put { key, .. } | Change::Delete { key, .. } => has_key(key),
+                Change::DeleteRange { start, end, .. } => overlaps(start, end),
+            })
+        };
+        let affects_access = affects(is_access_key, has_access_keys);
+        let affects_revocations = affects(Revocations::tracks_key, Revocations::tracks_range);
+        if !affects_access && !affects_revocations {
+            return None;
+        }
+
+        let mut after = before.clone();
+        if affects_access {
+            after.access_revision = applied.revision;
+        }
+
+        if affects_revocations {
+            // The copy shares its unchanged parts with the set that readers hold.
+            let revocations = Arc::make_mut(&mut after.revocations);
+            for change in applied.changes {
+                match change {
+                    Change::Put { key, revision, .. } => revocations.put(key, *revision),
+                    Change::Delete { key, .. } => revocations.delete(key),
+                    Change::DeleteRange { start, end, .. } => revocations.delete_range(start, end),
+                }
+            }
+            self.wakeup.revocations_changed(applied.revision);
+        }
+
+        Some(after)
+    }
 }
 
 impl ApplyObserver for StateObserver {
@@ -65,25 +110,11 @@ impl ApplyObserver for StateObserver {
         if has_queued_revocation {
             (self.on_revocation_queued)();
         }
-        let affects_revocations = applied.changes.iter().any(|change| match change {
-            Change::Put { key, .. } | Change::Delete { key, .. } => Revocations::tracks_key(key),
-            Change::DeleteRange { start, end, .. } => Revocations::tracks_range(start, end),
-        });
-        let before = derived.as_deref().filter(|_| affects_revocations);
-        let Some(before) = before.and_then(|before| before.downcast_ref::<Revocations>()) else {
-            return;
-        };
-        // The clone shares its unchanged parts with the set that readers hold.
-        let mut revocations = before.clone();
-        for change in applied.changes {
-            match change {
-                Change::Put { key, revision, .. } => revocations.put(key, *revision),
-                Change::Delete { key, .. } => revocations.delete(key),
-                Change::DeleteRange { start, end, .. } => revocations.delete_range(start, end),
-            }
+
+        let before = derived.as_deref().and_then(|before| before.downcast_ref());
+        if let Some(after) = before.and_then(|before| self.derive(before, &applied)) {
+            *derived = Some(Arc::new(after));
         }
-        *derived = Some(Arc::new(revocations));
-        self.wakeup.revocations_changed(applied.revision);
     }
 
     fn reset(&self, state: &State) -> Derived {
@@ -95,10 +126,15 @@ impl ApplyObserver for StateObserver {
                 self.keys.replaced(&state);
                 self.rates.reset(state.0.revision());
                 self.watches.reset(state.0.revision());
-                Revocations::load(&state).map_err(|error| error.to_string())
+
+                let revocations = Revocations::load(&state).map_err(|error| error.to_string())?;
+                Ok(DerivedState {
+                    revocations: Arc::new(revocations),
+                    access_revision: state.0.revision(),
+                })
             });
         match loaded {
-            Ok(revocations) => Some(Arc::new(revocations)),
+            Ok(derived) => Some(Arc::new(derived)),
             Err(error) => {
                 // Without the set, a revoked token could be accepted as valid.
                 tracing::error!(%error, "failed to load the revocations of the new state; aborting");

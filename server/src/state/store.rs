@@ -17,7 +17,7 @@ use tenure_raft::{
     view::{View, ViewError},
 };
 
-use super::read_errors;
+use super::{observer::DerivedState, read_errors};
 use crate::{error::Error, random::SystemRandom};
 
 // `core` and `raft` do not depend on each other, so each declares the version it supports.
@@ -32,7 +32,10 @@ impl StateView {
     /// # Errors
     /// The view has not been published.
     pub fn revocations(&self) -> Result<Arc<Revocations>, Error> {
-        let revocations = self.0.derived();
+        let revocations = self
+            .0
+            .derived::<DerivedState>()
+            .map(|derived| Arc::clone(&derived.revocations));
         revocations.ok_or_else(|| Error::internal("the state has no index of revocations"))
     }
 }
@@ -65,6 +68,15 @@ impl Store for StateView {
 
     fn committed_revision(&self) -> u64 {
         self.0.applied_revision()
+    }
+
+    fn access_revision(&self) -> Option<u64> {
+        // The revisions of a replaced state can recur in its successor.
+        let derived = self
+            .0
+            .derived::<DerivedState>()
+            .filter(|_| !self.0.is_replaced());
+        derived.map(|derived| derived.access_revision)
     }
 
     fn committed_time(&self) -> UnixMillis {

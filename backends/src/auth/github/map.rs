@@ -5,7 +5,7 @@ use tenure_core::{request_error::RequestError, types::PolicySet};
 
 use crate::{
     Comparison,
-    auth::token_fields::parse_login_policies,
+    auth::token_fields::check_login_policies,
     backend::Reply,
     errors::NOT_FOUND,
     fields::{Field, FieldKind},
@@ -105,7 +105,11 @@ pub(super) fn read<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply,
 pub(super) fn write<M: PolicyMapping>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let policies = Policies {
         key: request.segment("name").to_owned(),
-        names: parse_login_policies(&VALUE, request.string_list(&VALUE)?.unwrap_or_default())?,
+        names: check_login_policies(
+            request,
+            &VALUE,
+            request.string_list(&VALUE)?.unwrap_or_default(),
+        )?,
     };
     request.put(&name(request), &M::with(policies))?;
     Ok(Reply::default())

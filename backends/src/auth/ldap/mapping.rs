@@ -8,7 +8,7 @@ use tenure_core::{request_error::RequestError, types::PolicySet};
 use super::config::Config;
 use crate::{
     Comparison,
-    auth::token_fields::parse_login_policies,
+    auth::token_fields::check_login_policies,
     backend::Reply,
     declare::{Declared, record},
     errors::NOT_FOUND,
@@ -16,6 +16,7 @@ use crate::{
     limits::LDAP_GROUPS_MAX,
     records::Record,
     request::{Request, Scope},
+    setting::Parsed,
 };
 
 record! {
@@ -23,7 +24,7 @@ record! {
     pub(super) struct Group {
         /// Policies of the group's members.
         #[prost(string, repeated, tag = 1)]
-        policies: Vec<String> = StringList.grants(), check(check_policies);
+        policies: Vec<String> = StringList.grants(), parse(parse_policies);
     }
 }
 
@@ -32,7 +33,7 @@ record! {
     pub(super) struct User {
         /// Policies of the user.
         #[prost(string, repeated, tag = 1)]
-        policies: Vec<String> = StringList.grants(), check(check_policies);
+        policies: Vec<String> = StringList.grants(), parse(parse_policies);
         /// Groups of the user, in addition to those in the directory.
         #[prost(string, repeated, tag = 2)]
         pub groups: Vec<String> =
@@ -58,8 +59,13 @@ fn normalized(names: &[String], normalize: impl Fn(&str) -> String) -> Vec<Strin
     names.into_iter().collect()
 }
 
-fn check_policies(field: &Field, names: Vec<String>) -> Result<Vec<String>, RequestError> {
-    parse_login_policies(field, normalized(&names, str::to_lowercase))
+fn parse_policies(request: &Request<'_>, field: &Field) -> Parsed<Vec<String>> {
+    let names = request
+        .string_list(field)?
+        .map(|names| normalized(&names, str::to_lowercase));
+    names
+        .map(|names| check_login_policies(request, field, names))
+        .transpose()
 }
 
 /// The key under which a read also returns `groups` as a list.

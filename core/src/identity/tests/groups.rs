@@ -1,6 +1,9 @@
 //! Tests of groups: their effect on tokens, concurrent changes, and their limits.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 use super::{
     super::{entity::new_entity, membership::MembershipChanges},
@@ -8,8 +11,10 @@ use super::{
 };
 use crate::{
     state::{
-        GroupMembers, Member, MembershipCounts, Memberships, Op, TAG, Table, Txn, View, key_of,
+        GroupMembers, Member, MembershipCounts, Memberships, Op, Store, StoreError, StoredRecord,
+        TAG, Table, Txn, View, key_of,
     },
+    testing::MemoryStore,
     token::{
         CreatedToken, Plan, Renew, TokenParams, TokenTarget, TokenType, authorize, identify, login,
         renew,
@@ -261,6 +266,78 @@ fn every_change_of_access_writes_a_key_that_authorization_read() {
         }),
     ] {
         assert!(conflict(&reads, txn));
+    }
+}
+
+/// A store that counts its reads.
+struct CountingStore<'a>(&'a MemoryStore, AtomicUsize);
+
+impl Store for CountingStore<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<StoredRecord>, StoreError> {
+        self.1.fetch_add(1, Relaxed);
+        self.0.get(key)
+    }
+
+    fn scan(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        limit: usize,
+    ) -> Result<Vec<(bytes::Bytes, StoredRecord)>, StoreError> {
+        self.1.fetch_add(1, Relaxed);
+        self.0.scan(start, end, limit)
+    }
+
+    fn revision(&self) -> u64 {
+        self.0.revision()
+    }
+
+    fn access_revision(&self) -> Option<u64> {
+        self.0.access_revision()
+    }
+}
+
+#[test]
+fn groups_are_read_again_only_after_a_change() {
+    let (mut cluster, _, mount) = TestCluster::with_auth_method(4);
+    let token = cluster
+        .log_in(&mount, "ann", TokenParams::default())
+        .unwrap();
+    let entity = token.info.entity.unwrap();
+    let teams = (0..50).map(|n| cluster.new_group(&format!("g{n}"), with_entities(&[entity])));
+    let teams: Vec<_> = teams.collect();
+    let parent = cluster.new_group("parent", with_subgroups(&teams));
+    cluster.new_external_group(&mount, "external");
+
+    let authorize = |cluster: &TestCluster, store: &MemoryStore| {
+        let store = CountingStore(store, AtomicUsize::new(0));
+        let view = View::new(&store, &cluster.barrier);
+        let context = cluster.context(&view);
+        let acl = identify(context, &token.id).unwrap().entry().acl(context);
+        (
+            acl.unwrap().capabilities("parent")[0],
+            store.1.load(Relaxed),
+        )
+    };
+    assert!(matches!(
+        authorize(&cluster, &cluster.store),
+        ("read", 100..)
+    ));
+
+    // Another user's login changes only that user's memberships.
+    cluster
+        .log_in(&mount, "bob", in_groups(&["external"]))
+        .unwrap();
+    assert!(matches!(authorize(&cluster, &cluster.store), ("read", ..6)));
+
+    let before = cluster.store.clone();
+    cluster.change_group(parent, with_subgroups(&[])).unwrap();
+    for (store, expected) in [
+        (&cluster.store, "deny"),
+        (&before, "read"),
+        (&cluster.store, "deny"),
+    ] {
+        assert_eq!(authorize(&cluster, store).0, expected);
     }
 }
 

@@ -205,6 +205,7 @@ fn large_policy_is_compiled_once_and_follows_its_changes() {
     let large = |capability| -> String {
         (0..200)
             .map(|n| rule(&format!("s/{n}/*"), capability))
+            .chain([rule("home/{{identity.entity.name}}/*", capability)])
             .collect()
     };
     cluster.write_policy("large", &large("read"));
@@ -225,10 +226,10 @@ fn large_policy_is_compiled_once_and_follows_its_changes() {
         })
     };
     let [a, b] = acls(&cluster);
-    assert!(std::sync::Arc::ptr_eq(
-        a.shared.as_ref().unwrap(),
-        b.shared.as_ref().unwrap()
-    ));
+    let [in_a, in_b] =
+        [&a, &b].map(|acl| acl.rule_sets().find(|set| set.rules.len() == 200).unwrap());
+    assert!(std::ptr::eq(in_a, in_b));
+    assert!(cluster.cache.acls.take_acl_usage().bytes < 4_096);
     assert_eq!(a.capabilities("s/1/x"), ["deny"]);
     assert_eq!(a.capabilities("s/2/x"), ["read"]);
     assert_eq!(b.capabilities("s/1/x"), ["read", "update"]);
@@ -237,6 +238,39 @@ fn large_policy_is_compiled_once_and_follows_its_changes() {
     let [a, b] = acls(&cluster);
     assert_eq!(a.capabilities("s/2/x"), ["list"]);
     assert_eq!(b.capabilities("s/1/x"), ["list", "update"]);
+}
+
+#[test]
+fn idle_tokens_do_not_keep_every_old_version_of_a_policy() {
+    let (mut cluster, root) = TestCluster::with_root(8);
+    let text: String = (0..900)
+        .map(|n| format!("path \"{n}{}\" {{ capabilities = [] }}\n", "/+".repeat(500)))
+        .collect();
+
+    let acl_bytes: Vec<_> = (0..5)
+        .map(|version| {
+            let record = PolicyRecord::new(name("large"), text.clone());
+            let key = crate::policy::policy_key(&cluster.barrier, &record.name);
+            let mut txn = Txn::default();
+            txn.insert::<Policies>(&cluster.barrier, &key, &record, &mut cluster.random)
+                .unwrap();
+            cluster.store.commit(txn.into_ops());
+
+            let request = CreateRequest {
+                policies: policies(&["large", &format!("own{version}")]),
+                ..Default::default()
+            };
+            let token = cluster.create(&root, request).unwrap().id;
+            assert_eq!(
+                reason(read_policy(&cluster, &token, "x")),
+                "PERMISSION_DENIED"
+            );
+            cluster.cache.acls.take_acl_usage().bytes
+        })
+        .collect();
+
+    assert!(cluster.cache.acls.take_policy_usage().bytes > 10 * text.len());
+    assert!(!acl_bytes.is_sorted(), "{acl_bytes:?}");
 }
 
 /// A missing policy is in the read set too, because once created it may deny what the others grant.

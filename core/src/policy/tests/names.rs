@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
-use crate::policy::rule_set::RuleSet;
+use crate::policy::acl_cache::CompiledPolicy;
 
 const NAME: NameInPath = NameInPath {
     segment: 1,
@@ -39,9 +39,8 @@ proptest! {
             parse(&rules.collect::<String>()).unwrap().named(name)
         };
         let now = UnixMillis::new(0);
-        let shared = RuleSet::compile(&[&policy(true, &str::to_owned)], None, None, now);
-        let own = RuleSet::compile(&[&policy(false, &str::to_owned)], Some(&shared), None, now);
-        let acl = Acl { root: false, own: Arc::new(own), shared: Some(Arc::new(shared)) };
+        let compiled = [false, true].map(|which| CompiledPolicy::new(policy(which, &str::to_owned), now));
+        let (acl, _) = CompiledPolicy::combine(compiled.into(), None, now);
         let rewritten = [true, false].map(|which| policy(which, &|path| name.normalize(path)));
         let reference = Acl::compile(&rewritten.each_ref(), None, now);
         let Normalized { acl, path } = acl.normalize_name(name, &path);

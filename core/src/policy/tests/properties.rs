@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::reference::{Model, granted, to_hcl};
 use super::*;
 use crate::types::{Path, PolicyName};
-use crate::{policy::rule_set::RuleSet, types::is_canonical_path};
+use crate::{policy::acl_cache::CompiledPolicy, types::is_canonical_path};
 
 /// Segments of the request paths. Every path of up to four segments is tested, with and without a
 /// trailing slash.
@@ -169,12 +169,8 @@ proptest! {
         let policies: Vec<_> = policies.iter().collect();
         let now = UnixMillis::new(0);
         let whole = Acl::compile(&policies, None, now);
-        let shared = RuleSet::compile(&policies[..1], None, None, now);
-        let split = Acl {
-            root: false,
-            own: RuleSet::compile(&policies[1..], Some(&shared), None, now).into(),
-            shared: Some(shared.into()),
-        };
+        let compiled = policies.iter().map(|policy| CompiledPolicy::new((*policy).clone(), now));
+        let (split, _) = CompiledPolicy::combine(compiled.collect(), None, now);
         prop_assert_eq!(split.effective_rules(), whole.effective_rules());
         for path in paths().iter().step_by(3) {
             prop_assert_eq!(split.deciding_rule(path), whole.deciding_rule(path), "{}", path);
@@ -183,7 +179,62 @@ proptest! {
     }
 }
 
+/// Returns the text of a rule that may have a template, a restriction or an expiry time.
+fn templated_rule() -> impl Strategy<Value = String> {
+    let segment = prop::sample::select(vec![
+        "a",
+        "+",
+        "{{identity.entity.name}}",
+        "{{identity.entity.id}}",
+    ]);
+    let option = prop::sample::select(vec![
+        "",
+        "pagination_limit = 5",
+        r#"required_parameters = ["x"]"#,
+        r#"list_scan_response_keys_filter_path = "a/{{ .key }}""#,
+        r#"list_scan_response_keys_filter_path = "b/{{ .key }}""#,
+        r#"expiration = "2030-01-01T00:00:00Z""#,
+    ]);
+    let capabilities = r#""list"|"list", "read"|"list", "update"|"deny""#;
+
+    (segment, r"(/a|/\*)?", capabilities, option).prop_map(
+        |(segment, end, capabilities, option)| {
+            format!(
+                "path \"a/{segment}{end}\" {{\n capabilities = [{capabilities}]\n {option}\n}}\n"
+            )
+        },
+    )
+}
+
 proptest! {
+    #[test]
+    fn separating_templated_rules_changes_no_result(
+        texts in prop::collection::vec(prop::collection::vec(templated_rule(), 1..6), 1..4),
+        name in r"a|b|a/a|\.\.|",
+    ) {
+        let policies = texts.iter().enumerate().map(|(number, rules)| {
+            let valid = rules.iter().filter(|rule| !rule.contains("deny") || parse(rule).is_ok());
+            let name = PolicyName::parse(&format!("p{number}")).unwrap();
+            parse(&valid.cloned().collect::<String>()).unwrap().named(name)
+        });
+        let policies: Vec<_> = policies.collect();
+        let identity = Identity { id: "a".to_owned(), name, ..Identity::default() };
+        let now = UnixMillis::new(0);
+
+        let whole = Acl::compile(&Vec::from_iter(&policies), Some(&identity), now);
+        let compiled = policies.into_iter().map(|policy| CompiledPolicy::new(policy, now));
+        let (split, _) = CompiledPolicy::combine(compiled.collect(), Some(&identity), now);
+
+        prop_assert_eq!(split.expires(), whole.expires());
+        prop_assert_eq!(split.effective_rules(), whole.effective_rules());
+        for path in ["a/", "a/a", "a/a/", "a/b", "a/a/a", "a/b/a", "a/a/b/", "a/a/a/a"] {
+            let is_list = path.ends_with('/');
+            prop_assert!(split.grant(path, is_list) == whole.grant(path, is_list), "{}", path);
+            prop_assert_eq!(split.deciding_rule(path), whole.deciding_rule(path), "{}", path);
+            prop_assert_eq!(split.allows_any_under(path), whole.allows_any_under(path), "{}", path);
+        }
+    }
+
     #[test]
     fn non_canonical_paths_are_always_denied(models in models(), path in "[ab+*]{1,2}(/[ab+*]{1,2}){0,3}") {
         let texts: Vec<_> = models.iter().map(to_hcl).collect();

@@ -1,109 +1,96 @@
-//! Caches of decoded rows and compiled policies. Each entry is checked against its source rows, so a
-//! lookup never returns stale data. Caching affects only performance.
+//! Caches of decoded rows.
 
-#![expect(
-    clippy::disallowed_types,
-    reason = "the cache is shared between the server's threads and does not affect results"
-)]
+use std::{hash::Hash, sync::Arc};
 
-use std::{
-    fmt,
-    hash::Hash,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
-
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 
+use super::{CacheUsage, HeapSize, SizedLru, allocation_bytes};
 use crate::{
     barrier::{NameChain, TokenHash},
-    policy::AclCache,
-    sized_lru::SizedLru,
-    state::{
-        AuditedHeaders, Entities, Groups, LeaseQuotas, Mounts, ReadError, Table, TokenRecord,
-        Tokens, View,
-    },
-    types::limits::{ROW_CACHE_ENTRIES_MAX, TOKEN_CACHE_BYTES_MAX},
+    state::{ReadError, Table, TokenRecord, Tokens, View},
+    types::limits::{ROW_CACHE_BYTES_MAX, TOKEN_CACHE_BYTES_MAX},
 };
 
-/// The caches shared by all requests on a node.
-///
-/// They hold plaintext, so they are dropped when the node seals. They are also dropped on
-/// restore, because the restored state may use the same revisions for different data.
-#[derive(Debug, Default)]
-pub struct Cache {
-    /// Compiled policies.
-    pub acls: AclCache,
-    /// Tokens that were used recently.
-    pub(crate) tokens: TokenCache,
-    /// The mount table.
-    pub mounts: RowCache<Mounts>,
-    /// Entities whose tokens were used recently.
-    pub entities: RowCache<Entities>,
-    /// The groups of those entities.
-    pub groups: RowCache<Groups>,
-    /// The lease count quotas, without their counters.
-    pub(crate) lease_quotas: RowCache<LeaseQuotas>,
-    /// Request headers to include in audit records.
-    pub audited_headers: RowCache<AuditedHeaders>,
-}
+/// A decoded row with its modification revision.
+type CachedRow<T> = (u64, Arc<<T as Table>::Value>);
 
-/// Decoded rows by key, each with its modification revision.
-type Rows<T> = SizedLru<<T as Table>::Key, (u64, Arc<<T as Table>::Value>)>;
+/// Returns a row as of `view`, and adds its key to the read set. If `cached` is outdated, passes its
+/// replacement to `store`.
+fn current_row<T: Table>(
+    view: &View<'_>,
+    key: &T::Key,
+    cached: Option<CachedRow<T>>,
+    store: impl FnOnce(CachedRow<T>),
+) -> Result<Option<Arc<T::Value>>, ReadError> {
+    if let Some((revision, value)) = cached
+        && view.mod_revision::<T>(key)? == Some(revision)
+    {
+        return Ok(Some(value));
+    }
+
+    let Some(row) = view.get::<T>(key)? else {
+        return Ok(None);
+    };
+
+    let value = Arc::new(row.value);
+    if view.is_committed(row.mod_revision) {
+        store((row.mod_revision, Arc::clone(&value)));
+    }
+    Ok(Some(value))
+}
 
 /// A bounded cache of one table's decoded rows.
-pub struct RowCache<T: Table<Key: Hash + Eq>>(Mutex<Rows<T>>);
+pub(crate) struct RowCache<T: Table>(SizedLru<T::Key, CachedRow<T>>);
 
-impl<T: Table<Key: Hash + Eq>> RowCache<T> {
+impl<T: Table<Key: Hash + Eq, Value: HeapSize>> RowCache<T> {
     /// Returns the row for `key` as of `view`, and adds the key to the view's read set.
-    ///
-    /// # Errors
-    /// Fails if storage cannot be read.
     pub fn row(&self, view: &View<'_>, key: &T::Key) -> Result<Option<Arc<T::Value>>, ReadError> {
-        let Some(revision) = view.mod_revision::<T>(key)? else {
-            return Ok(None);
-        };
-        let cached = self.rows().get(key).cloned();
-        if let Some((_, value)) = cached.filter(|(cached_revision, _)| *cached_revision == revision)
-        {
-            return Ok(Some(value));
-        }
-        let value = view.get::<T>(key)?.map(|row| Arc::new(row.value));
-        if let Some(value) = value.clone().filter(|_| view.is_committed(revision)) {
-            self.rows().insert(key.clone(), (revision, value), 1);
-        }
-        Ok(value)
+        current_row::<T>(view, key, self.0.get(key), |row| {
+            let bytes = row.heap_bytes();
+            self.0.insert(key.clone(), row, bytes);
+        })
     }
 
-    fn rows(&self) -> MutexGuard<'_, Rows<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// See [`SizedLru::take_turnover`].
+    pub fn take_turnover(&self) -> bool {
+        self.0.take_turnover()
     }
-}
 
-impl<T: Table<Key = ()>> RowCache<T> {
-    /// Returns the only row of a single-row table. See [`Self::row`].
-    ///
-    /// # Errors
-    /// Fails if storage cannot be read.
-    pub fn singleton(&self, view: &View<'_>) -> Result<Option<Arc<T::Value>>, ReadError> {
-        self.row(view, &())
+    pub fn take_usage(&self) -> CacheUsage {
+        self.0.take_usage()
     }
 }
 
 impl<T: Table<Key: Hash + Eq>> Default for RowCache<T> {
     fn default() -> Self {
-        Self(Mutex::new(SizedLru::new(ROW_CACHE_ENTRIES_MAX)))
+        Self(SizedLru::new(ROW_CACHE_BYTES_MAX))
     }
 }
 
-impl<T: Table<Key: Hash + Eq>> fmt::Debug for RowCache<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("RowCache(..)")
+/// The decoded row of a single-row table. Reading it takes no lock.
+pub struct SingletonCache<T: Table>(ArcSwapOption<CachedRow<T>>);
+
+impl<T: Table<Key = ()>> SingletonCache<T> {
+    /// Returns the row as of `view`, and adds its key to the view's read set.
+    ///
+    /// # Errors
+    /// Fails if storage cannot be read.
+    pub fn singleton(&self, view: &View<'_>) -> Result<Option<Arc<T::Value>>, ReadError> {
+        let cached = self.0.load().as_deref().cloned();
+        current_row::<T>(view, &(), cached, |row| self.0.store(Some(Arc::new(row))))
+    }
+}
+
+impl<T: Table> Default for SingletonCache<T> {
+    fn default() -> Self {
+        Self(ArcSwapOption::empty())
     }
 }
 
 /// Decoded token records, each with the ciphertext that it came from. It says nothing about whether
 /// a token is valid.
-pub(crate) struct TokenCache(Mutex<SizedLru<TokenHash, (Bytes, DecodedToken)>>);
+pub(crate) struct TokenCache(SizedLru<TokenHash, (Bytes, DecodedToken)>);
 
 /// A token's record, with the hashes that every request would otherwise compute from it.
 #[derive(Clone)]
@@ -115,43 +102,42 @@ pub(crate) struct DecodedToken {
 
 impl TokenCache {
     /// Returns a token as of `view` and the revision that created it, and adds the key to the view's
-    /// read set. Unlike [`RowCache::row`], a miss reads storage only once.
+    /// read set.
     pub(crate) fn token(
         &self,
         view: &View<'_>,
         hash: &TokenHash,
     ) -> Result<Option<(DecodedToken, u64)>, ReadError> {
-        /// The approximate memory of an entry, besides its ciphertext and its strings.
-        const ENTRY_BYTES: usize = 1 << 10;
-        let tokens = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(stored) = view.get_stored::<Tokens>(hash)? else {
             return Ok(None);
         };
-        if let Some((ciphertext, token)) = tokens().get(hash)
-            && *ciphertext == stored.value
+        if let Some((ciphertext, token)) = self.0.get(hash)
+            && ciphertext == stored.value
         {
-            return Ok(Some((token.clone(), stored.create_revision)));
+            return Ok(Some((token, stored.create_revision)));
         }
+
         let record = Arc::new(view.decode::<Tokens>(hash, &stored)?);
         let path = view.barrier().name_chain(record.path.split('/'));
         let token = DecodedToken { record, path };
+
         if view.is_committed(stored.mod_revision) {
-            let bytes = ENTRY_BYTES + 2 * stored.value.len();
-            tokens().insert(*hash, (stored.value, token.clone()), bytes);
+            let bytes = token.record.heap_bytes()
+                + allocation_bytes(token.path.as_bytes().len())
+                + 2 * allocation_bytes(stored.value.len());
+            self.0.insert(*hash, (stored.value, token.clone()), bytes);
         }
         Ok(Some((token, stored.create_revision)))
+    }
+
+    pub fn take_usage(&self) -> CacheUsage {
+        self.0.take_usage()
     }
 }
 
 impl Default for TokenCache {
     fn default() -> Self {
-        Self(Mutex::new(SizedLru::new(TOKEN_CACHE_BYTES_MAX)))
-    }
-}
-
-impl fmt::Debug for TokenCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TokenCache(..)")
+        Self(SizedLru::new(TOKEN_CACHE_BYTES_MAX))
     }
 }
 
@@ -195,7 +181,7 @@ mod tests {
     fn row_is_decoded_once_per_revision() {
         let mut random = TestRandom::new(1);
         let barrier = Barrier::new(&Keyring::generate(UnixMillis::new(0), &mut random)).unwrap();
-        let cache = RowCache::<TokenTunings>::default();
+        let cache = SingletonCache::<TokenTunings>::default();
         let read = |store: &MemoryStore| cache.singleton(&View::new(store, &barrier)).unwrap();
         let tuning = |seconds| TokenTuning {
             default_ttl: None,

@@ -1,0 +1,60 @@
+//! A cache of values that are computed from several rows.
+
+use std::{hash::Hash, sync::Arc};
+
+use super::{CacheUsage, HeapSize, SizedLru};
+use crate::state::{Dependencies, ReadError, View};
+
+/// Caches each value with the rows that were read to compute it. A hit returns the same value, and
+/// adds the same keys to the read set, as computing it again would.
+pub(crate) struct DerivedCache<K, V>(SizedLru<K, (V, Arc<Dependencies>)>);
+
+impl<K: Clone + Hash + Eq + HeapSize, V: Clone + HeapSize> DerivedCache<K, V> {
+    /// Creates an empty cache whose entries use at most `bytes_max`.
+    pub fn new(bytes_max: usize) -> Self {
+        Self(SizedLru::new(bytes_max))
+    }
+
+    /// Returns the value of `key` as of `view`. `compute` must add each row that its result depends
+    /// on to the view's read set. `is_usable` checks any other inputs, such as the time.
+    pub fn get(
+        &self,
+        view: &View<'_>,
+        key: &K,
+        is_usable: impl FnOnce(&V) -> bool,
+        compute: impl FnOnce() -> Result<V, ReadError>,
+    ) -> Result<V, ReadError> {
+        if let Some((value, dependencies)) = self.0.get(key)
+            && is_usable(&value)
+            && view.depend_if_unchanged(dependencies)?
+        {
+            return Ok(value);
+        }
+
+        let mark = view.mark_reads();
+        let value = compute()?;
+
+        if let Some(dependencies) = view.dependencies_since(mark)? {
+            let entry = (value.clone(), Arc::new(dependencies));
+            let bytes = key.heap_bytes() + entry.heap_bytes();
+            self.0.insert(key.clone(), entry, bytes);
+        }
+
+        Ok(value)
+    }
+
+    /// Removes all entries.
+    pub fn clear(&self) {
+        self.0.retain(|_| false);
+    }
+
+    /// See [`SizedLru::take_turnover`].
+    pub fn take_turnover(&self) -> bool {
+        self.0.take_turnover()
+    }
+
+    /// See [`SizedLru::take_usage`].
+    pub fn take_usage(&self) -> CacheUsage {
+        self.0.take_usage()
+    }
+}

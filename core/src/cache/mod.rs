@@ -1,0 +1,92 @@
+//! Caches of decoded rows, compiled policies and resolved groups. Each entry is checked against its
+//! source rows, so a lookup never returns stale data. Caching affects only performance.
+
+#![expect(
+    clippy::disallowed_types,
+    reason = "the caches are shared between the server's threads and do not affect results"
+)]
+
+mod derived;
+mod heap_size;
+mod private_keys;
+mod rows;
+mod sized_lru;
+
+pub(crate) use derived::DerivedCache;
+pub(crate) use heap_size::{HeapSize, allocation_bytes};
+pub use private_keys::PrivateKeyCache;
+pub(crate) use rows::DecodedToken;
+pub use rows::SingletonCache;
+use rows::{RowCache, TokenCache};
+pub use sized_lru::CacheUsage;
+use sized_lru::SizedLru;
+
+use crate::{
+    identity::ResolvedEntity,
+    policy::AclCache,
+    state::{AuditedHeaders, Entities, Groups, LeaseQuotas, Mounts},
+    types::{EntityId, limits::MEMBERSHIP_CACHE_BYTES_MAX},
+};
+
+/// The caches shared by all requests on a node.
+///
+/// They hold plaintext, so they are dropped when the node seals. They are also dropped on
+/// restore, because the restored state may use the same revisions for different data.
+pub struct Cache {
+    /// Compiled policies.
+    pub acls: AclCache,
+    /// Tokens that were used recently.
+    pub(crate) tokens: TokenCache,
+    /// The mount table.
+    pub mounts: SingletonCache<Mounts>,
+    /// Entities that were read recently.
+    pub(crate) entities: RowCache<Entities>,
+    /// The groups of those entities.
+    pub(crate) groups: RowCache<Groups>,
+    /// Entities with all their groups, by the ID that tokens store.
+    pub(crate) memberships: DerivedCache<EntityId, Option<ResolvedEntity>>,
+    /// The lease count quotas, without their counters.
+    pub(crate) lease_quotas: SingletonCache<LeaseQuotas>,
+    /// Request headers to include in audit records.
+    pub audited_headers: SingletonCache<AuditedHeaders>,
+    /// Parsed private keys.
+    pub private_keys: PrivateKeyCache,
+}
+
+impl Cache {
+    /// Returns the name and the usage of each cache that has a size limit, and resets the counts of
+    /// misses.
+    pub fn take_usage(&self) -> [(&'static str, CacheUsage); 7] {
+        [
+            ("tokens", self.tokens.take_usage()),
+            ("entities", self.entities.take_usage()),
+            ("groups", self.groups.take_usage()),
+            ("memberships", self.memberships.take_usage()),
+            ("policies", self.acls.take_policy_usage()),
+            ("acls", self.acls.take_acl_usage()),
+            ("private_keys", self.private_keys.take_usage()),
+        ]
+    }
+}
+
+impl Default for Cache {
+    fn default() -> Self {
+        Self {
+            acls: AclCache::default(),
+            tokens: TokenCache::default(),
+            mounts: SingletonCache::default(),
+            entities: RowCache::default(),
+            groups: RowCache::default(),
+            memberships: DerivedCache::new(MEMBERSHIP_CACHE_BYTES_MAX),
+            lease_quotas: SingletonCache::default(),
+            private_keys: PrivateKeyCache::default(),
+            audited_headers: SingletonCache::default(),
+        }
+    }
+}
+
+impl std::fmt::Debug for Cache {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Cache(..)")
+    }
+}
