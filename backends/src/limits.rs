@@ -104,7 +104,7 @@ pub const TRANSIT_REQUEST_CPU_US_MAX: u64 = 2_000_000;
 /// Maximum CPU time of one chunk of a batch. Other requests can run between chunks.
 pub const TRANSIT_CHUNK_CPU_US_MAX: u64 = 50_000;
 /// Work up to this CPU time runs inline, because using the compute pool would cost more.
-pub const TRANSIT_INLINE_CPU_US_MAX: u64 = 500;
+pub const TRANSIT_INLINE_CPU_US_MAX: u64 = 750;
 /// Maximum number of random bytes in a response. Matches OpenBao.
 pub const RANDOM_BYTES_MAX: u64 = 128 << 10;
 /// Allowed sizes of an HMAC key. Matches OpenBao.
@@ -135,6 +135,8 @@ pub const CERT_CHAIN_MAX: usize = 10;
 pub const CERT_CHAIN_SIGNATURES_MAX: usize = 100;
 /// Maximum product of a certificate's names and the permitted or excluded subtrees of one CA.
 pub const X509_NAME_COMPARISONS_MAX: usize = 250_000;
+/// Number of roles from which a cert login without a role name is planned on a worker.
+pub const CERT_SLOW_ROLES_MIN: usize = 16;
 /// Maximum number of certificates in one field of a cert role. A system's CA bundle has about 150.
 pub const CERT_TRUSTED_MAX: usize = 500;
 /// Maximum number of extensions that a cert role copies to a token's metadata.

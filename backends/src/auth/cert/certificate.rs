@@ -1,5 +1,7 @@
 //! A certificate with the values that logins need, and the verification of signatures.
 
+use std::{cell::RefCell, collections::BTreeMap};
+
 use der::{Decode, asn1::ObjectIdentifier, oid::db::rfc5280};
 use rustls_pki_types::{SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer};
 use tenure_core::types::UnixMillis;
@@ -47,6 +49,9 @@ pub(crate) struct Certificate<'a> {
     pub dns_names: Vec<String>,
     pub emails: Vec<String>,
     pub uris: Vec<String>,
+    /// The public keys that were tried on the signature, with the results. Many roles can trust
+    /// the same CA.
+    verified_keys: RefCell<BTreeMap<Vec<u8>, bool>>,
 }
 
 impl<'a> Certificate<'a> {
@@ -82,6 +87,7 @@ impl<'a> Certificate<'a> {
             dns_names: names(DNS)?,
             emails: names(EMAIL)?,
             uris: names(URI)?,
+            verified_keys: RefCell::default(),
             fields,
         })
     }
@@ -146,10 +152,15 @@ impl<'a> Certificate<'a> {
 
     /// Returns whether `other` names this certificate as its issuer and is signed by its key.
     pub fn has_issued(&self, other: &Certificate<'_>) -> bool {
-        let other = &other.fields;
-        self.fields.subject == other.issuer
-            && other.inner_algorithm == other.signed.algorithm
-            && self.has_signed(&other.signed)
+        let fields = &other.fields;
+        if self.fields.subject != fields.issuer || fields.inner_algorithm != fields.signed.algorithm
+        {
+            return false;
+        }
+
+        let mut verified_keys = other.verified_keys.borrow_mut();
+        let result = verified_keys.entry(self.fields.public_key.to_vec());
+        *result.or_insert_with(|| self.has_signed(&fields.signed))
     }
 
     /// Returns whether this certificate's key made the signature, which must not use SHA-1.

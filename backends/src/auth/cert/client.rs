@@ -1,6 +1,6 @@
 //! Decides whether a role accepts the certificates that a client presented.
 
-use std::fmt;
+use std::{cell::RefCell, collections::BTreeMap, fmt};
 
 use tenure_core::{request_error::RequestError, types::UnixMillis};
 
@@ -61,6 +61,8 @@ pub(super) struct Client<'a> {
     /// The certificate whose key the client holds.
     pub leaf: Certificate<'a>,
     intermediates: Vec<Certificate<'a>>,
+    /// The serial numbers that were looked up in the CRLs, with the results.
+    revoked: RefCell<BTreeMap<Vec<u8>, bool>>,
 }
 
 /// The values of an accepted chain that a renewal needs.
@@ -100,6 +102,7 @@ impl<'a> Client<'a> {
         Ok(Self {
             leaf,
             intermediates: intermediates.collect(),
+            revoked: RefCell::default(),
         })
     }
 
@@ -123,7 +126,7 @@ impl<'a> Client<'a> {
     ) -> Result<Result<Accepted, Rejection>, RequestError> {
         let (bundle, now) = (role.trusted(), request.context.now);
         let trusted = bundle.parse().unwrap_or_default();
-        let is_revoked = |one: &Certificate<'_>| crls.contains(request, one.serial());
+        let is_revoked = |one: &Certificate<'_>| self.is_revoked(request, crls, one.serial());
         let mut intermediates = Vec::new();
         for intermediate in &self.intermediates {
             // Without a revoked intermediate, a cross-signed copy of it may still form a chain.
@@ -167,6 +170,23 @@ impl<'a> Client<'a> {
             return Ok(Rejection::from_status(status).map_or(Ok(accepted), Err));
         }
         Ok(Err(Rejection::Revoked))
+    }
+
+    fn is_revoked(
+        &self,
+        request: &Request<'_>,
+        crls: &Crls,
+        serial: &[u8],
+    ) -> Result<bool, RequestError> {
+        if let Some(is_revoked) = self.revoked.borrow().get(serial) {
+            return Ok(*is_revoked);
+        }
+
+        let is_revoked = crls.contains(request, serial)?;
+        self.revoked
+            .borrow_mut()
+            .insert(serial.to_vec(), is_revoked);
+        Ok(is_revoked)
     }
 
     /// Returns the leaf's issuers in each valid chain to a role's certificates.

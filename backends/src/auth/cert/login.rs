@@ -19,6 +19,7 @@ use crate::{
     backend::{Login, Reply},
     errors::UNREACHABLE,
     fields::{Field, FieldKind},
+    limits::CERT_SLOW_ROLES_MIN,
     request::Request,
     x509::serial::colon_hex,
 };
@@ -55,10 +56,12 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let rejected = |rejection| login_error(request, &config, rejection);
     let client = Client::from_request(request).map_err(rejected)?;
     let name = request.text(&NAME)?.unwrap_or_default().to_lowercase();
-    let roles = match name.is_empty() {
-        true => request.all_records::<Role>()?,
-        false => Vec::from_iter(request.get::<Role>(&name)?.map(|role| (name, role))),
+    let roles = if name.is_empty() {
+        all_roles(request)?
+    } else {
+        Vec::from_iter(request.get::<Role>(&name)?.map(|role| (name, role)))
     };
+
     let crls = Crls::load(request)?;
     let mut most_specific = client.untrusted();
     for (name, role) in roles {
@@ -77,6 +80,16 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     }
     Err(rejected(most_specific))
+}
+
+/// Returns every role, ordered by name.
+fn all_roles(request: &Request<'_>) -> Result<Vec<(String, Role)>, RequestError> {
+    let first = request.peek_page::<Role>(None, &[], CERT_SLOW_ROLES_MIN)?;
+    if first.len() == CERT_SLOW_ROLES_MIN {
+        request.begin_slow_plan()?;
+    }
+
+    request.all_records()
 }
 
 fn login_error(request: &Request<'_>, config: &Config, rejection: Rejection) -> RequestError {
