@@ -331,7 +331,9 @@ impl TestCluster {
                 computation,
                 inputs,
             } => {
-                let outputs = inputs.iter().map(|input| (computation.run)(input));
+                let outputs = inputs
+                    .iter()
+                    .map(|input| (computation.run)(input, &self.cache.private_keys));
                 ExternalResult::ComputedParts(outputs.collect())
             }
             ExternalCall::SlowPlan => ExternalResult::SlowPlanAllowed,

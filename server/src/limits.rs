@@ -293,15 +293,17 @@ pub const CREDENTIAL_CONNECTIONS_MAX: usize = 64;
 /// Maximum time that a request waits for external credentials to be revoked. It then reports that
 /// revocation is still in progress.
 pub const CREDENTIAL_REVOCATION_WAIT_MS_MAX: u64 = 30_000;
-/// Maximum number of slow computations for logins and keys that run or wait on a node. At 50 ms
-/// each on one CPU, the last one waits three seconds.
-pub const COMPUTATIONS_WAITING_MAX: usize = 64;
-/// The same limit for computations that run in short parts, such as signatures. At 1 ms each, the
-/// last one waits one second.
-pub const SHORT_COMPUTATIONS_WAITING_MAX: usize = 1_024;
-/// The same limit for requests whose plan is slow, such as fetches of a large CRL. At 20 ms each,
-/// the last one waits five seconds.
-pub const SLOW_PLANS_WAITING_MAX: usize = 256;
+/// Maximum memory of the inputs that wait in one queue for CPU time.
+pub const CPU_QUEUE_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of slow computations, and of slow plans, that run at once. A password hash takes
+/// 19 MiB.
+pub const SLOW_JOBS_RUNNING_MAX: usize = 16;
+/// Maximum number of those that wait. It leaves half of a listener's requests for other work.
+pub const SLOW_JOBS_WAITING_MAX: usize = 512;
+/// Maximum number of waiting computations that run in short parts, such as signatures.
+pub const SHORT_JOBS_WAITING_MAX: usize = 2_048;
+/// Maximum number of paths whose capabilities are evaluated on a thread that serves other requests.
+pub const CAPABILITY_PATHS_INLINE_MAX: usize = 64;
 /// Interval at which the active node runs the backends' periodic tasks.
 pub const PERIODIC_WORK_MS: u64 = 60_000;
 /// Number of rows that a periodic task processes per transaction.

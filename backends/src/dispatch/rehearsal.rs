@@ -7,7 +7,7 @@ use prost::bytes::Bytes;
 use serde_json::Value;
 use tenure_core::{
     barrier::{Barrier, Keyring},
-    cache::Cache,
+    cache::{Cache, PrivateKeyCache},
     mount::token_mount,
     random::Random,
     request_error::RequestError,
@@ -95,7 +95,8 @@ impl Rehearsal {
                     computation,
                     inputs,
                 } if self.computes => {
-                    let outputs = inputs.iter().map(|input| (computation.run)(input));
+                    let keys = PrivateKeyCache::default();
+                    let outputs = inputs.iter().map(|input| (computation.run)(input, &keys));
                     ExternalResult::ComputedParts(outputs.collect())
                 }
                 ExternalCall::Compute { .. } if !has_skipped => {

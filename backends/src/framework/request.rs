@@ -22,7 +22,7 @@ use super::{
     errors::{UNREACHABLE, bad_page_token, external_rejection, external_unreachable},
     external_call::{
         Computation, ExternalCall, ExternalCalls, ExternalResult, HttpError, HttpMode,
-        HttpResponse, HttpsRequest, OutboundCall, Pending, ServiceAccount,
+        HttpResponse, HttpsRequest, KeyComputation, OutboundCall, Pending, ServiceAccount,
     },
     follow_up::{CreateCredential, FollowUp, PendingCredential},
     pattern::Capture,
@@ -215,7 +215,7 @@ impl<'a> Request<'a> {
     /// See [`Self::compute`].
     pub fn compute_parts(
         &self,
-        work: Computation,
+        work: KeyComputation,
         inputs: Vec<Zeroizing<Vec<u8>>>,
     ) -> Result<Vec<&'a [u8]>, RequestError> {
         let ExternalResult::ComputedParts(outputs) =

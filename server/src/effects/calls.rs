@@ -1,6 +1,8 @@
 //! Executes the external calls whose results a backend's handler needs before it can finish.
 
-use tenure_backends::external_call::{Computation, ExternalCall, ExternalResult, HttpMode, Output};
+use tenure_backends::external_call::{
+    Computation, ExternalCall, ExternalResult, HttpMode, KeyComputation, Output,
+};
 use tokio::{task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
@@ -33,7 +35,7 @@ pub async fn execute(
         } => {
             let mut outputs = Vec::with_capacity(inputs.len());
             for input in inputs {
-                outputs.push(compute_blocking(*computation, input.clone(), ()).await?);
+                outputs.push(compute_with_keys(*computation, input.clone(), state, ()).await?);
             }
             ExternalResult::ComputedParts(outputs)
         }
@@ -81,10 +83,33 @@ pub(crate) async fn compute_blocking(
     input: Zeroizing<Vec<u8>>,
     guard: impl Send + 'static,
 ) -> Result<Output, Error> {
+    run_guarded(move || (computation.run)(&input), guard).await
+}
+
+/// Like [`compute_blocking`], with the node's parsed private keys.
+pub(crate) async fn compute_with_keys(
+    computation: KeyComputation,
+    input: Zeroizing<Vec<u8>>,
+    state: &State,
+    guard: impl Send + 'static,
+) -> Result<Output, Error> {
+    let keys = state.keys.get().ok_or_else(Error::sealed)?;
+    run_guarded(
+        move || (computation.run)(&input, &keys.cache.private_keys),
+        guard,
+    )
+    .await
+}
+
+async fn run_guarded(
+    work: impl FnOnce() -> Output + Send + 'static,
+    guard: impl Send + 'static,
+) -> Result<Output, Error> {
     let computed = spawn_blocking(move || {
         let _guard = guard;
-        (computation.run)(&input)
+        work()
     });
+
     computed
         .await
         .map_err(|_| Error::internal("computation failed unexpectedly"))

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    limits::{POLICY_CHECKS_MAX, UNPRIVILEGED_DRAFT_BYTES_MAX},
+    limits::{CAPABILITY_PATHS_INLINE_MAX, POLICY_CHECKS_MAX, UNPRIVILEGED_DRAFT_BYTES_MAX},
     pipeline::{Access, Call, Planned, Scope, run_blocking},
     random::SystemRandom,
 };
@@ -148,7 +148,13 @@ impl Call for v1::GetCapabilitiesRequest {
         permit: &Permit<'_, ShowCapabilities>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let result = policy::capabilities(permit, self.explain)?;
+        let evaluate = || policy::capabilities(permit, self.explain);
+        let result = if self.paths.len() > CAPABILITY_PATHS_INLINE_MAX {
+            run_blocking(evaluate)?
+        } else {
+            evaluate()?
+        };
+
         Ok(Planned::read_only(v1::GetCapabilitiesResponse {
             paths: reports_to_proto(&self.paths, result),
         }))

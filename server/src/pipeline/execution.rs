@@ -14,9 +14,10 @@ use tokio::time::sleep;
 use super::{
     Access, AnyCall, CallResponse, Context, Execution, Pipeline,
     attempt::{Expectation, Replan, StateSource},
+    cpu_queues,
     decide::{Commit, Decision},
     effect::AuthorizedBy,
-    external_work, run_blocking,
+    run_blocking,
 };
 use crate::{
     error::Error,
@@ -174,13 +175,16 @@ impl<'a> RunningCall<'a> {
     /// Pins a state, and authenticates, routes, authorizes and plans the call on it.
     async fn plan(&mut self) -> Result<(Attempt, Decision), Error> {
         let (pipeline, call, context) = (self.pipeline, self.call, self.context);
-        let worker = match self.external_results.has_slow_plan() {
-            true => {
-                let work = &pipeline.external_work;
-                let slot_class = external_work::slot_class(&self.external_results);
-                Some(Box::pin(work.plan_worker(slot_class, context)).await?)
-            }
-            false => None,
+        let worker = if self.external_results.has_slow_plan() {
+            let job = cpu_queues::job(
+                call.kind().method,
+                call.encoded_len(),
+                &self.external_results,
+                context,
+            );
+            Some(Box::pin(pipeline.external_work.cpu.plans.worker(job)).await?)
+        } else {
+            None
         };
         let needs_request_record =
             || pipeline.audit.is_enabled() && !context.audit.is_request_recorded();

@@ -16,8 +16,8 @@ use std::{
 
 pub use tenure_core::outbound::HttpsRequest;
 use tenure_core::{
-    barrier::NameHash, dedupe::PendingRequest, request_error::RequestError, state::IssueAttempt,
-    token::ErrorKind, types::Secret,
+    barrier::NameHash, cache::PrivateKeyCache, dedupe::PendingRequest, request_error::RequestError,
+    state::IssueAttempt, token::ErrorKind, types::Secret,
 };
 use zeroize::Zeroizing;
 
@@ -47,7 +47,7 @@ pub enum ExternalCall {
     /// so it does not wait behind slow computations.
     ComputeParts {
         /// The function to run on each input.
-        computation: Computation,
+        computation: KeyComputation,
         /// The inputs.
         inputs: Vec<Zeroizing<Vec<u8>>>,
     },
@@ -106,20 +106,23 @@ impl ExternalCall {
 
 /// A named function. The name lets two external calls be compared.
 #[derive(Clone, Copy)]
-pub struct Computation {
+pub struct Computation<F = fn(&[u8]) -> Output> {
     /// The name, which must be unique.
     pub name: &'static str,
     /// The function. Returns `None` if the input is invalid.
-    pub run: fn(&[u8]) -> Option<Zeroizing<Vec<u8>>>,
+    pub run: F,
 }
 
-impl PartialEq for Computation {
+/// A computation that can use the node's parsed private keys.
+pub type KeyComputation = Computation<fn(&[u8], &PrivateKeyCache) -> Output>;
+
+impl<F> PartialEq for Computation<F> {
     fn eq(&self, other: &Self) -> bool {
         self.name == other.name
     }
 }
 
-impl Eq for Computation {}
+impl<F> Eq for Computation<F> {}
 
 /// A pod's service account. Does not implement `Debug` because it holds a secret.
 #[derive(Clone)]
@@ -355,6 +358,11 @@ impl ExternalCalls {
     /// Returns whether the request's endpoint needs no token.
     pub fn is_unauthenticated(&self) -> bool {
         self.is_unauthenticated.get()
+    }
+
+    /// Returns whether the request has a valid token and is not a login.
+    pub fn is_authorized(&self) -> bool {
+        !self.is_login_attempt() && !self.is_unauthenticated()
     }
 
     /// Returns whether an earlier plan stopped at [`ExternalCall::SlowPlan`].

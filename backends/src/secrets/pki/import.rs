@@ -17,17 +17,17 @@ use super::{
 };
 use crate::{
     backend::{Endpoint, EndpointHandler, Reply, Verb},
-    external_call::Computation,
+    external_call::KeyComputation,
     fields::{Field, FieldKind},
     limits::{PKI_CERTIFICATE_BYTES_MAX, PKI_ISSUERS_MAX},
     request::Request,
     x509::rollback,
 };
 
-const PARSE_KEY: Computation = Computation {
+const PARSE_KEY: KeyComputation = KeyComputation {
     name: "pki: parse a key",
     // The output for an invalid key is empty.
-    run: |der| {
+    run: |der, _| {
         Some(Zeroizing::new(
             KeyPair::parse(der)
                 .map(|key| key.encode_to_vec())

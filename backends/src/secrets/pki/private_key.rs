@@ -8,7 +8,7 @@ use aws_lc_rs::{
 };
 use der::oid::db::rfc5912;
 use prost::Message;
-use tenure_core::request_error::RequestError;
+use tenure_core::{cache::PrivateKeyCache, request_error::RequestError};
 use zeroize::Zeroizing;
 
 use super::{
@@ -16,13 +16,17 @@ use super::{
     public_key::{Algorithm, Hash, KeyKind, PublicKey},
     store::MALFORMED,
 };
-use crate::{external_call::Computation, request::Request, secret_bytes::SecretBytes};
+use crate::{
+    external_call::{Computation, KeyComputation},
+    request::Request,
+    secret_bytes::SecretBytes,
+};
 
 const GENERATE: Computation = Computation {
     name: "pki: generate a key",
     run: generate,
 };
-const SIGN: Computation = Computation {
+const SIGN: KeyComputation = KeyComputation {
     name: "pki: sign",
     run: sign,
 };
@@ -169,7 +173,12 @@ impl KeyPair {
     }
 
     /// Signs on the calling thread. Returns `None` if the algorithm does not fit the key.
-    pub fn sign_now(&self, algorithm: Algorithm, message: &[u8]) -> Option<Vec<u8>> {
+    pub fn sign_now(
+        &self,
+        keys: &PrivateKeyCache,
+        algorithm: Algorithm,
+        message: &[u8],
+    ) -> Option<Vec<u8>> {
         let (key, random) = (self.private.expose(), SystemRandom::new());
         let padding = match algorithm {
             Algorithm::RsaPkcs1(Hash::Sha256) => &lc::RSA_PKCS1_SHA256,
@@ -184,15 +193,17 @@ impl KeyPair {
                     Hash::Sha384 => KeyKind::P384,
                     Hash::Sha512 => KeyKind::P521,
                 })?;
-                let pair = EcdsaKeyPair::from_pkcs8(curve, key).ok()?;
+                let pair = keys.parsed(algorithm.name(), key, |key| {
+                    EcdsaKeyPair::from_pkcs8(curve, key)
+                })?;
                 return Some(pair.sign(&random, message).ok()?.as_ref().to_vec());
             }
             Algorithm::Ed25519 => {
-                let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(key).ok()?;
+                let pair = keys.parsed("pkcs8", key, Ed25519KeyPair::from_pkcs8_maybe_unchecked)?;
                 return Some(pair.try_sign(message).ok()?.as_ref().to_vec());
             }
         };
-        let pair = rsa::KeyPair::from_pkcs8(key).ok()?;
+        let pair = keys.parsed("pkcs8", key, rsa::KeyPair::from_pkcs8)?;
         let mut signature = vec![0; pair.public_modulus_len()];
         pair.sign(padding, &random, message, &mut signature).ok()?;
         Some(signature)
@@ -207,7 +218,9 @@ impl KeyPair {
         message: &[u8],
     ) -> Result<Vec<u8>, RequestError> {
         if !self.public_key()?.kind.is_slow() {
-            return self.sign_now(algorithm, message).ok_or(MALFORMED);
+            return self
+                .sign_now(&request.context.cache.private_keys, algorithm, message)
+                .ok_or(MALFORMED);
         }
         let input = SignInput {
             key: self.clone(),
@@ -255,9 +268,9 @@ fn generate(index: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(Zeroizing::new(pair?.encode_to_vec()))
 }
 
-fn sign(input: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+fn sign(input: &[u8], keys: &PrivateKeyCache) -> Option<Zeroizing<Vec<u8>>> {
     let input = SignInput::decode(input).ok()?;
     let algorithm = Algorithm::from_name(&input.algorithm)?;
-    let signature = input.key.sign_now(algorithm, &input.message)?;
+    let signature = input.key.sign_now(keys, algorithm, &input.message)?;
     Some(Zeroizing::new(signature))
 }

@@ -10,6 +10,7 @@ use aws_lc_rs::{
     },
 };
 use chacha20::{cipher::consts::U10, hchacha};
+use tenure_core::cache::PrivateKeyCache;
 use zeroize::Zeroizing;
 
 use super::{job::Job, key_type::KeyType, material::SecretBytes};
@@ -52,9 +53,9 @@ pub(super) fn encrypt(job: &Job) -> Option<SecretBytes> {
 }
 
 /// Returns the plaintext, or `None` if the ciphertext, key and associated data do not match.
-pub(super) fn decrypt(job: &Job) -> Option<SecretBytes> {
+pub(super) fn decrypt(job: &Job, keys: &PrivateKeyCache) -> Option<SecretBytes> {
     let Some(algorithm) = job.key_type().aead() else {
-        return decrypt_rsa(job);
+        return decrypt_rsa(job, keys);
     };
     let (key, _) = encryption_keys(job, algorithm)?;
     let (nonce, text) = job.input.expose().split_at_checked(nonce_bytes(job))?;
@@ -67,9 +68,12 @@ pub(super) fn decrypt(job: &Job) -> Option<SecretBytes> {
     Some(out)
 }
 
-fn decrypt_rsa(job: &Job) -> Option<SecretBytes> {
+fn decrypt_rsa(job: &Job, keys: &PrivateKeyCache) -> Option<SecretBytes> {
     let ciphertext = job.input.expose();
-    let key = PrivateDecryptingKey::from_pkcs8(job.key.expose()).ok()?;
+    let key = keys.parsed("pkcs8", job.key.expose(), PrivateDecryptingKey::from_pkcs8)?;
+    // The clone shares the parsed key.
+    let key = PrivateDecryptingKey::clone(&key);
+
     let mut out = SecretBytes::new(vec![0; key.key_size_bytes()]);
     let plaintext = match job.scheme.pkcs1 {
         true => {

@@ -181,7 +181,7 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     let job = build_job(request, &mut loaded, &item, Task::Encrypt, version, key)?;
     // Encrypt here instead of on the compute pool. This handler runs again once the pool returns a
     // result, and would then generate a different key. The input is small, so this is cheap.
-    let mut response = ciphertext_fields(&job.result()?);
+    let mut response = ciphertext_fields(&job.result(request)?);
     if include_plaintext {
         response.insert(PLAINTEXT.name.to_owned(), text.into());
     }

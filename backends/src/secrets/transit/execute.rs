@@ -4,6 +4,7 @@
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use prost::Message;
 use tenure_core::{
+    cache::PrivateKeyCache,
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
 };
@@ -17,12 +18,12 @@ use super::{
     signature,
 };
 use crate::{
-    external_call::Computation,
+    external_call::KeyComputation,
     limits::{TRANSIT_CHUNK_CPU_US_MAX, TRANSIT_INLINE_CPU_US_MAX, TRANSIT_REQUEST_CPU_US_MAX},
     request::Request,
 };
 
-const COMPUTE: Computation = Computation {
+const COMPUTE: KeyComputation = KeyComputation {
     name: "transit: use keys",
     run: compute,
 };
@@ -73,13 +74,13 @@ struct JobResult {
 }
 
 impl Job {
-    fn run(&self) -> Option<Output> {
+    fn run(&self, keys: &PrivateKeyCache) -> Option<Output> {
         let encode_bool = |is_valid: bool| SecretBytes::new(vec![is_valid.into()]);
         let mut public_key = Vec::new();
         let bytes = match self.task() {
             Task::Encrypt => cipher::encrypt(self)?,
-            Task::Decrypt => cipher::decrypt(self)?,
-            Task::Sign => signature::sign(self, &mut public_key)?,
+            Task::Decrypt => cipher::decrypt(self, keys)?,
+            Task::Sign => signature::sign(self, keys, &mut public_key)?,
             Task::Verify => encode_bool(signature::verify(self)?),
             Task::Hmac => SecretBytes::new(hmac(self)?),
             Task::VerifyHmac => {
@@ -95,8 +96,9 @@ impl Job {
     }
 
     /// Runs the job, and returns the caller's error if it fails.
-    pub fn result(&self) -> Result<Output, RequestError> {
-        self.run().ok_or_else(|| self.error())
+    pub fn result(&self, request: &Request<'_>) -> Result<Output, RequestError> {
+        self.run(&request.context.cache.private_keys)
+            .ok_or_else(|| self.error())
     }
 
     fn error(&self) -> RequestError {
@@ -127,9 +129,11 @@ fn hmac(job: &Job) -> Option<Vec<u8>> {
     job.scheme.hash().hmac(job.key.expose(), job.input.expose())
 }
 
-fn compute(jobs: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+fn compute(jobs: &[u8], keys: &PrivateKeyCache) -> Option<Zeroizing<Vec<u8>>> {
     let jobs = Jobs::decode(jobs).ok()?.jobs;
-    let results = jobs.iter().map(|job| JobResult { output: job.run() });
+    let results = jobs.iter().map(|job| JobResult {
+        output: job.run(keys),
+    });
     let results = Results {
         results: results.collect(),
     };
@@ -147,7 +151,7 @@ pub(super) fn run(
         return Err(RequestError::invalid(message));
     }
     if cpu_us <= TRANSIT_INLINE_CPU_US_MAX {
-        return Ok(jobs.into_iter().map(|job| job?.result()).collect());
+        return Ok(jobs.into_iter().map(|job| job?.result(request)).collect());
     }
     let mut parts = vec![Jobs::default()];
     let mut part_us = 0;

@@ -169,7 +169,7 @@ impl KeyType {
             Self::EcdsaP256 => 100,
             Self::EcdsaP384 => 500,
             Self::EcdsaP521 => 800,
-            Self::Rsa2048 => 1_000,
+            Self::Rsa2048 => 700,
             Self::Rsa3072 => 3_000,
             Self::Rsa4096 => 6_000,
         }

@@ -14,6 +14,7 @@ use aws_lc_rs::{
         RsaPssSaltLength, RsaSignatureEncoding, UnparsedPublicKey,
     },
 };
+use tenure_core::cache::PrivateKeyCache;
 
 use super::{
     cipher::derive,
@@ -54,21 +55,28 @@ pub(super) fn derived_public_key(private: &SecretBytes, context: &[u8]) -> Optio
 
 /// Signs the job's input. Returns `None` if the key type does not support the digest. For a derived
 /// key, also sets `public_key`.
-pub(super) fn sign(job: &Job, public_key: &mut Vec<u8>) -> Option<SecretBytes> {
+pub(super) fn sign(
+    job: &Job,
+    keys: &PrivateKeyCache,
+    public_key: &mut Vec<u8>,
+) -> Option<SecretBytes> {
     let (key, message, scheme) = (job.key.expose(), message(job), &job.scheme);
     let input = message.expose();
     let signature = match (job.key_type().curve(), job.key_type().rsa()) {
         (Some(curve), _) => {
-            let algorithm = match scheme.jws_encoding {
-                true => curve.sign_fixed,
-                false => curve.sign_asn1,
+            let (encoding, algorithm) = if scheme.jws_encoding {
+                ("fixed", curve.sign_fixed)
+            } else {
+                ("asn1", curve.sign_asn1)
             };
-            let key = EcdsaKeyPair::from_pkcs8(algorithm, key).ok()?;
+            let key = keys.parsed(encoding, key, |key| {
+                EcdsaKeyPair::from_pkcs8(algorithm, key)
+            })?;
             let signature = key.sign_digest(&fit_digest_to_curve(input, curve)?).ok()?;
             signature.as_ref().to_vec()
         }
         (_, Some(_)) => {
-            let key = rsa::KeyPair::from_pkcs8(key).ok()?;
+            let key = keys.parsed("pkcs8", key, rsa::KeyPair::from_pkcs8)?;
             let (encoding, algorithm) = rsa_signing_encoding(scheme)?;
             let digest = Digest::import_less_safe(input, algorithm).ok()?;
             let mut signature = vec![0; key.public_modulus_len()];

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     errors::external_unreachable,
-    external_call::{Computation, ExternalCall, ExternalResult},
+    external_call::{ExternalCall, ExternalResult, KeyComputation},
     google::{ASSERTION_GRANT, PLATFORM_SCOPE, TOKEN_URI, parse_private_key, sign_assertion},
     json::{self, DATA_BOUNDS, Reader},
     request::Request,
@@ -32,9 +32,9 @@ const IAM_ADVICE: &str = "check that the node has the Service Account Token Crea
                           impersonate_principal";
 
 /// Signs an assertion. The input is its claims, a line break and the key file.
-const SIGN: Computation = Computation {
+const SIGN: KeyComputation = KeyComputation {
     name: "google-assertion",
-    run: |input| {
+    run: |input, _| {
         let (claims, file) = str::from_utf8(input).ok()?.split_once('\n')?;
         let key = KeyFile::parse(file.as_bytes()).ok()?;
         let claims = serde_json::from_str(claims).ok()?;

@@ -162,8 +162,10 @@ impl CrlSigner {
     }
 
     /// Signs without the compute pool, because the next plan could have other entries.
-    pub fn sign(&self, body: &[u8]) -> Result<Vec<u8>, RequestError> {
-        self.key.sign_now(self.algorithm, body).ok_or(MALFORMED)
+    pub fn sign(&self, scope: &Scope<'_>, body: &[u8]) -> Result<Vec<u8>, RequestError> {
+        self.key
+            .sign_now(&scope.context.cache.private_keys, self.algorithm, body)
+            .ok_or(MALFORMED)
     }
 
     /// Encodes a whole CRL.
@@ -298,7 +300,7 @@ impl<'a> Builder<'a> {
             ..CrlSignature::default()
         };
         let body = self.encode(kind, &crl)?;
-        (crl.digest, crl.signature) = (sha256(&body), self.signer.sign(&body)?);
+        (crl.digest, crl.signature) = (sha256(&body), self.signer.sign(request, &body)?);
         let der = self.signer.assemble(&body, &crl.signature);
         match kind {
             CrlKind::Complete => self.signatures.complete = crl,

@@ -125,7 +125,7 @@ fn sign(
     };
     let signer = CrlSigner::new(request, issuer)?;
     let body = signer.encode(&header, entries)?;
-    let der = signer.assemble(&body, &signer.sign(&body)?);
+    let der = signer.assemble(&body, &signer.sign(request, &body)?);
     let crl = match request.text(&FORMAT)?.as_deref() {
         Some("der") => STANDARD.encode(der),
         _ => pem::encode_file(PEM_LABEL, &der),

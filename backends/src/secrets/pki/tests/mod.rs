@@ -196,7 +196,7 @@ fn csr_for(key: &KeyPair, subject: &[u8], extensions: &[(&str, Vec<u8>)]) -> Str
     let algorithm = Algorithm::Ecdsa(Hash::Sha256);
     let attributes = element(constructed(0), &[attribute]);
     let body = sequence(&[&asn1::integer(&[0]), subject, &key.public, &attributes]);
-    let signature = asn1::bit_string(&key.sign_now(algorithm, &body).unwrap());
+    let signature = asn1::bit_string(&key.sign_now(&Default::default(), algorithm, &body).unwrap());
     super::pem::encode(
         "CERTIFICATE REQUEST",
         &sequence(&[&body, &algorithm.identifier(), &signature]),

@@ -1,0 +1,128 @@
+//! Bounds the connections that clients can make the node open to one LDAP directory.
+
+use std::{sync::Arc, time::Duration};
+
+use tenure_admission::{
+    ClientNetwork, FairLimiter, Preemptible, PreemptionPriority, SlotClass, SlotLimits,
+};
+use tenure_edge::listen::Applied;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, timeout_at},
+};
+use tokio_util::sync::CancellationToken;
+use tonic::Code;
+
+use super::Context;
+use crate::{
+    error::Error,
+    limits::{LDAP_CALLS_WAITING_MAX, LDAP_CONNECTIONS_MAX},
+};
+
+/// The calls that use or wait for one directory.
+pub(super) struct DirectoryPool {
+    connections: Arc<Semaphore>,
+    /// Slots for running and waiting calls.
+    slots: FairLimiter<ClientNetwork>,
+    started: Instant,
+}
+
+impl DirectoryPool {
+    pub fn new() -> Self {
+        Self {
+            connections: Arc::new(Semaphore::new(LDAP_CONNECTIONS_MAX)),
+            slots: FairLimiter::new(SlotLimits::with_total(LDAP_CALLS_WAITING_MAX)),
+            started: Instant::now(),
+        }
+    }
+
+    /// Takes a slot for a call. Only authorized callers get the reserved ones, so that logins cannot
+    /// delay them.
+    pub fn enter(&self, is_authorized: bool, context: &Context) -> Result<PoolSlot, Error> {
+        let client = ClientNetwork::from_address(context.address());
+        let class = if is_authorized {
+            SlotClass::Unrestricted
+        } else {
+            SlotClass::Common
+        };
+
+        // A client that sends many calls at once evicts its own calls, not those of others.
+        let waiter = Arc::new(Waiter::new(self.started));
+        let slot = self
+            .slots
+            .acquire_preemptible(client, class, waiter.clone());
+
+        Ok(PoolSlot {
+            _slot: Box::new(slot.map_err(|_| overloaded())?),
+            waiter,
+        })
+    }
+
+    /// Waits until the call may open a connection.
+    pub async fn connection(
+        &self,
+        slot: &PoolSlot,
+        deadline: Instant,
+    ) -> Result<OwnedSemaphorePermit, Error> {
+        let permit = slot.wait(Arc::clone(&self.connections).acquire_owned(), deadline);
+        permit.await?.map_err(|_| Error::stopping())
+    }
+}
+
+/// A call's place in a pool, which it keeps while it waits and runs.
+pub(super) struct PoolSlot {
+    _slot: Box<dyn Send + Sync>,
+    waiter: Arc<Waiter>,
+}
+
+impl PoolSlot {
+    /// Waits for `ready`, unless the deadline passes or the slot is evicted first.
+    pub async fn wait<T>(
+        &self,
+        ready: impl Future<Output = T>,
+        deadline: Instant,
+    ) -> Result<T, Error> {
+        tokio::select! {
+            ready = timeout_at(deadline, ready) => ready.map_err(|_| Error::deadline(Applied::No)),
+            () = self.waiter.evicted.cancelled() => Err(overloaded()),
+        }
+    }
+}
+
+/// Longer than any node's uptime.
+const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+
+/// A call that is waiting for a connection. Calls are served in arrival order, so the newest one is
+/// evicted first.
+struct Waiter {
+    priority: PreemptionPriority,
+    evicted: CancellationToken,
+}
+
+impl Waiter {
+    /// Creates a waiter that arrives now, in a pool that started at `started`.
+    fn new(started: Instant) -> Self {
+        // The limiter evicts the waiter with the earliest timestamp. Count backwards from the far
+        // future, so that the newest waiter has the earliest one.
+        let since = started + FOREVER.saturating_sub(started.elapsed());
+        Self {
+            priority: PreemptionPriority { level: 0, since },
+            evicted: CancellationToken::new(),
+        }
+    }
+}
+
+impl Preemptible for Waiter {
+    fn priority(&self) -> Option<PreemptionPriority> {
+        Some(self.priority)
+    }
+
+    fn preempt(&self) {
+        self.evicted.cancel();
+    }
+}
+
+fn overloaded() -> Error {
+    let message = "too many logins are waiting for the LDAP directory; try again later";
+    Error::new(Code::ResourceExhausted, "OVERLOADED", message)
+}
