@@ -5,6 +5,9 @@ use serde_json::Value;
 use tenure_core::types::text::decode_base64;
 use zeroize::Zeroizing;
 
+/// The length of the base64 text from which a key is recognized.
+const START_CHARS: usize = 32;
+
 /// What a field that is not secret can contain by mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
@@ -32,6 +35,14 @@ impl Content {
 
     /// Returns whether `text` appears to contain a private key or a password.
     pub fn is_secret(self, text: &str) -> bool {
+        // Most field names are single words, which are too short for a key and cannot be a URL.
+        let is_word = text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        if is_word && text.len() < START_CHARS {
+            return false;
+        }
+
         let mut urls = text.split("://").skip(usize::from(self != Self::Url));
         has_private_key(text)
             || urls.any(|url| match self {
@@ -53,8 +64,6 @@ fn has_private_key(text: &str) -> bool {
         "PRIVATE KEY BLOCK",
         "PuTTY-User-Key-File",
     ];
-    /// The length of the base64 text from which a key is recognized.
-    const START_CHARS: usize = 32;
     let has_marker = |text: &str| MARKERS.iter().any(|marker| text.contains(marker));
     let decode = |text: &str| decode_base64(text).map(Zeroizing::new);
     let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/');

@@ -5,6 +5,7 @@ use aws_lc_rs::hmac;
 
 /// The prefix of every hash, as in Vault's audit log.
 const PREFIX: &str = "hmac-sha256:";
+const DIGITS: usize = 64;
 
 /// The HMAC key of one audit device.
 pub struct AuditKey(hmac::Key);
@@ -16,11 +17,19 @@ impl AuditKey {
 
     /// Returns the prefixed, hex-encoded HMAC of `value`.
     pub fn hash(&self, value: &str) -> String {
+        let mut text = String::with_capacity(PREFIX.len() + DIGITS);
+        self.append_hash(value, &mut text);
+        text
+    }
+
+    /// Appends the result of [`Self::hash`] to `text`.
+    pub fn append_hash(&self, value: &str, text: &mut String) {
         let tag = hmac::sign(&self.0, value.as_bytes());
-        let mut digits = [0; 64];
+        let mut digits = [0; DIGITS];
         // This cannot fail: a tag has 32 bytes.
         let _ = hex::encode_to_slice(tag, &mut digits);
-        [PREFIX, str::from_utf8(&digits).unwrap_or_default()].concat()
+
+        text.extend([PREFIX, str::from_utf8(&digits).unwrap_or_default()]);
     }
 }
 

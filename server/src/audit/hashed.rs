@@ -1,6 +1,9 @@
 //! Replaces the values in JSON text with HMACs. Field names and structure are preserved, so that
 //! records can be searched. It works on the text, so numbers keep every digit.
 
+use std::borrow::Cow;
+
+use memchr::{memchr, memchr2};
 use tenure_backends::{AuditVisibility, Content};
 use tenure_core::barrier::AuditKey;
 
@@ -23,7 +26,7 @@ pub(super) fn hash_json(
         let mut hasher = JsonHasher {
             text,
             offset: 0,
-            out: String::with_capacity((text.len() * 2).min(AUDIT_VALUES_BYTES_MAX)),
+            out: String::with_capacity(1 << 10),
             value_count: 0,
             key,
             is_response,
@@ -49,10 +52,10 @@ struct JsonHasher<'a> {
 impl<'a> JsonHasher<'a> {
     /// Skips whitespace and returns the next character without consuming it.
     fn peek(&mut self) -> Option<char> {
-        let rest = self.text.get(self.offset..)?;
-        let found = rest.find(|next: char| !next.is_ascii_whitespace())?;
-        self.offset += found;
-        rest.get(found..)?.chars().next()
+        let rest = self.text.as_bytes().get(self.offset..)?.trim_ascii_start();
+        self.offset = self.text.len() - rest.len();
+        // Outside of its strings, JSON is ASCII.
+        rest.first().copied().map(char::from)
     }
 
     /// Consumes the next character if it is `expected`.
@@ -169,7 +172,7 @@ impl<'a> JsonHasher<'a> {
 
     fn push_hash(&mut self, value: &str) {
         self.out.push('"');
-        self.out.push_str(&self.key.hash(value));
+        self.key.append_hash(value, &mut self.out);
         self.out.push('"');
     }
 }
@@ -186,31 +189,52 @@ fn is_timestamp(raw: &str) -> bool {
 }
 
 /// Returns a JSON string's content, or any other value's text unchanged.
-fn unescaped(raw: &str) -> String {
-    serde_json::from_str(raw).unwrap_or_else(|_| raw.to_owned())
+fn unescaped(raw: &str) -> Cow<'_, str> {
+    match raw
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'))
+    {
+        Some(content) if memchr(b'\\', content.as_bytes()).is_none() => content.into(),
+        _ => serde_json::from_str(raw).map_or(raw.into(), Cow::Owned),
+    }
 }
 
 /// Returns the length of the value at the start of the text.
 fn end_of_value(text: &[u8]) -> usize {
-    let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
-    for (offset, byte) in text.iter().enumerate() {
+    let mut depth = 0_usize;
+    let mut offset = 0;
+
+    while let Some(byte) = text.get(offset) {
         match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' if in_string => is_escaped = true,
-            b'"' => {
-                in_string = !in_string;
-                if !in_string && depth == 0 {
-                    return offset + 1;
-                }
-            }
-            _ if in_string => {}
+            b'"' if depth == 0 => return closing_quote(text, offset) + 1,
+            b'"' => offset = closing_quote(text, offset),
             b'{' | b'[' => depth += 1,
             b'}' | b']' if depth > 1 => depth -= 1,
             b'}' | b']' => return offset + depth,
             b',' | b':' | b' ' | b'\t' | b'\r' | b'\n' if depth == 0 => return offset,
             _ => {}
         }
+        offset += 1;
     }
+
+    text.len()
+}
+
+/// Returns the offset of the quote that closes the one at `opening`.
+fn closing_quote(text: &[u8], opening: usize) -> usize {
+    let mut offset = opening + 1;
+
+    while let Some(found) = text
+        .get(offset..)
+        .and_then(|rest| memchr2(b'"', b'\\', rest))
+    {
+        offset += found;
+        if text.get(offset) == Some(&b'"') {
+            return offset;
+        }
+        offset += 2;
+    }
+
     text.len()
 }
 

@@ -28,7 +28,9 @@ pub use self::{
     call::{AuditCollector, AuditDetails},
     incoming::{IncomingRequest, response_code},
     message::request_fields_json,
-    record::{AuditedHeader, AuditedOutcome, AuditedRequest, RecordKind, format_records},
+    record::{
+        AuditedHeader, AuditedOutcome, AuditedRequest, AuditedResponse, RecordKind, format_records,
+    },
 };
 use crate::{
     config::{AuditConfig, AuditDevice},

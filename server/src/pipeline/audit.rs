@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     audit::{
-        AuditDetails, AuditedOutcome, AuditedRequest, RecordKind, format_records,
+        AuditDetails, AuditedOutcome, AuditedRequest, AuditedResponse, RecordKind, format_records,
         request_fields_json,
     },
     error::Error,
@@ -163,12 +163,18 @@ impl Pipeline {
             true => RecordKind::Response,
             false => RecordKind::Both,
         };
-        let rendered = match &response {
-            Ok(response) if response.wrap_info().is_none() && !details.is_forwarded => {
-                self.render_response(call, context, response)
-            }
-            _ => None,
-        };
+
+        let served = response.as_ref().ok();
+        let served = served.filter(|served| served.wrap_info().is_none() && !details.is_forwarded);
+        let borrowed =
+            served.and_then(|served| AuditedResponse::from_backend(call.kind().method, served));
+        let rendered = served
+            .filter(|_| borrowed.is_none())
+            .and_then(|served| self.render_response(call, context, served));
+        let parsed = rendered
+            .as_ref()
+            .map(|json| AuditedResponse::from_json(json));
+
         let error = match &response {
             _ if details.is_forwarded => {
                 Some("this node is no longer the active node; the request was forwarded")
@@ -179,7 +185,7 @@ impl Pipeline {
             Ok(_) => None,
         };
         let outcome = AuditedOutcome {
-            response_body: rendered.as_ref().map(|rendered| &rendered[..]),
+            response: borrowed.or(parsed).unwrap_or_default(),
             wrap_info: response.as_ref().ok().and_then(CallResponse::wrap_info),
             error,
         };

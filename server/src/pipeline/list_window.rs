@@ -34,6 +34,17 @@ impl ListWindow {
         }
     }
 
+    /// Like [`Self::apply`], for plain names, which it does not copy.
+    pub fn apply_to_names(&self, names: &mut Vec<String>) {
+        if let Some(after) = &self.after {
+            names.retain(|name| name > after);
+        }
+
+        names.sort_unstable();
+        names.dedup();
+        names.truncate(self.limit.unwrap_or(usize::MAX));
+    }
+
     /// Sorts and deduplicates the rows by name, and keeps those in the window. Returns the last
     /// name if later rows were dropped, or else an empty string.
     pub fn apply<R>(&self, rows: &mut Vec<R>, name: impl Fn(&R) -> String) -> String {

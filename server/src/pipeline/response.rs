@@ -54,6 +54,14 @@ impl CallResponse {
         }
     }
 
+    /// Returns the message, if it is an `M` that has not been encoded.
+    pub fn message<M: Any>(&self) -> Option<&M> {
+        match &self.0 {
+            ResponseForm::Message(message) => (&**message as &dyn Any).downcast_ref(),
+            ResponseForm::Encoded(_) | ResponseForm::Wrapped(_) => None,
+        }
+    }
+
     /// Encodes the message, or the `WrapInfo` of a wrapped response.
     pub fn encode(&self) -> Vec<u8> {
         match &self.0 {

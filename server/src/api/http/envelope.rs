@@ -9,6 +9,10 @@ use zeroize::Zeroizing;
 
 use super::{seconds, time};
 
+/// Initial capacities for the JSON of the data, and of the other fields.
+const TYPICAL_DATA_BYTES: usize = 768;
+const TYPICAL_FIELDS_BYTES: usize = 256;
+
 /// The standard body of a successful response.
 #[derive(Default)]
 pub(super) struct Envelope {
@@ -112,7 +116,12 @@ impl Envelope {
         let extra = self.top_level_fields.iter();
         let extra = extra.map(|(name, value)| (name.as_str(), value));
         let standard = fields.iter().map(|(name, value)| (*name, value));
-        let mut text = Vec::with_capacity(1 << 10);
+        let data_bytes = match &self.data {
+            Data::Text(data) => data.len(),
+            Data::Value(_) => TYPICAL_DATA_BYTES,
+        };
+
+        let mut text = Vec::with_capacity(TYPICAL_FIELDS_BYTES + data_bytes);
         // Serializing cannot fail: it writes to memory, and all keys are strings.
         let all = standard.chain(extra.filter(|(name, _)| !is_standard(name)));
         let _ = serde_json::Serializer::new(&mut text).collect_map(all);

@@ -226,17 +226,20 @@ impl Reply {
         warnings: Vec<String>,
     ) -> Self {
         let mut keys: Vec<String> = keys.into_iter().collect();
-        window.apply(&mut keys, String::clone);
+        window.apply_to_names(&mut keys);
         if keys.is_empty() {
             return Self {
                 code: Code::NotFound,
                 ..Self::bare(StatusCode::NOT_FOUND, json!({ "errors": [] }))
             };
         }
-        let mut data = json!({ "keys": keys });
+
+        let mut data = json!({ "keys": [] });
         for (key, text) in keys.iter().filter_map(|key| details.get_key_value(key)) {
             data["key_info"][key] = serde_json::from_str(text).unwrap_or_default();
         }
+        data["keys"] = keys.into();
+
         Self::enveloped(Envelope {
             data: Data::Value(data),
             warnings,

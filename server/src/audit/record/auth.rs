@@ -165,7 +165,8 @@ pub(super) fn auth<'a>(
     let own_policies = policy_names(record.policies.iter());
     let identity_policies = policy_names(entry.entity_policies());
     let mut policies = [&own_policies[..], &identity_policies[..]].concat();
-    policies.sort_unstable();
+    // The stable sort merges the two sorted halves in one pass.
+    policies.sort();
     policies.dedup();
     Auth {
         client_token: token,

@@ -8,6 +8,8 @@ use tenure_core::{
 };
 use tenure_proto::v1;
 
+use super::response::AuditedResponse;
+
 /// The only namespace.
 pub(super) const ROOT: &str = "root";
 
@@ -45,8 +47,8 @@ pub struct AuditedRequest<'a> {
 /// The result of a request. It has no `Debug`, because it holds secrets.
 #[derive(Default)]
 pub struct AuditedOutcome<'a> {
-    /// The response body, in its HTTP JSON form.
-    pub response_body: Option<&'a [u8]>,
+    /// The response, which is empty if the request failed or was wrapped.
+    pub response: AuditedResponse<'a>,
     /// The wrapping token's details, if the response was wrapped.
     pub wrap_info: Option<&'a v1::WrapInfo>,
     /// The error message, if the request failed.

@@ -8,17 +8,22 @@ mod auth;
 mod hashes;
 mod input;
 mod parts;
+mod response;
 
 use std::time::SystemTime;
 
 use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 use tenure_core::{barrier::Barrier, policy::Operation};
 
-pub use self::input::{AuditedHeader, AuditedOutcome, AuditedRequest};
 use self::{
     auth::{Auth, auth},
     hashes::DeviceHasher,
-    parts::{Lease, MountPart, RequestPart, ResponsePart, WrapPart, parse_response},
+    parts::{Lease, MountPart, RequestPart, ResponsePart, WrapPart},
+};
+pub use self::{
+    input::{AuditedHeader, AuditedOutcome, AuditedRequest},
+    response::AuditedResponse,
 };
 use crate::config::AuditDevice;
 
@@ -38,8 +43,8 @@ struct Line<'a> {
     time: &'a str,
     #[serde(rename = "type")]
     kind: &'static str,
-    auth: &'a Auth<'a>,
-    request: &'a RequestPart<'a>,
+    auth: &'a RawValue,
+    request: &'a RawValue,
     #[serde(skip_serializing_if = "Option::is_none")]
     response: Option<&'a ResponsePart<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,10 +71,15 @@ pub fn format_records(
     });
     let request_part =
         RequestPart::new(hasher, request, token.as_deref(), auth.accessor.as_deref());
+
+    // Both records have these parts, so they are serialized only once.
+    let request_part = serialized(&request_part);
+    let auth = serialized(&auth);
+
     let error = (outcome.error).map(|error| DeviceHasher::redact_tokens(hasher, error));
     let time = prost_types::Timestamp::from(SystemTime::now()).to_string();
     let mut lines = Vec::with_capacity(4 << 10);
-    let mut push = |kind, auth: &Auth<'_>, response, error| {
+    let mut push = |kind, auth: &RawValue, response, error| {
         lines.extend_from_slice(device.prefix.as_bytes());
         let line = Line {
             time: &time,
@@ -91,37 +101,38 @@ pub fn format_records(
     if record == RecordKind::Request {
         return lines;
     }
-    let parsed_response = outcome
-        .response_body
-        .map(parse_response)
-        .unwrap_or_default();
+
+    let parsed_response = &outcome.response;
     let issued = hasher.zip(parsed_response.auth.as_ref());
     let issued = issued.map(|(hasher, issued)| issued.to_audited(hasher));
     let response = ResponsePart {
         auth: issued.as_ref(),
         mount: request.mount.map(MountPart::new),
-        secret: parsed_response
-            .lease_id
-            .as_deref()
+        secret: Some(&*parsed_response.lease_id)
             .filter(|id| !id.is_empty())
             .map(|lease_id| Lease { lease_id }),
         data: hasher.zip(parsed_response.data).and_then(|(hasher, data)| {
             let non_hmac_keys = request.mount.map_or(&[][..], |mount| &mount.audit.response);
             // `true` marks the data as a response body.
-            hasher.hash_data((data.get(), true), request.fields, non_hmac_keys)
+            hasher.hash_data((data, true), request.fields, non_hmac_keys)
         }),
-        warnings: parsed_response.warnings.clone().unwrap_or_default(),
+        warnings: parsed_response.warnings.clone(),
         wrap_info: hasher
             .zip(outcome.wrap_info)
             .map(|(hasher, info)| WrapPart::new(hasher, info)),
     };
     // For a login, the record describes the newly issued token.
-    let auth = match request.caller {
-        None => issued.as_ref().unwrap_or(&auth),
-        Some(_) => &auth,
+    let auth = match &issued {
+        Some(issued) if request.caller.is_none() => serialized(issued),
+        _ => auth,
     };
-    push("response", auth, Some(&response), error.as_deref());
+    push("response", &auth, Some(&response), error.as_deref());
     lines
+}
+
+fn serialized(part: &impl Serialize) -> Box<RawValue> {
+    // This cannot fail, because all keys are strings.
+    to_raw_value(part).unwrap_or_default()
 }
 
 /// Returns the record used to test a device. It is the same as Vault's.

@@ -2,14 +2,14 @@
 
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr};
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::value::RawValue;
 use tenure_backends::MountKind;
 use tenure_core::state::MountRecord;
 use tenure_proto::v1;
 
 use super::{
-    auth::{Auth, RenderedAuth},
+    auth::Auth,
     hashes::DeviceHasher,
     input::{AuditedHeader, AuditedRequest, ROOT},
 };
@@ -152,28 +152,5 @@ impl<'a> WrapPart<'a> {
             creation_path: DeviceHasher::redact_tokens(Some(hasher), &info.creation_path),
             wrapped_accessor: hasher.hash_accessor(&info.wrapped_accessor),
         }
-    }
-}
-
-/// The audited fields of an HTTP JSON response, with or without Vault's envelope.
-#[derive(Default, Deserialize)]
-pub(super) struct ParsedResponse<'a> {
-    #[serde(borrow)]
-    pub(super) data: Option<&'a RawValue>,
-    pub(super) lease_id: Option<String>,
-    pub(super) warnings: Option<Vec<String>>,
-    pub(super) auth: Option<RenderedAuth>,
-}
-
-/// Parses a response body. JSON without an envelope is treated entirely as data.
-pub(super) fn parse_response(body: &[u8]) -> ParsedResponse<'_> {
-    let whole: Option<&RawValue> = serde_json::from_slice(body).ok();
-    let enveloped = serde_json::from_slice::<ParsedResponse<'_>>(body).ok();
-    match enveloped.filter(|rendered| rendered.lease_id.is_some()) {
-        Some(rendered) => rendered,
-        None => ParsedResponse {
-            data: whole,
-            ..ParsedResponse::default()
-        },
     }
 }

@@ -52,7 +52,7 @@ fn request_and_response_are_two_lines() {
         "warnings":["w"],"auth":{"client_token":"hvs.other","accessor":"acc","policies":["p"],
         "token_policies":["p"],"metadata":{"k":"v"},"lease_duration":60,"token_type":"service"}}"#;
     let outcome = AuditedOutcome {
-        response_body: Some(body),
+        response: AuditedResponse::from_json(body),
         ..AuditedOutcome::default()
     };
     let key = barrier.audit_key("dev");
@@ -91,7 +91,7 @@ fn request_and_response_are_two_lines() {
 #[test]
 fn records_without_a_key_omit_values() {
     let outcome = AuditedOutcome {
-        response_body: Some(br#"{"lease_id":"","data":{"a":"value"}}"#),
+        response: AuditedResponse::from_json(br#"{"lease_id":"","data":{"a":"value"}}"#),
         error: Some("refused"),
         ..AuditedOutcome::default()
     };
@@ -149,7 +149,7 @@ fn tokens_in_paths_and_unauthorized_values_are_hashed() {
 fn prefix_and_hmac_accessor_options_apply() {
     let device = device(&[("prefix", "@pre "), ("hmac_accessor", "false")]);
     let outcome = AuditedOutcome {
-        response_body: Some(
+        response: AuditedResponse::from_json(
             br#"{"lease_id":"","auth":{"client_token":"t","accessor":"acc","policies":[]}}"#,
         ),
         ..AuditedOutcome::default()

@@ -10,7 +10,6 @@ use tenure_core::{
         limits::{KV_VERSIONS_DEFAULT, SECRET_DATA_BYTES_MAX},
     },
 };
-use zeroize::Zeroizing;
 
 use super::{
     DATA, DEPTH, OPTIONS, VERSION, VersionedSecret, record_change, secret_path, stored_config,
@@ -45,27 +44,24 @@ const CAS_REQUIRED_ERROR: RequestError = RequestError::new(
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let version = request.number(&VERSION)?.unwrap_or(0);
-    read_version(request, "data", version, |text| {
-        Ok(Zeroizing::new(text.to_owned()))
-    })
+    read_version(request, version, None)
 }
 
 pub(super) fn subkeys(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let version = request.number(&VERSION)?.unwrap_or(0);
     // A depth of 0 means unlimited.
     let depth = request.number(&DEPTH)?.filter(|depth| *depth > 0);
-    read_version(request, "subkeys", version, |text| {
-        json::subkeys(text, depth.unwrap_or(u64::MAX))
-    })
+    read_version(request, version, Some(depth.unwrap_or(u64::MAX)))
 }
 
 /// Returns a version and its metadata. For a deleted version, returns only the metadata.
+/// With a `subkeys_depth`, returns the structure of the data instead of its values.
 fn read_version(
     scope: &Scope<'_>,
-    name: &str,
     version: u64,
-    body: impl FnOnce(&str) -> Result<Zeroizing<String>, RequestError>,
+    subkeys_depth: Option<u64>,
 ) -> Result<Reply, RequestError> {
+    let name = subkeys_depth.map_or("data", |_| "subkeys");
     let context = scope.context;
     let secret = VersionedSecret::load(scope)?.ok_or(NOT_FOUND)?;
     let info = secret.version(version).ok_or(NOT_FOUND)?;
@@ -80,9 +76,15 @@ fn read_version(
             ..Reply::json(format!("{{\"{name}\":null,\"metadata\":{metadata}}}"))
         });
     };
-    let body = body(text(&data)?)?;
+
+    let data = text(&data)?;
+    let subkeys = subkeys_depth
+        .map(|depth| json::subkeys(data, depth))
+        .transpose()?;
+    let body = subkeys.as_ref().map_or(data, |subkeys| subkeys.as_str());
+
     // Allocate once, because reallocation would leave copies of the secret in memory.
-    let parts = ["{\"", name, "\":", &body, ",\"metadata\":", &metadata, "}"];
+    let parts = ["{\"", name, "\":", body, ",\"metadata\":", &metadata, "}"];
     Ok(Reply::json(parts.concat()))
 }
 
