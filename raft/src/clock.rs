@@ -18,7 +18,7 @@
 //!   help, because that cannot distinguish a clock adjustment from a paused machine.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -66,7 +66,7 @@ fn millis(duration: Duration) -> u64 {
 /// it is a lower bound, advanced by the times in log entries and ReadIndex responses.
 pub struct ClusterClock {
     wall: Arc<dyn WallClock>,
-    state: Mutex<ClockState>,
+    state: RwLock<ClockState>,
 }
 
 /// Cluster time was `base_ms` when `CLOCK_BOOTTIME` read `base_boot`, and advances from there at
@@ -118,7 +118,7 @@ impl ClusterClock {
         let base_boot = wall.boottime();
         Self {
             wall,
-            state: Mutex::new(ClockState {
+            state: RwLock::new(ClockState {
                 base_ms: applied_ms,
                 base_boot,
                 rate: RATE_NORMAL,
@@ -130,14 +130,18 @@ impl ClusterClock {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, ClockState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> RwLockWriteGuard<'_, ClockState> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, ClockState> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns cluster time in milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         let boot = self.wall.boottime();
-        self.lock().time_at(boot)
+        self.read().time_at(boot)
     }
 
     /// Returns this node's wall clock time in milliseconds since the Unix epoch.
@@ -152,7 +156,12 @@ impl ClusterClock {
 
     /// Advances the clock to at least `time_ms`, taken from an entry or the active node.
     pub fn advance_to(&self, time_ms: u64) {
+        // Every read calls this, and few advance the clock.
         let boot = self.wall.boottime();
+        if self.read().time_at(boot) >= time_ms {
+            return;
+        }
+
         let mut anchor = self.lock();
         if anchor.time_at(boot) < time_ms {
             anchor.base_ms = time_ms;
@@ -169,7 +178,7 @@ impl ClusterClock {
     /// Returns whether cluster time is known. If not, the clock has only the time of the last
     /// applied entry, and the whole cluster may have been down since then.
     pub fn is_known(&self) -> bool {
-        self.lock().continuity == Continuity::Running
+        self.read().continuity == Continuity::Running
     }
 
     /// Notes that this node became leader. If it has seen no other leader since it started, the
@@ -230,12 +239,12 @@ impl ClusterClock {
 
     /// Returns this node's wall clock minus the voters' median, in milliseconds.
     pub fn skew_ms(&self) -> i64 {
-        self.lock().skew_ms
+        self.read().skew_ms
     }
 
     /// Returns cluster time minus the voters' median, in milliseconds.
     pub fn ahead_ms(&self) -> i64 {
-        self.lock().ahead_ms
+        self.read().ahead_ms
     }
 
     /// Returns the offset to record in entries: [`Self::ahead_ms`], or 0 if it is within

@@ -1,10 +1,13 @@
 //! Every RocksDB option that Tenure relies on, with its reason. No other module sets options.
 
+use openraft::EntryPayload;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, FlushOptions,
-    InfoLogger, LogLevel, Options, WriteOptions,
+    InfoLogger, LogLevel, Options, WriteBatch, WriteOptions,
 };
 use tenure_platform::is_simulated;
+
+use crate::types::Entry;
 
 const MIB: usize = 1 << 20;
 /// Default size of the state's cache of blocks, indexes and filters. It is shared by all generations (state
@@ -108,6 +111,18 @@ pub fn inspect_options() -> Result<Options, rocksdb::Error> {
     table.set_partition_filters(true);
     options.set_block_based_table_factory(&table);
     Ok(options)
+}
+
+/// Returns an empty batch with enough capacity for the contents of large entries, so that they are
+/// not copied again each time that it grows.
+pub(crate) fn batch_for(entries: &[Entry]) -> WriteBatch {
+    let sizes = entries.iter().map(|entry| match &entry.payload {
+        EntryPayload::Normal(command) => command.0.len(),
+        _ => 0,
+    });
+    let bytes: usize = sizes.sum();
+
+    WriteBatch::with_capacity_bytes(bytes + bytes / 4)
 }
 
 /// Returns the write options for the log. Writes go to the WAL buffer until the sync thread fsyncs

@@ -149,7 +149,7 @@ impl LogStore {
     /// Writes entries to RocksDB, without an fsync, and makes them readable. Returns the last log
     /// ID.
     fn write_entries(&self, entries: Vec<Entry>) -> io::Result<Option<LogId>> {
-        let mut batch = WriteBatch::default();
+        let mut batch = rocks::batch_for(&entries);
         let mut sizes = Vec::with_capacity(entries.len());
         let mut expected = self.inner.memory().last.map(|last| last.index() + 1);
         for entry in &entries {

@@ -8,7 +8,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
-        Mutex,
+        Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -51,7 +51,7 @@ impl SendTime {
 /// What this node knows about its followers, and the bytes that it has received as a follower.
 #[derive(Default)]
 pub(crate) struct Progress {
-    followers: Mutex<BTreeMap<NodeId, Follower>>,
+    followers: RwLock<BTreeMap<NodeId, Follower>>,
     received: AtomicU64,
     /// The sender and arrival time of the last heartbeat or append.
     leader_contact: Mutex<Option<(NodeId, Instant)>>,
@@ -75,6 +75,18 @@ struct Follower {
 }
 
 impl Progress {
+    fn followers(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Follower>> {
+        self.followers
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn followers_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<NodeId, Follower>> {
+        self.followers
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Counts log or snapshot bytes that arrived at this node.
     pub fn add_received(&self, bytes: usize) {
         self.received.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -99,12 +111,12 @@ impl Progress {
 
     /// Forgets nodes that left the cluster.
     pub fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
-        lock(&self.followers).retain(|id, _| is_member(*id));
+        self.followers_mut().retain(|id, _| is_member(*id));
     }
 
     /// Records the follower state that came with an append response.
     pub fn record_state(&self, id: NodeId, state: Option<FollowerState>) {
-        let mut followers = lock(&self.followers);
+        let mut followers = self.followers_mut();
         let follower = followers.entry(id).or_default();
         let received = |state: Option<FollowerState>| state.map(|state| state.received_bytes);
         if received(state) != received(follower.state) {
@@ -118,7 +130,7 @@ impl Progress {
         let Some(index) = matched.map(|matched| matched.index()) else {
             return;
         };
-        let mut followers = lock(&self.followers);
+        let mut followers = self.followers_mut();
         let follower = followers.entry(id).or_default();
         if !matches!(follower.acknowledged, Some((acked_vote, at)) if acked_vote == vote && at >= index)
         {
@@ -130,7 +142,7 @@ impl Progress {
     /// Records that a follower accepted this node as the leader of `term`, in response to a request
     /// that was sent at `sent_at`.
     pub fn record_acceptance(&self, id: NodeId, term: u64, sent_at: SendTime) {
-        let mut followers = lock(&self.followers);
+        let mut followers = self.followers_mut();
         let follower = followers.entry(id).or_default();
         follower.accepted = follower.accepted.max(Some((term, sent_at)));
     }
@@ -148,7 +160,7 @@ impl Progress {
         term: u64,
         since: SendTime,
     ) -> bool {
-        let followers = lock(&self.followers);
+        let followers = self.followers();
         is_quorum(membership, |id| {
             let accepted = followers.get(&id).and_then(|follower| follower.accepted);
             id == leader || accepted.is_some_and(|(of, sent_at)| of == term && sent_at >= since)
@@ -157,7 +169,7 @@ impl Progress {
 
     /// Records that a read on a follower waits until it learns that `index` is committed.
     pub fn need_commit(&self, id: NodeId, index: u64) {
-        if let Some(follower) = lock(&self.followers).get(&id) {
+        if let Some(follower) = self.followers().get(&id) {
             follower.needed_commit.send_if_modified(|needed| {
                 let is_higher = index > *needed;
                 *needed = index.max(*needed);
@@ -168,13 +180,13 @@ impl Progress {
 
     /// Watches the highest index passed to [`Self::need_commit`].
     pub fn watch_needed_commit(&self, id: NodeId) -> watch::Receiver<u64> {
-        let mut followers = lock(&self.followers);
+        let mut followers = self.followers_mut();
         followers.entry(id).or_default().needed_commit.subscribe()
     }
 
     /// Returns whether a conflict at `index` means that the follower lost an acknowledged entry.
     pub fn detect_reversion(&self, id: NodeId, vote: Vote, index: u64) -> bool {
-        let mut followers = lock(&self.followers);
+        let mut followers = self.followers_mut();
         let follower = followers.entry(id).or_default();
         let lost = matches!(follower.acknowledged, Some((acked_vote, at)) if acked_vote == vote && at >= index);
         follower.reverted |= lost;
@@ -183,7 +195,7 @@ impl Progress {
 
     /// Returns the followers that have lost acknowledged entries.
     pub fn reverted(&self) -> Vec<NodeId> {
-        let followers = lock(&self.followers);
+        let followers = self.followers();
         let reverted = followers.iter().filter(|(_, follower)| follower.reverted);
         reverted.map(|(id, _)| *id).collect()
     }
@@ -191,7 +203,7 @@ impl Progress {
     /// Returns the shortest leader lease that these voters grant; `None` if any has not reported
     /// one.
     pub fn min_voter_lease(&self, mut voters: impl Iterator<Item = NodeId>) -> Option<Duration> {
-        let followers = lock(&self.followers);
+        let followers = self.followers();
         voters.try_fold(Duration::MAX, |shortest, id| {
             let lease_ms = followers.get(&id)?.state?.lease_ms;
             Some(shortest.min(Duration::from_millis(lease_ms)))
@@ -200,14 +212,14 @@ impl Progress {
 
     /// Returns whether a follower has reported new bytes within `age`.
     pub fn received_within(&self, id: NodeId, age: Duration) -> bool {
-        let followers = lock(&self.followers);
+        let followers = self.followers();
         let received_at = followers.get(&id).and_then(|follower| follower.received_at);
         received_at.is_some_and(|at| at.elapsed() <= age)
     }
 
     /// Returns whether a follower reports that it has not received the entry at `index`.
     pub fn lacks_entry(&self, id: NodeId, index: u64) -> bool {
-        let followers = lock(&self.followers);
+        let followers = self.followers();
         let state = followers.get(&id).and_then(|follower| follower.state);
         state.is_some_and(|state| state.last_log_index < index)
     }

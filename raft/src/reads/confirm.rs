@@ -2,7 +2,7 @@
 //! anything when the read began.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
 
@@ -36,19 +36,24 @@ pub(super) struct ReadConfirmer {
 /// acknowledgement from before it would still look recent. Lease reads are therefore unsafe for one
 /// lease period afterwards.
 #[derive(Default)]
-pub(super) struct SuspendWatch(Mutex<Option<(Duration, Instant)>>);
+pub(super) struct SuspendWatch(RwLock<Option<(Duration, Instant)>>);
 
 impl SuspendWatch {
     /// Returns whether the machine may have been suspended within the last `lease`.
     fn suspended_within(&self, lease: Duration) -> bool {
-        let (total, now) = (total_suspend_time(), Instant::now());
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match &mut *seen {
-            Some((before, _)) if total <= *before + SUSPEND_TOLERANCE => {}
-            // The first call has no baseline, so it assumes a suspend.
-            other => *other = Some((total, now)),
+        let total = total_suspend_time();
+
+        let seen = *self.0.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some((before, at)) = seen
+            && total <= before + SUSPEND_TOLERANCE
+        {
+            return at.elapsed() < lease;
         }
-        seen.is_none_or(|(_, at)| now.duration_since(at) < lease)
+
+        // The first call has no baseline, so it also assumes a suspend.
+        let mut seen = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        *seen = Some((total, Instant::now()));
+        true
     }
 }
 

@@ -161,7 +161,7 @@ fn plan(
     entries: &[Entry],
 ) -> io::Result<(WritePlan, Option<internal::SwapIn>)> {
     let mut plan = WritePlan {
-        batch: WriteBatch::default(),
+        batch: rocks::batch_for(entries),
         rows: BTreeMap::new(),
         after: *before,
         membership: None,

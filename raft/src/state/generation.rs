@@ -3,10 +3,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use prost::Message;
@@ -17,6 +14,7 @@ use super::{
     closer::Closer,
     error::{StateError, ViewError},
     keys,
+    rows_read::RowsRead,
 };
 use crate::{
     codec, files,
@@ -24,23 +22,6 @@ use crate::{
     rocks,
     types::{LogId, Revision, StoredMembership},
 };
-
-/// Counts the state rows read on this node, across all generations.
-#[derive(Clone, Default)]
-pub(crate) struct RowsRead(Arc<AtomicU64>);
-
-impl RowsRead {
-    /// Adds to the count.
-    pub fn add(&self, rows: usize) {
-        let rows = u64::try_from(rows).unwrap_or(u64::MAX);
-        self.0.fetch_add(rows, Ordering::Relaxed);
-    }
-
-    /// Returns the count.
-    pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
 
 /// One database of the state.
 pub(crate) struct Generation {

@@ -18,6 +18,7 @@ mod machine;
 mod open;
 mod replica;
 mod restore;
+mod rows_read;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -42,7 +43,8 @@ pub use self::{
     machine::{SnapshotBuilder, StateMachine},
 };
 pub(crate) use self::{
-    generation::{AppliedRecord, Generation, RowsRead, read_applied},
+    generation::{AppliedRecord, Generation, read_applied},
+    rows_read::RowsRead,
     stored::StoredStates,
 };
 use crate::{

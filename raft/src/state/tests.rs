@@ -170,9 +170,9 @@ async fn a_view_and_its_derived_value_are_published_together() {
     observer.other_handle.lock().unwrap().take();
 
     assert_eq!(*observer.published.lock().unwrap(), [(1, 1); 3]);
-    assert_eq!(before.derived::<Revision>().as_deref(), Some(&1));
+    assert_eq!(before.derived::<Revision>(), Some(&1));
     let after = state.view().unwrap();
-    assert_eq!(after.derived::<Revision>().as_deref(), Some(&4));
+    assert_eq!(after.derived::<Revision>(), Some(&4));
 }
 
 #[tokio::test]
