@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{
     cluster_version::ClusterVersion,
     random::Random,
-    state::{Op, Store, StoreError, StoredRecord, has_access_keys, is_access_key},
+    state::{AccessRevisions, Op, Store, StoreError, StoredRecord},
     types::UnixMillis,
 };
 
@@ -75,7 +75,7 @@ pub enum Change {
 pub struct MemoryStore {
     records: BTreeMap<Bytes, StoredRecord>,
     revision: u64,
-    access_revision: u64,
+    access_revisions: AccessRevisions,
     /// `None`: the current version, as in a new cluster.
     cluster_version: Option<ClusterVersion>,
     /// The time of the last log entry. With `None`, every expiry is final at once.
@@ -130,12 +130,12 @@ impl MemoryStore {
             }
         }
 
-        let changes_access = changes.iter().any(|change| match change {
-            Change::Put(key, _) | Change::Delete(key) => is_access_key(key),
-            Change::DeleteRange(start, end) => has_access_keys(start, end),
-        });
-        if changes_access {
-            self.access_revision = revision;
+        for change in &changes {
+            let revisions = &mut self.access_revisions;
+            match change {
+                Change::Put(key, _) | Change::Delete(key) => revisions.record_key(key, revision),
+                Change::DeleteRange(start, end) => revisions.record_range(start, end, revision),
+            }
         }
 
         changes
@@ -183,8 +183,8 @@ impl Store for MemoryStore {
         self.revision
     }
 
-    fn access_revision(&self) -> Option<u64> {
-        Some(self.access_revision)
+    fn access_revisions(&self) -> Option<AccessRevisions> {
+        Some(self.access_revisions)
     }
 
     fn committed_time(&self) -> UnixMillis {

@@ -2,12 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{GroupLookup, ResolvedEntity, find_group, membership::MembershipChanges};
+use super::{
+    GroupLookup, ResolvedEntity, find_group,
+    membership::{MembershipChanges, stored_count},
+    resolve_token_entity,
+};
 use crate::{
     random::Random,
-    state::{EntityRecord, GroupRecord, Member, Txn},
+    state::{EntityRecord, GroupRecord, Member, ReadError, Txn},
     token::{Context, TokenError},
-    types::EntityId,
+    types::{EntityId, GroupId},
 };
 
 /// The name of the reported groups in an error message.
@@ -36,6 +40,11 @@ pub(super) fn refresh(
         let group = find_group(context, GroupLookup::Alias(mount, name))?;
         reported.extend(group.map(|group| (group.id, group)));
     }
+
+    if let Some(resolved) = unchanged(context, &entity, mount, &reported)? {
+        return Ok(resolved);
+    }
+
     let member = Member::Entity(entity.id);
     let mut changes = MembershipChanges::new(context);
     let mut direct = changes.retain(member, |group| {
@@ -50,6 +59,34 @@ pub(super) fn refresh(
     }
     txn.append(changes.finish(FIELD)?);
     Ok(ResolvedEntity::with_direct_groups(context, entity, direct)?)
+}
+
+/// Returns the entity with its cached groups, if it has any and the login changes none of them.
+fn unchanged(
+    context: Context<'_>,
+    entity: &EntityRecord,
+    mount: &str,
+    reported: &BTreeMap<GroupId, Arc<GroupRecord>>,
+) -> Result<Option<ResolvedEntity>, ReadError> {
+    let rows = stored_count(context.view, Member::Entity(entity.id))?;
+    if rows == 0 {
+        return Ok(None);
+    }
+
+    let resolved = resolve_token_entity(context, Some(entity.id))?;
+
+    Ok(resolved.filter(|resolved| {
+        // Both lists of groups are ordered by ID.
+        let (direct, _) = resolved.direct_and_inherited_groups();
+        let from_mount = direct
+            .iter()
+            .filter(|group| group.alias_mount() == Some(mount));
+        let has_stale_rows = direct.len() != rows;
+
+        resolved.record() == entity
+            && !has_stale_rows
+            && from_mount.map(|group| &group.id).eq(reported.keys())
+    }))
 }
 
 /// Removes an entity from the groups of the auth method `mount`. Call it when the entity loses its

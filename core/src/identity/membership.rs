@@ -36,7 +36,7 @@ fn read_rows<T: Table>(
     Ok(rows)
 }
 
-fn stored_count(view: &View<'_>, member: Member) -> Result<usize, ReadError> {
+pub(super) fn stored_count(view: &View<'_>, member: Member) -> Result<usize, ReadError> {
     let row = view.get::<MembershipCounts>(&member)?;
     Ok(row.map_or(0, |row| usize::try_from(row.value).unwrap_or(usize::MAX)))
 }

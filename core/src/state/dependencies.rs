@@ -1,50 +1,113 @@
 //! Decides whether the rows that a cached value was computed from have changed.
 //!
-//! Authorizing one request can depend on hundreds of *access rows*: policies, groups, and the
-//! memberships of groups in other groups. They rarely change, so each state has an
-//! [access revision](Store::access_revision), and they are read again only when that differs.
-//! Access rows must never be readable before they commit.
+//! Authorizing one request can depend on hundreds of policies and groups. They rarely change, so each
+//! state carries [`AccessRevisions`], and those rows are read again only when the revisions differ.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::{
-    Groups, MembershipCounts, Policies, Store, StoreError, TAG, Table, membership::GROUP,
+    Entities, Groups, MembershipCounts, Policies, Store, StoreError, TAG, Table,
+    membership::{ENTITY, GROUP},
     read_set::KeyList,
 };
 use crate::cache::HeapSize;
 
-/// The key prefixes of the access rows. Each change to a member's groups writes its count. The
-/// counts of entities are left out, because logins change them.
-const ACCESS_PREFIXES: [&[u8]; 3] = [
-    &[TAG, Policies::ID],
-    &[TAG, Groups::ID],
-    &[TAG, MembershipCounts::ID, GROUP],
-];
-
 /// Stands for no revision.
 const NONE: u64 = u64::MAX;
 
-/// Returns whether a write to `key` changes the [access revision](Store::access_revision).
-pub fn is_access_key(key: &[u8]) -> bool {
-    ACCESS_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+/// A class of rows whose changes are tracked together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum RowClass {
+    /// Policies and groups. They must never be readable before they commit.
+    Shared,
+    /// Entities, which logins change.
+    Entity,
+    Untracked,
 }
 
-/// Like [`is_access_key`], for the keys from `start` (inclusive) to `end` (exclusive).
-pub fn has_access_keys(start: &[u8], end: &[u8]) -> bool {
-    is_access_key(start)
-        || ACCESS_PREFIXES
+/// The key prefixes of the tracked rows. Each change to a member's groups writes its count.
+const TRACKED_PREFIXES: [(&[u8], RowClass); 5] = [
+    (&[TAG, Policies::ID], RowClass::Shared),
+    (&[TAG, Groups::ID], RowClass::Shared),
+    (&[TAG, MembershipCounts::ID, GROUP], RowClass::Shared),
+    (&[TAG, Entities::ID], RowClass::Entity),
+    (&[TAG, MembershipCounts::ID, ENTITY], RowClass::Entity),
+];
+
+impl RowClass {
+    fn for_key(key: &[u8]) -> Self {
+        let tracked = TRACKED_PREFIXES
             .iter()
-            .any(|prefix| (start..end).contains(prefix))
+            .find(|(prefix, _)| key.starts_with(prefix));
+        tracked.map_or(Self::Untracked, |(_, class)| *class)
+    }
+
+    /// Returns a revision after which `store` has no change to these rows, if one is known. Two
+    /// states with the same result have the same rows.
+    fn unchanged_since(self, store: &dyn Store) -> Option<u64> {
+        let revisions = store.access_revisions()?;
+
+        match self {
+            Self::Shared => Some(revisions.shared),
+            Self::Entity if store.revision() == store.committed_revision() => {
+                Some(revisions.entities)
+            }
+            Self::Entity | Self::Untracked => None,
+        }
+    }
+}
+
+/// The revisions after which the policies, groups and entities of a committed state have not
+/// changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AccessRevisions {
+    shared: u64,
+    entities: u64,
+}
+
+impl AccessRevisions {
+    /// Starts tracking a state at `revision`.
+    pub fn new(revision: u64) -> Self {
+        Self {
+            shared: revision,
+            entities: revision,
+        }
+    }
+
+    /// Records that `key` was written or deleted, in a state that is now at `revision`.
+    pub fn record_key(&mut self, key: &[u8], revision: u64) {
+        match RowClass::for_key(key) {
+            RowClass::Shared => self.shared = revision,
+            RowClass::Entity => self.entities = revision,
+            RowClass::Untracked => {}
+        }
+    }
+
+    /// Like [`Self::record_key`], for the keys from `start` (inclusive) to `end` (exclusive).
+    pub fn record_range(&mut self, start: &[u8], end: &[u8], revision: u64) {
+        self.record_key(start, revision);
+
+        for (prefix, _) in TRACKED_PREFIXES {
+            if (start..end).contains(&prefix) {
+                self.record_key(prefix, revision);
+            }
+        }
+    }
 }
 
 /// The keys of some rows, present or absent, with their revisions in one state.
 pub(crate) struct Dependencies {
-    /// The access rows come last.
+    /// Ordered by class.
     keys: KeyList,
     revisions: Vec<u64>,
-    /// The number of rows that are not access rows.
-    other_rows: usize,
-    /// An access revision at which the access rows had these revisions.
+    classes: [ClassRows; 3],
+}
+
+/// The dependencies of one class.
+struct ClassRows {
+    class: RowClass,
+    count: usize,
+    /// [`RowClass::unchanged_since`] of a state in which the rows had their revisions.
     checked_at: AtomicU64,
 }
 
@@ -54,7 +117,7 @@ impl Dependencies {
         store: &dyn Store,
         mut keys: Vec<&[u8]>,
     ) -> Result<Option<Self>, StoreError> {
-        keys.sort_unstable_by_key(|key| (is_access_key(key), *key));
+        keys.sort_by_cached_key(|key| (RowClass::for_key(key), *key));
         keys.dedup();
 
         let mut revisions = Vec::with_capacity(keys.len());
@@ -66,34 +129,47 @@ impl Dependencies {
             revisions.push(revision.unwrap_or(NONE));
         }
 
+        let classes =
+            [RowClass::Shared, RowClass::Entity, RowClass::Untracked].map(|class| ClassRows {
+                class,
+                count: keys
+                    .iter()
+                    .filter(|key| RowClass::for_key(key) == class)
+                    .count(),
+                checked_at: AtomicU64::new(class.unchanged_since(store).unwrap_or(NONE)),
+            });
+
         Ok(Some(Self {
-            other_rows: keys.partition_point(|key| !is_access_key(key)),
             keys: KeyList::from_keys(&keys),
             revisions,
-            checked_at: AtomicU64::new(store.access_revision().unwrap_or(NONE)),
+            classes,
         }))
     }
 
     /// Returns whether every row has the same revision in `store`.
     pub(super) fn are_unchanged(&self, store: &dyn Store) -> Result<bool, StoreError> {
-        let access_revision = store.access_revision();
-        let is_checked = access_revision == Some(self.checked_at.load(Relaxed));
-        let rows_to_read = if is_checked {
-            self.other_rows
-        } else {
-            self.revisions.len()
-        };
+        let mut end = 0;
 
-        for (key, revision) in self.keys().zip(&self.revisions).take(rows_to_read) {
-            if store.mod_revision(key)?.unwrap_or(NONE) != *revision {
-                return Ok(false);
+        for rows in self.classes.iter().filter(|rows| rows.count > 0) {
+            let start = end;
+            end += rows.count;
+
+            let unchanged_since = rows.class.unchanged_since(store);
+            if unchanged_since == Some(rows.checked_at.load(Relaxed)) {
+                continue;
+            }
+
+            for (key, revision) in self.keys.iter_from(start).zip(&self.revisions[start..end]) {
+                if store.mod_revision(key)?.unwrap_or(NONE) != *revision {
+                    return Ok(false);
+                }
+            }
+
+            if let Some(revision) = unchanged_since {
+                rows.checked_at.store(revision, Relaxed);
             }
         }
 
-        if !is_checked {
-            self.checked_at
-                .store(access_revision.unwrap_or(NONE), Relaxed);
-        }
         Ok(true)
     }
 
@@ -114,20 +190,26 @@ mod tests {
     use crate::state::visibility::READABLE_BEFORE_COMMIT;
 
     #[test]
-    fn access_rows_are_hidden_until_they_commit() {
-        for prefix in ACCESS_PREFIXES {
-            assert!(!READABLE_BEFORE_COMMIT.contains(&prefix[1]), "{prefix:?}");
+    fn shared_rows_are_hidden_until_they_commit() {
+        for (prefix, class) in TRACKED_PREFIXES {
+            let is_hidden = !READABLE_BEFORE_COMMIT.contains(&prefix[1]);
+            assert!(is_hidden || class != RowClass::Shared, "{prefix:?}");
         }
     }
 
     #[test]
-    fn a_range_has_access_keys_if_it_overlaps_them() {
+    fn a_range_changes_the_classes_that_it_overlaps() {
         let id = Policies::ID;
+        let changed = |start: &[u8], end: &[u8]| {
+            let mut revisions = AccessRevisions::new(0);
+            revisions.record_range(start, end, 1);
+            [revisions.shared, revisions.entities]
+        };
 
-        assert!(has_access_keys(&[TAG], &[TAG + 1]));
-        assert!(has_access_keys(&[TAG, id, 1], &[TAG, id, 2]));
-        assert!(has_access_keys(&[TAG, id - 1], &[TAG, id, 0]));
-        assert!(!has_access_keys(&[TAG, id - 1], &[TAG, id]));
-        assert!(!has_access_keys(&[TAG, id + 1], &[TAG, id + 2]));
+        assert_eq!(changed(&[TAG], &[TAG + 1]), [1, 1]);
+        assert_eq!(changed(&[TAG, id, 1], &[TAG, id, 2]), [1, 0]);
+        assert_eq!(changed(&[TAG, id - 1], &[TAG, id, 0]), [1, 0]);
+        assert_eq!(changed(&[TAG, id - 1], &[TAG, id]), [0, 0]);
+        assert_eq!(changed(&[TAG, id + 1], &[TAG, id + 2]), [0, 0]);
     }
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::types::{EntityId, GroupId};
 
-const ENTITY: u8 = 1;
+pub(super) const ENTITY: u8 = 1;
 pub(super) const GROUP: u8 = 2;
 
 /// A direct member of a group.

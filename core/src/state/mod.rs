@@ -143,8 +143,8 @@ pub use credential_queue::{ConnectionKey, CredentialQueue, QueuedCredential, Rev
 pub use cubbyhole::{CubbyholeRecord, Cubbyholes};
 pub use cubbyhole_secret::{CubbyholeSecretKey, CubbyholeSecretRecord, CubbyholeSecrets};
 pub use dedupe::{DedupeRecord, Dedupes, IssueAttempt};
+pub use dependencies::AccessRevisions;
 pub(crate) use dependencies::Dependencies;
-pub use dependencies::{has_access_keys, is_access_key};
 pub use entity::{AliasRecord, Entities, EntityRecord};
 pub use entity_key::EntityKeys;
 pub use event::{Event, EventKind, EventSubject, Events};

@@ -5,6 +5,7 @@ use std::error::Error;
 
 use bytes::Bytes;
 
+use super::AccessRevisions;
 use crate::types::{ClusterVersion, UnixMillis};
 
 /// A raw stored record.
@@ -58,10 +59,9 @@ pub trait Store: Send + Sync {
         self.revision()
     }
 
-    /// Returns a revision after which this state has no change to an
-    /// [access row](super::is_access_key), or `None` if the store does not track that. Two states
-    /// with the same result therefore have the same access rows.
-    fn access_revision(&self) -> Option<u64> {
+    /// Returns when the committed policies, groups and entities last changed, if the store tracks
+    /// that.
+    fn access_revisions(&self) -> Option<AccessRevisions> {
         None
     }
 

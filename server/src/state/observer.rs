@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use tenure_core::{
-    state::{CleanupQueue, CredentialQueue, TimeIndex, has_access_keys, is_access_key},
+    state::{AccessRevisions, CleanupQueue, CredentialQueue, TimeIndex},
     token::Revocations,
 };
 use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, Derived, State};
@@ -24,8 +24,7 @@ use super::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, StateView, Watch
 #[derive(Clone)]
 pub(super) struct DerivedState {
     pub revocations: Arc<Revocations>,
-    /// See [`tenure_core::state::Store::access_revision`].
-    pub access_revision: u64,
+    pub access_revisions: AccessRevisions,
 }
 
 /// The components to notify when Raft entries are applied.
@@ -45,23 +44,24 @@ pub struct StateObserver {
 }
 
 impl StateObserver {
-    /// Returns the derived state after an entry, unless the entry leaves it unchanged.
-    fn derive(&self, before: &DerivedState, applied: &AppliedBatch<'_>) -> Option<DerivedState> {
-        let affects = |has_key: fn(&[u8]) -> bool, overlaps: fn(&[u8], &[u8]) -> bool| {
-            applied.changes.iter().any(|change| match change {
-                Change::Put { key, .. } | Change::Delete { key, .. } => has_key(key),
-                Change::DeleteRange { start, end, .. } => overlaps(start, end),
-            })
-        };
-        let affects_access = affects(is_access_key, has_access_keys);
-        let affects_revocations = affects(Revocations::tracks_key, Revocations::tracks_range);
-        if !affects_access && !affects_revocations {
-            return None;
-        }
-
+    /// Returns the derived state after an entry.
+    fn derive(&self, before: &DerivedState, applied: &AppliedBatch<'_>) -> DerivedState {
         let mut after = before.clone();
-        if affects_access {
-            after.access_revision = applied.revision;
+        let mut affects_revocations = false;
+
+        for change in applied.changes {
+            match change {
+                Change::Put { key, .. } | Change::Delete { key, .. } => {
+                    after.access_revisions.record_key(key, applied.revision);
+                    affects_revocations |= Revocations::tracks_key(key);
+                }
+                Change::DeleteRange { start, end, .. } => {
+                    after
+                        .access_revisions
+                        .record_range(start, end, applied.revision);
+                    affects_revocations |= Revocations::tracks_range(start, end);
+                }
+            }
         }
 
         if affects_revocations {
@@ -77,7 +77,7 @@ impl StateObserver {
             self.wakeup.revocations_changed(applied.revision);
         }
 
-        Some(after)
+        after
     }
 }
 
@@ -111,9 +111,8 @@ impl ApplyObserver for StateObserver {
             (self.on_revocation_queued)();
         }
 
-        let before = derived.as_deref().and_then(|before| before.downcast_ref());
-        if let Some(after) = before.and_then(|before| self.derive(before, &applied)) {
-            *derived = Some(Arc::new(after));
+        if let Some(before) = derived.as_deref().and_then(|before| before.downcast_ref()) {
+            *derived = Some(Arc::new(self.derive(before, &applied)));
         }
     }
 
@@ -130,7 +129,7 @@ impl ApplyObserver for StateObserver {
                 let revocations = Revocations::load(&state).map_err(|error| error.to_string())?;
                 Ok(DerivedState {
                     revocations: Arc::new(revocations),
-                    access_revision: state.0.revision(),
+                    access_revisions: AccessRevisions::new(state.0.revision()),
                 })
             });
         match loaded {

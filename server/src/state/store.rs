@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tenure_core::{
     barrier::{Barrier, BarrierError},
     cluster_version::ClusterVersion,
-    state::{Op, Store, StoreError, StoredRecord, Txn, Urgency, ViewReadSet},
+    state::{AccessRevisions, Op, Store, StoreError, StoredRecord, Txn, Urgency, ViewReadSet},
     token::Revocations,
     types::UnixMillis,
 };
@@ -70,13 +70,13 @@ impl Store for StateView {
         self.0.applied_revision()
     }
 
-    fn access_revision(&self) -> Option<u64> {
+    fn access_revisions(&self) -> Option<AccessRevisions> {
         // The revisions of a replaced state can recur in its successor.
         let derived = self
             .0
             .derived::<DerivedState>()
             .filter(|_| !self.0.is_replaced());
-        derived.map(|derived| derived.access_revision)
+        derived.map(|derived| derived.access_revisions)
     }
 
     fn committed_time(&self) -> UnixMillis {

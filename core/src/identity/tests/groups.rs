@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{
     state::{
-        GroupMembers, Member, MembershipCounts, Memberships, Op, Store, StoreError, StoredRecord,
-        TAG, Table, Txn, View, key_of,
+        AccessRevisions, GroupMembers, Member, MembershipCounts, Memberships, Op, Store,
+        StoreError, StoredRecord, TAG, Table, Txn, View, key_of,
     },
     testing::MemoryStore,
     token::{
@@ -292,8 +292,8 @@ impl Store for CountingStore<'_> {
         self.0.revision()
     }
 
-    fn access_revision(&self) -> Option<u64> {
-        self.0.access_revision()
+    fn access_revisions(&self) -> Option<AccessRevisions> {
+        self.0.access_revisions()
     }
 }
 

@@ -1,7 +1,5 @@
 //! Tests of case-insensitive names in paths.
 
-use std::sync::Arc;
-
 use proptest::prelude::*;
 
 use super::*;
