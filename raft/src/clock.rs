@@ -130,7 +130,7 @@ impl ClusterClock {
         }
     }
 
-    fn lock(&self) -> RwLockWriteGuard<'_, ClockState> {
+    fn write(&self) -> RwLockWriteGuard<'_, ClockState> {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -162,7 +162,7 @@ impl ClusterClock {
             return;
         }
 
-        let mut anchor = self.lock();
+        let mut anchor = self.write();
         if anchor.time_at(boot) < time_ms {
             anchor.base_ms = time_ms;
             anchor.base_boot = boot;
@@ -172,7 +172,7 @@ impl ClusterClock {
     /// Adopts the current time reported by the active node, and marks cluster time as known.
     pub fn sync_with_leader(&self, time_ms: u64) {
         self.advance_to(time_ms);
-        self.lock().continuity = Continuity::Running;
+        self.write().continuity = Continuity::Running;
     }
 
     /// Returns whether cluster time is known. If not, the clock has only the time of the last
@@ -185,7 +185,7 @@ impl ClusterClock {
     /// whole cluster may have been down, so cluster time resumes `ahead_ms` (as recorded in the
     /// state) ahead of the wall clocks.
     pub fn on_become_leader(&self, ahead_ms: i64) {
-        let mut anchor = self.lock();
+        let mut anchor = self.write();
         if anchor.continuity == Continuity::Unknown {
             anchor.continuity = Continuity::Resuming(ahead_ms);
         }
@@ -197,7 +197,7 @@ impl ClusterClock {
     pub fn observe_wall_clocks(&self, wall_times: &[u64], voters: usize) {
         let median = majority_time(wall_times, voters);
         let (wall, boot) = (self.wall.wall_ms(), self.wall.boottime());
-        let mut anchor = self.lock();
+        let mut anchor = self.write();
         let Some(median) = median else {
             anchor.far_ahead_since = None;
             return;

@@ -293,13 +293,16 @@ pub const CREDENTIAL_CONNECTIONS_MAX: usize = 64;
 /// Maximum time that a request waits for external credentials to be revoked. It then reports that
 /// revocation is still in progress.
 pub const CREDENTIAL_REVOCATION_WAIT_MS_MAX: u64 = 30_000;
+/// Time for which all threads for requests can be blocked before the liveness check fails.
+pub const REQUESTS_BLOCKED_MS_MAX: u64 = 60_000;
 /// Maximum memory of the inputs that wait in one queue for CPU time.
 pub const CPU_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of slow computations, and of slow plans, that run at once. A password hash takes
 /// 19 MiB.
 pub const SLOW_JOBS_RUNNING_MAX: usize = 16;
-/// Maximum number of those that wait. It leaves half of a listener's requests for other work.
-pub const SLOW_JOBS_WAITING_MAX: usize = 512;
+/// Maximum number of those that wait. With the default limits, both queues together hold fewer than a
+/// listener's writes, and a client's half is less than its share of the requests.
+pub const SLOW_JOBS_WAITING_MAX: usize = 352;
 /// Maximum number of waiting computations that run in short parts, such as signatures.
 pub const SHORT_JOBS_WAITING_MAX: usize = 2_048;
 /// Maximum number of paths whose capabilities are evaluated on a thread that serves other requests.

@@ -36,9 +36,10 @@ impl Core {
 impl Node {
     /// Spawns the background tasks. They stop with the node.
     pub(super) fn start_background_tasks(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 15] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 16] = [
             |node| Box::pin(async move { node.send_heartbeats().await }),
             |node| Box::pin(async move { node.watchdog().await }),
+            |node| Box::pin(async move { node.probe_request_threads().await }),
             |node| Box::pin(async move { node.watch_for_duplicate().await }),
             |node| Box::pin(async move { node.watch_raft_metrics().await }),
             |node| Box::pin(async move { node.advance_clock_on_apply().await }),
@@ -283,6 +284,7 @@ impl Node {
         let just_started = core.started.elapsed() <= self.shared.config.timing.lease();
         self.shared.unsealed.load(Ordering::Acquire)
             && !self.is_removed()
+            && !self.are_requests_stalled()
             && !self.shared.stop.is_cancelled()
             && (core.is_single_voter() || !(just_started || self.defers_election(core)))
     }

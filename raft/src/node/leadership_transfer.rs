@@ -44,7 +44,9 @@ impl Node {
     ) -> Result<NodeId, TransferLeadershipError> {
         // Spawn a task, so that a cancelled caller does not leave the transfer half done.
         let node = self.clone();
-        let task = tokio::spawn(async move { node.run_transfer(target).await });
+        let task = self
+            .runtime()
+            .spawn(async move { node.run_transfer(target).await });
         task.await.unwrap_or(Err(TransferLeadershipError::Failed))
     }
 

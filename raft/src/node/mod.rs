@@ -23,6 +23,7 @@ mod names;
 mod peer;
 mod polling;
 mod quorum;
+mod request_threads;
 mod restore;
 mod roles;
 mod sample;
@@ -39,7 +40,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
@@ -168,6 +169,7 @@ pub(crate) struct Shared {
     runtime: Handle,
     /// Runs the callers of this node.
     request_runtime: Handle,
+    requests_blocked_ticks: AtomicU32,
     key: Arc<NodeKey>,
     peers: Peers,
     join_gate: Arc<dyn JoinGate>,

@@ -66,6 +66,7 @@ impl Node {
         self.quorum() == Quorum::Held
             && (self.has_caught_up() || self.is_active())
             && !self.is_disk_stalled()
+            && !self.are_requests_stalled()
             && !self.is_lagging()
     }
 

@@ -75,6 +75,7 @@ impl Node {
                 config,
                 runtime,
                 request_runtime: Handle::current(),
+                requests_blocked_ticks: Default::default(),
                 key,
                 peers,
                 join_gate: gate,

@@ -122,6 +122,9 @@ impl Node {
                     tracing::warn!("transferring leadership: an fsync of the log is overdue");
                     let _ = self.transfer_leadership(None).await;
                 }
+            } else if self.are_requests_stalled() {
+                self.resign(core, leadership, "all threads for requests are blocked")
+                    .await;
             } else if unacknowledged_for >= stall_limit {
                 self.resign(core, leadership, "no quorum responds").await;
             } else if blocked_for >= stall_limit - PROGRESS_AGE_MAX {

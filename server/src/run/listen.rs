@@ -1,6 +1,6 @@
 //! Starts the client, health and metrics listeners.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use tenure_edge::{
@@ -25,6 +25,7 @@ use crate::{
         health::{DiskProbe, HealthService},
         monitor_node,
     },
+    limits::REQUESTS_BLOCKED_MS_MAX,
 };
 
 /// Binds the listeners, and serves health checks and metrics until `stop` is cancelled. The caller
@@ -115,9 +116,10 @@ pub(super) async fn listen(
     }
     let monitor = monitor_node(Arc::clone(&services.pipeline.instance), readiness);
     let stop = stop.clone();
-    tasks.spawn(async move {
-        stop.run_until_cancelled(monitor).await;
-    });
+    tasks.spawn_on(
+        stop.run_until_cancelled_owned(monitor).map(drop),
+        node.runtime(),
+    );
     Ok(listeners)
 }
 
@@ -125,6 +127,11 @@ struct NodeDiskProbe(Node);
 
 impl DiskProbe for NodeDiskProbe {
     fn probe(&self) -> Result<(), String> {
+        // Requests can hang on a part of the disk that the probe does not read.
+        if self.0.requests_blocked_for() > Duration::from_millis(REQUESTS_BLOCKED_MS_MAX) {
+            return Err("all threads for requests are blocked".to_owned());
+        }
+
         self.0.probe_disk().map_err(|error| error.to_string())
     }
 }

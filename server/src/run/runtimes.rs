@@ -1,7 +1,12 @@
 //! The server's two async runtimes. Raft and the health listener have their own threads, so that
 //! heartbeats, elections and probes never queue behind requests or TLS handshakes.
 
-use std::{num::NonZero, sync::Arc, thread::available_parallelism, time::Duration};
+use std::{
+    num::NonZero,
+    sync::Arc,
+    thread::available_parallelism,
+    time::{Duration, Instant},
+};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
@@ -30,8 +35,9 @@ pub(super) fn with_runtimes(
     let result = requests.block_on(main(raft.handle().clone()));
 
     // Requests use Raft's sockets and timers, so they stop first.
+    let deadline = Instant::now() + Duration::from_millis(RUNTIME_SHUTDOWN_MS_MAX);
     for runtime in [requests, raft] {
-        runtime.shutdown_timeout(Duration::from_millis(RUNTIME_SHUTDOWN_MS_MAX));
+        runtime.shutdown_timeout(deadline.saturating_duration_since(Instant::now()));
     }
     drop(temporary_data);
 

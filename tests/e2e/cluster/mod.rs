@@ -16,6 +16,7 @@ mod partition;
 mod quorum;
 pub mod readiness;
 mod recover;
+mod request_threads;
 mod restart;
 mod snapshot;
 mod stale_reads;
