@@ -23,8 +23,8 @@ impl HandshakePacer {
         Self(Semaphore::new(cores * HANDSHAKES_PER_CORE))
     }
 
-    /// Performs a handshake. It has its turn only while it computes, so a slow client delays no
-    /// other.
+    /// Performs a handshake. It has its turn only while it responds to the first ClientHello, which is
+    /// usually most of the work, so a slow client delays no other.
     pub async fn accept<IO: AsyncRead + AsyncWrite + Unpin>(
         &self,
         config: Arc<ServerConfig>,

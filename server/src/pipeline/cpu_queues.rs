@@ -70,6 +70,7 @@ pub(super) fn job(
     Job {
         client: ClientNetwork::from_address(context.address()),
         is_authorized: results.is_authorized(),
+        is_continuation: false,
         kind,
         bytes,
         deadline: context.deadline,

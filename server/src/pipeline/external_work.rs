@@ -81,12 +81,13 @@ impl ExternalWork {
                 inputs,
             } => {
                 let bytes = inputs.iter().map(|input| input.len()).sum();
-                let job = cpu_queues::job(computation.name, bytes, results, context);
+                let mut job = cpu_queues::job(computation.name, bytes, results, context);
 
                 // Other clients get their turns between the parts.
                 let mut outputs = Vec::with_capacity(inputs.len());
                 for input in inputs {
                     let worker = self.cpu.short.worker(job).await?;
+                    job.is_continuation = true;
                     outputs
                         .push(compute_with_keys(*computation, input.clone(), state, worker).await?);
                 }

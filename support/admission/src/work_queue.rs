@@ -32,6 +32,9 @@ pub struct Job {
     /// Whether the client is authorized. Such clients get every second turn, however many others
     /// are waiting.
     pub is_authorized: bool,
+    /// Whether this is a later part of work that has started. It precedes its client's other jobs and
+    /// is always queued, so that the earlier parts are not wasted.
+    pub is_continuation: bool,
     /// A name for jobs of similar duration.
     pub kind: &'static str,
     /// The memory that the job holds while it waits.
@@ -146,42 +149,53 @@ impl State {
             return Ok(id);
         }
 
-        let share = self.limits.bytes_max / 2;
-        let bytes = job.bytes.max(self.limits.job_bytes_min).min(share);
-        let own = self.clients.iter().find(|client| client.has_sent(job));
-        let own_bytes = own.map_or(0, |client| client.bytes) + bytes;
-        if own_bytes > share {
-            return Err(WorkRejection::ClientLimit);
+        let waiting = WaitingJob {
+            id,
+            bytes: job.bytes.max(self.limits.job_bytes_min).min(self.share()),
+            duration: self
+                .durations
+                .get(job.kind)
+                .copied()
+                .unwrap_or(FIRST_ESTIMATE),
+            start,
+        };
+        if !job.is_continuation {
+            self.admit(job, &waiting)?;
         }
 
-        let duration = self
-            .durations
-            .get(job.kind)
-            .copied()
-            .unwrap_or(FIRST_ESTIMATE);
-        let turns = own.map_or(0, |client| client.jobs.len()) + 1;
-        if Instant::now() + self.shortest_wait(job, turns) + duration > job.deadline {
-            return Err(WorkRejection::TooLate);
-        }
-
-        while self.waiting_bytes() + bytes > self.limits.bytes_max {
-            self.evict_for(job, own_bytes)?;
-        }
-
-        self.push(
-            job,
-            WaitingJob {
-                id,
-                bytes,
-                duration,
-                start,
-            },
-        );
+        self.push(job, waiting);
         Ok(id)
     }
 
-    fn waiting_bytes(&self) -> usize {
-        self.clients.iter().map(|client| client.bytes).sum()
+    /// Checks that a job may wait, and evicts others if it needs their memory.
+    fn admit(&mut self, job: &Job, waiting: &WaitingJob) -> Result<(), WorkRejection> {
+        let own = self.clients.iter().find(|client| client.has_sent(job));
+        let own_bytes = own.map_or(0, |client| client.bytes) + waiting.bytes;
+        if own_bytes > self.share() {
+            return Err(WorkRejection::ClientLimit);
+        }
+
+        let turns = own.map_or(0, |client| client.jobs.len()) + 1;
+        if Instant::now() + self.shortest_wait(job, turns) + waiting.duration > job.deadline {
+            return Err(WorkRejection::TooLate);
+        }
+
+        while self.waiting_bytes(|_| true) + waiting.bytes > self.limits.bytes_max {
+            self.evict_for(job, own_bytes)?;
+        }
+        Ok(())
+    }
+
+    fn share(&self) -> usize {
+        self.limits.bytes_max / 2
+    }
+
+    fn waiting_bytes(&self, includes: impl Fn(&&Client) -> bool) -> usize {
+        self.clients
+            .iter()
+            .filter(includes)
+            .map(|client| client.bytes)
+            .sum()
     }
 
     /// Returns the time for the jobs that certainly precede one that starts in its client's turn
@@ -197,12 +211,20 @@ impl State {
         total / u32::try_from(self.limits.workers).unwrap_or(u32::MAX)
     }
 
-    /// Evicts the newest job of the largest client, if that has more than `own_bytes`. An authorized
-    /// job also evicts those of smaller clients that are not authorized.
+    /// Evicts the newest job of the largest client that has more than its part. Authorized clients
+    /// and others can each keep half of the memory. Within the job's own half, only a client with more
+    /// than `own_bytes` loses a job.
     fn evict_for(&mut self, job: &Job, own_bytes: usize) -> Result<(), WorkRejection> {
+        let is_other_kind = |client: &&Client| client.is_authorized != job.is_authorized;
+        let other_kind_exceeds_share = self.waiting_bytes(is_other_kind) > self.share();
         let may_evict = |client: &&Client| {
-            client.bytes > own_bytes || (job.is_authorized && !client.is_authorized)
+            if other_kind_exceeds_share {
+                is_other_kind(client)
+            } else {
+                !is_other_kind(client) && client.bytes > own_bytes
+            }
         };
+
         let largest = self
             .clients
             .iter()
@@ -218,7 +240,11 @@ impl State {
         match self.clients.iter_mut().find(|client| client.has_sent(job)) {
             Some(client) => {
                 client.bytes += waiting.bytes;
-                client.jobs.push_back(waiting);
+                if job.is_continuation {
+                    client.jobs.push_front(waiting);
+                } else {
+                    client.jobs.push_back(waiting);
+                }
             }
             None => self.clients.push_back(Client {
                 network: job.client,
@@ -231,7 +257,7 @@ impl State {
 
     fn remove(&mut self, id: u64) {
         self.clients.retain_mut(|client| {
-            if let Ok(index) = client.jobs.binary_search_by_key(&id, |waiting| waiting.id) {
+            if let Some(index) = client.jobs.iter().position(|waiting| waiting.id == id) {
                 client.take(index);
             }
             !client.jobs.is_empty()

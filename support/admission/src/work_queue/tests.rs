@@ -23,6 +23,7 @@ fn job(client: char) -> Job {
     Job {
         client: ClientNetwork::from_address(Some([127, 0, 0, client as u8].into())),
         is_authorized: client.is_uppercase(),
+        is_continuation: false,
         kind: "hash",
         bytes: 0,
         deadline: Instant::now() + Duration::from_secs(3_600),
@@ -75,6 +76,7 @@ fn clients_take_turns_and_a_full_queue_evicts_from_the_largest() {
         ("aaaabbc", "abcabaa"),
         ("abcdeXXY", "XaYbXcde"),
         ("aaaabbbcd", "abcdabab"),
+        ("XXXXaabcd", "XaXbXcXd"),
         ("abcdefghX", "Xabcdefg"),
     ] {
         let (queue, worker) = busy_queue();
@@ -97,6 +99,21 @@ fn memory_is_limited_for_each_client_and_in_total() {
         Some(WorkRejection::ClientLimit)
     );
     assert_eq!(at_once(&queue, job('i')).err(), Some(WorkRejection::Full));
+}
+
+#[test]
+fn started_work_continues_before_its_client_starts_more() {
+    let (queue, worker) = busy_queue();
+    let mut waiting = enqueue(&queue, "aaaa");
+
+    let mut next_part: Acquiring<'_> = Box::pin(queue.acquire(Job {
+        is_continuation: true,
+        ..job('a')
+    }));
+    assert!(poll(&mut next_part).is_none());
+    waiting.push(('2', next_part));
+
+    assert_eq!(order(worker, waiting), "2aaaa");
 }
 
 #[test]
