@@ -3,6 +3,7 @@
 
 mod declarations;
 mod example_engine;
+mod many_policies;
 mod record;
 mod resources;
 mod rollback;

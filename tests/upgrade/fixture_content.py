@@ -517,3 +517,18 @@ def write_version_6(r: Recorder) -> None:
         return
     r.write("sys/auth/negated", {"type": "ldap"})
     r.store("auth/negated/config", {"userfilter": "(&(uid={{.Username}})(!employeeType=contractor))"})
+
+
+def write_version_7(r: Recorder) -> None:
+    """Writes the records that need cluster version 7."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 7:
+        return
+
+    selector = {"bound_service_account_namespace_selector": '{"matchLabels": {"team": "a"}}'}
+    r.store("auth/kubernetes/role/selected", {"bound_service_account_names": "app"} | selector)
+
+    policies = [f"p{number}" for number in range(300)]
+    r.store("auth/approle/role/many", {"token_policies": policies})
+    r.store("identity/entity/name/many", {"policies": policies})
+    r.store("identity/group/name/many", {"policies": policies})
+    r.read("auth/token/lookup-self", r.token(policies=policies))

@@ -178,6 +178,7 @@ def write_shamir(node: Node, binary: Path, target: Path) -> None:
         content.write_pki_revocation(recorder)
         content.write_version_5(recorder)
         content.write_version_6(recorder)
+        content.write_version_7(recorder)
     snapshot = snapshot_during_cleanup(recorder, short_lived)
     save(recorder, snapshot, target, {"unseal_key": key})
 

@@ -67,7 +67,7 @@ impl Deployment {
         }
         self.cluster.truncate_audit_logs()?;
 
-        // The setup has filled the caches, and a warm-up would add to the CPU time.
+        // A warm-up would add to the CPU time. The median leaves out a round with cold caches.
         let window = Window {
             warm_up: Duration::ZERO,
             measured,

@@ -25,7 +25,10 @@ use crate::{
     identity::ResolvedEntity,
     policy::AclCache,
     state::{AuditedHeaders, Entities, Groups, LeaseQuotas, Mounts},
-    types::{EntityId, limits::MEMBERSHIP_CACHE_BYTES_MAX},
+    types::{
+        EntityId,
+        limits::{ENTITY_CACHE_BYTES_MAX, GROUP_CACHE_BYTES_MAX, MEMBERSHIP_CACHE_BYTES_MAX},
+    },
 };
 
 /// The caches shared by all requests on a node.
@@ -75,8 +78,8 @@ impl Default for Cache {
             acls: AclCache::default(),
             tokens: TokenCache::default(),
             mounts: SingletonCache::default(),
-            entities: RowCache::default(),
-            groups: RowCache::default(),
+            entities: RowCache::new(ENTITY_CACHE_BYTES_MAX),
+            groups: RowCache::new(GROUP_CACHE_BYTES_MAX),
             memberships: DerivedCache::new(MEMBERSHIP_CACHE_BYTES_MAX),
             lease_quotas: SingletonCache::default(),
             private_keys: PrivateKeyCache::default(),

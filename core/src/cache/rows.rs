@@ -9,7 +9,7 @@ use super::{CacheUsage, HeapSize, SizedLru, allocation_bytes};
 use crate::{
     barrier::{NameChain, TokenHash},
     state::{ReadError, Table, TokenRecord, Tokens, View},
-    types::limits::{ROW_CACHE_BYTES_MAX, TOKEN_CACHE_BYTES_MAX},
+    types::limits::TOKEN_CACHE_BYTES_MAX,
 };
 
 /// A decoded row with its modification revision.
@@ -44,6 +44,10 @@ fn current_row<T: Table>(
 pub(crate) struct RowCache<T: Table>(SizedLru<T::Key, CachedRow<T>>);
 
 impl<T: Table<Key: Hash + Eq, Value: HeapSize>> RowCache<T> {
+    pub fn new(bytes_max: usize) -> Self {
+        Self(SizedLru::new(bytes_max))
+    }
+
     /// Returns the row for `key` as of `view`, and adds the key to the view's read set.
     pub fn row(&self, view: &View<'_>, key: &T::Key) -> Result<Option<Arc<T::Value>>, ReadError> {
         current_row::<T>(view, key, self.0.get(key), |row| {
@@ -59,12 +63,6 @@ impl<T: Table<Key: Hash + Eq, Value: HeapSize>> RowCache<T> {
 
     pub fn take_usage(&self) -> CacheUsage {
         self.0.take_usage()
-    }
-}
-
-impl<T: Table<Key: Hash + Eq>> Default for RowCache<T> {
-    fn default() -> Self {
-        Self(SizedLru::new(ROW_CACHE_BYTES_MAX))
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
     hcl::Position,
     state::PolicyRecord,
     token::{Permit, TokenError, TokenTarget, lookup_target},
-    types::{PolicySet, limits::CAPABILITY_PATHS_MAX},
+    types::{PolicySet, limits::EXPLAINED_PATHS_MAX},
 };
 
 /// An error or a warning about a draft. It has no `Debug`, because the message may quote the draft.
@@ -45,8 +45,8 @@ pub fn check_draft(
     others: &PolicySet,
 ) -> Result<DraftReport, ManagePolicyError> {
     let ShowCapabilities(target, paths) = permit.action();
-    if paths.len() > CAPABILITY_PATHS_MAX {
-        return Err(ManagePolicyError::Paths);
+    if paths.len() > EXPLAINED_PATHS_MAX {
+        return Err(ManagePolicyError::Paths(EXPLAINED_PATHS_MAX));
     }
     let context = permit.context();
     let (mut stored, mut template_values) = (others.clone(), None);

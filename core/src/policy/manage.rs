@@ -21,7 +21,7 @@ use crate::{
     },
     types::{
         PolicyName, PolicySet,
-        limits::{CAPABILITY_PATHS_MAX, PAGE_ROWS_MAX, POLICIES_STORED_MAX},
+        limits::{CAPABILITY_PATHS_MAX, EXPLAINED_PATHS_MAX, PAGE_ROWS_MAX, POLICIES_STORED_MAX},
     },
 };
 
@@ -102,8 +102,8 @@ pub enum ManagePolicyError {
     #[error("the limit of {POLICIES_STORED_MAX} policies has been reached")]
     TooMany,
     /// A capabilities query has no paths, or too many.
-    #[error("paths: must contain 1 to {CAPABILITY_PATHS_MAX} entries")]
-    Paths,
+    #[error("paths: must contain 1 to {0} entries")]
+    Paths(usize),
     /// The caller's token is invalid or lacks permission, the target token is invalid, or storage
     /// failed.
     #[error(transparent)]
@@ -128,7 +128,7 @@ impl ManagePolicyError {
         match self {
             Self::NotFound => ErrorKind::NotFound,
             Self::TooMany => ErrorKind::FailedPrecondition,
-            Self::BuiltIn(..) | Self::Text(_) | Self::Empty | Self::Paths => {
+            Self::BuiltIn(..) | Self::Text(_) | Self::Empty | Self::Paths(_) => {
                 ErrorKind::InvalidArgument
             }
             Self::Token(error) => error.kind(),
@@ -142,7 +142,7 @@ impl ManagePolicyError {
             Self::BuiltIn(..) => "POLICY_BUILT_IN",
             Self::Text(_) | Self::Empty => "POLICY_MALFORMED",
             Self::TooMany => "TOO_MANY_POLICIES",
-            Self::Paths => "INVALID_ARGUMENT",
+            Self::Paths(_) => "INVALID_ARGUMENT",
             Self::Token(error) => error.reason(),
         }
     }
@@ -328,8 +328,13 @@ pub fn capabilities(
     explain: bool,
 ) -> Result<Vec<CapabilityReport>, ManagePolicyError> {
     let ShowCapabilities(target, paths) = permit.action();
-    if paths.is_empty() || paths.len() > CAPABILITY_PATHS_MAX {
-        return Err(ManagePolicyError::Paths);
+    let paths_max = if explain {
+        EXPLAINED_PATHS_MAX
+    } else {
+        CAPABILITY_PATHS_MAX
+    };
+    if paths.is_empty() || paths.len() > paths_max {
+        return Err(ManagePolicyError::Paths(paths_max));
     }
     let entry = lookup_target(permit, target)?;
     let context = permit.context();

@@ -28,8 +28,9 @@ use crate::{
         TokenRecord, TokenRoleRecord, Tokens, Txn,
     },
     types::{
-        Accessor, Cidrs, DisplayName, Expiry, Meta, PolicyName, PolicySet, TokenId, TtlRequest,
-        limits::{DISPLAY_NAME_BYTES_MAX, TOKEN_ANCESTORS_MAX},
+        Accessor, Cidrs, DisplayName, Expiry, Meta, PolicyName, PolicySet, PolicySetError, TokenId,
+        TtlRequest,
+        limits::{DISPLAY_NAME_BYTES_MAX, POLICIES_MAX, TOKEN_ANCESTORS_MAX},
     },
 };
 
@@ -352,6 +353,10 @@ pub(crate) fn plan_token(
     warnings: Vec<String>,
     random: &mut dyn Random,
 ) -> Result<Plan<CreatedToken>, TokenError> {
+    // An auth method can combine several lists, each of which is within the limit.
+    if record.policies.len() > POLICIES_MAX {
+        return Err(TokenError::argument("policies", PolicySetError::TooMany));
+    }
     cluster_version::require_for_policies(context.view, record.policies.len())?;
 
     if record.accessor.is_none() {

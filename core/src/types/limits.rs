@@ -117,12 +117,16 @@ pub const CREDENTIAL_REVOKE_FAILURES_MAX: u32 = 6;
 pub const CREDENTIAL_PROBLEM_BYTES_MAX: usize = 512;
 /// Maximum number of paths in one capabilities request.
 pub const CAPABILITY_PATHS_MAX: usize = 4_096;
+/// The same limit if the deciding rules are returned, because each can name all of the policies.
+pub const EXPLAINED_PATHS_MAX: usize = 256;
 /// When testing whether a token has any access under a prefix, the maximum number of granting rules
 /// that are checked for being overridden by a more specific rule. Each check may scan all rules, so
 /// further rules are assumed to grant access.
 pub const ACL_SHADOW_CHECKS_MAX: usize = 32;
-/// Maximum memory of the cached entities, and of the cached groups.
-pub const ROW_CACHE_BYTES_MAX: usize = 16 << 20;
+/// Maximum memory of the cached entities.
+pub const ENTITY_CACHE_BYTES_MAX: usize = 16 << 20;
+/// Maximum memory of the cached groups.
+pub const GROUP_CACHE_BYTES_MAX: usize = 48 << 20;
 /// Maximum memory of the cached group memberships of entities.
 pub const MEMBERSHIP_CACHE_BYTES_MAX: usize = 48 << 20;
 /// Maximum memory of the cached token records. It fits about 10,000 typical ones.

@@ -270,7 +270,7 @@ mod tests {
             PolicyName::parse(&"a".repeat(257)),
             Err(PolicyNameError::TooLong)
         );
-        let many: Vec<_> = (0..257).map(|n| n.to_string()).collect();
+        let many: Vec<_> = (0..=POLICIES_MAX).map(|n| n.to_string()).collect();
         assert_eq!(
             PolicySet::parse(many.iter().map(String::as_str)),
             Err(PolicySetError::TooMany)

@@ -1,11 +1,13 @@
 //! `PolicyService` calls.
 
+use tenure_backends::external_call::ExternalCall;
 use tenure_core::{
     barrier::NameHash,
     policy::{
         self, CapabilityReport, DecidingRule, DeletePolicy, Diagnostic, ListPolicies, ReadPolicy,
         ShowCapabilities, ShowEffectiveRules, WritePolicy,
     },
+    request_error::RequestError,
     state::{PolicyRecord, TemplateOptions},
     token::{Permit, TokenTarget, allowed},
     types::{PolicyName, PolicySet},
@@ -146,15 +148,16 @@ impl Call for v1::GetCapabilitiesRequest {
     fn plan(
         &self,
         permit: &Permit<'_, ShowCapabilities>,
-        _scope: &Scope<'_>,
+        scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let evaluate = || policy::capabilities(permit, self.explain);
-        let result = if self.paths.len() > CAPABILITY_PATHS_INLINE_MAX {
-            run_blocking(evaluate)?
-        } else {
-            evaluate()?
-        };
+        fail::fail_point!("capabilities::plan");
 
+        if self.paths.len() > CAPABILITY_PATHS_INLINE_MAX {
+            let allowed = scope.external_results.call(ExternalCall::SlowPlan);
+            allowed.map_err(RequestError::from)?;
+        }
+
+        let result = policy::capabilities(permit, self.explain)?;
         Ok(Planned::read_only(v1::GetCapabilitiesResponse {
             paths: reports_to_proto(&self.paths, result),
         }))

@@ -84,8 +84,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 /// Returns every role, ordered by name.
 fn all_roles(request: &Request<'_>) -> Result<Vec<(String, Role)>, RequestError> {
-    let first = request.peek_page::<Role>(None, &[], CERT_SLOW_ROLES_MIN)?;
-    if first.len() == CERT_SLOW_ROLES_MIN {
+    if request.has_at_least::<Role>(None, CERT_SLOW_ROLES_MIN)? {
         request.begin_slow_plan()?;
     }
 

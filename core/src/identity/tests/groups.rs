@@ -22,7 +22,10 @@ use crate::{
     },
     types::{
         ClusterVersion, GroupId, Meta, TtlRequest,
-        limits::{DIRECT_GROUPS_MAX, GROUP_DEPTH_MAX, GROUP_MEMBER_CHANGES_MAX, GROUP_MEMBERS_MAX},
+        limits::{
+            DIRECT_GROUPS_MAX, GROUP_DEPTH_MAX, GROUP_MEMBER_CHANGES_MAX, GROUP_MEMBERS_MAX,
+            POLICIES_MAX,
+        },
     },
 };
 
@@ -267,6 +270,21 @@ fn every_change_of_access_writes_a_key_that_authorization_read() {
     ] {
         assert!(conflict(&reads, txn));
     }
+}
+
+#[test]
+fn a_login_cannot_combine_more_policies_than_a_token_holds() {
+    let (mut cluster, _, mount) = TestCluster::with_auth_method(4);
+    let names: Vec<_> = (0..POLICIES_MAX).map(|n| format!("p{n}")).collect();
+    let mapped = policies(&Vec::from_iter(names.iter().map(String::as_str)));
+    let params = TokenParams {
+        policies: mapped.union(&policies(&["one-more"])),
+        no_default_policy: true,
+        ..TokenParams::default()
+    };
+
+    let error = cluster.log_in(&mount, "ann", params).err().unwrap();
+    assert!(error.to_string().contains("more than 2048 policies"));
 }
 
 /// A store that counts its reads.

@@ -6,7 +6,7 @@ use tenure_client::proto::{CreateTokenRequest, GrantLeaseRequest};
 use tenure_core::state::{Leases, TAG, Table, Tokens};
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
-use super::{metric, wait_for_metric};
+use super::{Http, metric, wait_for_metric};
 use crate::operations::backup::{restore, save, snapshot_records};
 use crate::{TestResult, create_token, run, seconds, single_node, token_request};
 
@@ -103,5 +103,25 @@ fn quota_gauges_follow_their_quotas() {
         wait_for_metric(node, used, None).await?;
         root.seal().await?;
         wait_for_metric(node, max, None).await
+    });
+}
+
+#[test]
+fn a_parsed_key_is_counted_as_a_miss_and_dropped_when_it_is_unused() {
+    run(async |scenario| {
+        let cluster = single_node(scenario).await?;
+        let mut http = Http::connect(&cluster, 0, "").await?;
+        for (path, body, status) in [
+            ("/v1/sys/mounts/transit", r#"{"type":"transit"}"#, 204),
+            ("/v1/transit/keys/a", r#"{"type":"ecdsa-p256"}"#, 200),
+            ("/v1/transit/sign/a", r#"{"batch_input":[{"input":"YQ=="},{"input":"Yg=="}]}"#, 200),
+        ] {
+            http.send("POST", path, cluster.root().expose(), body).await?.must_be(status)?;
+        }
+
+        let node = cluster.node(0)?;
+        wait_for_metric(node, r#"tenure_cache_misses_total{cache="private_keys"}"#, Some(1))
+            .await?;
+        wait_for_metric(node, r#"tenure_cache_bytes{cache="private_keys"}"#, Some(0)).await
     });
 }

@@ -367,3 +367,31 @@ fn serial_numbers_are_decimal() {
         assert_eq!(decimal(&number.to_be_bytes()), number.to_string());
     }
 }
+
+#[test]
+fn each_of_many_roles_has_its_own_ca_and_constraints() {
+    let mut cluster = new_cluster();
+    let [namesake, root] = [(); 2].map(|()| Identity::ca("root", None));
+
+    // Only roles 30 and up have both the right key and the right name.
+    for number in 10..40 {
+        let (ca, name) = match number {
+            30.. => (&root, "orders"),
+            _ if number % 2 == 0 => (&root, "billing"),
+            _ => (&namesake, "orders"),
+        };
+        let fields = json!({ "certificate": ca.pem(), "allowed_common_names": name });
+        cluster
+            .write(&format!("auth/cert/certs/{number}"), fields)
+            .unwrap();
+    }
+
+    let token = log_in(&mut cluster, &[&Identity::client("orders", &root)]).unwrap();
+    assert!(
+        token
+            .info
+            .meta
+            .iter()
+            .any(|entry| entry == ("cert_name", "30"))
+    );
+}
