@@ -301,6 +301,11 @@ impl Queue {
         }
     }
 
+    /// Returns the number of transactions that have not been proposed.
+    pub fn queued(&self) -> usize {
+        self.queued
+    }
+
     /// Takes the oldest batch if it is time to propose it. It then counts as in flight.
     pub fn next_step(&mut self, now: Instant) -> Step {
         self.wake_at = 0;

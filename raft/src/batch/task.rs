@@ -1,7 +1,7 @@
 //! The sequencer's task: proposes the queue's batches as log entries, in order, and replies to the
 //! submitters. Each transaction is proposed at most once.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesOrdered};
@@ -9,7 +9,10 @@ use openraft::{Raft, impls::ProgressResponder};
 use prost::Message;
 use tenure_platform::{pause_point, reached};
 use tenure_proto::internal as wire;
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep_until},
+};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
@@ -24,6 +27,10 @@ use crate::{
     types::{Command, LeaderId, Revision, TypeConfig},
 };
 
+/// Limits of [`SequencerTask::gather`]. More rounds measured no faster.
+const GATHER_ROUNDS_MAX: usize = 4;
+const GATHER_TIME_MAX: Duration = Duration::from_millis(5);
+
 pub(super) struct SequencerTask {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     pub(super) leader: LeaderId,
@@ -36,7 +43,12 @@ pub(super) struct SequencerTask {
 
 impl SequencerTask {
     pub(super) async fn run(mut self, stop: CancellationToken, quiesced: DropGuard) {
-        while !stop.is_cancelled() {
+        loop {
+            self.gather().await;
+            if stop.is_cancelled() {
+                break;
+            }
+
             let step = self.queue.lock().next_step(Instant::now());
             let due = match step {
                 Step::Propose(batch) => {
@@ -75,6 +87,23 @@ impl SequencerTask {
         self.queue.lock().close();
         self.queue.progress.notify_waiters();
         while self.in_flight.next().await.is_some() {}
+    }
+
+    /// Lets the requests that are ready to run add their transactions, for as long as some do. An
+    /// entry costs far more than a transaction, and this takes no time on an idle node.
+    async fn gather(&mut self) {
+        let started = Instant::now();
+        let mut before = 0;
+
+        for _ in 0..GATHER_ROUNDS_MAX {
+            let queued = self.queue.lock().queued();
+            if queued == before || started.elapsed() > GATHER_TIME_MAX {
+                return;
+            }
+
+            before = queued;
+            yield_now().await;
+        }
     }
 
     /// Proposes one entry. Returns `false` if this sequencer must propose no further entries,
