@@ -1,11 +1,17 @@
 //! The `tenure` binary. All logic is in the library.
 
+mod allocator;
+
 use std::io::Write;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() {
+    if std::env::args_os()
+        .nth(1)
+        .is_some_and(|command| command == "server")
+    {
+        allocator::release_unused_memory();
+    }
+
     let code = tenure_cli::main(std::env::args_os());
     let _ = std::io::stdout().flush();
     // A normal exit destroys RocksDB's global objects. That aborts the process, or hangs it, if a
