@@ -129,7 +129,7 @@ pub const ENTITY_CACHE_BYTES_MAX: usize = 16 << 20;
 pub const GROUP_CACHE_BYTES_MAX: usize = 48 << 20;
 /// Maximum memory of the cached group memberships of entities.
 pub const MEMBERSHIP_CACHE_BYTES_MAX: usize = 48 << 20;
-/// Maximum memory of the cached token records. It fits about 10,000 typical ones.
+/// Maximum memory of the cached token records. It fits about 8,000 typical ones.
 pub const TOKEN_CACHE_BYTES_MAX: usize = 16 << 20;
 /// Maximum memory of the parsed private keys. It fits about 1,700 RSA-2048 keys.
 pub const PRIVATE_KEY_CACHE_BYTES_MAX: usize = 16 << 20;

@@ -517,7 +517,7 @@ type GetCapabilitiesRequest struct {
 	//	*GetCapabilitiesRequest_Token
 	//	*GetCapabilitiesRequest_Accessor
 	Target isGetCapabilitiesRequest_Target `protobuf_oneof:"target"`
-	// The paths to check, from 1 to 256.
+	// The paths to check, from 1 to 4,096, or to 256 with `explain`.
 	Paths []string `protobuf:"bytes,3,rep,name=paths,proto3" json:"paths,omitempty"`
 	// Also returns the deciding rule for each path.
 	Explain bool `protobuf:"varint,4,opt,name=explain,proto3" json:"explain,omitempty"`
