@@ -169,7 +169,9 @@ def check_rejections(migrate: Migrate, source: DevServer, target: DevServer) -> 
     member = write_entity(source, "member", {"userpass": "member"})
     inner = source.call("POST", "identity/group", {"name": "inner", "member_entity_ids": [member]})["data"]["id"]
     source.call("POST", "identity/group", {"name": "outer", "member_group_ids": [inner], "policies": ["no-production"]})
-    write_entity(source, "too-large", {"userpass": "too-large"}, policies=["old", *(f"p{n}" for n in range(300))])
+    # One string, because OpenBao limits the number of strings in a request.
+    too_many = ",".join(["old", *(f"p{n}" for n in range(2048))])
+    write_entity(source, "too-large", {"userpass": "too-large"}, policies=too_many)
     source.call("POST", "auth/token/roles/ci", {"allowed_policies": ["everything", "old"]})
     source.call("POST", "sys/auth/approle", {"type": "approle"})
     source.call("POST", "auth/approle/role/app", {"role_id": ROLE_ID, "token_policies": ["everything", "old"]})

@@ -101,7 +101,9 @@ impl Target {
     /// state, the caller passes it to the model.
     fn expects(self, reason: &str) -> bool {
         match (self.method, reason) {
-            (_, "INVALID_TOKEN") | ("GetSecret", "PERMISSION_DENIED") => self.is_restricted,
+            (_, "INVALID_TOKEN") | ("GetSecret" | "Write" | "WritePolicy", "PERMISSION_DENIED") => {
+                self.is_restricted
+            }
             ("GetSecret", "SECRET_NOT_FOUND") | ("GrantLease", "QUOTA_EXCEEDED") => {
                 !self.is_restricted
             }

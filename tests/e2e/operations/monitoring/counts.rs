@@ -111,12 +111,13 @@ fn a_parsed_key_is_counted_as_a_miss_and_dropped_when_it_is_unused() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
         let mut http = Http::connect(&cluster, 0, "").await?;
+        let headers = format!("x-vault-token: {}\r\n", cluster.root().expose());
         for (path, body, status) in [
             ("/v1/sys/mounts/transit", r#"{"type":"transit"}"#, 204),
             ("/v1/transit/keys/a", r#"{"type":"ecdsa-p256"}"#, 200),
             ("/v1/transit/sign/a", r#"{"batch_input":[{"input":"YQ=="},{"input":"Yg=="}]}"#, 200),
         ] {
-            http.send("POST", path, cluster.root().expose(), body).await?.must_be(status)?;
+            http.send("POST", path, &headers, body).await?.must_be(status)?;
         }
 
         let node = cluster.node(0)?;
