@@ -70,7 +70,7 @@ impl Deployment {
         // A warm-up would add to the CPU time. The median leaves out a round with cold caches.
         let window = Window {
             warm_up: Duration::ZERO,
-            measured,
+            measured: measured * workload.duration_factor(),
         };
         let cpu_before = self.cluster.cpu_time()?;
         let mut sample = measure(clients, window).await?;

@@ -58,6 +58,15 @@ impl Workload {
         }
     }
 
+    /// Returns how many times longer than usual a round lasts. The slowest operations need longer
+    /// to give enough samples.
+    pub fn duration_factor(self) -> u32 {
+        match self {
+            Self::UserpassLogin | Self::PkiIssueRsa => 4,
+            _ => 1,
+        }
+    }
+
     /// Returns whether the workload changes stored data.
     pub fn writes(self) -> bool {
         matches!(

@@ -83,7 +83,7 @@ pub struct Arguments {
     /// Number of rounds, in which the servers take turns; the median is reported
     #[arg(long, default_value = "3")]
     pub rounds: NonZeroUsize,
-    /// Duration of each measurement
+    /// Duration of each measurement; userpass logins and RSA certificates take four times as long
     #[arg(long, default_value = "1", value_parser = parse_seconds)]
     pub seconds: Duration,
     /// Number of services in the production table
