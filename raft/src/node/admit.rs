@@ -414,7 +414,10 @@ mod tests {
         };
         node.admit("b".into(), None, again).await.unwrap();
         let demoted = node.set_role(2, Role::NonVoter).await;
-        assert!(matches!(demoted, Err(ChangeMemberError::NameInUse)));
+        assert!(
+            matches!(demoted, Err(ChangeMemberError::NameInUse)),
+            "{demoted:?}"
+        );
         node.remove(3).await.unwrap();
         // It has never responded, so as a voter it would stop the cluster.
         let promoted = node.set_role(2, Role::Voter).await;

@@ -67,8 +67,19 @@ impl Core {
             last_membership_log_id: *base.log_id(),
         };
         let changed = (self.raft).change_membership_if(change, retain, [is_unchanged]);
-        let changed = changed.await.map(drop);
-        changed.map_err(|error| ChangeMemberError::Failed(error.to_string()))
+        let committed = changed
+            .await
+            .map_err(|error| ChangeMemberError::Failed(error.to_string()))?;
+
+        // openraft can respond before it publishes the metrics that `Self::membership` reads.
+        let mut metrics = self.raft.server_metrics();
+        while *self.membership().log_id() < Some(committed.log_id) {
+            if metrics.changed().await.is_err() {
+                break;
+            }
+        }
+
+        Ok(())
     }
 
     /// Returns whether a member has nearly all of this leader's log.
