@@ -76,6 +76,16 @@ impl Env {
     }
 }
 
+/// Returns the environment variables that are set and must not reach a temporary server. For
+/// example, `VAULT_RAFT_PATH` would point it at a real server's data.
+pub(crate) fn conflicting_variables() -> impl Iterator<Item = String> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    names.filter(|name| match name.split_once('_') {
+        Some((_, "LOG_LEVEL" | "LOG_FORMAT" | "ADDR" | "TOKEN")) | None => false,
+        Some((prefix, _)) => ["TENURE", "VAULT", "BAO", "NOTIFY"].contains(&prefix),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

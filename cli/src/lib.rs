@@ -18,6 +18,7 @@ mod files;
 mod help;
 mod hint;
 mod output;
+mod platform;
 mod progress;
 #[cfg(test)]
 mod reference;

@@ -1,10 +1,15 @@
 //! The `tenure` binary. All logic is in the library.
 
 mod allocator;
+#[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+mod static_libc;
 
 use std::io::Write;
 
 fn main() {
+    #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+    static_libc::use_built_in_name_services();
+
     if std::env::args_os()
         .nth(1)
         .is_some_and(|command| command == "server")

@@ -5,6 +5,7 @@
 pub mod config;
 pub mod limits;
 pub mod listen;
+mod platform;
 pub mod process;
 pub mod signals;
 pub mod systemd;

@@ -1,10 +1,9 @@
 //! Process-level settings: keeps keys out of core dumps and swap, and reserves file descriptors so
 //! that connections cannot exhaust them.
 
-use rustix::{
-    mm::{MlockAllFlags, mlockall},
-    process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit},
-};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::platform;
 
 /// Raises the open file limit to its hard limit. Returns how many client connections fit after
 /// reserving `reserved_files` descriptors.
@@ -28,12 +27,8 @@ fn connections_within(files: u64, reserved: u64) -> usize {
     usize::try_from(available).unwrap_or(usize::MAX)
 }
 
-/// Disables core dumps, and locks memory if `RLIMIT_MEMLOCK` is unlimited. With a finite limit,
-/// locking would make later allocations fail.
+/// Disables core dumps, and locks memory where that is possible.
 pub fn harden() {
-    if set_dumpable_behavior(DumpableBehavior::NotDumpable).is_err() {
-        tracing::warn!("failed to disable core dumps");
-    }
     let zero = Rlimit {
         current: Some(0),
         maximum: Some(0),
@@ -41,14 +36,8 @@ pub fn harden() {
     if setrlimit(Resource::Core, zero).is_err() {
         tracing::warn!("failed to set the core dump size limit to 0");
     }
-    let unlimited = getrlimit(Resource::Memlock).current.is_none();
-    let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
-    if !unlimited || mlockall(flags).is_err() {
-        tracing::info!(
-            "memory is not locked; disable swap, or raise the locked memory limit \
-             (LimitMEMLOCK=infinity)"
-        );
-    }
+
+    platform::protect_memory();
 }
 
 #[cfg(test)]

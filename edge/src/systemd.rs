@@ -4,17 +4,16 @@
 use std::{
     ffi::OsStr,
     io,
-    os::{
-        linux::net::SocketAddrExt,
-        unix::{
-            ffi::OsStrExt,
-            net::{SocketAddr, UnixDatagram},
-        },
+    os::unix::{
+        ffi::OsStrExt,
+        net::{SocketAddr, UnixDatagram},
     },
     time::Duration,
 };
 
 use rustix::time::{ClockId, clock_gettime};
+
+use crate::platform;
 
 /// How long a notification may wait for a service manager whose queue is full.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,7 +47,7 @@ fn notify(message: &str) {
 /// Sends one datagram. A leading `@` in `socket` selects the abstract namespace.
 fn send(socket: &OsStr, message: &str) -> io::Result<()> {
     let address = match socket.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => platform::abstract_socket(name)?,
         None => SocketAddr::from_pathname(socket)?,
     };
     let sender = UnixDatagram::unbound()?;
@@ -63,7 +62,7 @@ mod tests {
     #[test]
     fn a_leading_at_sign_selects_an_abstract_socket() {
         let name = format!("tenure-notify-{}", std::process::id());
-        let address = SocketAddr::from_abstract_name(&name).unwrap();
+        let address = platform::abstract_socket(name.as_bytes()).unwrap();
         let receiver = UnixDatagram::bind_addr(&address).unwrap();
         send(format!("@{name}").as_ref(), "READY=1").unwrap();
         let mut buffer = [0; 16];

@@ -5,9 +5,7 @@
 pub const FORMAT: u32 = 1;
 /// The cluster version of every release from before cluster versions were introduced.
 pub const BASELINE_CLUSTER_VERSION: u32 = 1;
-/// The highest cluster version that this build supports. The cluster version is a replicated number
-/// that only increases; a build that does not support it refuses to use the data.
-pub const CLUSTER_VERSION: u32 = 7;
+pub use tenure_proto::CLUSTER_VERSION;
 /// The cluster version from which members can be non-voters.
 pub const NON_VOTER_CLUSTER_VERSION: u32 = 6;
 /// The `format` of a non-voter's join request. An earlier release rejects it, where it would otherwise
@@ -126,8 +124,11 @@ pub const SNAPSHOT_FILES_MAX: u64 = 1 << 20;
 
 /// A backup frame takes no more records once it reaches this size.
 pub const BACKUP_FRAME_BYTES: usize = 64 << 10;
-/// Maximum payload size of one frame. It fits the largest record with its overhead.
-pub const BACKUP_FRAME_BYTES_MAX: usize = TRANSACTION_BYTES_MAX + BACKUP_FRAME_BYTES + (64 << 10);
+// A frame must fit the largest record with its overhead.
+const _: () = assert!(
+    TRANSACTION_BYTES_MAX + BACKUP_FRAME_BYTES + (64 << 10)
+        <= tenure_backup::BACKUP_FRAME_BYTES_MAX
+);
 /// After a restore, revisions continue one to two times this gap above the highest revision in the
 /// cluster and in the backup file. The source cluster would have to commit this many transactions
 /// (years' worth) after the backup before one of its revisions could be mistaken for a restored

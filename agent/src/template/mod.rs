@@ -20,7 +20,7 @@ pub mod keys;
 pub mod language;
 mod mount;
 mod os;
-mod relay;
+mod platform;
 mod response;
 mod run;
 mod store;

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::{mem, ptr};
 
 use rustix::process::{
-    Pid, Signal, WaitOptions, getpgrp, getpid, kill_current_process_group, kill_process,
-    set_parent_process_death_signal, waitpid,
+    Pid, Signal, WaitOptions, getpgrp, getpid, kill_current_process_group, kill_process, waitpid,
 };
 use rustix::termios::tcsetpgrp;
 use tokio::process::Command;
@@ -20,7 +19,7 @@ pub(super) fn attach(command: &mut Command, terminal: Option<Arc<File>>) {
         if let Some(terminal) = &terminal {
             take_terminal(terminal);
         }
-        Ok(set_parent_process_death_signal(Some(Signal::TERM))?)
+        super::platform::terminate_with_parent()
     };
     // SAFETY: `prepare` makes only async-signal-safe system calls, and does not allocate.
     unsafe { command.pre_exec(prepare) };

@@ -19,7 +19,7 @@ use super::child::{Exit, LOG, Program, Variables};
 use super::command::{process_group_id, signal_group};
 use super::group::wait_or_kill;
 use super::os::{self, HandledSignals};
-use super::relay::Relay;
+use super::platform::{Relay, start_relay};
 use super::terminal::Terminal;
 use crate::limits::EXEC_STOP_MS_MAX;
 
@@ -86,10 +86,10 @@ impl Supervisor {
         // Use a separate process group, so that the child and its descendants get each signal once.
         command.process_group(0).kill_on_drop(true);
         let relay = self.terminal.as_ref().and_then(|_| {
-            let relay = Relay::start(&mut command).inspect_err(|error| {
+            let relay = start_relay(&mut command).inspect_err(|error| {
                 tracing::warn!(target: LOG, %error, "failed to start a helper process; Ctrl-C will reach only the program");
             });
-            relay.ok()
+            relay.ok().flatten()
         });
         if program.is_attached {
             let terminal = self.terminal.as_mut().and_then(Terminal::lend_at_start);

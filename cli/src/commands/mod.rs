@@ -8,6 +8,7 @@ mod auth;
 mod common;
 mod completion;
 mod delete;
+#[cfg(feature = "server")]
 mod dev_cluster;
 pub(crate) mod dry_run;
 mod http_request;
@@ -27,6 +28,7 @@ mod quota;
 mod read;
 mod reconnect;
 mod run;
+#[cfg(feature = "server")]
 mod self_init;
 mod server;
 mod ssh;
@@ -161,6 +163,14 @@ pub(crate) fn run(
     context.show_wrapped(result)
 }
 
+/// Returns the error for a command that the client build leaves out.
+fn needs_server_build(command: &str) -> Failure {
+    Failure::local(format!(
+        "Error: `tenure {command}` needs the server, which this client build leaves out. Use the \
+         full build for Linux: a package, the container image or `make install`"
+    ))
+}
+
 fn dispatch(
     command: Command,
     definition: fn() -> clap::Command,
@@ -168,7 +178,7 @@ fn dispatch(
 ) -> Result<u8, Failure> {
     match command {
         // The server and the agent create their own runtimes and handle signals themselves.
-        Command::Server(args) => server::run(&args),
+        Command::Server(args) => server::run(&args, context.env),
         Command::Agent(args) => agent::run(*args),
         Command::Run(args) => run::run(*args, context),
         Command::AgentInject(args) => agent_inject::run(*args),

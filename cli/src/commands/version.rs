@@ -11,6 +11,12 @@ pub(crate) struct VersionArgs {}
 
 pub(crate) fn run(_args: &VersionArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let version = concat!("Tenure v", env!("CARGO_PKG_VERSION"));
-    context.console.line(version)?;
+    let build = if cfg!(feature = "server") {
+        ""
+    } else {
+        " (client build)"
+    };
+
+    context.console.line(&format!("{version}{build}"))?;
     Ok(code::OK)
 }

@@ -17,8 +17,8 @@ pub(crate) fn open_input(path: &Path) -> io::Result<File> {
         duplicate(io::stdin())?
     } else {
         match Target::resolve(path) {
-            // Reopening starts at the beginning, even if the descriptor was just written to.
-            Ok(Target::Descriptor(file)) if path.is_file() => File::open(path).unwrap_or(file),
+            // Start at the beginning, even if the descriptor was just written to.
+            Ok(Target::Descriptor(file)) if path.is_file() => reopen(path).unwrap_or(file),
             Ok(Target::Descriptor(file)) => file,
             _ => File::open(path)?,
         }
@@ -30,6 +30,14 @@ pub(crate) fn open_input(path: &Path) -> io::Result<File> {
 
     // The parent process may have left a pipe non-blocking.
     rustix::io::ioctl_fionbio(&file, false)?;
+
+    Ok(file)
+}
+
+fn reopen(path: &Path) -> io::Result<File> {
+    // On macOS, the new descriptor has the old one's offset.
+    let mut file = File::open(path)?;
+    file.rewind()?;
 
     Ok(file)
 }

@@ -11,11 +11,14 @@ use std::{
 };
 
 use rustix::{
-    fs::{Mode, PROC_SUPER_MAGIC, statfs},
     io::{Errno, FdFlags, fcntl_getfd},
     process::geteuid,
 };
 
+use crate::platform;
+
+/// The mode bits of a directory such as `/tmp`: sticky and world-writable.
+const SHARED_MODE: u32 = 0o1002;
 /// The longest chain of symbolic links that is followed, as in Linux.
 const LINKS_MAX: usize = 40;
 
@@ -36,20 +39,25 @@ impl Target {
         let mut path = path.to_owned();
 
         for _ in 0..=LINKS_MAX {
-            let link = match fs::symlink_metadata(&path) {
-                Ok(metadata) if metadata.is_symlink() => metadata,
-                Ok(metadata) if !metadata.is_file() => return Ok(Self::Special),
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                _ => return Ok(Self::Regular(path)),
+            let entry = match fs::symlink_metadata(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    return Ok(Self::Regular(path));
+                }
+                result => result?,
             };
 
-            // A link in /proc refers to an open file, which may have no name.
             let directory = parent_directory(&path);
-            if statfs(directory)?.f_type == PROC_SUPER_MAGIC {
+            if platform::is_open_file(directory, &entry)? {
                 return Ok(inherited_descriptor(&path)?.map_or(Self::Special, Self::Descriptor));
             }
+            if entry.is_file() {
+                return Ok(Self::Regular(path));
+            }
+            if !entry.is_symlink() {
+                return Ok(Self::Special);
+            }
 
-            check_link_owner(&link, &fs::metadata(directory)?)?;
+            check_link_owner(&entry, &fs::metadata(directory)?)?;
             path = directory.join(fs::read_link(&path)?);
         }
 
@@ -67,7 +75,7 @@ pub(super) fn parent_directory(path: &Path) -> &Path {
 /// Applies the rule of `fs.protected_symlinks`, so that another user's link in a directory such as
 /// `/tmp` cannot redirect a write.
 fn check_link_owner(link: &Metadata, directory: &Metadata) -> io::Result<()> {
-    let is_shared = Mode::from_raw_mode(directory.mode()).contains(Mode::SVTX | Mode::WOTH);
+    let is_shared = directory.mode() & SHARED_MODE == SHARED_MODE;
     let is_trusted = [geteuid().as_raw(), directory.uid()].contains(&link.uid());
 
     if is_shared && !is_trusted {
@@ -79,10 +87,10 @@ fn check_link_owner(link: &Metadata, directory: &Metadata) -> io::Result<()> {
     Ok(())
 }
 
-/// Duplicates the descriptor of an existing link in `/proc`, if it belongs to this process.
+/// Duplicates the descriptor that an existing link refers to, if it belongs to this process.
 fn inherited_descriptor(link: &Path) -> io::Result<Option<File>> {
     let directory = fs::canonicalize(parent_directory(link))?;
-    let is_own = directory.starts_with(fs::canonicalize("/proc/self")?);
+    let is_own = directory.starts_with(fs::canonicalize(platform::OWN_DESCRIPTORS)?);
     let name = link.file_name().unwrap_or_default().to_string_lossy();
     let Some(number) = name.parse::<RawFd>().ok().filter(|_| is_own) else {
         return Ok(None);

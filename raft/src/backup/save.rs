@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
+use tenure_backup::{Encoder, RECORDS_TAG};
 use tenure_platform::{
     blocking::{self, BlockingSender, spawn_blocking},
     limit,
@@ -12,7 +13,6 @@ use tenure_platform::{
 use tenure_proto::internal::{BackupHeader, BackupRecord};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::format::{Encoder, RECORDS_TAG};
 use crate::{
     limits::{BACKUP_FRAME_BYTES, BACKUP_FRAMES_QUEUED, BACKUP_IDLE_MS},
     view::{View, ViewError},

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::format::{BackupFrame, Decoder, FormatError, Summary};
+use super::{BackupFrame, Decoder, FormatError, Summary};
 use crate::view::{View, ViewError};
 
 /// Key tag of staged chunks.

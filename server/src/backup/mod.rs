@@ -2,18 +2,24 @@
 //! restores one. The pipeline authorizes both, like any other request, and the data here is
 //! ciphertext. A restore changes nothing until its final log entry.
 
-mod archive;
 mod forward;
 mod keyring;
 mod restore;
 mod save;
 mod schedule;
 
-pub use tenure_raft::backup::{BackupFrame, Decoder, FormatError, Summary};
+pub use tenure_backup::{BackupFrame, Decoder, FormatError, Summary, Unpacker};
 
 pub use self::{
-    archive::{Unpacker, pack},
     restore::{SnapshotUpload, restore, restore_locally},
     save::{Frames, SnapshotSaver},
     schedule::Scheduler,
 };
+use crate::error::Error;
+
+/// Packs a snapshot into the archive that Vault's clients expect.
+pub fn pack(frames: Frames) -> Frames {
+    tenure_backup::pack(frames, |_| {
+        Error::internal("failed to write the snapshot archive").into()
+    })
+}

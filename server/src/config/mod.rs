@@ -74,17 +74,44 @@ impl Config {
         draft.for_dev(self)
     }
 
-    /// Returns the configuration of `tenure server -dev`: no TLS, loopback only, and a temporary
-    /// data directory.
+    /// Returns the configuration of `tenure server -dev`: no TLS, and a temporary data directory.
     pub fn dev(options: &DevOptions) -> std::io::Result<Self> {
         let data = TemporaryData::new()?;
-        // Resolve port 0 now, because the advertised addresses need a real port.
-        let resolved = |addr: SocketAddr| match addr.port() {
-            0 => std::net::TcpListener::bind(bindable_address(addr))?.local_addr(),
-            _ => Ok(addr),
+
+        // Resolve port 0 now, because the advertised addresses need a real port. The first port stays
+        // reserved, so that the second differs.
+        let mut reserved = Vec::new();
+        let mut resolve = |addr: SocketAddr| {
+            if addr.port() != 0 {
+                return Ok(addr);
+            }
+
+            let listener = std::net::TcpListener::bind(bindable_address(addr))?;
+            let bound = listener.local_addr();
+            reserved.push(listener);
+            bound
         };
-        let listen = resolved(options.address)?;
-        let cluster_listen = resolved(([127, 0, 0, 1], options.cluster_port).into())?;
+        let listen = resolve(options.address)?;
+        let cluster_listen = resolve(([127, 0, 0, 1], options.cluster_port).into())?;
+
+        let advertised = if listen.ip().is_unspecified() {
+            SocketAddr::from(([127, 0, 0, 1], listen.port()))
+        } else {
+            listen
+        };
+
+        let mut warnings = vec![
+            "dev mode: TLS is disabled, there is one key share, and all data is deleted on exit; \
+             do not use it in production"
+                .to_owned(),
+        ];
+        if !listen.ip().is_loopback() {
+            warnings.push(format!(
+                "dev mode: {listen} accepts connections from other machines, and anyone on the \
+                 network path can read tokens and secrets"
+            ));
+        }
+
         let host = |addr: SocketAddr| {
             HostPort::new(&addr.ip().to_string(), addr.port()).map_err(std::io::Error::other)
         };
@@ -114,7 +141,7 @@ impl Config {
                 trailing_logs: TRAILING_ENTRIES,
                 cache_size_bytes: defaults::CACHE_SIZE_BYTES,
             },
-            api_addr: ApiUrl::new(false, host(listen)?),
+            api_addr: ApiUrl::new(false, host(advertised)?),
             cluster_addr: host(cluster_listen)?,
             cluster_listen,
             cluster_name: Some("tenure-dev".to_owned()),
@@ -129,11 +156,7 @@ impl Config {
             self_init: None,
             claim: None,
             snapshot_schedules: Vec::new(),
-            warnings: vec![
-                "dev mode: TLS is disabled, there is one key share, and all data is deleted \
-                 on exit; do not use it in production"
-                    .to_owned(),
-            ],
+            warnings,
         })
     }
 }

@@ -574,6 +574,26 @@ fn dev_is_loopback_and_leaves_nothing() {
 }
 
 #[test]
+fn dev_warns_about_other_addresses_and_keeps_its_peer_port_on_loopback() {
+    for (address, advertised, warns) in [
+        ("127.0.0.1:8200", "http://127.0.0.1:8200", false),
+        ("0.0.0.0:8200", "http://127.0.0.1:8200", true),
+        ("[::]:8200", "http://127.0.0.1:8200", true),
+        ("192.0.2.1:8200", "http://192.0.2.1:8200", true),
+    ] {
+        let options = DevOptions {
+            address: address.parse().unwrap(),
+            ..DevOptions::default()
+        };
+        let config = Config::dev(&options).unwrap().dev_with(&[]).unwrap();
+
+        assert_eq!(config.api_addr.to_string(), advertised);
+        assert_eq!(config.warnings.concat().contains("other machines"), warns);
+        assert!(config.cluster_listen.ip().is_loopback());
+    }
+}
+
+#[test]
 fn inmem_storage_uses_temporary_directory() {
     let text = |stanza: &str| format!("listener \"tcp\" {{ tls_disable = true }}\n{stanza}");
     let config = load(&text("storage \"inmem\" {}")).unwrap();

@@ -25,7 +25,7 @@ use tenure_raft::{
 };
 use tonic::Code;
 
-use super::{Error, MOUNT, ONLY_OWN_LEASES_SEARCHED};
+use super::{Error, MOUNT};
 
 impl From<TokenError> for Error {
     fn from(error: TokenError) -> Self {
@@ -81,7 +81,7 @@ impl From<LeaseError> for Error {
             // The HTTP API treats a missing lease as revoked, unless it may belong to another
             // token.
             metadata: matches!(error, LeaseError::NotFoundAmongOwn)
-                .then(|| (ONLY_OWN_LEASES_SEARCHED, true.to_string())),
+                .then(|| (tenure_proto::ONLY_OWN_LEASES_SEARCHED, true.to_string())),
             ..from_core_error(error.kind(), error.reason(), &error)
         }
     }

@@ -15,9 +15,6 @@ use tonic::{Code, Status};
 
 use crate::reason;
 
-/// Error metadata key: only the caller's own leases were searched.
-pub const ONLY_OWN_LEASES_SEARCHED: &str = "among_own";
-
 /// Error metadata key: the path of the mount that the error concerns, with a trailing slash.
 pub const MOUNT: &str = "mount";
 

@@ -21,8 +21,7 @@ use crate::{
 /// The timeout for mounting `secret/`.
 const DEV_MOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Options for a development server, which listens on loopback without TLS and deletes its data on
-/// exit.
+/// Options for a development server, which has no TLS and deletes its data on exit.
 pub struct Dev {
     /// Where the server listens.
     pub options: DevOptions,

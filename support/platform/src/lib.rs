@@ -9,6 +9,8 @@
 //! replaces those for its whole process.
 
 pub mod blocking;
+// Only the server uses these clocks.
+#[cfg(target_os = "linux")]
 pub mod clock;
 pub mod net;
 pub mod parking;

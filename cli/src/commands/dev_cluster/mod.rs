@@ -16,7 +16,6 @@ use tenure_edge::signals::Signals;
 use tokio::time::{sleep, timeout};
 
 use self::node::Node;
-pub(super) use self::node::conflicting_variables;
 use crate::{
     console::Console,
     env::Env,

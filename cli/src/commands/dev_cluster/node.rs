@@ -11,7 +11,7 @@ use std::{
 use tokio::process::{Child, Command};
 
 use super::failed;
-use crate::failure::Failure;
+use crate::{env::conflicting_variables, failure::Failure};
 
 const NODES: usize = 3;
 const LOG_TAIL_LINES: usize = 10;
@@ -91,16 +91,6 @@ fn node_config_json(
         }},
     });
     Ok(format!("{config:#}\n"))
-}
-
-/// Returns the environment variables that are set and must not reach a node. For example,
-/// `VAULT_RAFT_PATH` would point it at a real server's data.
-pub(crate) fn conflicting_variables() -> impl Iterator<Item = String> {
-    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    names.filter(|name| match name.split_once('_') {
-        Some((_, "LOG_LEVEL" | "LOG_FORMAT" | "ADDR" | "TOKEN")) | None => false,
-        Some((prefix, _)) => ["TENURE", "VAULT", "BAO", "NOTIFY"].contains(&prefix),
-    })
 }
 
 impl Node {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use tenure_client::{Client, Error, proto::RevokePrefixResponse};
-use tenure_server::error::ONLY_OWN_LEASES_SEARCHED;
+use tenure_proto::ONLY_OWN_LEASES_SEARCHED;
 
 use super::super::common::{Context, trim_slashes};
 use crate::{

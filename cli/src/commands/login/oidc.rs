@@ -4,7 +4,6 @@
 use std::{collections::BTreeMap, process::Stdio, time::Duration};
 
 use hyper::StatusCode;
-use rustix::rand::{GetRandomFlags, getrandom};
 use serde_json::{Value, json};
 use tenure_client::{
     Client, ErrorKind,
@@ -19,6 +18,7 @@ use super::{
 use crate::{
     console::Console,
     failure::{Failure, code},
+    platform::BROWSER_LAUNCHER,
 };
 
 /// Output of `tenure auth help oidc`.
@@ -61,8 +61,6 @@ const PARAMETERS: [&str; 9] = [
 pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// How long to wait for the browser's launcher to fail. It may also run as long as the browser.
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(1);
-/// The program that opens a URL in the user's browser.
-const LAUNCHER: &str = "xdg-open";
 
 /// An OIDC login at one mount.
 pub(super) struct OidcLogin<'a> {
@@ -247,23 +245,23 @@ fn port(provided: &BTreeMap<&str, &str>, name: &str) -> Result<Option<u16>, Fail
 /// Returns the secret that lets only this process complete the login.
 fn random_nonce() -> Result<String, Failure> {
     let mut bytes = [0_u8; 20];
-    getrandom(bytes.as_mut_slice(), GetRandomFlags::empty())
+    aws_lc_rs::rand::fill(&mut bytes)
         .map_err(|error| Failure::local(format!("Error generating a nonce: {error}")))?;
     Ok(hex::encode(bytes))
 }
 
 async fn open_browser(url: &str) -> Result<(), String> {
     // The browser gets its own process group, so that Ctrl-C does not close it.
-    let launcher = Command::new(LAUNCHER)
+    let launcher = Command::new(BROWSER_LAUNCHER)
         .arg(url)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .process_group(0)
         .spawn();
-    let mut launcher = launcher.map_err(|error| format!("{LAUNCHER}: {error}"))?;
+    let mut launcher = launcher.map_err(|error| format!("{BROWSER_LAUNCHER}: {error}"))?;
     match timeout(LAUNCH_TIMEOUT, launcher.wait()).await {
-        Ok(Ok(status)) if !status.success() => Err(format!("{LAUNCHER}: {status}")),
+        Ok(Ok(status)) if !status.success() => Err(format!("{BROWSER_LAUNCHER}: {status}")),
         _ => Ok(()),
     }
 }

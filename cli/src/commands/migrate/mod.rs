@@ -91,6 +91,10 @@ pub(crate) struct MigrateArgs {
 pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     args.output.format(context.env)?;
     let dry_run = args.options.dry_run;
+    if dry_run && !cfg!(feature = "server") {
+        return Err(super::needs_server_build("migrate -dry-run"));
+    }
+
     let servers = connect::connect(&args.source, &args.connection, dry_run, context).await?;
     let default_path = || (context.env).home_file(&format!(".tenure-migrate/{}", servers.pair));
     let path = args.state.or_else(default_path);

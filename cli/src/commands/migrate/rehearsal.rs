@@ -16,9 +16,7 @@ use tokio::{
 };
 
 use super::{connect, error::Error, migration::Migration, state::State, target::Target};
-use crate::{
-    commands::dev_cluster::conflicting_variables, connection::TlsSettings, failure::Failure,
-};
+use crate::{connection::TlsSettings, env::conflicting_variables, failure::Failure};
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -207,10 +207,9 @@ fn new_otp() -> Result<Zeroizing<String>, Failure> {
     let mut otp = Zeroizing::new(String::with_capacity(OTP_CHARS));
     let mut bytes = Zeroizing::new([0; 64]);
     while otp.len() < OTP_CHARS {
-        rustix::rand::getrandom(bytes.as_mut_slice(), rustix::rand::GetRandomFlags::empty())
-            .map_err(|error| {
-                Failure::local(format!("Error generating a one-time password: {error}"))
-            })?;
+        aws_lc_rs::rand::fill(bytes.as_mut_slice()).map_err(|error| {
+            Failure::local(format!("Error generating a one-time password: {error}"))
+        })?;
         // 248 is 4 * 62. Discarding larger bytes avoids modulo bias.
         let unbiased = bytes.iter().filter(|byte| **byte < 248);
         let letters = unbiased.filter_map(|byte| ALPHABET.get(usize::from(byte % 62)));

@@ -11,7 +11,7 @@ use super::{
     error_messages::{INVALID_TOKEN, vault_message},
     reply::Reply,
 };
-use crate::error::{MOUNT, ONLY_OWN_LEASES_SEARCHED};
+use crate::error::MOUNT;
 
 /// Returns the HTTP status of an error. It also depends on the route `pattern`, because Vault and
 /// OpenBao map some errors differently per endpoint.
@@ -104,7 +104,7 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
     let info = error.get_details_error_info();
     let reason = reason_of(info.as_ref());
     let metadata = |name| info.as_ref().and_then(|info| info.metadata.get(name));
-    let searched_only_own_leases = metadata(ONLY_OWN_LEASES_SEARCHED).is_some();
+    let searched_only_own_leases = metadata(tenure_proto::ONLY_OWN_LEASES_SEARCHED).is_some();
     let mount = metadata(MOUNT).map_or("", String::as_str);
     let text = vault_message(reason, pattern, mount, error.message());
     let status = match http_status(error.code(), reason, pattern) {

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use tenure_backup::{Decoder, FormatError, Summary};
 use tenure_client::proto::RestoreOptions;
-use tenure_server::backup::{Decoder, FormatError, Summary};
 
 use super::super::common::{CommonArgs, Context};
 use crate::{

@@ -3,8 +3,8 @@
 
 use std::io;
 
+use tenure_backup::{Decoder, Summary};
 use tenure_client::Client;
-use tenure_server::backup::{Decoder, Summary};
 use tokio::io::AsyncWriteExt;
 
 use super::{SaveArgs, decode_chunk, display_name, invalid_snapshot, warn_if_newer};

@@ -8,7 +8,7 @@ use std::{
     path::Path,
 };
 
-use tenure_server::backup::{Decoder, Summary, Unpacker};
+use tenure_backup::{Decoder, Summary, Unpacker};
 use tokio::task::spawn_blocking;
 
 use super::{decode_chunk, display_name, invalid_snapshot};

@@ -10,13 +10,15 @@ use std::{
 
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::{Compression, Decompress, FlushDecompress, Status as Progress, write::GzEncoder};
-use futures_util::{StreamExt, stream};
-use tenure_raft::backup::FormatError;
-use tonic::Status;
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 
-use super::Frames;
-use crate::{error::Error, limits::SNAPSHOT_UNPACKED_BYTES};
+use crate::FormatError;
 
+/// Chunk size for decompressing a snapshot.
+const SNAPSHOT_UNPACKED_BYTES: usize = 64 << 10;
 /// The name of the last member. Clients consider a snapshot complete if it exists and is not empty.
 /// It holds the final frame, which contains the SHA-256 of everything before it.
 const LAST_MEMBER: &str = "SHA256SUMS.sealed";
@@ -39,11 +41,14 @@ const KIND: usize = 156;
 const MAGIC: (usize, usize) = (257, 8);
 
 /// Packs a stream of snapshot frames into an archive. An interrupted stream produces no last
-/// member.
-pub fn pack(frames: Frames) -> Frames {
+/// member. `pack_error` converts a failure to write the archive.
+pub fn pack<E: Send + 'static>(
+    frames: BoxStream<'static, Result<Bytes, E>>,
+    pack_error: fn(io::Error) -> E,
+) -> BoxStream<'static, Result<Bytes, E>> {
     // Hold back one frame, because the last frame is only known when the stream ends.
     let state = Some((frames, None::<Bytes>, Packer::default()));
-    let packed = stream::unfold(state, |state| async move {
+    let packed = stream::unfold(state, move |state| async move {
         let (mut frames, mut pending_frame, mut packer) = state?;
         loop {
             match frames.next().await {
@@ -55,7 +60,7 @@ pub fn pack(frames: Frames) -> Frames {
                     let next_state = packed.is_ok().then_some((frames, pending_frame, packer));
                     return Some((packed, next_state));
                 }
-                Some(Err(status)) => return Some((Err(status), None)),
+                Some(Err(error)) => return Some((Err(error), None)),
                 None => {
                     return Some((
                         packer.finish(pending_frame.as_deref()).map_err(pack_error),
@@ -66,10 +71,6 @@ pub fn pack(frames: Frames) -> Frames {
         }
     });
     Box::pin(packed)
-}
-
-fn pack_error(_: io::Error) -> Status {
-    Error::internal("failed to write the snapshot archive").into()
 }
 
 struct Packer {

@@ -1,31 +1,16 @@
 //! `tenure operator raft recover`: works offline on the data directory of a stopped server.
 
-use std::{
-    io::{self, BufRead, IsTerminal, Write},
-    path::PathBuf,
-};
+use std::io::{self, BufRead, IsTerminal, Write};
 
-use clap::Args;
 use tenure_server::recover::{SurvivingNode, recover};
 
-use super::super::common::Context;
+use super::RecoverArgs;
 use crate::{
+    commands::common::Context,
     failure::Failure,
     output::{key_values, time},
     progress,
 };
-
-/// Flags of `tenure operator raft recover`.
-#[derive(Args, Clone, Debug)]
-pub(crate) struct RecoverArgs {
-    /// Data directory of the server (`path` in its storage "raft" stanza)
-    #[arg(value_name = "DATA_DIR")]
-    data_dir: PathBuf,
-
-    /// Skip the confirmation prompt
-    #[arg(long)]
-    yes: bool,
-}
 
 pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::local(format!("Error: {error}"));

@@ -9,15 +9,15 @@
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use prost::Message;
-use tenure_proto::internal::{BackupEnd, BackupHeader, BackupRecord, BackupRecords};
+use prost::{DecodeError, Message};
+use tenure_proto::{
+    CLUSTER_VERSION,
+    internal::{BackupEnd, BackupHeader, BackupRecord, BackupRecords},
+};
 use thiserror::Error;
 
-use crate::{
-    codec::{CodecError, decode},
-    limits::{BACKUP_FRAME_BYTES_MAX, CLUSTER_VERSION},
-};
-
+/// Maximum payload size of one frame.
+pub const BACKUP_FRAME_BYTES_MAX: usize = (2 << 20) + (128 << 10);
 /// The first bytes of every file.
 const MAGIC: &[u8; 8] = b"TENUREBK";
 /// Magic and cluster version.
@@ -57,14 +57,14 @@ pub enum FormatError {
     Malformed(&'static str),
 }
 
-impl From<CodecError> for FormatError {
-    fn from(_: CodecError) -> Self {
+impl From<DecodeError> for FormatError {
+    fn from(_: DecodeError) -> Self {
         Self::Malformed("a frame cannot be decoded")
     }
 }
 
 /// Writes a file, frame by frame.
-pub(super) struct Encoder {
+pub struct Encoder {
     digest: Context,
     records: u64,
 }
@@ -115,7 +115,7 @@ impl Encoder {
 
 fn put_frame(bytes: &mut Vec<u8>, kind: u8, message: &impl Message) {
     let payload = message.encode_to_vec();
-    // Far below 4 GiB: a frame exceeds `BACKUP_FRAME_BYTES` by at most one record.
+    // Far below 4 GiB: callers keep a frame within `BACKUP_FRAME_BYTES_MAX`.
     let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
     bytes.reserve(FRAME_HEADER_BYTES + payload.len());
     bytes.put_u8(kind);
@@ -296,7 +296,7 @@ impl Decoder {
         if self.header.is_some() {
             return Err(FormatError::Malformed("duplicate header"));
         }
-        let header: BackupHeader = decode("backup header", payload)?;
+        let header = BackupHeader::decode(payload)?;
         // After a restore, revisions continue above this value, so a forged value must not cause an
         // overflow later.
         if header.revision > u64::MAX >> 1 {
@@ -309,7 +309,7 @@ impl Decoder {
     fn decode_records(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
         let header = self.header.as_ref();
         let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
-        let BackupRecords { records } = decode("backup records", payload)?;
+        let BackupRecords { records } = BackupRecords::decode(payload)?;
         for record in &records {
             let in_order = self.last_key < record.key;
             if !in_order || record.key.first() != Some(&RECORDS_TAG) {
@@ -328,7 +328,7 @@ impl Decoder {
     fn decode_end(&mut self, payload: Bytes) -> Result<BackupFrame, FormatError> {
         let header = self.header.clone();
         let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
-        let end: BackupEnd = decode("backup end frame", payload)?;
+        let end = BackupEnd::decode(payload)?;
         let digest = self.digest.clone().finish();
         let is_count_valid = self.is_newer() || end.records == self.records;
         if end.sha256.as_ref() != digest.as_ref() || !is_count_valid {
@@ -352,6 +352,9 @@ impl Decoder {
 }
 
 /// Returns whether `key` belongs in a backup.
-pub(crate) fn is_backed_up(key: &[u8]) -> bool {
+pub fn is_backed_up(key: &[u8]) -> bool {
     key.first() == Some(&RECORDS_TAG)
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,9 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use tenure_proto::internal::{BackupHeader, BackupRecord};
 
-use super::format::Encoder;
 use super::*;
-use crate::limits::CLUSTER_VERSION;
 
 fn record(n: u64) -> BackupRecord {
     BackupRecord {

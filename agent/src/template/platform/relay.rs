@@ -20,14 +20,14 @@ use tokio::net::UnixStream;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::os;
 use crate::limits::EXEC_KILL_MS_MAX;
+use crate::template::os;
 
 /// The signals that a terminal sends, except those of job control.
 const RELAYED: [libc::c_int; 4] = [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT, libc::SIGWINCH];
 
 /// The helper process. It exits when its socket is closed.
-pub(super) struct Relay {
+pub(crate) struct Relay {
     pub pid: Pid,
     /// Receives one byte for each signal.
     socket: UnixStream,

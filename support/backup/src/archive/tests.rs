@@ -14,8 +14,8 @@ fn frames() -> Vec<Bytes> {
         .collect()
 }
 
-async fn packed(frames: Vec<Result<Bytes, Status>>) -> (Vec<u8>, bool) {
-    let mut chunks = pack(Box::pin(stream::iter(frames)));
+async fn packed(frames: Vec<io::Result<Bytes>>) -> (Vec<u8>, bool) {
+    let mut chunks = pack(Box::pin(stream::iter(frames)), |error| error);
     let mut all = Vec::new();
     while let Some(chunk) = chunks.next().await {
         let Ok(chunk) = chunk else {
@@ -94,7 +94,7 @@ async fn tar_can_list_the_archive() {
 async fn truncated_archive_is_rejected() {
     for count in 0..frames().len() {
         let mut sent: Vec<_> = frames().into_iter().take(count).map(Ok).collect();
-        sent.push(Err(Error::internal("interrupted").into()));
+        sent.push(Err(io::Error::other("interrupted")));
         let (archive, is_complete) = packed(sent).await;
         assert!(!is_complete && unpacked(&archive, 512).is_err());
         let last = LAST_MEMBER.as_bytes();

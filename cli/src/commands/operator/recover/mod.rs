@@ -1,0 +1,31 @@
+//! The flags of `tenure operator raft recover`, which every build accepts.
+
+#[cfg(feature = "server")]
+mod offline;
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+#[cfg(feature = "server")]
+pub(crate) use self::offline::run;
+
+/// Flags of `tenure operator raft recover`.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct RecoverArgs {
+    /// Data directory of the server (`path` in its storage "raft" stanza)
+    #[arg(value_name = "DATA_DIR")]
+    data_dir: PathBuf,
+
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    yes: bool,
+}
+
+#[cfg(not(feature = "server"))]
+pub(crate) async fn run(
+    _: RecoverArgs,
+    _: &mut crate::commands::Context<'_>,
+) -> Result<(), crate::failure::Failure> {
+    Err(crate::commands::needs_server_build("operator raft recover"))
+}

@@ -1,0 +1,69 @@
+//! The flags of `tenure server`, which every build accepts.
+
+#[cfg(feature = "server")]
+mod start;
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+#[cfg(feature = "server")]
+pub(crate) use self::start::run;
+
+/// Help text for the environment variables that override the configuration, as in Vault.
+const ENVIRONMENT: &str = "\
+These environment variables override the configuration, so that all nodes can share one file. The
+TENURE_ form takes precedence, and an empty variable counts as unset.
+
+  TENURE_RAFT_NODE_ID, VAULT_RAFT_NODE_ID  Node name (node_id in storage \"raft\")
+  TENURE_RAFT_PATH, VAULT_RAFT_PATH        Data directory (path in storage \"raft\")
+  TENURE_API_ADDR, VAULT_API_ADDR          Address for clients (api_addr)
+  TENURE_CLUSTER_ADDR, VAULT_CLUSTER_ADDR  Address for other nodes (cluster_addr)
+  TENURE_LOG_LEVEL, VAULT_LOG_LEVEL        Log level (log_level)
+  TENURE_LOG_FORMAT, VAULT_LOG_FORMAT      Log format (log_format)
+
+A dev server or cluster also reads these, unless the flag is given:
+
+  TENURE_DEV_ROOT_TOKEN_ID, VAULT_DEV_ROOT_TOKEN_ID    Same as -dev-root-token-id
+  TENURE_DEV_LISTEN_ADDRESS, VAULT_DEV_LISTEN_ADDRESS  Same as -dev-listen-address";
+
+/// Flags of `tenure server`.
+#[derive(Args, Clone, Debug, Default)]
+#[command(after_help = ENVIRONMENT)]
+pub(crate) struct ServerArgs {
+    /// Configuration file (HCL) or directory; may be repeated. With -dev, only the TTL, log and
+    /// audit settings apply
+    #[arg(long, value_name = "PATH")]
+    pub(crate) config: Vec<PathBuf>,
+
+    /// Start a dev server: unsealed, without TLS, with data that is deleted on exit.
+    /// Never use it for real secrets
+    #[arg(long, group = "dev_mode")]
+    pub(crate) dev: bool,
+
+    /// Start a dev cluster: three unsealed nodes as separate processes on loopback, without TLS.
+    /// Ctrl-C stops them and deletes their data. Never use it for real secrets
+    #[arg(long, group = "dev_mode", conflicts_with = "config")]
+    pub(crate) dev_cluster: bool,
+
+    /// Exit when the parent process does. A dev cluster starts its nodes with this flag
+    #[arg(long, hide = true)]
+    pub(crate) exit_with_parent: bool,
+
+    /// Root token of the dev server. Default: random
+    #[arg(long, value_name = "TOKEN", requires = "dev_mode")]
+    pub(crate) dev_root_token_id: Option<String>,
+
+    /// Listen address of the dev server; use 0.0.0.0:8200 in a container. Default: 127.0.0.1:8200
+    #[arg(long, value_name = "HOST:PORT", requires = "dev_mode")]
+    pub(crate) dev_listen_address: Option<String>,
+
+    /// Do not write the dev server's root token to ~/.tenure-token
+    #[arg(long, requires = "dev_mode")]
+    pub(crate) dev_no_store_token: bool,
+}
+
+#[cfg(not(feature = "server"))]
+pub(crate) fn run(_: &ServerArgs, _: &crate::env::Env) -> Result<u8, crate::failure::Failure> {
+    Err(super::needs_server_build("server"))
+}

@@ -1,0 +1,151 @@
+//! Starts a server. All logic is in the server crate.
+
+use std::{io::Write, net::SocketAddr, sync::Arc};
+
+use rustix::process::{Signal, set_parent_process_death_signal};
+use tenure_server::{Dev, DevReady, RunError, config::DevOptions};
+
+use super::ServerArgs;
+use crate::{
+    commands::{dev_cluster, self_init::Applier},
+    env::Env,
+    failure::{Failure, code},
+    token_file,
+};
+
+const LISTEN_SETTING: &str =
+    "-dev-listen-address (or TENURE_DEV_LISTEN_ADDRESS, or VAULT_DEV_LISTEN_ADDRESS)";
+
+/// Runs the server until it stops, and returns the exit code.
+pub(crate) fn run(args: &ServerArgs, env: &Env) -> Result<u8, Failure> {
+    let failed = |error: RunError| Failure::local(format!("Error: {error}"));
+    if args.exit_with_parent {
+        set_parent_process_death_signal(Some(Signal::KILL))
+            .map_err(|error| Failure::local(format!("Error: -exit-with-parent: {error}")))?;
+    }
+
+    if args.dev_cluster {
+        return run_dev_cluster(args, env);
+    }
+
+    if args.dev {
+        tenure_server::dev(dev_settings(args, env)?).map_err(failed)?;
+    } else if args.config.is_empty() {
+        return Err(Failure::local(
+            "Error: specify a configuration file with -config, or use -dev",
+        ));
+    } else {
+        tenure_server::serve(&args.config, Arc::new(Applier)).map_err(failed)?;
+    }
+
+    Ok(code::OK)
+}
+
+fn run_dev_cluster(args: &ServerArgs, env: &Env) -> Result<u8, Failure> {
+    let settings = dev_settings(args, env)?;
+    if !settings.options.address.ip().is_loopback() {
+        return Err(Failure::local(format!(
+            "Error: {LISTEN_SETTING} must be a loopback address for a dev cluster; use -dev for \
+             other addresses"
+        )));
+    }
+
+    dev_cluster::run(&dev_cluster::Options {
+        address: settings.options.address,
+        root_token: settings.root_token,
+        store_token: !args.dev_no_store_token,
+    })
+}
+
+fn dev_settings(args: &ServerArgs, env: &Env) -> Result<Dev, Failure> {
+    let setting = |flag: &Option<String>, variable| flag.clone().or_else(|| env.setting(variable));
+
+    let mut options = DevOptions::default();
+    if let Some(address) = setting(&args.dev_listen_address, "DEV_LISTEN_ADDRESS") {
+        options.address = address.parse().map_err(|_| {
+            Failure::local(format!(
+                "Error: {LISTEN_SETTING} must be an IP address and a port, such as 127.0.0.1:8200"
+            ))
+        })?;
+        options.cluster_port = 0;
+    }
+
+    let store_token = !args.dev_no_store_token;
+    Ok(Dev {
+        options,
+        config: args.config.clone(),
+        root_token: setting(&args.dev_root_token_id, "DEV_ROOT_TOKEN_ID"),
+        on_ready: Box::new(move |ready| print_dev_banner(&ready, options.address, store_token)),
+    })
+}
+
+/// Prints the dev server's banner. Like `operator init`, it deliberately prints the root token and
+/// the unseal key.
+fn print_dev_banner(ready: &DevReady<'_>, listen: SocketAddr, store_token: bool) {
+    let mut text = format!(
+        "==> DEVELOPMENT SERVER. It has no TLS and one unseal key, and its data is deleted \
+         on exit.\n    Never use it for real secrets.\n\nIn another terminal:\n\n    export \
+         TENURE_ADDR='{}'\n\nUnseal key: {}\nRoot token: {}\n",
+        ready.address, ready.share, ready.root_token
+    );
+    if !listen.ip().is_loopback() {
+        text += &format!("\nWARNING: other machines can connect to {listen}.\n");
+    }
+    if ready.has_console {
+        text += &format!("\nThe web console is at {}/ui/\n", ready.address);
+    }
+    if store_token {
+        match token_file::store(ready.root_token, &Env::process()) {
+            Ok(path) => {
+                text.push_str(&format!("\nThe root token is in {}.\n", path.display()));
+            }
+            Err(error) => {
+                text.push_str(&format!("\nThe root token could not be stored: {error}\n"));
+            }
+        }
+    }
+    // Keep serving even if standard output is closed.
+    let _ = std::io::stdout().write_all(text.as_bytes());
+    let _ = std::io::stdout().flush();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CONTAINER: &[(&str, &str)] = &[
+        ("VAULT_DEV_LISTEN_ADDRESS", "0.0.0.0:1234"),
+        ("VAULT_DEV_ROOT_TOKEN_ID", "variable"),
+    ];
+
+    #[test]
+    fn flags_override_variables_which_override_the_defaults() {
+        let flags = ServerArgs {
+            dev_listen_address: Some("127.0.0.1:1".to_owned()),
+            dev_root_token_id: Some("flag".to_owned()),
+            ..ServerArgs::default()
+        };
+
+        for (args, variables, address, token) in [
+            (ServerArgs::default(), &[][..], "127.0.0.1:8200", None),
+            (
+                ServerArgs::default(),
+                CONTAINER,
+                "0.0.0.0:1234",
+                Some("variable"),
+            ),
+            (flags, CONTAINER, "127.0.0.1:1", Some("flag")),
+        ] {
+            let settings = dev_settings(&args, &Env::from_pairs(variables)).unwrap();
+            assert_eq!(settings.options.address.to_string(), address);
+            assert_eq!(settings.root_token.as_deref(), token);
+        }
+    }
+
+    #[test]
+    fn a_dev_cluster_needs_a_loopback_address() {
+        let failure =
+            run_dev_cluster(&ServerArgs::default(), &Env::from_pairs(CONTAINER)).unwrap_err();
+        assert!(failure.message().unwrap().contains("must be a loopback"));
+    }
+}
