@@ -155,6 +155,8 @@ spec:
             - name: tls
               mountPath: /etc/tenure/tls
               readOnly: true
+            - name: tenure-home
+              mountPath: /home/nonroot
       volumes:
         - name: config
           configMap:
@@ -165,6 +167,11 @@ spec:
             secretName: tenure-tls
             # 0440 (group-readable), in decimal because YAML versions disagree on octal syntax.
             defaultMode: 288
+        # For the token of `tenure login`, which must not reach a disk.
+        - name: tenure-home
+          emptyDir:
+            medium: Memory
+            sizeLimit: 1Mi
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim

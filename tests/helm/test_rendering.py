@@ -1,5 +1,6 @@
 """Checks what the chart renders, and which values it rejects."""
 
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -15,6 +16,7 @@ CUSTOM_KINDS = {"Certificate", "ServiceMonitor", "PrometheusRule", "Route"}
 ROUTE = "global.openshift=true,server.route.enabled=true,server.route.host=a.example.com"
 # Arguments of --set, and a pattern for the error.
 REJECTED = [
+    ("enabled=false", "parent chart"),
     ("server.replicas=3", "replicas"),
     ("server.dev.enabled=true", "server.dev.enabled"),
     ("server.ingress.enabled=true", "server.ingress.enabled"),
@@ -82,6 +84,31 @@ class Rendering(unittest.TestCase):
         self.assertEqual(role["rules"], [{"apiGroups": [""], "resources": ["namespaces"], "verbs": ["get"]}])
         self.assertEqual(binding["roleRef"]["name"], role["metadata"]["name"])
         self.assertEqual([subject["name"] for subject in binding["subjects"]], ["tenure"])
+
+    def test_a_parent_chart_can_switch_the_chart_on_and_off(self) -> None:
+        dependency = {"name": "tenure", "version": "*", "condition": "tenure.enabled"}
+        parent = {"apiVersion": "v2", "name": "platform", "version": "1.0.0", "dependencies": [dependency]}
+
+        with tempfile.TemporaryDirectory() as directory:
+            shutil.copytree(CHART, Path(directory, "charts/tenure"))
+            Path(directory, "Chart.yaml").write_text(yaml.safe_dump(parent))
+            template = ("template", "platform", directory, "--kube-version=1.30.0", "--set")
+
+            self.assertIn("kind: StatefulSet", helm(*template, "tenure.enabled=true"))
+            self.assertNotIn("kind:", helm(*template, "tenure.enabled=false"))
+
+    def test_the_home_directory_is_in_memory_unless_the_user_mounts_one(self) -> None:
+        def home_volumes(*arguments):
+            pod = render(*arguments)["StatefulSet/tenure"]["spec"]["template"]["spec"]
+            names = [mount["name"] for mount in pod["containers"][0]["volumeMounts"] if mount["mountPath"].startswith("/home")]
+            return [volume["emptyDir"].get("medium") for volume in pod["volumes"] if volume["name"] in names]
+
+        self.assertEqual(home_volumes(), ["Memory"])
+
+        volume = '--set-json=server.volumes=[{"name": "home", "emptyDir": {}}]'
+        for path in ("/home", "/home/nonroot/"):
+            mount = f"--set=server.volumeMounts[0].name=home,server.volumeMounts[0].mountPath={path}"
+            self.assertEqual(home_volumes(volume, mount), [None])
 
     def test_variants_pass_lint_and_the_kubernetes_schemas(self) -> None:
         with tempfile.TemporaryDirectory() as directory:

@@ -6,6 +6,10 @@ where VALUES has the keys of .Values.server, and KEY is its name in errors.
 {{- $name := index . 1 }}{{ $component := index . 2 }}{{ $server := index . 3 }}{{ $key := index . 4 }}{{ $count := last . }}
 {{- with $root := first . }}
 {{- $fullname := include "tenure.fullname" . }}
+{{- $needsHome := true }}
+{{- range $server.volumeMounts }}
+  {{- if has (clean .mountPath) (list "/home" "/home/nonroot") }}{{ $needsHome = false }}{{ end }}
+{{- end }}
 {{- $scheme := include "tenure.scheme" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -185,6 +189,10 @@ spec:
               readOnly: true
             {{- end }}
             {{- end }}
+            {{- if $needsHome }}
+            - name: tenure-home
+              mountPath: /home/nonroot
+            {{- end }}
             {{- if $server.auditStorage.enabled }}
             - name: audit
               mountPath: {{ $server.auditStorage.mountPath }}
@@ -219,6 +227,13 @@ spec:
           configMap:
             name: {{ $fullname }}-pgp-keys
         {{- end }}
+        {{- end }}
+        {{- if $needsHome }}
+        # For the token of `tenure login`, which must not reach a disk.
+        - name: tenure-home
+          emptyDir:
+            medium: Memory
+            sizeLimit: 1Mi
         {{- end }}
         {{- with $server.backups.existingClaim }}
         - name: backups

@@ -1,6 +1,9 @@
 {{- /* Rejects combinations of values that values.schema.json cannot explain. Renders nothing. */}}
 {{- $server := .Values.server }}
 {{- $name := include "tenure.fullname" . }}
+{{- if eq (toString .Values.enabled) "false" }}
+  {{- fail "enabled=false works only as the condition of a parent chart's dependency: set that condition, or global.enabled=false" }}
+{{- end }}
 {{- if gt (len $name) 48 }}
   {{- fail (printf "the name %s is longer than 48 characters: set fullnameOverride" $name) }}
 {{- end }}

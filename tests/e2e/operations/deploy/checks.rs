@@ -170,9 +170,9 @@ fn check_paths(
         findings.expect_equal("key of the secret", &relative_path, &PathBuf::from(key));
     }
     for mount in array_at(manifests.container(), "/volumeMounts") {
-        let is_data_volume = mount["name"] == volume.as_str();
+        let is_written = mount["name"] == volume.as_str() || mount["name"] == "tenure-home";
         let is_read_only = mount["readOnly"] == true;
-        findings.expect(is_data_volume != is_read_only, || format!("readOnly is wrong: {mount}"));
+        findings.expect(is_written != is_read_only, || format!("readOnly is wrong: {mount}"));
     }
     let client_address = config.listeners[0].edge.address.tcp();
     let url = format!("https://127.0.0.1:{}", client_address.map_or(0, |a| a.port()));
