@@ -2,13 +2,14 @@
 CARGO := .ci/cargo
 TENURE := "$${CARGO_TARGET_DIR:-target}/debug/tenure"
 RELEASE := "$${CARGO_TARGET_DIR:-target}/release/tenure"
+CLIENT := "$${CARGO_TARGET_DIR:-target}/client/tenure"
 # Cargo's directory for the dist profile, which also receives the packages.
 DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 DIST_VERSION = $(shell deploy/package/version)
 PREFIX ?= /usr/local
 BENCH := "$${CARGO_TARGET_DIR:-target}/release/tenure-bench"
 .DEFAULT_GOAL := help
-.PHONY: help test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build dist-image dist-chart dist-sbom test-dist demo demo-agent test stress test-features t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build conformance compare bench-failover bench-fleet \
+.PHONY: help client dist-client dist-wheel test-client-build test-macos-link test-systemd test-go-modules test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build dist-image dist-chart dist-sbom test-dist demo demo-agent test stress test-features t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build conformance compare bench-failover bench-fleet \
 	bench-compare bench-growth bench-database bench-crl bench-ready bench-replicas bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -20,21 +21,35 @@ build: ## the tenure binary, into target/debug/tenure
 release: ## an optimized binary, into target/release/tenure
 	$(CARGO) build --locked --release -p tenure-cli
 
+# Plain Cargo, because .ci/cargo would compile RocksDB.
+client: ## the command without the server, for Linux or macOS, into target/client/tenure; needs no C++
+	cargo build --locked --profile=client -p tenure-cli --no-default-features
+
 # sudo usually has no Rust toolchain, so under sudo this installs the binary that `make release` built.
 install: $(if $(SUDO_USER),,release) ## the binary, man pages and shell completions, under PREFIX (/usr/local)
 	deploy/package/install $(RELEASE) "$(DESTDIR)$(PREFIX)"
 
 dist-build:
-	$(CARGO) build --locked --profile=dist -p tenure-cli
+	@command -v python3 >/dev/null || .ci/apt-install python3
+	.ci/build-static --profile=dist
 
-dist: dist-build ## the fastest binary (slow to compile), its tarball, Debian package and checksums, into target/dist
+dist: dist-build ## the static, fastest binary (slow to compile), its tarball, Debian package and checksums, into target/dist
 	deploy/package/dist $(DIST)/tenure $(DIST)
 
 # The other release files; see docs/internals/releasing.md.
-dist-image:
-	mkdir -p $(DIST) && rm -f $(DIST)/tenure-*.image.tar
-	docker build -f deploy/Dockerfile -t tenure:$(DIST_VERSION) .
-	docker save -o $(DIST)/tenure-$(DIST_VERSION)-linux-$$(uname -m).image.tar tenure:$(DIST_VERSION)
+dist-image: dist-build
+	rm -f $(DIST)/tenure-*.image.tar
+	deploy/package/image $(DIST)/tenure tenure:$(DIST_VERSION) $(DIST)/tenure-$(DIST_VERSION)-linux-$$(uname -m).image.tar
+	deploy/package/checksums $(DIST)
+
+dist-client: client
+	rm -f $(DIST)/tenure-client-*.tar.gz
+	deploy/package/client $(CLIENT) $(DIST)
+	deploy/package/checksums $(DIST)
+
+dist-wheel:
+	rm -f $(DIST)/tenure_*.whl
+	build=$$(.ci/python-tool build==1.3.0 pyproject-build) && "$$build" --wheel --outdir $(DIST) sdk/python
 	deploy/package/checksums $(DIST)
 
 dist-chart:
@@ -69,6 +84,7 @@ test-console-build:
 # A workspace build enables the features of every crate and test, which hides a missing one.
 test-features:
 	$(CARGO) check --locked -p tenure-cli
+	$(CARGO) check --locked -p tenure-cli --no-default-features
 	$(CARGO) check --locked -p tenure-client
 
 # The end-to-end tests need the binary of another crate. Other crates are built on their own.
@@ -110,8 +126,20 @@ test-upgrade: build #: S=upgrade rolling upgrades from earlier releases, which i
 test-console: build test-setup test-console-build #: S=console the web console in Chromium, against a three-node cluster; T=word selects tests
 	.ci/console test $(TENURE) $(T)
 
-test-dist: dist #: S=dist the quick start from the tarball, the Debian package and `cargo install`
+test-dist: dist dist-image #: S=dist the tarball, the Debian package, the image, old CPUs, `cargo install` and `cargo package`
 	tests/dist/run $(DIST)
+
+test-client-build: build client #: S=client-build the client build against a server
+	.ci/isolated tests/dist/client $(CLIENT) $(TENURE)
+
+test-macos-link: #: S=macos-link cross-compile and link the client for macOS, without running it; needs micromamba
+	tests/dist/link-macos
+
+test-systemd: dist #: S=systemd the Debian package's unit under systemd, in a container; needs root
+	tests/dist/systemd $(DIST)/tenure_*.deb
+
+test-go-modules: build #: S=go-modules the Go SDK as a module, with Debian 13's libraries; needs micromamba or TENURE_TEST_GO
+	tests/sdk/go-modules $(TENURE)
 
 test-clients: build test-setup #: S=clients third-party clients, such as OpenTofu with the Vault provider; needs micromamba
 	tests/clients/run $(TENURE) $(CLIENTS)

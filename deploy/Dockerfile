@@ -8,25 +8,31 @@
 # docs/benchmarks.md has its build time. Later builds take RocksDB from the builder's cache.
 
 FROM rust:1.95-trixie AS build
-# Install the packages that .ci/setup needs in a separate layer.
+# Install the packages that .ci/setup and the license notices need in a separate layer.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends g++ make libclang-dev \
+    && apt-get install -y --no-install-recommends g++ make libclang-dev python3 \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
 # The target directory is not cached: Cargo detects changes by file times, which are unreliable
-# between checkouts. /data becomes the parent of the server's data directory.
+# between checkouts.
 RUN --mount=type=cache,id=tenure-rocksdb,target=/root/.cache/tenure,sharing=locked \
     --mount=type=cache,id=tenure-registry,target=/usr/local/cargo/registry,sharing=locked \
-    .ci/cargo build --locked --profile=dist -p tenure-cli \
-    && cp target/dist/tenure /tenure \
-    && mkdir /data
+    .ci/build-static --profile=dist \
+    && deploy/package/image-files target/dist/tenure /image
 
-# Provides only glibc, libgcc and libstdc++, from the same Debian release. It has no shell or
-# package manager.
-FROM gcr.io/distroless/cc-debian13:nonroot
-COPY --from=build /tenure /usr/local/bin/tenure
-COPY --from=build --chown=65532:65532 /data /var/lib/tenure
+# `make dist-image` builds only this stage, from an existing binary. The image has no shell and no
+# libraries.
+FROM scratch
+COPY --from=build /image/root/ /
+COPY --from=build /image/tenure /usr/local/bin/tenure
+COPY --from=build --chown=65532:65532 /image/empty /home/nonroot
+COPY --from=build --chown=65532:65532 /image/empty /var/lib/tenure
+# HOME is explicit, because OpenShift assigns a user ID that is not in /etc/passwd.
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
+    HOME=/home/nonroot \
+    SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
+WORKDIR /home/nonroot
 # A numeric ID lets Kubernetes verify that the user is not root.
 USER 65532:65532
 # Clients, peers, health checks, metrics.

@@ -225,3 +225,29 @@ class Application:
         output = self.namespace.kubectl("logs", "job/job", "--container=main")
         check(value in output, f"the Job did not find the secret: {output}")
         self.namespace.kubectl("delete", "job", "job")
+
+    def check_run_passes_secret(self) -> None:
+        # The image's only program is the CLI, which can print the variable TENURE_TOKEN.
+        value = self.change_secret()
+        spec = pod_spec(
+            *("run", "-method=kubernetes", "-login", "role=app"),
+            *("-env", "TENURE_TOKEN=app/password#value", "--", "tenure", "print", "token"),
+            env=[
+                {"name": "TENURE_ADDR", "value": self.release.address()},
+                {"name": "TENURE_CACERT", "value": "/tls/ca.crt"},
+            ],
+            volumeMounts=[{"name": "tls", "mountPath": "/tls"}],
+        )
+        spec["containers"][0]["image"] = os.environ["TENURE_TEST_IMAGE"]
+        spec["restartPolicy"] = "Never"
+        spec["volumes"] = [{"name": "tls", "configMap": {"name": "tenure-ca"}}]
+        self.namespace.apply("Pod", "run", spec=spec)
+
+        def final_phase() -> str | None:
+            phase = self.namespace.get("pod", "run")["status"]["phase"]
+            return phase if phase in ("Succeeded", "Failed") else None
+
+        phase = wait_for("the pod to exit", final_phase)
+        output = self.namespace.kubectl("logs", "run")
+        check(phase == "Succeeded" and value in output, f"{phase}, with the output: {output}")
+        self.namespace.kubectl("delete", "pod", "run")

@@ -77,6 +77,44 @@ class Scenario:
         """Run a Job with an injected agent to completion."""
         self.application.check_job_finishes()
 
+    def exec_login(self) -> None:
+        """Log in inside a server's pod, and use the stored token."""
+        cli = ("exec", "--stdin", "tenure-0", "--", "tenure")
+        self.namespace.kubectl(*cli, "login", "-no-print", "-", stdin=self.release.token)
+
+        peers = self.namespace.kubectl(*cli, "operator", "raft", "list-peers")
+        check("tenure-2" in peers, f"unexpected members: {peers}")
+
+    def tenure_run(self) -> None:
+        """Run a pod whose program gets a secret from `tenure run`."""
+        self.application.check_run_passes_secret()
+
+    def read_replicas(self) -> None:
+        """Add a read replica, read from it before and after a restart, and remove it."""
+        pod = "tenure-replica-0"
+        self.release.values["server"]["readReplicas"] = {"count": 1}
+        self.release.apply_values()
+        self._check_replica(pod)
+
+        self.namespace.kubectl("delete", "pod", pod)
+        self._check_replica(pod)
+
+        del self.release.values["server"]["readReplicas"]
+        self.release.apply_values()
+        self.namespace.kubectl("delete", "pvc", f"data-{pod}")
+        self.release.cli("operator", "raft", "remove-peer", pod)
+
+    def _check_replica(self, pod: str) -> None:
+        wait_for("the replica", lambda: self.namespace.ready_endpoints("tenure-replica") == {pod})
+        check(pod not in self.namespace.ready_endpoints("tenure"), "the voters' Service selects it")
+
+        non_voters = [member["node_id"] for member in self.release.members() if not member["voter"]]
+        check(non_voters == [pod], f"non-voters: {non_voters}")
+
+        value = self.application.change_secret()
+        read = self.release.cli("read", "-field=value", "app/password", pod=pod)
+        check(read.strip() == value, "the replica returned an old value")
+
     def leader_kill(self) -> None:
         """Send SIGKILL to the active node."""
         pod = self.namespace.get("pod", self.release.active())
@@ -247,6 +285,9 @@ STEPS = [
     Step(Scenario.rolling_restart),
     Step(Scenario.services),
     Step(Scenario.job),
+    Step(Scenario.exec_login),
+    Step(Scenario.tenure_run),
+    Step(Scenario.read_replicas),
     Step(
         Scenario.leader_kill,
         planned=False,

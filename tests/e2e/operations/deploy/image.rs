@@ -8,7 +8,7 @@ use super::checks::Findings;
 use super::files::{Files, Manifests, array_at, repository, string_at};
 use crate::TestResult;
 
-/// The shared libraries in the image: glibc, libgcc and libstdc++.
+/// The libraries that `.ci/build-static` can link into the image's binary: glibc, libgcc and libstdc++.
 pub const LIBRARIES: &[&str] = &[
     "ld-linux-x86-64.so.2",
     "ld-linux-aarch64.so.1",
@@ -94,8 +94,7 @@ pub fn check(files: &Files, manifests: &Manifests, findings: &mut Findings) -> T
     Ok(())
 }
 
-/// Checks that both stages use the same Debian release, and so the same glibc, and that the builder
-/// has the required Rust version.
+/// Checks that the image has no base, and that the builder has the required Rust version.
 fn check_base_images(
     build_stage: &[String],
     final_stage: &[String],
@@ -104,9 +103,9 @@ fn check_base_images(
     let (Some(build_stage), Some(final_stage)) = (build_stage.first(), final_stage.first()) else {
         bail!("the Dockerfile must have two stages");
     };
-    let is_expected = build_stage.contains("-trixie") && final_stage.contains("-debian13:");
-    findings
-        .expect(is_expected, || format!("{build_stage} and {final_stage} are not both Debian 13"));
+    findings.expect(final_stage == "scratch", || {
+        format!("`make dist-image` cannot build on {final_stage}")
+    });
     let manifest = fs::read_to_string(repository().join("Cargo.toml"))?;
     let expected = manifest
         .lines()
@@ -127,7 +126,8 @@ fn check_packages(
     findings: &mut Findings,
 ) -> TestResult {
     let setup = files.get(".ci/setup")?;
-    let mut expected = BTreeSet::new();
+    // For deploy/package/notices.
+    let mut expected = BTreeSet::from(["python3"]);
     let mut tests_only = false;
     for line in setup.lines() {
         tests_only = (tests_only && line != "fi") || line.contains("-n \"$tests\" ]");

@@ -77,7 +77,7 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (DOCKERFILE, "EXPOSE 8200 ", "EXPOSE 8100 ", "EXPOSE"),
     (DOCKERFILE, "[\"/usr/local/bin/tenure\"]", "[\"/usr/bin/tenure\"]", "entry point"),
     (DOCKERFILE, "-config=", "-config=/", "CMD of the image"),
-    (DOCKERFILE, "cc-debian13", "cc-debian12", "not both Debian 13"),
+    (DOCKERFILE, "FROM scratch", "FROM debian", "cannot build on debian"),
     (DOCKERFILE, "rust:1.95", "rust:1.80", "is not Rust"),
     (DOCKERFILE, "make libclang-dev", "make", "packages of the image"),
     (".dockerignore", "target\n", "target\nraft\n", "leaves out raft"),
