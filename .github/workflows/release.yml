@@ -11,7 +11,7 @@ permissions: {}
 
 jobs:
   chart:
-    name: Version check and chart
+    name: Version check, chart, wheel and SBOM
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -23,45 +23,25 @@ jobs:
       - name: Check that the tag matches the version
         if: github.event_name == 'push'
         run: deploy/package/version "$GITHUB_REF_NAME"
-      - run: make dist-chart
+      - run: rustup default 1.95
+      - run: make dist-chart dist-wheel dist-sbom
       - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         with:
           name: part-chart
-          path: target/dist/tenure-*.tgz
-          if-no-files-found: error
-          retention-days: 1
-
-  packages:
-    name: Tarball, Debian package and SBOM
-    needs: chart
-    runs-on: ubuntu-24.04
-    # The binary needs a glibc at least as new as the builder's, so build on Debian 12.
-    container: rust:1.95-bookworm
-    timeout-minutes: 120
-    permissions:
-      contents: read
-    steps:
-      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
-        with:
-          persist-credentials: false
-      - run: .ci/apt-install dpkg-dev python3
-      - run: make dist-sbom dist
-      - name: Check that the package installs and runs
-        run: .ci/apt-install ./target/dist/tenure_*.deb && tenure -v
-      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
-        with:
-          name: part-packages
           path: |
-            target/dist/tenure-*.tar.gz
-            target/dist/tenure_*.deb
+            target/dist/tenure-*.tgz
+            target/dist/tenure_*.whl
             target/dist/tenure-*.cdx.json
           if-no-files-found: error
           retention-days: 1
 
-  image:
-    name: Image
+  linux:
+    name: Tarball, Debian package and image
     needs: chart
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     permissions:
       contents: read
@@ -69,19 +49,51 @@ jobs:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
-      - run: make dist-image
+      - run: rustup default 1.95
+      - run: make dist dist-image
+      - name: Check that the package installs and runs
+        run: .ci/apt-install ./target/dist/tenure_*.deb && tests/dist/run target/dist tarball
       - name: Check that the image runs
-        run: docker run --rm --network none "tenure:$(deploy/package/version)" -v
+        run: |
+          docker load --input target/dist/tenure-*.image.tar
+          docker run --detach --publish 127.0.0.1:8200:8200 "tenure:$(deploy/package/version)" \
+            server -dev -dev-listen-address=0.0.0.0:8200
+          curl --fail --retry 30 --retry-delay 1 --retry-all-errors http://127.0.0.1:8200/v1/sys/health
       - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         with:
-          name: part-image
-          path: target/dist/tenure-*.image.tar
+          name: part-${{ matrix.runner }}
+          path: |
+            target/dist/tenure-*.tar.gz
+            target/dist/tenure_*.deb
+            target/dist/tenure-*.image.tar
+          if-no-files-found: error
+          retention-days: 1
+
+  macos:
+    name: macOS client
+    needs: chart
+    runs-on: macos-15
+    timeout-minutes: 60
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
+        with:
+          persist-credentials: false
+      - run: rustup default 1.95
+      - run: make dist-client
+      - name: Check that the client runs
+        run: target/client/tenure version
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+        with:
+          name: part-macos
+          path: target/dist/tenure-client-*.tar.gz
           if-no-files-found: error
           retention-days: 1
 
   checksums:
     name: Checksums
-    needs: [chart, packages, image]
+    needs: [chart, linux, macos]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -102,7 +114,7 @@ jobs:
           path: target/dist
           if-no-files-found: error
 
-  # The only job that can write to the repository. It runs no code from the checkout or the build.
+  # The only job that can sign, or write to the repository. It runs no code from the checkout or the build.
   draft:
     name: Draft release
     if: github.event_name == 'push'
@@ -111,11 +123,18 @@ jobs:
     timeout-minutes: 10
     permissions:
       contents: write
+      id-token: write
+      attestations: write
     steps:
       - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
         with:
           name: release
       - run: sha256sum --check SHA256SUMS
+      - uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3.0.0
+        # Most GitHub plans offer attestations only for public repositories.
+        if: ${{ !github.event.repository.private }}
+        with:
+          subject-checksums: SHA256SUMS
       - name: Create the draft
         env:
           GH_TOKEN: ${{ github.token }}
