@@ -242,7 +242,7 @@ check: lint ## formatting, lints, licences and advisories
 	.ci/deny
 
 # The comparison reports any peer that could not be installed.
-bench-compare: bench-build #: B=compare every published comparison with OpenBao, Vault (needs micromamba) and etcd (about 12 minutes)
+bench-compare: bench-build #: B=compare every published comparison with OpenBao, Vault (needs micromamba) and etcd (about 13 minutes)
 	$(BENCH) compare $(addprefix --openbao=,$(shell .ci/bao)) \
 	  $(addprefix --vault=,$(shell .ci/vault)) $(addprefix --etcd=,$(shell .ci/etcd)) $(ARGS)
 
