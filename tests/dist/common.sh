@@ -3,6 +3,7 @@
 
 work=$(mktemp -d)
 trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
+trap 'echo "FAIL $0:$LINENO: $BASH_COMMAND" >&2' ERR
 
 fail() {
   echo "FAIL $*" >&2
