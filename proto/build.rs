@@ -195,15 +195,18 @@ fn is_typed(service: &str, method: &str) -> bool {
 
 /// Generates an `impl Rpc` for each request, and macros that list the unary requests.
 fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
-    let (mut impls, mut list, mut typed) = (String::new(), String::new(), String::new());
+    let mut impls = String::new();
+    let mut list = String::new();
+    let mut typed = String::new();
     for file in &public.file {
         for service in &file.service {
             for method in &service.method {
-                let (service, method_name) = (service.name(), method.name());
+                let service = service.name();
+                let method_name = method.name();
                 let package = file.package();
                 let message = |full: &str| full.rsplit('.').next().unwrap_or(full).to_owned();
-                let (request, answer) =
-                    (message(method.input_type()), message(method.output_type()));
+                let request = message(method.input_type());
+                let answer = message(method.output_type());
                 impls += &format!(
                     "impl crate::Rpc for {request} {{
                         const METHOD: &'static str = \"/{package}.{service}/{method_name}\";
@@ -212,9 +215,10 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
                     }}\n"
                 );
                 if !method.client_streaming() && !method.server_streaming() {
-                    let list = match is_typed(service, method_name) {
-                        true => &mut typed,
-                        false => &mut list,
+                    let list = if is_typed(service, method_name) {
+                        &mut typed
+                    } else {
+                        &mut list
                     };
                     *list += &format!("$crate::v1::{request},\n");
                 }

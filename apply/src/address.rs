@@ -96,9 +96,10 @@ impl Address {
 
     /// Returns a string that is equal for all spellings of the address.
     pub fn key(&self) -> String {
-        let path = match self.r#type.resource.folds_case {
-            true => Self::new(self.r#type, &self.mount, &self.name.to_lowercase()).path(),
-            false => self.path(),
+        let path = if self.r#type.resource.folds_case {
+            Self::new(self.r#type, &self.mount, &self.name.to_lowercase()).path()
+        } else {
+            self.path()
         };
         match self.kind() {
             Kind::EntityAlias | Kind::GroupAlias => format!("{path}\n{}", self.mount),
@@ -133,8 +134,9 @@ impl fmt::Display for Address {
 
 /// Joins two paths, either of which can be empty.
 pub(crate) fn join(parent: &str, child: &str) -> String {
-    match parent.is_empty() || child.is_empty() {
-        true => [parent, child].concat(),
-        false => [parent, "/", child].concat(),
+    if parent.is_empty() || child.is_empty() {
+        [parent, child].concat()
+    } else {
+        [parent, "/", child].concat()
     }
 }

@@ -79,7 +79,8 @@ impl Caller {
             caller
                 .own
                 .extend([alias.address.key(), Address::for_mount(mount).key()]);
-            let (meta, name) = (&alias.data["metadata"], text(&alias.data["name"]));
+            let meta = &alias.data["metadata"];
+            let name = text(&alias.data["name"]);
             match logins.first_mut().filter(|_| direct.is_some()) {
                 _ if alias.address.kind() == Kind::GroupAlias => {}
                 Some(login) if login.mount == mount => login.alias = name,
@@ -121,7 +122,9 @@ impl Caller {
                 .flatten()
                 .any(|name| name.to_lowercase() == one.address.name.to_lowercase())
         };
-        let (mut own, mut roles, mut mappings) = (Vec::new(), Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut roles = Vec::new();
+        let mut mappings = Vec::new();
         for one in in_mount {
             let resource = &one.address.r#type.resource;
             match (Role::for_address(&one.address), resource.parent()) {

@@ -38,8 +38,9 @@ impl Config {
     /// Fails if a file is unreadable or invalid.
     pub fn load(paths: &[PathBuf]) -> Result<Self> {
         let mut errors = Error::default();
-        let (mut objects, mut mounts, mut unbound) =
-            (Objects::new(), Mounts::default(), Vec::new());
+        let mut objects = Objects::new();
+        let mut mounts = Mounts::default();
+        let mut unbound = Vec::new();
         let blocks = files::read_blocks(paths, &mut errors).into_iter();
         let (in_mounts, others): (Vec<_>, Vec<_>) =
             blocks.partition(|block| ["resource", "secret"].contains(&block.keyword.as_str()));
@@ -66,7 +67,8 @@ impl Config {
     /// # Errors
     /// Fails if a backend rejects an object, if mounts overlap, or if objects depend on each other.
     pub fn validate(&self) -> Result<Vec<String>> {
-        let (rehearser, mut errors) = (Rehearser::new()?, Error::default());
+        let rehearser = Rehearser::new()?;
+        let mut errors = Error::default();
         for object in self.objects.values() {
             errors.collect(rehearser.expected(object, rehearse::Target::Unknown));
             if object.address.kind() == Kind::Issuer {
@@ -98,7 +100,8 @@ impl Config {
         let (objects, mounts) = self.bind_all(&snapshot.mounts)?;
         let plan = Plan::new(objects, mounts, snapshot, None, &Options::default())?;
         issuer::check_ttls(&plan, None)?;
-        let (rehearser, mut errors) = (Rehearser::new()?, Error::default());
+        let rehearser = Rehearser::new()?;
+        let mut errors = Error::default();
         for change in &plan.changes {
             let Some(object) = &change.object else {
                 continue;
@@ -126,7 +129,8 @@ impl Config {
 
     /// Returns all objects, and the mounts that a cluster with `existing` has once they are applied.
     pub(crate) fn bind_all(&self, existing: &Mounts) -> Result<(Objects, Mounts)> {
-        let (mut objects, mounts) = (self.objects.clone(), self.mounts_after(existing));
+        let mut objects = self.objects.clone();
+        let mounts = self.mounts_after(existing);
         let mut errors = Error::default();
         for block in &self.unbound {
             let missing = || invalid(block, "no such mount is declared or exists");
@@ -158,9 +162,10 @@ fn invalid(block: &Block, problem: impl std::fmt::Display) -> Error {
 fn label(block: &Block) -> Result<&str> {
     let label = block.label.trim_matches('/');
     Path::parse_logical(label).map_err(|error| invalid(block, error))?;
-    match label.trim() == label {
-        true => Ok(label),
-        false => Err(invalid(block, "must not start or end with white space")),
+    if label.trim() == label {
+        Ok(label)
+    } else {
+        Err(invalid(block, "must not start or end with white space"))
     }
 }
 
@@ -180,9 +185,10 @@ fn read_block(mut block: Block) -> Result<Vec<Object>> {
     };
     let mut aliases = Vec::new();
     for item in mem::take(&mut block.items) {
-        match matches!(address.kind(), Kind::Entity | Kind::Group) && item.key.text == "alias" {
-            true => aliases.extend(files::labelled_blocks(item, &block.location)?),
-            false => block.items.push(item),
+        if matches!(address.kind(), Kind::Entity | Kind::Group) && item.key.text == "alias" {
+            aliases.extend(files::labelled_blocks(item, &block.location)?)
+        } else {
+            block.items.push(item)
         }
     }
     let owner = Object::new(address, &block.location, &block.items)?;
@@ -209,7 +215,8 @@ fn mount_address(block: &Block) -> Result<Address> {
 }
 
 fn read_alias(owner: &Object, block: &Block) -> Result<Object> {
-    let (mount, name) = (auth_mount(label(block)?), &owner.address.name);
+    let mount = auth_mount(label(block)?);
+    let name = &owner.address.name;
     if owner.address.kind() == Kind::Entity {
         let address = Address::new(&system::ENTITY_ALIAS, &mount.mount, name);
         return Object::new(address, &block.location, &block.items);

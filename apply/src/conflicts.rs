@@ -23,7 +23,8 @@ pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, e
     check_mounts(objects, all, errors);
     let mut aliases = BTreeMap::new();
     for (key, object) in objects {
-        let (address, path) = (&object.address, &object.address.mount);
+        let address = &object.address;
+        let path = &object.address.mount;
         let is_issuer = |path| backends.resource(path).is_ok_and(|found| found.is_some());
         let conflict = match address.kind() {
             _ if snapshot.occupied.contains(key) => {
@@ -69,7 +70,8 @@ pub(crate) fn check_mounts<'a>(
     };
     for object in objects.values().filter(|object| is_mount(&object.address)) {
         let path = &object.address.mount;
-        let other = (mounts.iter())
+        let other = mounts
+            .iter()
             .find(|other| contains(path, &other.mount) || contains(&other.mount, path));
         if let Some(other) = other {
             errors.add(object.error(&format!("the path overlaps that of {other}")));
@@ -155,11 +157,12 @@ pub(crate) fn find_displaced_aliases(
         ) else {
             continue;
         };
-        match change.address.kind() == Kind::EntityAlias && change.before.is_none() {
-            true => change.displaced = Some((*other).clone()),
-            false => errors.add(object.error(&format!(
+        if change.address.kind() == Kind::EntityAlias && change.before.is_none() {
+            change.displaced = Some((*other).clone());
+        } else {
+            errors.add(object.error(&format!(
                 "name: is in use by {other}; delete that alias first"
-            ))),
+            )))
         }
     }
 }

@@ -84,7 +84,8 @@ impl Change {
         resend: bool,
         rehearser: &Rehearser,
     ) -> Result<Option<Self>> {
-        let (r#type, before) = (object.address.r#type, &stored.values);
+        let r#type = object.address.r#type;
+        let before = &stored.values;
         let resource = &r#type.resource;
         // Some reads report whether a secret is set.
         let resend = resend
@@ -123,7 +124,8 @@ impl Change {
         }
         // A write that replaces a key sets every field again.
         let replaces_key = resend && resource.holds_key;
-        let (mut after, mut body) = (before.clone(), object.written.clone());
+        let mut after = before.clone();
+        let mut body = object.written.clone();
         for field in &changed {
             if !replaces_key {
                 check_change(object, field, before, &expected)?;
@@ -191,7 +193,8 @@ impl Change {
 
 /// Rejects a change that the server would reject or ignore.
 fn check_change(object: &Object, field: &Field, before: &Values, after: &Values) -> Result<()> {
-    let (resource, name) = (&object.address.r#type.resource, field.name);
+    let resource = &object.address.r#type.resource;
+    let name = field.name;
     let is_downgrade = name == "options" && matches!(object.address.kind(), Kind::Mount(_));
     if resource.fixed.contains(&name)
         || ((resource.one_way.contains(&name) || is_downgrade) && !after.contains_key(name))

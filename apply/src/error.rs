@@ -61,16 +61,19 @@ impl Error {
 
     /// Fails if a problem was added.
     pub(crate) fn into_result(self) -> Result<()> {
-        match self.problems.is_empty() {
-            true => Ok(()),
-            false => Err(self),
+        if self.problems.is_empty() {
+            Ok(())
+        } else {
+            Err(self)
         }
     }
 }
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (shown, hidden) = (self.problems).split_at(self.problems.len().min(PROBLEMS_SHOWN_MAX));
+        let (shown, hidden) = self
+            .problems
+            .split_at(self.problems.len().min(PROBLEMS_SHOWN_MAX));
         f.write_str(&shown.join("\n"))?;
         match hidden.len() {
             0 => Ok(()),
@@ -90,9 +93,10 @@ pub(crate) fn is_invisible(c: char) -> bool {
 pub(crate) fn printable(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        match is_invisible(c) {
-            true => out.extend(c.escape_default()),
-            false => out.push(c),
+        if is_invisible(c) {
+            out.extend(c.escape_default())
+        } else {
+            out.push(c)
         }
     }
     out

@@ -52,7 +52,8 @@ pub async fn export(cluster: &dyn Cluster) -> Result<Export> {
 }
 
 fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
-    let (rehearser, mut export) = (Rehearser::new()?, Export::default());
+    let rehearser = Rehearser::new()?;
+    let mut export = Export::default();
     let all = || snapshot.objects.values();
     let members = all().flat_map(|stored| names(&stored.values, MEMBER_ENTITIES));
     let members: BTreeSet<_> = members.collect();
@@ -66,7 +67,8 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
     }
     objects.sort_by_key(|stored| order::stage(&stored.address));
     for stored in objects {
-        let (address, values) = (&stored.address, &stored.values);
+        let address = &stored.address;
+        let values = &stored.values;
         let aliases = aliases.remove(&address.key()).unwrap_or_default();
         let is_implicit = match address.kind() {
             Kind::Policy => {
@@ -158,7 +160,8 @@ fn write_fields(
     block: &mut String,
     export: &mut Export,
 ) {
-    let (address, mut lines) = (&stored.address, Vec::new());
+    let address = &stored.address;
+    let mut lines = Vec::new();
     let needs_history = fields_that_need_history(stored, rehearser);
     let mut withheld = Vec::new();
     for field in &address.r#type.fields {
@@ -186,7 +189,8 @@ fn write_fields(
             || field.required
             || (field.name == ALIAS_CASE && ignores_alias_case_by_default(address, &stored.values))
         {
-            let (name, mut value) = (field.name, value::get(&stored.values, field));
+            let name = field.name;
+            let mut value = value::get(&stored.values, field);
             let mut warn = |text: String| export.warnings.push(printable(&text));
             if field.content == Content::KeyFile && remove_private_keys(&mut value) {
                 warn(format!(
@@ -195,14 +199,13 @@ fn write_fields(
             }
             // A read has already redacted a connection URL, but kept its `{{password}}`.
             let is_redacted = address.r#type.resource.redacted.contains(&name);
-            match !is_redacted && field.content.has_secret(&value) {
-                true => {
-                    warn(format!(
-                        "left out {name} of {address}, which appears to contain a secret; set it before you apply the files"
-                    ));
-                    withheld.push(name);
-                }
-                false => lines.push((name, format_value(field, &value))),
+            if !is_redacted && field.content.has_secret(&value) {
+                warn(format!(
+                    "left out {name} of {address}, which appears to contain a secret; set it before you apply the files"
+                ));
+                withheld.push(name);
+            } else {
+                lines.push((name, format_value(field, &value)))
             }
         }
     }

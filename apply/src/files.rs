@@ -33,9 +33,11 @@ pub(crate) struct Block {
 
 /// Returns the blocks of the files at or under `paths`, and adds every problem to `errors`.
 pub(crate) fn read_blocks(paths: &[PathBuf], errors: &mut Error) -> Vec<Block> {
-    let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut files = Vec::new();
+    let mut seen = BTreeSet::new();
     for path in paths {
-        let (seen_count, file_count) = (seen.len(), files.len());
+        let seen_count = seen.len();
+        let file_count = files.len();
         let root = path.canonicalize().map_err(|error| io_error(path, &error));
         let found = root.and_then(|root| find_files(path, &root, &mut seen, &mut files));
         // With -prune, a wrong directory would otherwise delete everything.
@@ -135,7 +137,8 @@ fn parse(path: &Path) -> Result<Vec<Block>> {
 
 /// Converts an item to blocks that have exactly one label.
 pub(crate) fn labelled_blocks(item: Item, file: &Location) -> Result<Vec<Block>> {
-    let (keyword, line) = (item.key.text.clone(), item.key.at.line);
+    let keyword = item.key.text.clone();
+    let line = item.key.at.line;
     let invalid = |line| {
         let problem =
             format!("{keyword}: must be a block with one label: {keyword} \"NAME\" {{ … }}");

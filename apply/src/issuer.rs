@@ -100,9 +100,10 @@ pub(crate) fn check(object: &Object) -> Result<(), String> {
             None => return invalid("signed_by: must be the path of an issuer: MOUNT/issuer/NAME"),
         }
     }
-    match generate.contains_key("common_name") {
-        true => Ok(()),
-        false => invalid("common_name: this field is required"),
+    if generate.contains_key("common_name") {
+        Ok(())
+    } else {
+        invalid("common_name: this field is required")
     }
 }
 
@@ -135,10 +136,8 @@ pub(crate) fn rehearse(object: &Object, bundle: Option<&str>) -> Result<()> {
         return Ok(());
     };
     rehearsal.computes = true;
-    let (request, settings) = (
-        Zeroizing::new(request.to_string()),
-        Value::from(settings).to_string(),
-    );
+    let request = Zeroizing::new(request.to_string());
+    let settings = Value::from(settings).to_string();
     match rehearsal.run(
         pki,
         &[(path, &request), ("issuer/default", &settings)],
@@ -225,7 +224,8 @@ pub(crate) async fn create(
     body: &mut Map<String, Value>,
     warnings: &mut Vec<String>,
 ) -> Result<String> {
-    let (mount, name) = (&address.mount, &address.name);
+    let mount = &address.mount;
+    let name = &address.name;
     if let Some(bundle) = body.remove(BUNDLE) {
         let path = format!("{mount}/issuers/import/bundle");
         return imported_issuer(

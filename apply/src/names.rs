@@ -241,7 +241,9 @@ pub(crate) fn for_each_string(value: &mut Value, visit: &mut dyn FnMut(&mut Stri
             .iter_mut()
             .for_each(|item| for_each_string(item, visit)),
         Value::Object(entries) => {
-            (entries.values_mut()).for_each(|entry| for_each_string(entry, visit));
+            entries
+                .values_mut()
+                .for_each(|entry| for_each_string(entry, visit));
         }
         _ => {}
     }

@@ -48,7 +48,8 @@ impl Object {
         let mut errors = Error::default();
         for item in items {
             if let Err(problem) = object.add(item) {
-                let (location, address) = (location.at(item.key.at.line), &object.address);
+                let location = location.at(item.key.at.line);
+                let address = &object.address;
                 let name = &item.key.text;
                 let problem = problem
                     .strip_prefix(&format!("{name}: "))
@@ -86,7 +87,8 @@ impl Object {
     }
 
     fn add(&mut self, item: &Item) -> Result<(), String> {
-        let (r#type, name) = (self.address.r#type, item.key.text.as_str());
+        let r#type = self.address.r#type;
+        let name = item.key.text.as_str();
         let any_secret = Field::new("", FieldKind::Text, "").secret().write_only();
         let (field, name) = match r#type.field(name) {
             _ if r#type.kind == Kind::Secret => (&any_secret, name),
@@ -130,7 +132,8 @@ impl Object {
 
     /// Sets a field that is not a reference.
     pub fn set(&mut self, field: &Field, mut value: Value) -> Result<(), String> {
-        let (r#type, parsed) = (self.address.r#type, value::parse(field, &value)?);
+        let r#type = self.address.r#type;
+        let parsed = value::parse(field, &value)?;
         if [MEMBER_ENTITIES, MEMBER_GROUPS].contains(&field.name) {
             value = parsed.clone().unwrap_or_else(|| json!([]));
         }
@@ -231,7 +234,8 @@ impl Object {
 
     /// Returns the objects that must exist before this one, each with the field that names it.
     pub fn dependencies(&self, mounts: &Mounts) -> Vec<(&str, Address)> {
-        let (address, values) = (&self.address, &self.values);
+        let address = &self.address;
+        let values = &self.values;
         let mut all = Vec::from_iter(address.owner().map(|owner| ("alias", owner)));
         let is_mount = matches!(address.kind(), Kind::Mount(_));
         let is_built_in =

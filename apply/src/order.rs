@@ -16,7 +16,8 @@ pub(crate) type Dependencies<'o> = BTreeMap<&'o str, Vec<(&'o str, Address)>>;
 
 /// Returns the dependencies of each object.
 pub(crate) fn dependencies<'o>(objects: &'o Objects, mounts: &Mounts) -> Dependencies<'o> {
-    (objects.iter())
+    objects
+        .iter()
         .map(|(key, object)| (key.as_str(), object.dependencies(mounts)))
         .collect()
 }
@@ -77,7 +78,9 @@ pub(crate) fn topological<T: Copy + Ord>(
     roots: Vec<T>,
     needs: impl Fn(T) -> Vec<T>,
 ) -> Result<Vec<T>, (T, T)> {
-    let (mut sorted, mut done, mut open) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut sorted = Vec::new();
+    let mut done = BTreeSet::new();
+    let mut open = BTreeSet::new();
     // Each entry is a node, and whether its dependencies have been visited.
     let mut stack: Vec<_> = roots.into_iter().rev().map(|root| (root, false)).collect();
     while let Some((node, is_visited)) = stack.pop() {

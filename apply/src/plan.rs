@@ -93,13 +93,13 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
         };
         if !options.allows_deleting(address) && prune::holds_data(api, stored).await? {
             let name = address.flag_name();
-            (plan.obstacles).push(format!(
+            plan.obstacles.push(format!(
                 "deleting {address} destroys data; to allow that, add -delete={name}"
             ));
         }
         let field = address.r#type.resource.deletion_field;
         if let Some(field) = field.filter(|field| !stored.values.contains_key(field)) {
-            (plan.obstacles).push(format!(
+            plan.obstacles.push(format!(
                 "{address} cannot be deleted until {field} = true is applied"
             ));
         }
@@ -117,7 +117,8 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     for path in &options.delete {
         let mut deletions = plan.changes.iter().filter(|change| change.object.is_none());
         if !deletions.any(|change| change.address.flag_name() == path.trim_matches('/')) {
-            (plan.warnings).push(format!("-delete={path} names no object that is deleted"));
+            plan.warnings
+                .push(format!("-delete={path} names no object that is deleted"));
         }
     }
     if plan
@@ -199,7 +200,8 @@ impl Plan {
         let mut errors = Error::default();
         conflicts::check(&objects, &mounts, &snapshot, &mut errors);
         let resent = resent_objects(&objects, options, &mut errors);
-        let (mut changes, mut warnings) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut warnings = Vec::new();
         for (key, object) in order::sort(&objects, &dependencies)? {
             let stored = snapshot.objects.get(key);
             let change = match stored {
@@ -234,7 +236,8 @@ impl Plan {
             &caller,
             options,
         )?;
-        let (mut undeclared_count, mut errors) = (undeclared.changes.len(), Error::default());
+        let mut undeclared_count = undeclared.changes.len();
+        let mut errors = Error::default();
         if options.prune {
             undeclared_count = 0;
             errors = undeclared.undecided;
@@ -261,9 +264,10 @@ impl Plan {
             &snapshot,
             &caller.own,
         ));
-        let access = match changes.is_empty() {
-            true => Report::default(),
-            false => Engine::new(&snapshot, &changes).report(),
+        let access = if changes.is_empty() {
+            Report::default()
+        } else {
+            Engine::new(&snapshot, &changes).report()
         };
         Ok(Self {
             access,
@@ -305,7 +309,8 @@ impl Plan {
             let is_identity = object.address.mount == schema::IDENTITY;
             let fields = object.address.r#type.fields.iter();
             let fields = fields.filter(|field| object.values.contains_key(field.name));
-            let mut required = (fields.map(|field| (field.name, field.min_cluster_version)))
+            let mut required = fields
+                .map(|field| (field.name, field.min_cluster_version))
                 .chain(backend.map(|backend| ("type", backend.min_cluster_version)))
                 .chain(is_identity.then_some(("resource", ClusterVersion::V5)))
                 .chain(system::gated_policy_feature(
@@ -340,14 +345,14 @@ fn complete_alias_case(objects: &mut Objects, snapshot: &Snapshot) {
 
 /// Rewrites the values that only this cluster can normalize: its accessors and IDs, and user names.
 fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
-    let keeps_case: BTreeMap<_, _> = (snapshot
+    let keeps_case: BTreeMap<_, _> = snapshot
         .objects
         .values()
-        .map(|one| (&one.address, &one.values)))
-    .chain(objects.values().map(|one| (&one.address, &one.values)))
-    .filter(|(address, _)| matches!(address.kind(), Kind::Mount(_)))
-    .map(|(address, values)| (address.mount.clone(), values.contains_key(ALIAS_CASE)))
-    .collect();
+        .map(|one| (&one.address, &one.values))
+        .chain(objects.values().map(|one| (&one.address, &one.values)))
+        .filter(|(address, _)| matches!(address.kind(), Kind::Mount(_)))
+        .map(|(address, values)| (address.mount.clone(), values.contains_key(ALIAS_CASE)))
+        .collect();
     for object in objects.values_mut() {
         for value in object
             .values
@@ -411,7 +416,8 @@ fn resent_objects<'o>(
     let mut keys = BTreeSet::new();
     for pattern in &options.resend {
         let matching = objects.iter().filter(|(_, object)| {
-            let (pattern, address) = (pattern.trim_matches('/'), &object.address);
+            let pattern = pattern.trim_matches('/');
+            let address = &object.address;
             // Without a reference, the stored secret is cleared, so the object must be named in full.
             let can_be_cleared =
                 address.r#type.resource.secrets.is_some() && !pattern.ends_with('*');

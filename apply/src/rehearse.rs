@@ -108,11 +108,14 @@ impl Rehearser {
         }
         let mut body = object.written.clone();
         body.extend(
-            (secrets.iter()).map(|(field, secret)| (field.clone(), secret.as_str().into())),
+            secrets
+                .iter()
+                .map(|(field, secret)| (field.clone(), secret.as_str().into())),
         );
         match self.create(&object.address, body) {
             Rehearsed::Rejected(problem)
-                if (object.field_named_in(&problem))
+                if object
+                    .field_named_in(&problem)
                     .is_some_and(|name| secrets.contains_key(name)) =>
             {
                 Err(object.error(&without_secrets(&problem, secrets)))
@@ -160,8 +163,9 @@ pub(crate) fn creation_writes(
         return vec![("", body.into())];
     };
     let fields = r#type.fields_at(r#type.resource.path);
-    let (create, update): (Map<_, _>, Map<_, _>) =
-        (body.into_iter()).partition(|(name, _)| fields.iter().any(|field| field.name == name));
+    let (create, update): (Map<_, _>, Map<_, _>) = body
+        .into_iter()
+        .partition(|(name, _)| fields.iter().any(|field| field.name == name));
     let update = (!update.is_empty()).then(|| (suffix, update.into()));
     [("", create.into())].into_iter().chain(update).collect()
 }

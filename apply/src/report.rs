@@ -25,16 +25,18 @@ impl Change {
     }
 
     fn describe(&self, names: &Names, out: &mut Vec<String>) {
-        let ((sign, verb), address) = (self.action(), &self.address);
+        let (sign, verb) = self.action();
+        let address = &self.address;
         let Some(object) = &self.object else {
             return out.push(format!("{sign} {verb} {address}"));
         };
         out.push(format!("{sign} {verb} {address}  # {}", object.location));
-        let shown = |field: &Field, value: Value| match field.name == "name"
-            && names.is_role_id(address, &value)
-        {
-            true => "(a role ID)".into(),
-            false => value,
+        let shown = |field: &Field, value: Value| {
+            if field.name == "name" && names.is_role_id(address, &value) {
+                "(a role ID)".into()
+            } else {
+                value
+            }
         };
         if let Some(before) = &self.before {
             for field in self.changed_fields() {
@@ -84,7 +86,8 @@ fn describe_field(field: &Field, old: Option<&Value>, new: &Value, out: &mut Vec
 
 /// Returns the lines of both texts, each marked as removed, added or common.
 fn line_diff<'t>(old: &'t str, new: &'t str) -> Vec<(char, &'t str)> {
-    let (old, new): (Vec<_>, Vec<_>) = (old.lines().collect(), new.lines().collect());
+    let old: Vec<_> = old.lines().collect();
+    let new: Vec<_> = new.lines().collect();
     if old.len().saturating_mul(new.len()) > DIFF_CELLS_MAX {
         let removed = old.into_iter().map(|line| ('-', line));
         return removed
@@ -95,13 +98,16 @@ fn line_diff<'t>(old: &'t str, new: &'t str) -> Vec<(char, &'t str)> {
     let mut common = vec![vec![0_u32; new.len() + 1]; old.len() + 1];
     for i in (0..old.len()).rev() {
         for j in (0..new.len()).rev() {
-            common[i][j] = match old[i] == new[j] {
-                true => common[i + 1][j + 1] + 1,
-                false => common[i + 1][j].max(common[i][j + 1]),
+            common[i][j] = if old[i] == new[j] {
+                common[i + 1][j + 1] + 1
+            } else {
+                common[i + 1][j].max(common[i][j + 1])
             };
         }
     }
-    let (mut i, mut j, mut lines) = (0, 0, Vec::new());
+    let mut i = 0;
+    let mut j = 0;
+    let mut lines = Vec::new();
     loop {
         let line = match (old.get(i), new.get(j)) {
             (Some(old), Some(new)) if old == new => (' ', *old),

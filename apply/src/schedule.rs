@@ -65,7 +65,8 @@ pub(crate) fn sort(
         }
         phases.push(phase);
     }
-    let (engine, edges) = (Engine::new(snapshot, changes), edges(changes, dependencies));
+    let engine = Engine::new(snapshot, changes);
+    let edges = edges(changes, dependencies);
     let mut order = by_phase(changes, &phases, &edges)?;
     let last = order
         .iter()
@@ -105,7 +106,8 @@ pub(crate) fn sort(
 }
 
 fn phase(change: &Change, direction: Direction, callers: &BTreeSet<String>) -> Phase {
-    let (address, is_deletion) = (&change.address, change.object.is_none());
+    let address = &change.address;
+    let is_deletion = change.object.is_none();
     match (direction.loses, direction.gains) {
         _ if is_deletion && matches!(address.kind(), Kind::Mount(_)) => Phase::MountDeletions,
         _ if direction.caller_loses => Phase::CallersLosses,
@@ -151,7 +153,8 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
             }
         }
         // The server rejects a cycle of groups, even if a later write would break it.
-        let (mut pending, mut seen) = (vec![keys[index].clone()], BTreeSet::new());
+        let mut pending = vec![keys[index].clone()];
+        let mut seen = BTreeSet::new();
         while let Some(key) = pending.pop() {
             let members = needs(&key).filter(|(field, _)| *field == MEMBER_GROUPS);
             for (_, member) in members.filter(|(_, member)| seen.insert(member.key())) {
@@ -167,7 +170,9 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
             }
         }
         // Deleting a member would change its group.
-        let old = (change.before.iter())
+        let old = change
+            .before
+            .iter()
             .filter(|_| !change.volatile.contains(&MEMBER_ENTITIES))
             .flat_map(|old| members(&old.values));
         for member in old

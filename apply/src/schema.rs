@@ -48,7 +48,9 @@ pub(crate) struct Type {
 static BACKEND_TYPES: LazyLock<Vec<Type>> = LazyLock::new(|| {
     let backends = ALL.iter().copied();
     let types = backends.flat_map(|backend| {
-        (backend.resources()).map(move |resource| Type::for_backend(backend, resource))
+        backend
+            .resources()
+            .map(move |resource| Type::for_backend(backend, resource))
     });
     types.collect()
 });
@@ -101,7 +103,9 @@ impl Type {
 
     /// Returns the fields of the write at a backend's pattern.
     pub fn fields_at(&self, pattern: &str) -> &'static [Field] {
-        let write = (self.backend).and_then(|backend| backend.endpoint_at(Verb::Write, pattern));
+        let write = self
+            .backend
+            .and_then(|backend| backend.endpoint_at(Verb::Write, pattern));
         write.map_or(&[], |write| write.fields)
     }
 

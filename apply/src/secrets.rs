@@ -49,9 +49,10 @@ impl Reference {
         match (parts, value.as_object().map_or(0, |entries| entries.len())) {
             ([Some(name), ..], 1) => {
                 let mut components = Path::new(name).components();
-                match components.any(|component| component == Component::ParentDir) {
-                    true => Err("a file reference must not contain ..".to_owned()),
-                    false => Ok(Self::File(name.to_owned())),
+                if components.any(|component| component == Component::ParentDir) {
+                    Err("a file reference must not contain ..".to_owned())
+                } else {
+                    Ok(Self::File(name.to_owned()))
                 }
             }
             ([_, Some(name), ..], 1) if !name.contains(['=', '\0']) => {
@@ -102,7 +103,8 @@ impl Reference {
         self.check(sources)?;
         let secret = match self {
             Self::File(name) => read_file(name, &sources.directories),
-            Self::Variable(name) => (env::var(name).map(Zeroizing::new))
+            Self::Variable(name) => env::var(name)
+                .map(Zeroizing::new)
                 .map_err(|_| "is not set, or is not valid UTF-8".to_owned()),
             Self::Kv { .. } => return Ok(None),
         };

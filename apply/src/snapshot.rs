@@ -133,15 +133,17 @@ impl Snapshot {
     /// Reads only the mounts.
     pub async fn read_mounts(api: Api<'_>) -> Result<Self> {
         let mut snapshot = Self::read_visible_mounts(api).await?;
-        match snapshot.denied.is_empty() {
-            true => Ok(snapshot),
-            false => Err(snapshot.denied.swap_remove(0)),
+        if snapshot.denied.is_empty() {
+            Ok(snapshot)
+        } else {
+            Err(snapshot.denied.swap_remove(0))
         }
     }
 
     /// Like [`Self::read_mounts`], but only records a denial.
     pub async fn read_visible_mounts(api: Api<'_>) -> Result<Self> {
-        let (mut snapshot, mut found) = (Self::default(), Vec::new());
+        let mut snapshot = Self::default();
+        let mut found = Vec::new();
         for (table, prefix) in [("sys/mounts", ""), ("sys/auth", "auth")] {
             let mounts = match api.send(Method::Get, table, String::new()).await {
                 Err(error) if error.status == Some(403) => {
@@ -170,8 +172,10 @@ impl Snapshot {
                 && schema::backend(&mount.address, &mount.values).is_none()
             {
                 let mount = &mount.address;
-                (snapshot.skipped).push(format!("the contents of {mount}, whose type is unknown"));
-                (snapshot.access_gaps).extend(
+                snapshot
+                    .skipped
+                    .push(format!("the contents of {mount}, whose type is unknown"));
+                snapshot.access_gaps.extend(
                     affects_access(mount).then(|| format!("the type of {mount} is unknown")),
                 );
             }
@@ -198,7 +202,8 @@ impl Snapshot {
         for address in addresses.values() {
             reads.push(Box::pin(fetch(api, address, &self.mounts)));
         }
-        let (results, mut found) = (concurrently(reads).await?, Vec::new());
+        let results = concurrently(reads).await?;
+        let mut found = Vec::new();
         for ((key, address), result) in addresses.into_iter().zip(results) {
             match result {
                 Ok(data) => found.extend(data.map(|data| (address, data))),
@@ -236,7 +241,8 @@ impl Snapshot {
         for (r#type, mount) in &types {
             lists.push(Box::pin(list(api, r#type, mount)));
         }
-        let (results, mut addresses) = (concurrently(lists).await?, Vec::new());
+        let results = concurrently(lists).await?;
+        let mut addresses = Vec::new();
         let declared_in = |r#type: &'static Type, mount: Option<&str>| -> Vec<Address> {
             let addresses = declared.values().map(|object| &object.address);
             let addresses = addresses.filter(|address| {
@@ -333,7 +339,8 @@ async fn list(
 
 /// Returns the data of an object's read response, or `None` if the object does not exist.
 async fn fetch(api: Api<'_>, address: &Address, mounts: &Mounts) -> Result<Option<Value>> {
-    let (mount, name) = (&address.mount, &address.name);
+    let mount = &address.mount;
+    let name = &address.name;
     match address.kind() {
         Kind::Mount(kind) => {
             let table = match kind {
@@ -362,13 +369,14 @@ async fn fetch(api: Api<'_>, address: &Address, mounts: &Mounts) -> Result<Optio
             // As in Vault, some endpoints report a missing object with another status than 404.
             Err(error) if matches!(error.status, Some(400 | 500)) && !name.is_empty() => {
                 let names = list(api, address.r#type, mount).await?;
-                match names
+                if names
                     .iter()
                     .flatten()
                     .any(|one| one.eq_ignore_ascii_case(name))
                 {
-                    true => Err(error),
-                    false => Ok(None),
+                    Err(error)
+                } else {
+                    Ok(None)
                 }
             }
             result => result,

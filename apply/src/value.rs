@@ -76,7 +76,8 @@ pub(crate) fn from_node(node: &Node, kind: FieldKind) -> Result<Value, String> {
         NodeKind::Object(items, _) => {
             let mut entries = Map::new();
             for item in items {
-                let (key, value) = (&item.key.text, from_node(&item.node, kind)?);
+                let key = &item.key.text;
+                let value = from_node(&item.node, kind)?;
                 if !item.labels.is_empty() || entries.insert(key.clone(), value).is_some() {
                     return Err(format!("{key:?} must be set once, as {key} = …"));
                 }
@@ -99,7 +100,9 @@ pub(crate) fn parse(field: &Field, value: &Value) -> Result<Option<Value>, Strin
     if value.is_null() || (field.default.is_none() && (is_unset || is_typed && is_empty(value))) {
         return Ok(None);
     }
-    let mut parsed = (field.parse(&value.to_string())).map_err(|error| error.to_string())?;
+    let mut parsed = field
+        .parse(&value.to_string())
+        .map_err(|error| error.to_string())?;
     if let (FieldKind::Map, Value::Object(entries)) = (field.kind, &mut parsed) {
         entries.retain(|_, value| !value.is_null());
     }
@@ -139,10 +142,13 @@ fn is_same(field: &Field, one: &Value, other: &Value) -> bool {
 }
 
 fn comparable(field: &Field, value: &Value) -> Value {
-    let fold = |text: &str| match field.has_policy_names() {
-        true => text.to_lowercase(),
-        // A heredoc ends in a line break.
-        false => text.trim_end_matches(['\r', '\n']).replace("\r\n", "\n"),
+    let fold = |text: &str| {
+        if field.has_policy_names() {
+            text.to_lowercase()
+        } else {
+            // A heredoc ends in a line break.
+            text.trim_end_matches(['\r', '\n']).replace("\r\n", "\n")
+        }
     };
     let mut items: Vec<_> = strings(value).map(fold).collect();
     match field.kind {
@@ -207,12 +213,16 @@ pub(crate) fn format(value: &Value) -> String {
 pub(crate) fn quote(text: &str) -> String {
     // `${` would start an interpolation, in which HCL does not decode escapes.
     let quoted = json!(text).to_string().replace("${", "$\\u007b");
-    let escape = |c: char| match is_invisible(c) {
-        true => format!("\\u{:04x}", u32::from(c)),
-        false => c.to_string(),
+    let escape = |c: char| {
+        if is_invisible(c) {
+            format!("\\u{:04x}", u32::from(c))
+        } else {
+            c.to_string()
+        }
     };
-    match quoted.contains(is_invisible) {
-        true => quoted.chars().map(escape).collect(),
-        false => quoted,
+    if quoted.contains(is_invisible) {
+        quoted.chars().map(escape).collect()
+    } else {
+        quoted
     }
 }

@@ -26,7 +26,8 @@ const TRANSPORT_FIELDS: [&str; 6] = [
 
 /// Returns a warning if an unchanged object has another credential than the file names.
 pub(crate) fn for_rotation(object: &Object, stored: &Stored) -> Option<String> {
-    let (address, r#type) = (&object.address, object.address.r#type);
+    let address = &object.address;
+    let r#type = object.address.r#type;
     let mut rotated = r#type
         .resource
         .rotated
@@ -51,7 +52,8 @@ pub(crate) fn for_changes(
     let deleted: BTreeSet<_> = deleted.map(|change| change.address.key()).collect();
     let mut warnings = Vec::new();
     for change in changes {
-        let (address, resource) = (&change.address, &change.address.r#type.resource);
+        let address = &change.address;
+        let resource = &change.address.r#type.resource;
         let is_mount = matches!(address.kind(), Kind::Mount(_));
         let is_resent = change.is_resent || change.secrets().next().is_some();
         let has_password = change.before.as_ref().is_some_and(|stored| {
@@ -102,7 +104,8 @@ pub(crate) fn for_changes(
         for name in names(values, object.address.r#type.resource.policies_field)
             .chain(names(values, "policies"))
         {
-            let (policy, address) = (Address::policy(name).key(), &object.address);
+            let policy = Address::policy(name).key();
+            let address = &object.address;
             let exists = name == "root"
                 || objects.contains_key(&policy)
                 || snapshot.objects.contains_key(&policy);

@@ -48,7 +48,8 @@ pub async fn apply(
     let mut pending = VecDeque::from_iter(0..plan.changes.len());
     let mut is_applied = vec![false; plan.changes.len()];
     while let Some(index) = pending.pop_front() {
-        let (change, secrets) = (&plan.changes[index], &all_secrets[index]);
+        let change = &plan.changes[index];
+        let secrets = &all_secrets[index];
         let address = &change.address;
         let result = writer.make(change, secrets).await;
         if result.is_ok() {
@@ -106,7 +107,8 @@ fn locate(change: &Change, problem: &str, secrets: &Secrets) -> String {
 /// Describes the access that only this state has, and that which it has if the change at
 /// `uncertain` was applied too.
 fn interim_access(plan: &Plan, is_applied: Vec<bool>, uncertain: Option<usize>) -> Error {
-    let (engine, mut lines) = (Engine::new(&plan.snapshot, &plan.changes), Vec::new());
+    let engine = Engine::new(&plan.snapshot, &plan.changes);
+    let mut lines = Vec::new();
     let with_uncertain = uncertain.map(|index| {
         let mut state = is_applied.clone();
         state[index] = true;
@@ -135,12 +137,14 @@ fn interim_access(plan: &Plan, is_applied: Vec<bool>, uncertain: Option<usize>) 
 
 /// Returns the secrets of each change, unless something would stop the plan midway.
 async fn prepare(plan: &Plan, api: Api<'_>, options: &Options) -> Result<Vec<Secrets>> {
-    let (mut all, mut errors) = (Vec::new(), Error::default());
+    let mut all = Vec::new();
+    let mut errors = Error::default();
     for obstacle in &plan.obstacles {
         errors.add(Error::new(obstacle));
     }
     errors.into_result()?;
-    let (rehearser, mut errors) = (Rehearser::new()?, Error::default());
+    let rehearser = Rehearser::new()?;
+    let mut errors = Error::default();
     for change in &plan.changes {
         let mut secrets = Secrets::new();
         if let Some(object) = &change.object {
@@ -185,7 +189,8 @@ impl Writer<'_> {
     }
 
     async fn make(&mut self, change: &Change, secrets: &Secrets) -> Result<()> {
-        let (address, current) = (&change.address, self.read(change).await?);
+        let address = &change.address;
+        let current = self.read(change).await?;
         if change.object.is_none() && current.is_none() {
             return Ok(());
         }
@@ -237,7 +242,8 @@ impl Writer<'_> {
         current: Option<&Stored>,
         mut body: Map<String, Value>,
     ) -> Result<()> {
-        let (address, path) = (&change.address, change.address.path());
+        let address = &change.address;
+        let path = change.address.path();
         match address.kind() {
             Kind::Mount(_) => self.write_mount(change, body).await,
             Kind::EntityAlias | Kind::GroupAlias => {
@@ -269,7 +275,11 @@ impl Writer<'_> {
                 .await
             }
             Kind::Secret
-                if (self.plan.mounts.0.get(&address.mount))
+                if self
+                    .plan
+                    .mounts
+                    .0
+                    .get(&address.mount)
                     .is_some_and(|kv| kv.version == Some(2)) =>
             {
                 let version = current.and_then(|secret| secret.data["current_version"].as_u64());
@@ -309,9 +319,10 @@ impl Writer<'_> {
         if !lockout.is_empty() {
             body.insert("user_lockout_config".to_owned(), lockout.into());
         }
-        match body.is_empty() {
-            true => Ok(()),
-            false => self.post(&join(&path, "tune"), body.into()).await,
+        if body.is_empty() {
+            Ok(())
+        } else {
+            self.post(&join(&path, "tune"), body.into()).await
         }
     }
 

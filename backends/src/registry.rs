@@ -141,7 +141,8 @@ pub fn check_cluster_version(
 
 /// Returns the default of `case_insensitive_aliases` for a new mount of this type.
 pub fn has_case_insensitive_aliases(name: &str) -> bool {
-    (ALL.iter()).any(|backend| backend.name == name && backend.has_case_insensitive_aliases)
+    ALL.iter()
+        .any(|backend| backend.name == name && backend.has_case_insensitive_aliases)
 }
 
 #[cfg(test)]

@@ -227,7 +227,8 @@ impl TestCluster {
         let name = PolicyName::parse(name).unwrap();
         let key = policy_key(&self.barrier, &name);
         let text = text.to_owned();
-        let (mut txn, record) = (Txn::default(), PolicyRecord::new(name, text));
+        let mut txn = Txn::default();
+        let record = PolicyRecord::new(name, text);
         txn.insert::<Policies>(&self.barrier, &key, &record, &mut self.random)
             .unwrap();
         self.store.commit(txn.into_ops());
@@ -258,7 +259,8 @@ impl TestCluster {
 
     /// Upgrades the kv mount at this path to version 2.
     pub fn upgrade(&mut self, mount_path: &str) {
-        let (root, mount_path) = (self.root.clone(), Path::parse(mount_path).unwrap());
+        let root = self.root.clone();
+        let mount_path = Path::parse(mount_path).unwrap();
         self.commit(|context, random| {
             let caller = identify(context, &root)?;
             let permit = authorize(context, &caller, ManageMounts::Tune(mount_path.clone()))?;
@@ -523,7 +525,8 @@ impl TestCluster {
         path: &str,
         request: impl Fn(&str) -> TestRequest<'_>,
     ) -> Result<Vec<String>, RequestError> {
-        let (mut names, mut after) = (Vec::new(), String::new());
+        let mut names = Vec::new();
+        let mut after = String::new();
         loop {
             let page = self.request(path, request(&after))?;
             names.extend(page.keys);
@@ -581,9 +584,10 @@ fn version(number: u32) -> BTreeMap<String, String> {
 }
 
 pub fn reply_json(reply: Reply) -> Value {
-    match reply.data.is_empty() {
-        true => Value::Null,
-        false => serde_json::from_slice(&reply.data).unwrap(),
+    if reply.data.is_empty() {
+        Value::Null
+    } else {
+        serde_json::from_slice(&reply.data).unwrap()
     }
 }
 

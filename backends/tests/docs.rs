@@ -21,12 +21,12 @@ fn generated_pages_are_up_to_date() {
     let mut pages: BTreeMap<String, String> = BTreeMap::new();
     for backend in ALL {
         let is_engine = |one: &&Backend| one.kind == MountKind::Secrets && one.name == backend.name;
-        let name = match backend.kind == MountKind::Auth
-            && ALL.iter().copied().any(|one| is_engine(&one))
-        {
-            true => format!("auth-{}", backend.name),
-            false => backend.name.to_owned(),
-        };
+        let name =
+            if backend.kind == MountKind::Auth && ALL.iter().copied().any(|one| is_engine(&one)) {
+                format!("auth-{}", backend.name)
+            } else {
+                backend.name.to_owned()
+            };
         let page = pages.entry(format!("{name}.md")).or_insert_with(|| {
             format!(
                 "# {name}\n\nGenerated from the endpoint table by `make docs`. Paths are relative to the \

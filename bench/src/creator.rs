@@ -79,13 +79,16 @@ pub async fn create_many<M: Creator>(
     count: usize,
     ttl: impl Fn() -> Duration + Clone + 'static,
 ) -> Outcome<Vec<Created<M::Item>>> {
-    let (step, mut items, mut tasks) = (creators.len().max(1), Vec::new(), JoinSet::new());
+    let step = creators.len().max(1);
+    let mut items = Vec::new();
+    let mut tasks = JoinSet::new();
     for (first, mut creator) in creators.into_iter().enumerate() {
         let ttl = ttl.clone();
         tasks.spawn_local(async move {
             let mut created = Vec::new();
             for number in (first..count).step_by(step) {
-                let (sent, ttl) = (Instant::now(), ttl());
+                let sent = Instant::now();
+                let ttl = ttl();
                 let item = creator.create(number, ttl).await?;
                 created.push(Created {
                     item,

@@ -127,7 +127,8 @@ impl Etcd {
         window: Window,
     ) -> Outcome<Sample> {
         let worker = |(mut number, channel): (usize, Channel)| {
-            let (mut kv, mut leases) = (KvClient::new(channel.clone()), LeaseClient::new(channel));
+            let mut kv = KvClient::new(channel.clone());
+            let mut leases = LeaseClient::new(channel);
             let keys = Rc::clone(&self.keys);
             Repeat(async move || match operation {
                 Operation::LookupSelf => {

@@ -65,7 +65,8 @@ impl LookupLoad {
             let node = number % system.nodes().max(1);
             let pool = system.pool();
             for mut client in system.connect(node, 1).await? {
-                let (stats, pool) = (Rc::clone(&stats), Rc::clone(&pool));
+                let stats = Rc::clone(&stats);
+                let pool = Rc::clone(&pool);
                 // Stagger the clients.
                 let start_delay = period * u32::try_from(number).unwrap_or(0)
                     / u32::try_from(FOREGROUND_CLIENTS).unwrap_or(1);

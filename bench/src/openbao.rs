@@ -147,7 +147,8 @@ impl SystemClient for Client {
     type Token = String;
 
     async fn create_token(&mut self) -> Outcome<String> {
-        let (root, sent) = (self.root.clone(), Bytes::from_static(TOKEN_CREATE_BODY));
+        let root = self.root.clone();
+        let sent = Bytes::from_static(TOKEN_CREATE_BODY);
         let body = self
             .call(Method::POST, TOKEN_CREATE_PATH, &root, sent)
             .await?;
@@ -184,7 +185,8 @@ impl SystemClient for Client {
     }
 
     async fn revoke(&mut self, token: &String) -> Outcome<()> {
-        let (root, path) = (self.root.clone(), "/v1/auth/token/revoke");
+        let root = self.root.clone();
+        let path = "/v1/auth/token/revoke";
         let body = json!({ "token": token }).to_string().into();
         let response = self.call(Method::POST, path, &root, body).await;
         response.map(drop)

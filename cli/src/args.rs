@@ -27,7 +27,9 @@ pub(crate) fn double_dashes<I: IntoIterator<Item = OsString>>(argv: I) -> Vec<Os
 pub(crate) fn separate_trailing(mut argv: Vec<OsString>, root: &clap::Command) -> Vec<OsString> {
     let command = argv.get(1).and_then(|name| root.find_subcommand(name));
     let has_trailing = |command: &&clap::Command| {
-        (command.get_arguments()).any(|arg| arg.is_trailing_var_arg_set())
+        command
+            .get_arguments()
+            .any(|arg| arg.is_trailing_var_arg_set())
     };
     let Some(command) = command.filter(has_trailing) else {
         return argv;

@@ -85,7 +85,8 @@ impl TlsSettings {
             Some(pem) => pem.as_slice(),
             None => self.ca_pem.as_deref().unwrap_or_default().as_bytes(),
         };
-        let (certificate, key) = (read(&self.client_cert)?, read(&self.client_key)?);
+        let certificate = read(&self.client_cert)?;
+        let key = read(&self.client_key)?;
         let identity = match (&certificate, &key) {
             (None, None) => None,
             (Some(certificate), Some(key)) => Some((certificate.as_slice(), key.as_slice())),

@@ -57,7 +57,8 @@ impl Progress {
         let counter = Counter::default();
         let drawer = terminal.and_then(|mut terminal| {
             let (stop, stopped) = mpsc::channel();
-            let (counter, started) = (counter.clone(), Instant::now());
+            let counter = counter.clone();
+            let started = Instant::now();
             // Progress is optional, so neither a write error nor a failed spawn fails the command.
             let draw = move || {
                 let mut is_drawn = false;

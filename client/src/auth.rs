@@ -26,9 +26,10 @@ impl Client {
             data: data.to_vec(),
         };
         let split = |response: v1::LoginResponse| (response.auth, response.warnings);
-        match has_lockout(data) {
-            true => self.log_in_unless_rejected(request, split).await,
-            false => self.log_in(request, split).await,
+        if has_lockout(data) {
+            self.log_in_unless_rejected(request, split).await
+        } else {
+            self.log_in(request, split).await
         }
     }
 

@@ -81,7 +81,8 @@ impl Client {
         R: Read + Send + 'static,
     {
         let recover = false;
-        (self.restore_snapshot_with(v1::RestoreOptions { force, recover }, open)).await
+        self.restore_snapshot_with(v1::RestoreOptions { force, recover }, open)
+            .await
     }
 
     /// Like [`Client::restore_snapshot`], with all options.

@@ -197,9 +197,12 @@ impl Builder {
 
     fn build_node(&self, address: &str) -> Result<Node, Error> {
         // Credentials in a URL must not leak into the error message.
-        let invalid = |reason: &str| match address.contains('@') {
-            true => Error::config(format!("invalid address: {reason}")),
-            false => Error::config(format!("invalid address {address:?}: {reason}")),
+        let invalid = |reason: &str| {
+            if address.contains('@') {
+                Error::config(format!("invalid address: {reason}"))
+            } else {
+                Error::config(format!("invalid address {address:?}: {reason}"))
+            }
         };
         let url = HttpUrl::parse(address).and_then(HttpUrl::require_no_path);
         let url = url.map_err(invalid)?;

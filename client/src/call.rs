@@ -195,7 +195,9 @@ impl Client {
             Scope::Cluster => (self.preferred.load(Ordering::Relaxed), self.nodes.len()),
             Scope::FirstNode => (0, 1),
         };
-        let (mut attempt, mut resends, mut round) = (0, 0, Round::default());
+        let mut attempt = 0;
+        let mut resends = 0;
+        let mut round = Round::default();
         let mut last_failure: Option<Error> = None;
         // Request IDs are scoped to a token, so all attempts that may be applied must send the same
         // one.
@@ -256,7 +258,9 @@ impl Client {
             if !is_retryable {
                 return Err(error.with_time_limit(self.settings.deadline));
             }
-            (round.record(&error, count)).map_err(|untrusted| untrusted.after(Some(&error)))?;
+            round
+                .record(&error, count)
+                .map_err(|untrusted| untrusted.after(Some(&error)))?;
             attempt += 1;
             // Try the next address immediately, and back off only after a full round.
             if attempt % count == 0 {
@@ -312,7 +316,9 @@ impl Client {
             let address = self.nodes.get(index)?.address.as_str();
             (Some(address) == error.address()).then(|| (index + 1) % self.nodes.len())
         };
-        let _ = (self.preferred).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let _ = self
+            .preferred
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 
     /// Replaces the connection on which `error` occurred, if a new one may reach a better node.

@@ -34,7 +34,8 @@ impl Client {
 
     /// Lists the Tenure versions that have run the cluster, oldest first.
     pub async fn list_versions(&self) -> Result<Vec<v1::RunVersion>, Error> {
-        let (mut versions, mut page_token) = (Vec::new(), String::new());
+        let mut versions = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = v1::ListVersionsRequest {
                 page_size: 0,

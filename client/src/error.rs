@@ -198,7 +198,8 @@ impl Error {
         if let Some(cause) = cause {
             message += &format!(": {cause}");
         }
-        let (kind, code) = (ErrorKind::Deadline, Code::DeadlineExceeded);
+        let kind = ErrorKind::Deadline;
+        let code = Code::DeadlineExceeded;
         Self::local(kind, code, message, Applied::No)
     }
 

@@ -120,7 +120,8 @@ impl KeepAlive {
         deadline: Duration,
     ) -> Result<v1::KeepAliveResponse, Error> {
         let retry_cutoff = Instant::now() + deadline;
-        let (mut failures, mut round) = (0, Round::default());
+        let mut failures = 0;
+        let mut round = Round::default();
         loop {
             let remaining = retry_cutoff.saturating_duration_since(Instant::now());
             let error = match self.send_message(message.clone(), remaining).await {

@@ -166,7 +166,8 @@ impl Client {
         prefix: &str,
         by: v1::CountLeasesBy,
     ) -> Result<v1::CountLeasesResponse, Error> {
-        let (mut count, mut page_token) = (0u64, String::new());
+        let mut count = 0u64;
+        let mut page_token = String::new();
         let mut groups = BTreeMap::<String, v1::LeaseGroup>::new();
         loop {
             let request = v1::CountLeasesRequest {

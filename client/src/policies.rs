@@ -54,7 +54,8 @@ impl Client {
 
     /// Lists all policy names, sorted.
     pub async fn list_policies(&self) -> Result<Vec<String>, Error> {
-        let (mut names, mut page_token) = (Vec::new(), String::new());
+        let mut names = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = v1::ListPoliciesRequest {
                 page_size: 0,

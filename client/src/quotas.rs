@@ -20,12 +20,15 @@ impl Client {
             name: name.to_owned(),
         };
         let response = self.invoke(Idempotency::Repeatable, request).await?;
-        (response.limit).ok_or_else(|| Error::protocol("the server's response has no rate limit"))
+        response
+            .limit
+            .ok_or_else(|| Error::protocol("the server's response has no rate limit"))
     }
 
     /// Lists all rate limits, sorted by name.
     pub async fn list_rate_limits(&self) -> Result<Vec<v1::RateLimit>, Error> {
-        let (mut limits, mut page_token) = (Vec::new(), String::new());
+        let mut limits = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = v1::ListRateLimitsRequest {
                 page_size: 0,
@@ -95,12 +98,15 @@ impl Client {
             name: name.to_owned(),
         };
         let response = self.invoke(Idempotency::Repeatable, request).await?;
-        (response.quota).ok_or_else(|| Error::protocol("the server's response has no quota"))
+        response
+            .quota
+            .ok_or_else(|| Error::protocol("the server's response has no quota"))
     }
 
     /// Lists all lease count quotas, sorted by name.
     pub async fn list_lease_counts(&self) -> Result<Vec<v1::LeaseCountQuota>, Error> {
-        let (mut quotas, mut page_token) = (Vec::new(), String::new());
+        let mut quotas = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = v1::ListLeaseCountsRequest {
                 page_size: 0,

@@ -103,9 +103,10 @@ impl Client {
         repeatable: bool,
         deadline: Duration,
     ) -> Result<Relayed, Error> {
-        let idempotency = match repeatable {
-            true => Idempotency::Repeatable,
-            false => Idempotency::Once,
+        let idempotency = if repeatable {
+            Idempotency::Repeatable
+        } else {
+            Idempotency::Once
         };
         // Save the last error response, to return it if no other node succeeds.
         let last_error_response = Mutex::new(None);
@@ -151,8 +152,9 @@ impl Client {
         let last_error_response = Mutex::new(None);
         let send = |channel: Channel, call: tonic::Request<()>| {
             let body = shared_body.for_attempt();
-            let (head, last_error_response, client_timeout) =
-                (&head, &last_error_response, client_timeout.clone());
+            let head = &head;
+            let last_error_response = &last_error_response;
+            let client_timeout = client_timeout.clone();
             async move {
                 let Some(body) = body else {
                     return Err(Status::failed_precondition(

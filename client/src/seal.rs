@@ -21,7 +21,8 @@ pub struct InitKeys {
 
 impl fmt::Debug for InitKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (shares, recovery) = (self.shares.len(), self.recovery_shares.len());
+        let shares = self.shares.len();
+        let recovery = self.recovery_shares.len();
         write!(
             f,
             "InitKeys({shares} shares, {recovery} recovery shares, [redacted])"

@@ -55,7 +55,8 @@ impl ResumingStream {
     pub(crate) async fn next<R: Rpc>(&mut self, request: &R) -> Result<Received<R::Answer>, Error> {
         let deadline = self.client.deadline();
         let mut retry_cutoff = Instant::now() + deadline;
-        let (mut failures, mut round) = (0, Round::default());
+        let mut failures = 0;
+        let mut round = Round::default();
         loop {
             let is_first = !self.open.as_ref().is_some_and(|open| open.has_delivered);
             if self.open.is_none() {

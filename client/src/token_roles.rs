@@ -29,7 +29,8 @@ impl Client {
 
     /// Lists all token role names, sorted.
     pub async fn list_token_roles(&self) -> Result<Vec<String>, Error> {
-        let (mut names, mut page_token) = (Vec::new(), String::new());
+        let mut names = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = v1::ListTokenRolesRequest {
                 page_size: 0,

@@ -69,13 +69,14 @@ pub fn require(
 /// # Errors
 /// The list is too long for the cluster version.
 pub fn require_for_cidrs(view: &View<'_>, count: usize) -> Result<(), VersionTooLow> {
-    match count <= BOUND_CIDRS_V2_MAX {
-        true => Ok(()),
-        false => require(
+    if count <= BOUND_CIDRS_V2_MAX {
+        Ok(())
+    } else {
+        require(
             view,
             ClusterVersion::V3,
             "a list of more than 64 CIDR blocks",
-        ),
+        )
     }
 }
 

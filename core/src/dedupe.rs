@@ -92,14 +92,17 @@ impl RequestKey {
         match view.get::<Dedupes>(&self.hash)? {
             Some(row) if now < row.value.expires => {
                 let record = row.value;
-                match record.fingerprint == self.fingerprint {
-                    true if record.pending => Err(DedupeError::Pending),
-                    true => Ok(Some(SavedResponse {
-                        bytes: record.response,
-                        wrapped: record.wrapped,
-                    })),
-                    false => Err(DedupeError::Reused),
+                if record.fingerprint != self.fingerprint {
+                    return Err(DedupeError::Reused);
                 }
+                if record.pending {
+                    return Err(DedupeError::Pending);
+                }
+
+                Ok(Some(SavedResponse {
+                    bytes: record.response,
+                    wrapped: record.wrapped,
+                }))
             }
             _ => Ok(None),
         }

@@ -17,9 +17,12 @@ const ELEMENTS: &[LayoutElement] = &[
     ("Jan", |time| abbreviate(&time.month().to_string())),
     ("Monday", |time| time.weekday().to_string()),
     ("Mon", |time| abbreviate(&time.weekday().to_string())),
-    ("MST", |time| match time.offset().is_utc() {
-        true => "UTC".to_owned(),
-        false => offset(time, "", 2),
+    ("MST", |time| {
+        if time.offset().is_utc() {
+            "UTC".to_owned()
+        } else {
+            offset(time, "", 2)
+        }
     }),
     ("2006", |time| format!("{:04}", time.year())),
     ("__2", |time| format!("{:3}", time.ordinal())),
@@ -117,9 +120,10 @@ fn hour12(time: OffsetDateTime) -> u8 {
 }
 
 fn meridiem(time: OffsetDateTime, am: &str, pm: &str) -> String {
-    match time.hour() < 12 {
-        true => am.to_owned(),
-        false => pm.to_owned(),
+    if time.hour() < 12 {
+        am.to_owned()
+    } else {
+        pm.to_owned()
     }
 }
 
@@ -139,9 +143,10 @@ fn offset(time: OffsetDateTime, separator: &str, parts: usize) -> String {
 }
 
 fn z_or_offset(time: OffsetDateTime, separator: &str, parts: usize) -> String {
-    match time.offset().is_utc() {
-        true => "Z".to_owned(),
-        false => offset(time, separator, parts),
+    if time.offset().is_utc() {
+        "Z".to_owned()
+    } else {
+        offset(time, separator, parts)
     }
 }
 

@@ -88,7 +88,8 @@ impl<K: Ord + Hash + Clone, V: Clone> SharedMap<K, V> {
     /// Returns the first entry whose key satisfies `predicate`. The predicate must be monotonic:
     /// once true, it is true for all larger keys.
     fn first_where(&self, predicate: impl Fn(&K) -> bool) -> Option<(&K, &V)> {
-        let (mut tree, mut found) = (&self.root, None);
+        let mut tree = &self.root;
+        let mut found = None;
         while let Some(node) = tree {
             tree = if predicate(&node.key) {
                 found = Some((&node.key, &node.value));
@@ -175,7 +176,8 @@ fn remove<K: Ord + Clone, V: Clone>(tree: &mut Tree<K, V>, key: &K) {
     let Some(node) = tree else { return };
     let ordering = key.cmp(&node.key);
     if ordering.is_eq() {
-        let (left, right) = (node.left.clone(), node.right.clone());
+        let left = node.left.clone();
+        let right = node.right.clone();
         *tree = join(left, right);
         return;
     }

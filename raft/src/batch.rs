@@ -202,7 +202,8 @@ impl Sequencer {
             queue,
             in_flight: FuturesOrdered::new(),
         };
-        let (stop, done) = (sequencer.stop.clone(), sequencer.done.clone());
+        let stop = sequencer.stop.clone();
+        let done = sequencer.done.clone();
         let quiesced = sequencer.quiesced.clone().drop_guard();
         tokio::spawn(async move {
             let _finished = done.drop_guard();
@@ -218,7 +219,8 @@ impl Sequencer {
         let wakes_task = loop {
             let progress = self.queue.progress.notified();
             {
-                let (now, time_ms) = (Instant::now(), self.clock.now_ms());
+                let now = Instant::now();
+                let time_ms = self.clock.now_ms();
                 let mut queue = self.queue.lock();
                 if !queue.is_full_for(&proposal, now) {
                     break queue.push(proposal, reply, now, time_ms)?;

@@ -196,7 +196,8 @@ impl ClusterClock {
     /// majority of the readings is known.
     pub fn observe_wall_clocks(&self, wall_times: &[u64], voters: usize) {
         let median = majority_time(wall_times, voters);
-        let (wall, boot) = (self.wall.wall_ms(), self.wall.boottime());
+        let wall = self.wall.wall_ms();
+        let boot = self.wall.boottime();
         let mut anchor = self.write();
         let Some(median) = median else {
             anchor.far_ahead_since = None;
@@ -204,9 +205,10 @@ impl ClusterClock {
         };
         let mut now = anchor.rebase(boot);
         if let Continuity::Resuming(ahead_ms) = anchor.continuity {
-            let ahead_ms = match median > now {
-                true => ahead_ms.min(0),
-                false => ahead_ms,
+            let ahead_ms = if median > now {
+                ahead_ms.min(0)
+            } else {
+                ahead_ms
             };
             now = now.max(median.saturating_add_signed(ahead_ms));
             anchor.continuity = Continuity::Running;
@@ -251,9 +253,10 @@ impl ClusterClock {
     /// [`SLEW_MAX_MS`].
     pub fn recorded_offset_ms(&self) -> i64 {
         let ahead_ms = self.ahead_ms();
-        match ahead_ms.unsigned_abs() > SLEW_MAX_MS {
-            true => ahead_ms,
-            false => 0,
+        if ahead_ms.unsigned_abs() > SLEW_MAX_MS {
+            ahead_ms
+        } else {
+            0
         }
     }
 }

@@ -34,7 +34,8 @@ pub struct DiskSpace {
 pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     // The real figures would differ between two runs of a simulation.
     if tenure_platform::is_simulated() {
-        let (free, total) = (1 << 39, 1 << 40);
+        let free = 1 << 39;
+        let total = 1 << 40;
         return Ok(DiskSpace { free, total });
     }
     let stat = rustix::fs::statvfs(path)?;

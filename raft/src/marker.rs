@@ -133,7 +133,10 @@ impl Marker {
 
 fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
     let mut flags = 0;
-    let (mut index, mut term, mut vote_term, mut vote_node) = (0, 0, 0, 0);
+    let mut index = 0;
+    let mut term = 0;
+    let mut vote_term = 0;
+    let mut vote_node = 0;
     if let Some(last) = &mark.last {
         flags |= HAS_LAST;
         (index, term) = (last.index(), last.committed_leader_id().term);
@@ -182,9 +185,12 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
     }
     let flags = bytes[48];
     let last = (flags & HAS_LAST != 0).then(|| LogId::new(read_u64(24).into(), read_u64(16)));
-    let vote = (flags & HAS_VOTE != 0).then(|| match flags & VOTE_COMMITTED != 0 {
-        true => Vote::new_committed(read_u64(32), read_u64(40)),
-        false => Vote::new(read_u64(32), read_u64(40)),
+    let vote = (flags & HAS_VOTE != 0).then(|| {
+        if flags & VOTE_COMMITTED != 0 {
+            Vote::new_committed(read_u64(32), read_u64(40))
+        } else {
+            Vote::new(read_u64(32), read_u64(40))
+        }
     });
     Ok(Some((read_u64(8), Mark { last, vote })))
 }

@@ -200,7 +200,10 @@ impl Reads {
         active_term: Option<u64>,
         deadline: Instant,
     ) -> Result<(View, u64), ReadError> {
-        let by_lease = |term| (self.confirmer).confirm_by_lease(term, self.state.applied().index);
+        let by_lease = |term| {
+            self.confirmer
+                .confirm_by_lease(term, self.state.applied().index)
+        };
         let point = match consistency {
             Consistency::Lease => match active_term.and_then(by_lease) {
                 Some(point) => point,

@@ -129,7 +129,8 @@ impl Resolver {
         if reads.keys.is_empty() && reads.ranges.is_empty() {
             return None;
         }
-        let (mut missed, mut newest_key) = (LastWrite::default(), None);
+        let mut missed = LastWrite::default();
+        let mut newest_key = None;
         let mut check = |key: Option<&Bytes>, write: LastWrite| {
             if write.is_missed_by(read) {
                 if write.any > missed.any {

@@ -64,9 +64,10 @@ pub enum Role {
 impl Role {
     /// Converts the `non_voter` flag of a message or of the configuration.
     pub fn from_non_voter(is_non_voter: bool) -> Self {
-        match is_non_voter {
-            true => Self::NonVoter,
-            false => Self::Voter,
+        if is_non_voter {
+            Self::NonVoter
+        } else {
+            Self::Voter
         }
     }
 

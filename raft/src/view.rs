@@ -209,7 +209,8 @@ impl View {
         let Some(mut written) = written.filter(|written| !written.is_empty()) else {
             return self.scan_applied(start, end, limit, bytes_max);
         };
-        let (mut scan, mut bytes) = (Scan::default(), 0);
+        let mut scan = Scan::default();
+        let mut bytes = 0;
         let mut from = start.to_vec();
         // Uncommitted deletions can empty a page of applied rows, so this may take several.
         loop {
@@ -361,9 +362,10 @@ impl View {
     }
 
     fn check_not_replaced(&self) -> Result<(), ViewError> {
-        match self.is_replaced() {
-            true => Err(ViewError::GenerationReplaced),
-            false => Ok(()),
+        if self.is_replaced() {
+            Err(ViewError::GenerationReplaced)
+        } else {
+            Ok(())
         }
     }
 }

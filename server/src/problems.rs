@@ -110,20 +110,20 @@ impl Problems {
 /// timestamps do.
 pub fn report_clock_problems(problems: &Problems, status: &NodeStatus) {
     let exceeds_limit = |offset_ms: i64| offset_ms.unsigned_abs() > SKEW_STEP_DOWN_MS;
-    match exceeds_limit(status.clock_skew_ms) {
-        false => problems.clear("clock_skew"),
-        true => problems.set(
+    if exceeds_limit(status.clock_skew_ms) {
+        problems.set(
             "clock_skew",
             format!(
                 "This node's clock differs from the other members' clocks by {} s, so it \
                  cannot stay leader. Synchronize the clock.",
                 status.clock_skew_ms / 1_000
             ),
-        ),
+        );
+    } else {
+        problems.clear("clock_skew");
     }
-    match exceeds_limit(status.time_ahead_ms) {
-        false => problems.clear("cluster_time_off"),
-        true => problems.set(
+    if exceeds_limit(status.time_ahead_ms) {
+        problems.set(
             "cluster_time_off",
             format!(
                 "Cluster time differs from the wall clocks by {} s, because the clocks were \
@@ -131,7 +131,9 @@ pub fn report_clock_problems(problems: &Problems, status: &NodeStatus) {
                  timestamps are off until cluster time converges.",
                 status.time_ahead_ms / 1_000
             ),
-        ),
+        )
+    } else {
+        problems.clear("cluster_time_off")
     }
 }
 

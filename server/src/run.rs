@@ -248,7 +248,10 @@ async fn run_server(
         audit: Arc::clone(&audit),
     });
     let _ = pipeline_slot.set(Arc::clone(&pipeline));
-    let connections_max = (config.listeners.iter()).map(|one| one.edge.limits.connections_max);
+    let connections_max = config
+        .listeners
+        .iter()
+        .map(|one| one.edge.limits.connections_max);
     let services = Arc::new(Services {
         pipeline: Arc::clone(&pipeline),
         streams: Streams::new(watches, connections_max.max().unwrap_or_default()),
@@ -270,7 +273,8 @@ async fn run_server(
         ));
     }
     if let Some(founding) = founding {
-        let (problems, stopped) = (Arc::clone(&problems), stop.clone());
+        let problems = Arc::clone(&problems);
+        let stopped = stop.clone();
         tasks.spawn(async move {
             stopped.run_until_cancelled(founding.run(&problems)).await;
         });
@@ -308,7 +312,8 @@ async fn run_server(
             let state = state.clone();
             move |deactivated| {
                 // Rekey and generate-root attempts are discarded when this node stops being active.
-                let (attempts, shared_handle) = (attempts.clone(), deactivated.clone());
+                let attempts = attempts.clone();
+                let shared_handle = deactivated.clone();
                 tokio::spawn(async move {
                     shared_handle.cancelled().await;
                     attempts.clear();
@@ -331,7 +336,8 @@ async fn run_server(
         },
         stop.clone(),
     ));
-    let (watched_keys, watched_node) = (Arc::clone(&keys), node.clone());
+    let watched_keys = Arc::clone(&keys);
+    let watched_node = node.clone();
     let stopped = stop.clone();
     tasks.spawn(async move {
         // When the keys are lost, the store keeps running as on any sealed node.
@@ -345,7 +351,9 @@ async fn run_server(
             }
         };
         let persist = crate::seal::persist_each_key_change(watched_node.clone(), &watched_keys);
-        (stopped.run_until_cancelled(futures_util::future::join(report_key_loss, persist))).await;
+        stopped
+            .run_until_cancelled(futures_util::future::join(report_key_loss, persist))
+            .await;
     });
     let unsealer = Arc::clone(&sealer);
     let stopped = stop.clone();

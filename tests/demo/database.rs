@@ -144,14 +144,13 @@ impl LeasedUser {
             .await
             .map_err(error_string)?;
         let revoked = Instant::now();
-        wait_until(
-            "the database rejects the user",
-            WAIT_TIMEOUT,
-            async || match self.database.can_log_in(&self.name, &self.password) {
-                true => Err("the user can still log in"),
-                false => Ok(()),
-            },
-        )
+        wait_until("the database rejects the user", WAIT_TIMEOUT, async || {
+            if self.database.can_log_in(&self.name, &self.password) {
+                Err("the user can still log in")
+            } else {
+                Ok(())
+            }
+        })
         .await?;
         let took = revoked.elapsed();
         if took > REVOCATION_LIMIT {

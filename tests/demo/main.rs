@@ -156,9 +156,10 @@ async fn unseal_node(cluster: &ServerCluster, keys: &Keys, index: usize) -> Outc
                 node.log_tail()
             )
         })?;
-        progress.push(match status.sealed {
-            true => format!("share {} ({} of {threshold})", number + 1, status.progress),
-            false => format!("share {} (threshold reached)", number + 1),
+        progress.push(if status.sealed {
+            format!("share {} ({} of {threshold})", number + 1, status.progress)
+        } else {
+            format!("share {} (threshold reached)", number + 1)
         });
         if !status.sealed {
             node.wait_health("tenure.ready", tenure_client::Health::Serving)

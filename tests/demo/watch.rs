@@ -61,9 +61,10 @@ async fn expect_value(watch: &mut KvWatch, color: &str) -> Outcome<String> {
             continue;
         };
         let data = String::from_utf8_lossy(event.data());
-        return match data.contains(color) {
-            true => Ok(format!("version {}, {data}", event.version)),
-            false => Err(format!("the watch delivered {data:?} instead of {color}")),
+        return if data.contains(color) {
+            Ok(format!("version {}, {data}", event.version))
+        } else {
+            Err(format!("the watch delivered {data:?} instead of {color}"))
         };
     }
 }

@@ -70,9 +70,10 @@ impl Environment {
     pub fn root_token(&self) -> Outcome<String> {
         let token = std::fs::read_to_string(self.temp_dir.path().join(".tenure-token"));
         let token = token.map_err(error_string)?.trim().to_owned();
-        match token.is_empty() {
-            true => Err("the token file is still empty".to_owned()),
-            false => Ok(token),
+        if token.is_empty() {
+            Err("the token file is still empty".to_owned())
+        } else {
+            Ok(token)
         }
     }
 

@@ -77,12 +77,13 @@ impl Http {
 
 impl Response {
     pub fn expect_status(&self, status: u16) -> Outcome<()> {
-        match self.status == status {
-            true => Ok(()),
-            false => Err(format!(
+        if self.status == status {
+            Ok(())
+        } else {
+            Err(format!(
                 "got status {}, expected {status}: {}",
                 self.status, self.body["errors"]
-            )),
+            ))
         }
     }
 

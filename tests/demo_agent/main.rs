@@ -152,15 +152,17 @@ async fn demo(stage: &mut Stage) -> Outcome<()> {
 }
 
 fn ensure_same(one: &http::Response, other: &http::Response, pointer: &str) -> Outcome<()> {
-    match one.string_at(pointer)? == other.string_at(pointer)? {
-        true => Ok(()),
-        false => Err(format!("{pointer} changed unexpectedly")),
+    if one.string_at(pointer)? == other.string_at(pointer)? {
+        Ok(())
+    } else {
+        Err(format!("{pointer} changed unexpectedly"))
     }
 }
 
 fn ensure_different(one: &http::Response, other: &http::Response, pointer: &str) -> Outcome<()> {
-    match one.string_at(pointer)? == other.string_at(pointer)? {
-        true => Err(format!("{pointer} did not change")),
-        false => Ok(()),
+    if one.string_at(pointer)? == other.string_at(pointer)? {
+        Err(format!("{pointer} did not change"))
+    } else {
+        Ok(())
     }
 }

@@ -37,9 +37,10 @@ pub fn collect_files(directory: &Path, files: &mut Vec<String>) {
         {
             continue;
         }
-        match path.is_dir() {
-            true => collect_files(&path, files),
-            false => files.push(path.display().to_string()),
+        if path.is_dir() {
+            collect_files(&path, files)
+        } else {
+            files.push(path.display().to_string())
         }
     }
 }

@@ -53,9 +53,10 @@ impl<E: Into<Box<dyn Error>>> From<E> for Failure {
             _ => error.to_string(),
         };
         // The harness returns its errors as strings, and callers put context before them.
-        match message.contains(INCONCLUSIVE) {
-            true => Self::new(Kind::Inconclusive, &message),
-            false => Self::new(Kind::Violation, &message),
+        if message.contains(INCONCLUSIVE) {
+            Self::new(Kind::Inconclusive, &message)
+        } else {
+            Self::new(Kind::Violation, &message)
         }
     }
 }
@@ -76,9 +77,10 @@ impl fmt::Debug for Failure {
 /// Fails if a step that has just finished took `limit` or longer. That counts as a timeout.
 #[track_caller]
 pub fn ensure_in_time(step: &str, took: Duration, limit: Duration) -> TestResult {
-    match took < limit {
-        true => Ok(()),
-        false => Err(Failure::from(timed_out(took, format!("{step} took {took:?}")))),
+    if took < limit {
+        Ok(())
+    } else {
+        Err(Failure::from(timed_out(took, format!("{step} took {took:?}"))))
     }
 }
 

@@ -89,9 +89,10 @@ fn pem(bytes: &[u8]) {
 /// The seeds verify, and no CSR verifies with trailing data. A CSR carries its own key, so a fuzzer
 /// may find other valid ones.
 fn csr(bytes: &[u8]) {
-    match fuzz::verifies_csr(bytes) {
-        true => assert!(!fuzz::verifies_csr(&[bytes, &[0]].concat())),
-        false => assert!(!CSRS.contains(&bytes)),
+    if fuzz::verifies_csr(bytes) {
+        assert!(!fuzz::verifies_csr(&[bytes, &[0]].concat()))
+    } else {
+        assert!(!CSRS.contains(&bytes))
     }
 }
 

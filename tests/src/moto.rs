@@ -143,9 +143,10 @@ r.urlopen(r.Request(os.environ['MOTO'] + '/moto-api/reset-auth', b'0', {'content
             command.env("AWS_SESSION_TOKEN", &key.token);
         }
         let output = command.output().map_err(error_string)?;
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into_owned())
         }
     }
 

@@ -88,9 +88,10 @@ impl Mysql {
         // No test needs the data to survive a crash.
         command.args(["--loose-debug-no-sync", "--innodb-flush-method=nosync"]);
         command.arg("--innodb-flush-log-at-trx-commit=0");
-        match self.is_mariadb() {
-            true => command.arg("--innodb-log-file-size=4M"),
-            false => command.args(["--innodb-redo-log-capacity=8M", "--mysqlx=OFF"]),
+        if self.is_mariadb() {
+            command.arg("--innodb-log-file-size=4M");
+        } else {
+            command.args(["--innodb-redo-log-capacity=8M", "--mysqlx=OFF"]);
         };
         command
     }

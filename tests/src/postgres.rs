@@ -291,10 +291,7 @@ impl Postgres {
     /// Pauses or resumes the backend process with this PID.
     pub fn set_backend_paused(&self, pid: &str, paused: bool) -> Outcome<()> {
         let pid = pid.parse().ok().and_then(Pid::from_raw);
-        let signal = match paused {
-            true => Signal::STOP,
-            false => Signal::CONT,
-        };
+        let signal = if paused { Signal::STOP } else { Signal::CONT };
         kill_process(pid.ok_or("invalid PID")?, signal).map_err(error_string)
     }
 
@@ -314,8 +311,9 @@ impl Drop for Postgres {
 
 pub(crate) fn require_success(output: std::io::Result<Output>) -> Outcome<Output> {
     let output = output.map_err(error_string)?;
-    match output.status.success() {
-        true => Ok(output),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    if output.status.success() {
+        Ok(output)
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }

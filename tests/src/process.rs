@@ -229,8 +229,9 @@ pub fn ensure_installed(script: &str, arguments: &[&str]) -> Result<PathBuf, Str
     let found = Command::new(script).args(arguments).output();
     let found = found.map_err(|error| error.to_string())?;
     let path = String::from_utf8_lossy(&found.stdout).trim().to_owned();
-    match found.status.success() {
-        true => Ok(path.into()),
-        false => Err(String::from_utf8_lossy(&found.stderr).into_owned()),
+    if found.status.success() {
+        Ok(path.into())
+    } else {
+        Err(String::from_utf8_lossy(&found.stderr).into_owned())
     }
 }

@@ -31,9 +31,10 @@ pub fn is_slow_run() -> bool {
 
 /// Returns `limit` in a [slow run](is_slow_run), and otherwise a limit that a busy machine meets.
 pub fn time_bound(limit: Duration) -> Duration {
-    match is_slow_run() {
-        true => limit,
-        false => limit + WAIT_TIMEOUT,
+    if is_slow_run() {
+        limit
+    } else {
+        limit + WAIT_TIMEOUT
     }
 }
 

@@ -86,9 +86,10 @@ impl CpuQuotas {
     }
 
     fn quota_file(&self) -> &'static str {
-        match self.is_unified {
-            true => "cpu.max",
-            false => "cpu.cfs_quota_us",
+        if self.is_unified {
+            "cpu.max"
+        } else {
+            "cpu.cfs_quota_us"
         }
     }
 
@@ -96,9 +97,10 @@ impl CpuQuotas {
     /// it, and then executes the program.
     pub fn launcher(&self, millicores: u32) -> Vec<String> {
         let quota = PERIOD_US / 1_000 * millicores;
-        let value = match self.is_unified {
-            true => format!("{quota} {PERIOD_US}"),
-            false => quota.to_string(),
+        let value = if self.is_unified {
+            format!("{quota} {PERIOD_US}")
+        } else {
+            quota.to_string()
         };
         let (parent, file) = (self.parent.display(), self.quota_file());
         let script = format!(

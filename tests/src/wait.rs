@@ -13,9 +13,10 @@ const POLL_MAX: Duration = Duration::from_millis(100);
 /// Returns the delay before the next probe. A long wait probes less often, to leave CPU time for
 /// other tests. Benchmarks and slow runs measure their waits, and keep the shortest delay.
 pub(crate) fn poll_delay(waited: Duration) -> Duration {
-    match std::env::var_os("NEXTEST").is_some() && !is_slow_run() {
-        true => (waited / 8).clamp(POLL_MIN, POLL_MAX),
-        false => POLL_MIN,
+    if std::env::var_os("NEXTEST").is_some() && !is_slow_run() {
+        (waited / 8).clamp(POLL_MIN, POLL_MAX)
+    } else {
+        POLL_MIN
     }
 }
 

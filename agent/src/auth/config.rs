@@ -225,8 +225,9 @@ impl MethodConfig {
 fn parse_mount_path(text: &str) -> Result<String, String> {
     let path = text.trim_matches('/');
     let path = path.strip_prefix("auth/").unwrap_or(path);
-    match path.is_empty() || path == "auth" {
-        true => Err("must name an auth method's mount, such as auth/approle".to_owned()),
-        false => Ok(path.to_owned()),
+    if path.is_empty() || path == "auth" {
+        Err("must name an auth method's mount, such as auth/approle".to_owned())
+    } else {
+        Ok(path.to_owned())
     }
 }

@@ -77,9 +77,11 @@ impl AuthHandler {
     /// A login failed and `exit_on_err` is set, or a required first login failed.
     pub(crate) async fn run(mut self) -> Result<Infallible, String> {
         tracing::info!("starting auth handler");
-        let (min, max) = (self.method.min_backoff, self.method.max_backoff);
+        let min = self.method.min_backoff;
+        let max = self.method.max_backoff;
         let mut backoff = Backoff::new(min, max);
-        let (mut previous, mut rejected) = (None, RejectedCredentials::default());
+        let mut previous = None;
+        let mut rejected = RejectedCredentials::default();
         loop {
             let withdraw =
                 renew_previous_token(self.sessions.clone(), self.relogin.clone(), previous.take());
@@ -366,9 +368,10 @@ impl AuthHandler {
                 Ok(_) => break,
                 // The server no longer knows the token, so it was unwrapped.
                 Err(error) if error.kind() == ErrorKind::Server && !error.is_transient() => {
-                    match self.method.reauth_on_new_credentials {
-                        true => self.method.method.changed().await,
-                        false => pending().await,
+                    if self.method.reauth_on_new_credentials {
+                        self.method.method.changed().await;
+                    } else {
+                        pending().await;
                     }
                     tracing::info!("auth method found new credentials, re-authenticating");
                     return;

@@ -154,7 +154,8 @@ impl Cache {
         response: &Relayed,
         info: LeaseInfo,
     ) {
-        let (path, method) = (request.path, request.method);
+        let path = request.path;
+        let method = request.method;
         let owner = request.token.map(|token| self.keys.for_token(token));
         let (credential, owner) = match &info.leased {
             Leased::Lease { id } => (CachedCredential::Lease(id.clone()), owner),
@@ -187,11 +188,13 @@ impl Cache {
         // Identical requests may have run concurrently, and each caller uses its own response.
         // Serve the first response from the cache. Store later and non-renewable responses under a
         // key that no request matches, so that they are tracked but never served.
-        let is_key_taken = (store.find(&request.key, now))
+        let is_key_taken = store
+            .find(&request.key, now)
             .is_some_and(|first| first.credential != entry.credential);
-        let key = match is_key_taken || !info.renewable {
-            false => request.key,
-            true => self.unserved_key(&entry.credential),
+        let key = if is_key_taken || !info.renewable {
+            self.unserved_key(&entry.credential)
+        } else {
+            request.key
         };
         let removed = store.insert(key, entry);
         drop(store);
@@ -307,7 +310,8 @@ impl Cache {
     fn finish_eviction(&self, removed: &[RemovedEntry], reason: &'static str) {
         self.stop_renewing(removed);
         for (key, entry) in removed {
-            let (path, method) = (&*entry.path, &*entry.method);
+            let path = &*entry.path;
+            let method = &*entry.method;
             debug!(target: LOG, path, "context cancelled; stopping renewer");
             debug!(target: LOG, id = ?key, path, method, "evicting index from cache");
             self.metrics.record_eviction(reason);

@@ -23,19 +23,18 @@ impl Cache {
     /// synthetic accessor.
     pub fn track_session(&self, session: &Session) -> String {
         let is_batch = session.accessor.is_empty();
-        let accessor = match is_batch {
-            true => {
-                let key = self.request_key(&[b"session", session.token.expose().as_bytes()]);
-                format!("{BATCH_ACCESSOR_PREFIX}-{key:?}")
-            }
-            false => session.accessor.clone(),
+        let accessor = if is_batch {
+            let key = self.request_key(&[b"session", session.token.expose().as_bytes()]);
+            format!("{BATCH_ACCESSOR_PREFIX}-{key:?}")
+        } else {
+            session.accessor.clone()
         };
         let terms = LeaseTerms {
             asked_at: std::time::Instant::now(),
             life: None,
             renewable: !is_batch,
         };
-        let tracked = (self.lifetimes).track_token(&session.token, &accessor, terms);
+        let tracked = self.lifetimes.track_token(&session.token, &accessor, terms);
         if let Err(error) = tracked {
             debug!(target: LOG, %error, "failed to track the auto-auth token");
         }
@@ -60,7 +59,8 @@ impl Cache {
             life: Some(info.ttl),
             renewable: info.renewable,
         };
-        let (path, method) = (request.path, request.method);
+        let path = request.path;
+        let method = request.method;
         let tracked = match (&info.leased, &request.accessor) {
             (
                 Leased::Token {

@@ -191,9 +191,10 @@ fn parse_addresses(value: &Value) -> Result<Vec<ApiUrl>, String> {
         .iter()
         .map(parse_element)
         .collect::<Result<_, _>>()?;
-    match urls.is_empty() {
-        true => Err("must not be empty".to_owned()),
-        false => Ok(urls),
+    if urls.is_empty() {
+        Err("must not be empty".to_owned())
+    } else {
+        Ok(urls)
     }
 }
 
@@ -248,7 +249,7 @@ impl ClusterConfig {
     pub(crate) fn certificate_mtimes(&self) -> Vec<Option<SystemTime>> {
         let identity = self.client_identity.iter();
         let identity = identity.flat_map(|(certificate, key)| [certificate, key]);
-        let files = (self.ca_cert.iter().chain(&self.ca_path)).chain(identity);
+        let files = self.ca_cert.iter().chain(&self.ca_path).chain(identity);
         files
             .map(|file| std::fs::metadata(file).ok()?.modified().ok())
             .collect()

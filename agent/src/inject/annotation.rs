@@ -191,9 +191,12 @@ impl ValueType {
     /// # Errors
     /// The value is invalid. The message describes the expected form.
     pub fn check(self, value: &str) -> Result<(), String> {
-        let ensure = |valid: bool, what: &str| match valid {
-            true => Ok(()),
-            false => Err(format!("{value:?} is not {what}")),
+        let ensure = |valid: bool, what: &str| {
+            if valid {
+                Ok(())
+            } else {
+                Err(format!("{value:?} is not {what}"))
+            }
         };
         match self {
             Self::Text => Ok(()),

@@ -54,9 +54,10 @@ pub(super) fn generate(
             listener["agent_api"] = json!({ "enable_quit": true });
         }
         config["listener"] = json!([listener]);
-        config["cache"] = match cache {
-            true => json!({ "use_auto_auth_token": annotations.text(&table::CACHE_TOKEN) }),
-            false => json!({}),
+        config["cache"] = if cache {
+            json!({ "use_auto_auth_token": annotations.text(&table::CACHE_TOKEN) })
+        } else {
+            json!({})
         };
     }
     Ok(config)

@@ -37,9 +37,10 @@ pub(super) fn volumes(annotations: &Annotations<'_>) -> Vec<Value> {
         .iter()
         .filter_map(|(annotation, name, _)| {
             let source = annotations.non_empty(annotation)?;
-            Some(match annotation.name == table::CONFIG_MAP.name {
-                true => json!({ "name": name, "configMap": { "name": source } }),
-                false => json!({ "name": name, "secret": { "secretName": source } }),
+            Some(if annotation.name == table::CONFIG_MAP.name {
+                json!({ "name": name, "configMap": { "name": source } })
+            } else {
+                json!({ "name": name, "secret": { "secretName": source } })
             })
         });
     annotated_volumes.collect()

@@ -84,16 +84,18 @@ pub(super) fn inject(
             account.as_ref(),
             role,
         )?;
-        match role == Role::Init || container::is_native_sidecar(pod, annotations) {
-            true => agent_init_containers.push(agent),
-            false => append(&mut patched, "containers", vec![agent]),
+        if role == Role::Init || container::is_native_sidecar(pod, annotations) {
+            agent_init_containers.push(agent)
+        } else {
+            append(&mut patched, "containers", vec![agent])
         }
     }
     if !agent_init_containers.is_empty() {
         let existing = list(&patched, "initContainers");
-        let init_containers = match annotations.flag(&table::INIT_FIRST) {
-            true => [agent_init_containers.as_slice(), existing].concat(),
-            false => [existing, agent_init_containers.as_slice()].concat(),
+        let init_containers = if annotations.flag(&table::INIT_FIRST) {
+            [agent_init_containers.as_slice(), existing].concat()
+        } else {
+            [existing, agent_init_containers.as_slice()].concat()
         };
         patched["spec"]["initContainers"] = init_containers.into();
     }

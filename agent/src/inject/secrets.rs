@@ -59,9 +59,10 @@ pub(super) fn read<'a>(
 impl<'a> SecretFile<'a> {
     fn read(annotations: &'a Annotations<'a>, name: &'a str) -> Result<Self, AnnotationError> {
         let dir = volume_path(annotations, Some(name))?;
-        let default_name = match annotations.flag_for_secret(&table::PRESERVE_SECRET_CASE, name) {
-            true => name.to_owned(),
-            false => name.to_lowercase(),
+        let default_name = if annotations.flag_for_secret(&table::PRESERVE_SECRET_CASE, name) {
+            name.to_owned()
+        } else {
+            name.to_lowercase()
         };
         let file = annotations
             .pod_value(&table::FILE, Some(name))
@@ -137,13 +138,11 @@ pub(super) fn volume_path<'a>(
     };
     let trimmed = dir.trim_end_matches('/');
     let is_valid = trimmed.len() > 1 && trimmed.starts_with('/') && !trimmed.contains([':', ',']);
-    match is_valid {
-        true => Ok(trimmed),
-        false => {
-            let problem =
-                format!("{dir:?} is not a valid absolute directory, such as /vault/secrets");
-            Err(annotations.error(annotation, name, problem))
-        }
+    if is_valid {
+        Ok(trimmed)
+    } else {
+        let problem = format!("{dir:?} is not a valid absolute directory, such as /vault/secrets");
+        Err(annotations.error(annotation, name, problem))
     }
 }
 

@@ -152,11 +152,13 @@ async fn run_and_revoke(
         // SIGHUP belongs to the program.
         reloads: Arc::default(),
     };
-    let (needs_token, restarts) = (Arc::new(Notify::new()), program.restart_on_change);
+    let needs_token = Arc::new(Notify::new());
+    let restarts = program.restart_on_change;
     let authenticating = async {
-        match restarts {
-            true => handler.run().await,
-            false => handler.run_single_login(&needs_token).await,
+        if restarts {
+            handler.run().await
+        } else {
+            handler.run_single_login(&needs_token).await
         }
     };
     let environment = EnvironmentSource {

@@ -90,11 +90,12 @@ impl Lifetimes {
     ) -> Result<(), Error> {
         let Shared { renewer, roster } = &*self.0.shared;
         let was_watched = roster.is_watched(accessor);
-        let first_renewal_delay = match was_watched {
-            true => Duration::ZERO,
+        let first_renewal_delay = if was_watched {
+            Duration::ZERO
+        } else {
             // This is only an upper bound: the lease is renewed as soon as the watch on its token
             // starts.
-            false => Duration::from_millis(LIFETIMES_WATCH_WAIT_MS),
+            Duration::from_millis(LIFETIMES_WATCH_WAIT_MS)
         };
         renewer.keep_lease_of(
             accessor,

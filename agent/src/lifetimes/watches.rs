@@ -120,7 +120,8 @@ impl GroupWatch {
         started_at: Instant,
     ) -> Restart {
         let request = WatchRequest {
-            tokens: (tokens.iter())
+            tokens: tokens
+                .iter()
                 .map(|token| token.expose().to_owned())
                 .collect(),
             ends_only: true,

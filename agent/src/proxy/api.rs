@@ -84,9 +84,12 @@ fn parse_clear_request(body: &[u8]) -> Result<ClearTarget, String> {
         return Err(namespace::UNSUPPORTED.to_owned());
     }
 
-    let required_value = || match request.value.is_empty() {
-        true => Err(format!("value is required for type {kind}")),
-        false => Ok(request.value.clone()),
+    let required_value = || {
+        if request.value.is_empty() {
+            Err(format!("value is required for type {kind}"))
+        } else {
+            Ok(request.value.clone())
+        }
     };
     Ok(match kind {
         "all" => ClearTarget::All,

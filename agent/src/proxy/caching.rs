@@ -30,9 +30,10 @@ impl Proxy {
         };
         let header = |name: &str| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
         // The same bytes mean different things as a form and as JSON.
-        let content_type = match body.is_empty() {
-            true => b"",
-            false => header("content-type"),
+        let content_type = if body.is_empty() {
+            b""
+        } else {
+            header("content-type")
         };
         let uri = exchange.request.uri();
         let target = uri.path_and_query().map_or("/", |target| target.as_str());
@@ -106,7 +107,8 @@ impl Proxy {
         if !exchange.plan.is_login && accessor.is_none() {
             return FlightOutcome::Failed;
         }
-        let (path, method) = (exchange.path.as_str(), exchange.method.as_str());
+        let path = exchange.path.as_str();
+        let method = exchange.method.as_str();
         let kind = match &info.leased {
             cache::response::Leased::Lease { .. } => "processing lease response",
             cache::response::Leased::Token { .. } => "processing auth response",
@@ -120,9 +122,10 @@ impl Proxy {
             accessor,
             requested_at: exchange.requested_at,
         };
-        let outcome = match info.renewable {
-            true => FlightOutcome::Cached,
-            false => FlightOutcome::Uncacheable,
+        let outcome = if info.renewable {
+            FlightOutcome::Cached
+        } else {
+            FlightOutcome::Uncacheable
         };
         let copy = match exchange.protocol {
             Protocol::Grpc => grpc::without_token_expiry(exchange.request.uri().path(), response),

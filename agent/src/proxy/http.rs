@@ -40,9 +40,10 @@ pub fn plan(request: &mut Request<Bytes>) -> RequestPlan {
         repeatable: is_read || is_write && has_id && paths::takes_request_id(&path),
         cache_body: is_cacheable.then(|| request.body().clone()),
         is_login: is_write && paths::is_login(&path),
-        revocation: match is_write {
-            true => paths::revocation(&path, request.body()),
-            false => None,
+        revocation: if is_write {
+            paths::revocation(&path, request.body())
+        } else {
+            None
         },
         returns_own_token: paths::returns_own_token(&path),
         http_equivalent: None,

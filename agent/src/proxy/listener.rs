@@ -67,7 +67,8 @@ impl Listeners {
         metrics: &Arc<Metrics>,
         quit: &CancellationToken,
     ) -> Result<Self, ListenError> {
-        let (mut bound, mut health) = (Vec::new(), Vec::new());
+        let mut bound = Vec::new();
+        let mut health = Vec::new();
         if config.token != TokenUse::Never {
             debug!(target: LOG, "auto-auth token is allowed to be used; configuring inmem sink");
         }
@@ -108,7 +109,8 @@ impl Listeners {
         tasks.spawn(Arc::clone(self.proxy.cache()).sweep(stop.clone()));
         tasks.spawn(Arc::clone(self.proxy.cache()).process_events(stop.clone()));
         if self.caches {
-            let (cache, sessions) = (self.proxy.cache(), self.proxy.0.sessions.clone());
+            let cache = self.proxy.cache();
+            let sessions = self.proxy.0.sessions.clone();
             tasks.spawn(Arc::clone(cache).follow_sessions(sessions, stop.clone()));
         }
         for (listener, service) in self.bound {
@@ -139,9 +141,10 @@ impl Listeners {
 async fn report_health(reporter: HealthReporter, mut sessions: Sessions, needs_session: bool) {
     loop {
         let is_serving = !needs_session || sessions.borrow_and_update().is_some();
-        let status = match is_serving {
-            true => ServingStatus::Serving,
-            false => ServingStatus::NotServing,
+        let status = if is_serving {
+            ServingStatus::Serving
+        } else {
+            ServingStatus::NotServing
         };
         reporter.set_service_status("", status).await;
         if sessions.changed().await.is_err() {
@@ -259,9 +262,10 @@ fn has_request_header(headers: &HeaderMap) -> bool {
 async fn read_body(request: Request<Body>) -> Result<Request<Bytes>, Status> {
     let (head, body) = request.into_parts();
     let has_body = matches!(head.method, Method::POST | Method::PUT | Method::PATCH);
-    let body = match has_body {
-        true => body.collect().await?.to_bytes(),
-        false => Bytes::new(),
+    let body = if has_body {
+        body.collect().await?.to_bytes()
+    } else {
+        Bytes::new()
     };
     Ok(Request::from_parts(head, body))
 }

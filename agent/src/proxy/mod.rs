@@ -184,10 +184,8 @@ impl Proxy {
     /// Forwards a request with a streaming body or response.
     async fn stream(&self, mut request: Request<Body>) -> Response<Body> {
         let protocol = Protocol::from_request(&request);
-        let (path, method) = (
-            paths::redact_for_log(request.uri().path()),
-            request.method().clone(),
-        );
+        let path = paths::redact_for_log(request.uri().path());
+        let method = request.method().clone();
         self.wait_for_session(&request, self.0.default_mode.token)
             .await;
         self.select_token(&mut request, self.0.default_mode.token, (&path, &method));
@@ -317,7 +315,8 @@ impl Proxy {
 
     /// Runs a call in its own task, so that it continues if the caller disconnects.
     async fn run_detached(&self, exchange: Arc<Exchange>, guard: CallGuard) -> Relayed {
-        let (proxy, protocol) = (self.clone(), exchange.protocol);
+        let proxy = self.clone();
+        let protocol = exchange.protocol;
         let call = async move {
             let relayed_response = proxy.forward(&exchange).await;
             match guard {
@@ -343,7 +342,8 @@ impl Proxy {
 
     /// Forwards a request, and evicts the entries that it revoked.
     async fn forward(&self, exchange: &Exchange) -> Relayed {
-        let (path, method) = (&exchange.path, &exchange.method);
+        let path = &exchange.path;
+        let method = &exchange.method;
         if exchange.mode.caches {
             debug!(target: cache::LOG, path, %method, "forwarding request");
         }

@@ -101,9 +101,10 @@ pub fn redact_for_log(path: &str) -> String {
             .enumerate()
             .map(|(index, segment)| {
                 // Under `auth/token/`, segments after the operation are tokens.
-                match is_token(&segment) || may_hold_token && index > 4 {
-                    true => "…",
-                    false => segment,
+                if is_token(&segment) || may_hold_token && index > 4 {
+                    "…"
+                } else {
+                    segment
                 }
             });
     let mut redacted = segments.collect::<Vec<_>>().join("/");

@@ -202,7 +202,8 @@ impl FileConfig {
         let mut id = |key| -> Result<_, ConfigError> {
             Ok(section.number(key)?.and_then(|id| u32::try_from(id).ok()))
         };
-        let (owner, group) = (id("owner")?, id("group")?);
+        let owner = id("owner")?;
+        let group = id("group")?;
         section.finish(warnings)?;
         Ok(Self {
             path: path.value,

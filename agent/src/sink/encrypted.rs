@@ -37,9 +37,10 @@ pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret
     let public = public.as_ref();
     let peer = UnparsedPublicKey::new(&X25519, reader_public.as_slice());
     let key = agree_ephemeral(private, peer, "invalid public key", |secret| {
-        Ok(match config.derives_key {
-            true => derive(secret, public, &reader_public),
-            false => Zeroizing::new(<[u8; KEY_BYTES]>::try_from(secret).unwrap_or_default()),
+        Ok(if config.derives_key {
+            derive(secret, public, &reader_public)
+        } else {
+            Zeroizing::new(<[u8; KEY_BYTES]>::try_from(secret).unwrap_or_default())
         })
     })
     .map_err(|problem| format!("{}: {problem}", config.public_key.display()))?;
@@ -47,7 +48,8 @@ pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret
     fill(&mut nonce).map_err(failed)?;
     let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.as_slice()).map_err(failed)?);
     let mut payload = Zeroizing::new(text.expose().as_bytes().to_vec());
-    let (aad, aead_nonce) = (Aad::from(config.aad.as_bytes()), Nonce::from(&nonce));
+    let aad = Aad::from(config.aad.as_bytes());
+    let aead_nonce = Nonce::from(&nonce);
     cipher
         .seal_in_place_append_tag(aead_nonce, aad, &mut *payload)
         .map_err(failed)?;
@@ -71,9 +73,10 @@ fn public_key(path: &Path) -> Result<Vec<u8>, String> {
 /// Derives the key from the shared secret and both public keys. They are sorted, so that both sides
 /// get the same result.
 fn derive(secret: &[u8], one: &[u8], other: &[u8]) -> Zeroizing<[u8; KEY_BYTES]> {
-    let (first, second) = match one < other {
-        true => (one, other),
-        false => (other, one),
+    let (first, second) = if one < other {
+        (one, other)
+    } else {
+        (other, one)
     };
     let mut key = Zeroizing::new([0; KEY_BYTES]);
     let derived = Salt::new(HKDF_SHA256, first).extract(secret);
@@ -100,9 +103,10 @@ mod tests {
         let reader_public = reader.compute_public_key().unwrap();
         let peer = UnparsedPublicKey::new(&X25519, &agent_public);
         let key = agree(reader, peer, (), |secret| {
-            Ok(match derives_key {
-                true => derive(secret, reader_public.as_ref(), &agent_public).to_vec(),
-                false => secret.to_vec(),
+            Ok(if derives_key {
+                derive(secret, reader_public.as_ref(), &agent_public).to_vec()
+            } else {
+                secret.to_vec()
             })
         });
         let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key.unwrap()).unwrap());

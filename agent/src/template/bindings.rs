@@ -39,7 +39,8 @@ impl Bindings {
         env_all: &[String],
         inherited: BTreeSet<OsString>,
     ) -> Result<Self, String> {
-        let (mut fields, mut secrets) = (Vec::<(String, _, _)>::new(), Vec::new());
+        let mut fields = Vec::<(String, _, _)>::new();
+        let mut secrets = Vec::new();
         for text in env {
             let usage = "-env must be NAME=PATH#FIELD, such as DB_PASSWORD=secret/app#password";
             let (name, source) = text.split_once('=').ok_or(usage)?;

@@ -69,7 +69,8 @@ impl Blocks {
 
     /// Returns the CAs above `leaf`, nearest first. The text may also hold unrelated ones.
     fn issuers_of(&self, leaf: &Certificate) -> Vec<String> {
-        let (mut unused, mut issuers): (Vec<_>, _) = (self.cas.iter().collect(), Vec::new());
+        let mut unused: Vec<_> = self.cas.iter().collect();
+        let mut issuers = Vec::new();
         let mut names = vec![&leaf.fields.issuer];
         while let Some(at) = unused
             .iter()
@@ -85,7 +86,8 @@ impl Blocks {
     fn to_fetched(&self, leaf: &Certificate, key: &str, is_new: bool) -> Fetched {
         let validity = &leaf.fields.validity;
         let [start, end] = [validity.not_before, validity.not_after];
-        let (start, end) = (start.to_unix_duration(), end.to_unix_duration());
+        let start = start.to_unix_duration();
+        let end = end.to_unix_duration();
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         Fetched {
             value: pem_encoded(&encode(&leaf.block), key, &self.issuers_of(leaf)),
@@ -116,9 +118,10 @@ impl Lifetime {
         let margin = self.total.mul_f64((1.0 - threshold).max(0.0));
         let wait = self.remaining.saturating_sub(margin);
         // Certificates are backdated, so a short-lived one can be past the threshold at once.
-        match self.is_new && wait.is_zero() {
-            true => self.remaining.mul_f64(threshold),
-            false => wait,
+        if self.is_new && wait.is_zero() {
+            self.remaining.mul_f64(threshold)
+        } else {
+            wait
         }
     }
 }
@@ -193,14 +196,17 @@ fn has_names(certificate: &TbsCertificate, parameters: &Parameters) -> bool {
         .collect();
     let alternative_names = certificate.get::<SubjectAltName>().ok().flatten();
     let alternative_names = alternative_names.into_iter().flat_map(|(_, names)| names.0);
-    let found: Vec<_> = (alternative_names.filter_map(name_text))
+    let found: Vec<_> = alternative_names
+        .filter_map(name_text)
         .map(|name| normalize(&name))
         .chain(common_names.iter().cloned())
         .collect();
     let common_name = parameters.get("common_name").map(|name| normalize(name));
     let common_name = common_name.filter(|name| !name.is_empty());
     let lists = ["alt_names", "ip_sans", "uri_sans"].map(|key| parameters.get(key));
-    let requested: Vec<_> = (lists.into_iter().flatten())
+    let requested: Vec<_> = lists
+        .into_iter()
+        .flatten()
         .flat_map(|list| list.split(','))
         .map(|name| normalize(name.trim()))
         .filter(|name| !name.is_empty())

@@ -94,7 +94,8 @@ pub(crate) async fn supervise(
     mut variables: watch::Receiver<Option<Variables>>,
     stop: CancellationToken,
 ) -> Result<Exit, String> {
-    let (is_attached, splay) = (program.is_attached, program.splay.clone());
+    let is_attached = program.is_attached;
+    let splay = program.splay.clone();
     let splay = program.restart_on_change.then_some(&splay);
     let mut supervisor = Supervisor::new(program)
         .map_err(|error| format!("failed to install signal handlers: {error}"))?;

@@ -271,12 +271,13 @@ fn parse_file_template(
         backup: section.flag("backup")?,
     };
     let command = parse_template_command(&mut section, warnings)?;
-    let wait = match section.has_string("wait") {
-        true => value(section.parse("wait", parse_wait_string)?),
-        false => section
+    let wait = if section.has_string("wait") {
+        value(section.parse("wait", parse_wait_string)?)
+    } else {
+        section
             .block("wait")?
             .map(|wait| parse_wait_range(wait, warnings))
-            .transpose()?,
+            .transpose()?
     };
     section.finish(warnings)?;
     Ok(FileTemplate {

@@ -64,7 +64,9 @@ impl<U: Upstream> EnvironmentSource<U> {
         let mut session = Some(Arc::clone(&first));
         let queries = self.bindings.queries();
         let mut store = Store::new(self.upstream.clone(), Settings::default());
-        store.watcher = (self.follows_changes).then(|| Watcher::new(self.sessions.clone()));
+        store.watcher = self
+            .follows_changes
+            .then(|| Watcher::new(self.sessions.clone()));
         store.set_tracked_queries(&queries, Instant::now());
         while self.follows_changes || !self.has_published() {
             let next_fetch = store.start_due_fetches(Instant::now());
@@ -81,9 +83,10 @@ impl<U: Upstream> EnvironmentSource<U> {
                         tracing::warn!(target: LOG, "{query}: {problem}; the program keeps its variables");
                     }
                     FetchEvent::Failed(query, _, problem) => {
-                        let hint = match first.is_use_limited && problem.starts_with("403") {
-                            true => USE_LIMIT_HINT,
-                            false => "",
+                        let hint = if first.is_use_limited && problem.starts_with("403") {
+                            USE_LIMIT_HINT
+                        } else {
+                            ""
                         };
                         let problem = problem.trim_end();
                         return Err(EnvironmentError::Read(format!("{query}: {problem}{hint}")));

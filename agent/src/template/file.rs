@@ -52,9 +52,10 @@ pub(super) fn write(destination: &Destination, text: &[u8]) -> io::Result<bool> 
         .unwrap_or(DEFAULT_MODE);
     atomic_file::replace(&destination.path, text, mode, |new| {
         set_owner(new, destination, existing.as_ref())?;
-        match destination.backup && existing.is_some() && !is_same {
-            true => back_up(&destination.path),
-            false => Ok(()),
+        if destination.backup && existing.is_some() && !is_same {
+            back_up(&destination.path)
+        } else {
+            Ok(())
         }
     })?;
     Ok(!is_same)
@@ -125,7 +126,8 @@ fn set_owner(
 
 /// Hard-links the current file as its backup.
 fn back_up(path: &Path) -> io::Result<()> {
-    let (backup, temporary) = (with_suffix(path, ".bak"), with_suffix(path, ".bak.new"));
+    let backup = with_suffix(path, ".bak");
+    let temporary = with_suffix(path, ".bak.new");
     let _ = fs::remove_file(&temporary);
     fs::hard_link(path, &temporary)?;
     fs::rename(&temporary, &backup)

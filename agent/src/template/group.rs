@@ -65,7 +65,9 @@ fn has_only_zombies(group: Pid) -> bool {
         let stat = fs::read(process.path().join("stat")).ok()?;
         let stat = String::from_utf8_lossy(&stat);
         let fields: Vec<_> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        let (state, member_of, threads) = (*fields.first()?, *fields.get(2)?, *fields.get(17)?);
+        let state = *fields.first()?;
+        let member_of = *fields.get(2)?;
+        let threads = *fields.get(17)?;
         // A process is also reported as a zombie if only its main thread has exited.
         (member_of == group).then_some(state == "Z" && threads == "1")
     });

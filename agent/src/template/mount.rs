@@ -71,9 +71,10 @@ impl MountedPath {
 
     /// Returns the path that `secrets` lists.
     pub fn list_path(&self) -> String {
-        match self.engine == Engine::Kv2 && self.rest.split('/').next() != Some("metadata") {
-            true => self.with_endpoint("metadata/"),
-            false => self.with_endpoint(""),
+        if self.engine == Engine::Kv2 && self.rest.split('/').next() != Some("metadata") {
+            self.with_endpoint("metadata/")
+        } else {
+            self.with_endpoint("")
         }
     }
 

@@ -30,7 +30,8 @@ pub(super) fn take_terminal(terminal: &File) {
     // SAFETY: Zero is a valid signal set, and the pointers refer to local variables.
     unsafe {
         // From the background, the call would otherwise suspend this process.
-        let (mut blocked, mut previous) = (mem::zeroed(), mem::zeroed());
+        let mut blocked = mem::zeroed();
+        let mut previous = mem::zeroed();
         libc::sigemptyset(&raw mut blocked);
         libc::sigaddset(&raw mut blocked, libc::SIGTTOU);
         libc::pthread_sigmask(libc::SIG_BLOCK, &raw const blocked, &raw mut previous);
@@ -54,7 +55,8 @@ pub(super) fn signal_rest_of_job(signal: Signal) {
 fn signal_job(signal: Signal, own: libc::sighandler_t) {
     // SAFETY: Zero is a valid `sigaction`, `own` is not a function, and the previous action is restored.
     unsafe {
-        let (mut action, mut previous): (libc::sigaction, _) = (mem::zeroed(), mem::zeroed());
+        let mut action: libc::sigaction = mem::zeroed();
+        let mut previous = mem::zeroed();
         action.sa_sigaction = own;
         libc::sigaction(signal.as_raw(), &raw const action, &raw mut previous);
         let _ = kill_current_process_group(signal);
@@ -83,7 +85,9 @@ impl HandledSignals {
         let status = path.and_then(|path| std::fs::read(path).ok());
         let status = String::from_utf8_lossy(status.as_deref().unwrap_or_default());
         let masks = status.lines().filter_map(|line| {
-            let mask = (line.strip_prefix("SigCgt:")).or_else(|| line.strip_prefix("SigIgn:"))?;
+            let mask = line
+                .strip_prefix("SigCgt:")
+                .or_else(|| line.strip_prefix("SigIgn:"))?;
             u64::from_str_radix(mask.trim(), 16).ok()
         });
         Self(masks.fold(0, |all, mask| all | mask))

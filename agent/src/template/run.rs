@@ -252,10 +252,13 @@ impl<U: Upstream> Renderer<U> {
             };
             any_rendered = true;
             job.next_render_at = None;
-            let (program, values) = (Arc::clone(&job.program), self.store.fetched_values());
+            let program = Arc::clone(&job.program);
+            let values = self.store.fetched_values();
             let rendering = tokio::task::spawn_blocking(move || {
                 let rendering = program.render(&values, wall_clock());
-                let certificate_files: Vec<_> = (rendering.queries.iter())
+                let certificate_files: Vec<_> = rendering
+                    .queries
+                    .iter()
                     .filter(|query| matches!(query, Query::Certificate { .. }))
                     .filter(|query| !values.contains_key(query))
                     .map(|query| {

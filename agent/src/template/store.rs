@@ -197,7 +197,8 @@ impl<U: Upstream> Store<U> {
                 next = Some(next.map_or(due, |next| next.min(due)));
             } else if self.in_flight.len() < self.settings.max_connections {
                 entry.next_fetch_at = None;
-                let (fetcher, query) = (self.fetcher.clone(), query.clone());
+                let fetcher = self.fetcher.clone();
+                let query = query.clone();
                 let files = self.certificate_files.remove(&query).unwrap_or_default();
                 let threshold = self.settings.renewal_threshold;
                 self.in_flight.push(Box::pin(async move {
@@ -268,9 +269,10 @@ impl<U: Upstream> Store<U> {
                     }
                     None => during_fetch.refresh_requested && !query.is_write(),
                 };
-                entry.next_fetch_at = Some(match may_be_stale {
-                    true => now + Duration::from_millis(TEMPLATE_LEASE_MS_MIN),
-                    false => now + refresh_delay(fetched.validity, &self.settings),
+                entry.next_fetch_at = Some(if may_be_stale {
+                    now + Duration::from_millis(TEMPLATE_LEASE_MS_MIN)
+                } else {
+                    now + refresh_delay(fetched.validity, &self.settings)
                 });
                 self.store_value(query.clone(), fetched, was_notified)
             }

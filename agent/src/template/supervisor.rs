@@ -52,7 +52,10 @@ impl Supervisor {
     pub fn new(program: Program) -> std::io::Result<Self> {
         let terminal = program.is_attached.then(Terminal::open).flatten();
         let is_init = program.is_attached && getpid().is_init();
-        let signals = (TERMINATING.into_iter().chain(RELOADING).chain(FORWARDED))
+        let signals = TERMINATING
+            .into_iter()
+            .chain(RELOADING)
+            .chain(FORWARDED)
             .chain(terminal.is_some().then_some(Signal::TSTP))
             .chain((terminal.is_some() || is_init).then_some(Signal::CHILD))
             // With a handler, the child would not inherit the effect of `nohup`.

@@ -44,7 +44,8 @@ impl<'e> Comparison<'e> {
         absent: &[(Binding, usize)],
     ) -> Self {
         let principals = Principals::new(&worlds);
-        let (mut tokens, mut templated) = (Vec::new(), BTreeSet::new());
+        let mut tokens = Vec::new();
+        let mut templated = BTreeSet::new();
         let mut by_head = BTreeMap::<_, BTreeSet<_>>::new();
         for (index, principal) in principals.all.iter().enumerate() {
             let mut own = Tokens::new();
@@ -88,7 +89,8 @@ impl<'e> Comparison<'e> {
 
     /// Returns the lines of each principal and pair, by its label.
     pub fn run(&self) -> BTreeMap<String, BTreeSet<Line>> {
-        let (mut own, mut pairs) = (Vec::new(), BTreeMap::new());
+        let mut own = Vec::new();
+        let mut pairs = BTreeMap::new();
         for (index, (principal, tokens)) in self.principals.all.iter().zip(&self.tokens).enumerate()
         {
             if !self.engine.spend(STEPS_PER_TOKEN * tokens.len()) {
@@ -178,7 +180,8 @@ impl<'e> Comparison<'e> {
                     .map(|(parsed, _)| parsed),
             )
         };
-        let (own, mut triples) = (policies(&pair), Vec::new());
+        let own = policies(&pair);
+        let mut triples = Vec::new();
         let variables = BTreeSet::from_iter(own.iter().flat_map(|parsed| &parsed.variables));
         for third in self.principals.neighbours(&self.principals.all[pair[0]]) {
             let fits = pair
@@ -271,7 +274,9 @@ impl<'e> Comparison<'e> {
     /// Compares the tokens now, and whenever one of their rules expires. A denial that overrides no
     /// rule is reported only if `is_partial`, where it can override those of a token's other parts.
     fn path_lines(&self, tokens: &Tokens, label: &str, is_partial: bool) -> Vec<Line> {
-        let (engine, resolved, mut lines) = (self.engine, self.resolve(tokens), Vec::<Line>::new());
+        let engine = self.engine;
+        let resolved = self.resolve(tokens);
+        let mut lines = Vec::<Line>::new();
         let is_changed = |(new, old): (&Resolved, &[Resolved])| {
             old.iter().all(|old| old.changed(new).next().is_some())
         };
@@ -355,7 +360,8 @@ impl<'e> Comparison<'e> {
     /// Returns the principals with which the one at `index` may have other differences than its
     /// `lines`, each with whether that is due to overlapping rules rather than to a template.
     fn companions(&self, index: usize, lines: &[Line]) -> BTreeMap<usize, bool> {
-        let (principal, tokens) = (&self.principals.all[index], &self.tokens[index]);
+        let principal = &self.principals.all[index];
+        let tokens = &self.tokens[index];
         let mut found = BTreeMap::new();
         if principal.aliases.is_empty() || !self.stays(index) {
             return found;

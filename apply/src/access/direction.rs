@@ -45,7 +45,8 @@ pub(crate) fn directions(engine: &Engine<'_>, callers: &BTreeSet<String>) -> Vec
     let attached = engine.before.objects.values().flat_map(Entry::policies);
     let attached: BTreeSet<_> = attached.chain([DEFAULT.to_owned()]).collect();
     let direction = |change: &Change| {
-        let (address, mut direction) = (&change.address, Direction::default());
+        let address = &change.address;
+        let mut direction = Direction::default();
         let is_caller = callers.contains(&address.key());
         if address.kind() == Kind::Policy
             && change.before.is_none()
@@ -98,7 +99,8 @@ fn add_object(
     callers: &BTreeSet<String>,
     direction: &mut Direction,
 ) {
-    let (address, worlds) = (&change.address, [&engine.before, &engine.after]);
+    let address = &change.address;
+    let worlds = [&engine.before, &engine.after];
     let is_caller = callers.contains(&address.key());
     // Returns whether policies have grants, and whether they have denials.
     let rules = |world: &World<'_>, names: BTreeSet<String>| {

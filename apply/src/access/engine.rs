@@ -110,7 +110,8 @@ impl<'a> Engine<'a> {
         for change in changes.iter().filter(|change| change.before.is_none()) {
             names.insert(&change.address, &sample_id(&change.address));
         }
-        let (before, after) = (World::new(snapshot, []), World::new(snapshot, changes));
+        let before = World::new(snapshot, []);
+        let after = World::new(snapshot, changes);
         let mut routes = Vec::from_iter(NameRoute::system());
         let identity = snapshot.mounts.0.get(schema::IDENTITY);
         routes.extend(
@@ -224,7 +225,9 @@ impl<'a> Engine<'a> {
             .count();
         Some(Rc::new(Parsed {
             heads: rules.iter().map(|rule| head(&rule.path)).collect(),
-            segments: (rules.iter().flat_map(|rule| rule.path.split('/')))
+            segments: rules
+                .iter()
+                .flat_map(|rule| rule.path.split('/'))
                 .filter(|segment| !segment.contains('<'))
                 .map(str::to_owned)
                 .collect(),

@@ -196,10 +196,13 @@ impl Principals {
 
     /// Returns whether one token can have the policies of both principals.
     pub fn can_combine(&self, one: usize, other: usize) -> bool {
-        let (first, second) = (&self.all[one.min(other)], &self.all[one.max(other)]);
+        let first = &self.all[one.min(other)];
+        let second = &self.all[one.max(other)];
         let is_near = |mount: &String| match second.role {
             Role::Mapping if first.role.is_login() => second.mounts().any(|own| own == mount),
-            _ => (self.linked.get(mount))
+            _ => self
+                .linked
+                .get(mount)
                 .is_some_and(|near| second.mounts().any(|own| near.contains(own))),
         };
         match second.role {

@@ -89,13 +89,14 @@ impl Engine<'_> {
             principal: printable(&holder.label),
             rule: printable(&self.display(permissions.rule.as_deref().unwrap_or_default())),
             path: printable(&self.display(path)),
-            capabilities: match permissions.is_denied {
-                true => vec!["deny".to_owned()],
-                false => permissions
+            capabilities: if permissions.is_denied {
+                vec!["deny".to_owned()]
+            } else {
+                permissions
                     .privileges
                     .iter()
                     .map(|name| printable(name))
-                    .collect(),
+                    .collect()
             },
             through: BTreeSet::from_iter(sources)
                 .into_iter()
@@ -195,9 +196,10 @@ pub(crate) fn who(engine: &Engine<'_>, paths: &[String]) -> AccessReview {
             let principal = &principals.all[index];
             let own = engine.granted(&holder.acl, path);
             let possible = engine.possible(holder, path);
-            let neighbours = match possible.is_empty() {
-                true => BTreeSet::new(),
-                false => principals.neighbours(principal),
+            let neighbours = if possible.is_empty() {
+                BTreeSet::new()
+            } else {
+                principals.neighbours(principal)
             };
             for other in neighbours.into_iter().take_while(|_| engine.spend(1)) {
                 let pair = principals
@@ -247,7 +249,8 @@ pub(crate) fn who(engine: &Engine<'_>, paths: &[String]) -> AccessReview {
 /// Returns what the principals with this path or name can do, or `None` if there are none.
 pub(crate) fn what(engine: &Engine<'_>, name: &str) -> Option<AccessReview> {
     let principals = Principals::new(&[&engine.before]);
-    let (mut holders, mut entities) = (Vec::new(), BTreeSet::new());
+    let mut holders = Vec::new();
+    let mut entities = BTreeSet::new();
     let holder = |principal: &Principal| {
         engine.holder(
             principal.label.clone(),
@@ -298,7 +301,8 @@ pub(crate) fn what(engine: &Engine<'_>, name: &str) -> Option<AccessReview> {
 
 /// Accepts an API path, `entity/NAME`, `group/NAME`, or only a name.
 fn is_named(principal: &Principal, name: &str) -> bool {
-    let (address, name) = (&principal.address, name.trim_matches('/').to_lowercase());
+    let address = &principal.address;
+    let name = name.trim_matches('/').to_lowercase();
     let path = address.path().to_lowercase();
     let short = path
         .strip_prefix("identity/")

@@ -175,7 +175,9 @@ pub(super) struct Issuer<'w> {
 impl Issuer<'_> {
     /// Returns `None` if the principal does not exist in this world.
     pub fn token(&self, principal: &Principal) -> Option<Token> {
-        let (world, address, mut token) = (self.world, &principal.address, Token::default());
+        let world = self.world;
+        let address = &principal.address;
+        let mut token = Token::default();
         let alias = principal.aliases.first();
         match principal.role {
             Role::Login => return self.log_in(address),
@@ -203,14 +205,17 @@ impl Issuer<'_> {
     }
 
     fn log_in(&self, address: &Address) -> Option<Token> {
-        let (world, mount, mut token) = (self.world, auth_method(address)?, Token::default());
+        let world = self.world;
+        let mount = auth_method(address)?;
+        let mut token = Token::default();
         let method = address
             .r#type
             .backend
             .map_or("token", |backend| backend.name);
         world.mount(mount)?;
         // These methods accept users without a mapping.
-        let (own, config) = (world.get(address), format!("{mount}/config"));
+        let own = world.get(address);
+        let config = format!("{mount}/config");
         let settings = match method {
             "ldap" | "github" => world.objects.get(&config).copied(),
             _ => Some(own?),

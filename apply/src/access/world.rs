@@ -17,9 +17,10 @@ pub(super) const TOKEN_METHOD: &str = "auth/token";
 
 /// Returns the path of the auth method that an object is, or belongs to.
 pub(super) fn auth_method(address: &Address) -> Option<&str> {
-    match address.r#type.resource.path.starts_with(TOKEN_METHOD) {
-        true => Some(TOKEN_METHOD),
-        false => Some(address.mount.as_str()).filter(|mount| mount.starts_with("auth/")),
+    if address.r#type.resource.path.starts_with(TOKEN_METHOD) {
+        Some(TOKEN_METHOD)
+    } else {
+        Some(address.mount.as_str()).filter(|mount| mount.starts_with("auth/"))
     }
 }
 
@@ -89,7 +90,9 @@ impl<'a> World<'a> {
     pub fn new(snapshot: &'a Snapshot, changes: impl IntoIterator<Item = &'a Change>) -> Self {
         let mut objects = BTreeMap::new();
         for (key, stored) in &snapshot.objects {
-            let (address, values, stored) = (&stored.address, &stored.values, Some(stored));
+            let address = &stored.address;
+            let values = &stored.values;
+            let stored = Some(stored);
             objects.insert(
                 key.clone(),
                 Entry {
@@ -100,8 +103,9 @@ impl<'a> World<'a> {
             );
         }
         for change in changes {
-            let (address, values, stored) =
-                (&change.address, &change.after, change.before.as_ref());
+            let address = &change.address;
+            let values = &change.after;
+            let stored = change.before.as_ref();
             if let Some(displaced) = &change.displaced {
                 objects.remove(&displaced.key());
             }
@@ -202,9 +206,10 @@ impl<'a> World<'a> {
             entry.values.contains_key("case_insensitive_aliases")
                 || (entry.text("type") == "ldap" && !self.keeps_case(mount))
         });
-        match ignores_case {
-            true => group_alias_key(mount, name),
-            false => (mount.to_owned(), name.to_owned()),
+        if ignores_case {
+            group_alias_key(mount, name)
+        } else {
+            (mount.to_owned(), name.to_owned())
         }
     }
 
@@ -218,7 +223,8 @@ impl<'a> World<'a> {
         &'k self,
         keys: impl IntoIterator<Item = &'k String>,
     ) -> Vec<Entry<'a>> {
-        let (mut found, mut pending) = (BTreeSet::new(), Vec::from_iter(keys));
+        let mut found = BTreeSet::new();
+        let mut pending = Vec::from_iter(keys);
         while let Some(key) = pending.pop() {
             if found.insert(key) {
                 pending.extend(self.parents(key));

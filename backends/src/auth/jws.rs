@@ -68,7 +68,8 @@ impl PublicKey {
         let bytes = |name: &str| decode(jwk[name].as_str()?);
         let key = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
             ("RSA", _) => {
-                let (modulus, exponent) = (bytes("n")?, bytes("e")?);
+                let modulus = bytes("n")?;
+                let exponent = bytes("e")?;
                 asn1::sequence(&[&asn1::integer(&modulus), &asn1::integer(&exponent)])
             }
             // An uncompressed curve point.
@@ -139,7 +140,8 @@ impl<'a> UnverifiedToken<'a> {
         let parts = text.trim().rsplit_once('.');
         let parts = parts.and_then(|(signed_text, signature)| {
             let (header, payload) = signed_text.split_once('.')?;
-            let (header, payload) = (decode_object(header)?, decode_object(payload)?);
+            let header = decode_object(header)?;
+            let payload = decode_object(payload)?;
             Some((signed_text, header, payload, decode(signature)?))
         });
         let (signed_text, header, payload, signature) = parts.ok_or_else(|| {

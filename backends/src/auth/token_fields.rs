@@ -50,12 +50,13 @@ pub fn check_login_policies(
     let policies = policies.map_err(|error| RequestError::argument(field.name, error))?;
     cluster_version::require_for_policies(request.context.view, names.len())?;
 
-    match policies.is_root() {
-        true => Err(RequestError::argument(
+    if policies.is_root() {
+        Err(RequestError::argument(
             field.name,
             "auth methods cannot issue root tokens",
-        )),
-        false => Ok(policies.items().to_vec()),
+        ))
+    } else {
+        Ok(policies.items().to_vec())
     }
 }
 

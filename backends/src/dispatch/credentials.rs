@@ -72,8 +72,10 @@ pub fn revoke_local_credentials(
     credentials: &[(QueuedCredential, LocalRevokeHook)],
     random: &mut dyn Random,
 ) -> Result<Txn, RequestError> {
-    let (mut txn, mut results) = (Txn::default(), Vec::with_capacity(credentials.len()));
-    let (body, calls) = (Body::read(&[])?, ExternalCalls::default());
+    let mut txn = Txn::default();
+    let mut results = Vec::with_capacity(credentials.len());
+    let body = Body::read(&[])?;
+    let calls = ExternalCalls::default();
     for (queued, revoke) in credentials {
         let revoked = match context.view.get::<Credentials>(&queued.lease)? {
             None => Ok(()),

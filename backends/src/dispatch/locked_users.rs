@@ -98,7 +98,9 @@ pub fn locked_users(
         }
         let rules = LockoutRules::for_mount(mount);
         loop {
-            let rows = (context.view).scan::<BackendRows>((start, end.clone()), remaining)?;
+            let rows = context
+                .view
+                .scan::<BackendRows>((start, end.clone()), remaining)?;
             let Some(last) = rows.last().map(|row| row.key) else {
                 break;
             };
@@ -132,7 +134,8 @@ pub fn unlock_user(
     permit: &Permit<'_, ManageLockedUsers>,
     calls: &ExternalCalls,
 ) -> Result<Txn, RequestError> {
-    let (context, mut txn) = (permit.context(), Txn::default());
+    let context = permit.context();
+    let mut txn = Txn::default();
     let ManageLockedUsers::Unlock {
         mount_accessor,
         name,

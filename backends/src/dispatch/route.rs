@@ -174,9 +174,10 @@ impl<'a> Target<'a> {
         data: &'a [u8],
     ) -> Result<Self, RequestError> {
         let mut target = Self::route(permit.context(), path, verb, data)?;
-        match target.candidate_actions().contains(permit.action()) {
-            true => target.action = permit.action().clone(),
-            false => return Err(NOT_PERMITTED),
+        if target.candidate_actions().contains(permit.action()) {
+            target.action = permit.action().clone();
+        } else {
+            return Err(NOT_PERMITTED);
         }
         Ok(target)
     }
@@ -245,19 +246,19 @@ impl<'a> Target<'a> {
         random: &mut dyn Random,
         calls: &ExternalCalls,
     ) -> Result<Planned, RequestError> {
-        match self.is_unauthenticated() {
-            true => {
-                calls.is_unauthenticated.set(true);
-                let planned = self.plan(context, None, page, random, calls);
-                planned.map_err(|error| self.login_error(error))
-            }
-            false => Err(TokenError::InvalidToken.into()),
+        if self.is_unauthenticated() {
+            calls.is_unauthenticated.set(true);
+            let planned = self.plan(context, None, page, random, calls);
+            planned.map_err(|error| self.login_error(error))
+        } else {
+            Err(TokenError::InvalidToken.into())
         }
     }
 
     /// Replaces an invalid credentials error with the auth method's uniform login error.
     pub fn login_error(&self, error: impl Into<RequestError>) -> RequestError {
-        let (error, logins) = (error.into(), self.mount().and_then(LoginSupport::for_mount));
+        let error = error.into();
+        let logins = self.mount().and_then(LoginSupport::for_mount);
         match logins {
             Some(logins) if error.reason == TokenError::WrongCredentials.reason() => {
                 logins.refusal.clone()
@@ -272,9 +273,10 @@ impl<'a> Target<'a> {
             Ok(resolved) => resolved.endpoint.data_bytes_max,
             Err(_) => SECRET_DATA_BYTES_MAX,
         };
-        match self.data.len() <= bytes_max {
-            true => Ok(self.data),
-            false => Err(too_large(bytes_max)),
+        if self.data.len() <= bytes_max {
+            Ok(self.data)
+        } else {
+            Err(too_large(bytes_max))
         }
     }
 

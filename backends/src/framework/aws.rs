@@ -129,7 +129,8 @@ impl AwsAction {
         let (names, values): (Vec<_>, Vec<_>) = tags
             .map(|(name, value)| (name.clone(), value.clone()))
             .unzip();
-        (self.with_list("Tags", "Key", &names)).with_list("Tags", "Value", &values)
+        self.with_list("Tags", "Key", &names)
+            .with_list("Tags", "Value", &values)
     }
 }
 

@@ -214,9 +214,10 @@ pub struct LoginSupport {
 impl LoginSupport {
     /// Returns the canonical form of a user name.
     pub fn normalize_name(&self, name: &str) -> String {
-        match self.case_insensitive {
-            true => name.to_lowercase(),
-            false => name.to_owned(),
+        if self.case_insensitive {
+            name.to_lowercase()
+        } else {
+            name.to_owned()
         }
     }
 }

@@ -103,9 +103,10 @@ impl Field {
     /// Parses an integer. `null` and `""` are 0 rather than unset, so that an empty `cas` value
     /// still requests a check-and-set.
     pub(crate) fn number(&self, value: &str) -> Result<u64, RequestError> {
-        match is_null_or_empty(value) {
-            true => Ok(0),
-            false => self.parse_integer(&json::scalar(value).unwrap_or_default()),
+        if is_null_or_empty(value) {
+            Ok(0)
+        } else {
+            self.parse_integer(&json::scalar(value).unwrap_or_default())
         }
     }
 
@@ -234,9 +235,10 @@ impl Field {
     /// Parses a map in command-line form: `name=value`, or a list of such pairs.
     fn pairs(&self, value: &str) -> Result<BTreeMap<String, Option<String>>, RequestError> {
         let invalid = || self.invalid("must be a JSON object or a list of name=value pairs");
-        let texts = match self.merges_objects {
-            true => self.verbatim_list(value),
-            false => self.statements(value),
+        let texts = if self.merges_objects {
+            self.verbatim_list(value)
+        } else {
+            self.statements(value)
         };
         let texts = texts.map_err(|_| invalid())?;
         let pairs = texts.iter().map(|text| {

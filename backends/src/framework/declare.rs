@@ -64,7 +64,9 @@ pub trait Declared: Default {
     /// Like [`Self::to_reply`], for an endpoint that has only some of the record's fields.
     fn to_reply_only(&self, fields: &[Field]) -> Reply {
         let mut data = self.to_json();
-        let selected = (fields.iter()).map(|field| (field.name, data[field.name].take()));
+        let selected = fields
+            .iter()
+            .map(|field| (field.name, data[field.name].take()));
         Reply::json(Value::from_iter(selected).to_string())
     }
 

@@ -128,7 +128,8 @@ impl Request<'_> {
     /// # Errors
     /// Fails if the state cannot be read.
     pub fn delete_expired<R: Expiring>(&mut self) -> Result<Reply, RequestError> {
-        let (view, now) = (self.context.view, self.context.now);
+        let view = self.context.view;
+        let now = self.context.now;
         // After a snapshot restore, expiration is paused until an operator resumes it.
         if view.get::<ExpirationHolds>(&())?.is_some() {
             return Ok(Reply::default());

@@ -70,9 +70,10 @@ impl Failures {
 
     /// Returns the count that a new failure adds to, which is 0 after the counter reset time.
     fn current_count(&self, rules: &LockoutRules, now: UnixMillis) -> u32 {
-        match now < self.last_failure_at().saturating_add(rules.counter_reset) {
-            true => self.count,
-            false => 0,
+        if now < self.last_failure_at().saturating_add(rules.counter_reset) {
+            self.count
+        } else {
+            0
         }
     }
 
@@ -126,9 +127,10 @@ impl FailureSlot {
 
     /// Returns the eviction priority. The slot with the lowest weight is evicted first.
     fn weight(&self, now: UnixMillis) -> u32 {
-        match now < self.expires_at {
-            true => self.failures.count,
-            false => 0,
+        if now < self.expires_at {
+            self.failures.count
+        } else {
+            0
         }
     }
 }
@@ -157,7 +159,9 @@ impl FailedLogins {
         let rules = attempt.rules?;
         self.with_set(attempt.hash, |set| {
             let slot = set.iter().find(|slot| slot.matches(attempt))?;
-            (slot.failures.is_locked(&rules, now)).then_some(slot.failures)
+            slot.failures
+                .is_locked(&rules, now)
+                .then_some(slot.failures)
         })
     }
 
@@ -190,9 +194,10 @@ impl FailedLogins {
             let Some(slot) = set.iter_mut().min_by_key(rank) else {
                 return false;
             };
-            let slot_failures = match slot.matches(attempt) {
-                true => slot.failures,
-                false => Failures::default(),
+            let slot_failures = if slot.matches(attempt) {
+                slot.failures
+            } else {
+                Failures::default()
             };
             let current_count = |failures: Failures| failures.current_count(&rules, now);
             let previous_count =

@@ -192,9 +192,10 @@ impl Field {
     /// Returns how a form takes the value, or each entry of a list.
     pub fn text_format(&self) -> TextFormat {
         let is_sql = self.entry_kind() == EntryKind::Statement;
-        match is_sql || self.content == Content::KeyFile {
-            true => TextFormat::Multiline,
-            false => self.text_format,
+        if is_sql || self.content == Content::KeyFile {
+            TextFormat::Multiline
+        } else {
+            self.text_format
         }
     }
 

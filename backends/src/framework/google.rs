@@ -48,8 +48,10 @@ pub fn sign_assertion(
     let signed = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
     let signed = signed.join(".");
     let mut signature = vec![0; key.public_modulus_len()];
-    let (padding, random) = (&RSA_PKCS1_SHA256, SystemRandom::new());
-    (key.sign(padding, &random, signed.as_bytes(), &mut signature)).ok()?;
+    let padding = &RSA_PKCS1_SHA256;
+    let random = SystemRandom::new();
+    key.sign(padding, &random, signed.as_bytes(), &mut signature)
+        .ok()?;
     let signature = URL_SAFE_NO_PAD.encode(signature);
     Some(Zeroizing::new(format!("{signed}.{signature}")))
 }

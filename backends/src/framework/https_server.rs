@@ -33,12 +33,13 @@ pub const BASE_URL: Comparison = Comparison::Converted(|text| {
 /// # Errors
 /// Fails if `text` contains no certificate, for example because it is a file name.
 pub fn ca_certificates(field: &Field, text: String) -> Result<String, RequestError> {
-    match text.is_empty() || text.contains("-----BEGIN CERTIFICATE-----") {
-        true => Ok(text),
-        false => Err(RequestError::argument(
+    if text.is_empty() || text.contains("-----BEGIN CERTIFICATE-----") {
+        Ok(text)
+    } else {
+        Err(RequestError::argument(
             field.name,
             "must contain a PEM-encoded certificate",
-        )),
+        ))
     }
 }
 

@@ -42,7 +42,8 @@ impl IntentRecord {
         if !mounts.any(|mount| mount.id == self.mount) {
             return Err(NOT_FOUND);
         }
-        let (mut txn, barrier) = (Txn::default(), context.view.barrier());
+        let mut txn = Txn::default();
+        let barrier = context.view.barrier();
         let key = BackendKey::new(barrier, self.mount, self.kind, &self.name);
         let record = BackendRecord {
             name: self.name.clone(),

@@ -24,7 +24,8 @@ pub(crate) const fn join<T: Copy, const N: usize>(mut groups: &[&[T]]) -> [T; N]
         groups = rest;
     }
     let mut all = [groups[0][0]; N];
-    let (mut next, mut group) = (0, 0);
+    let mut next = 0;
+    let mut group = 0;
     while group < groups.len() {
         let mut index = 0;
         while index < groups[group].len() {

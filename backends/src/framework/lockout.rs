@@ -45,7 +45,8 @@ impl Request<'_> {
         display_name: &str,
         exists: bool,
     ) -> Result<(), RequestError> {
-        let (context, mount) = (self.context, self.mount.id);
+        let context = self.context;
+        let mount = self.mount.id;
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
         let stored = self.get::<Failures>(name)?;
         let attempt = LoginAttempt {
@@ -81,7 +82,8 @@ impl Request<'_> {
 
     /// Unlocks a name and resets its failure count, on behalf of an operator.
     pub fn unlock(&mut self, name: &str) {
-        let (context, mount) = (self.context, self.mount.id);
+        let context = self.context;
+        let mount = self.mount.id;
         self.calls.unlock(context, mount, name, &mut self.txn);
     }
 }

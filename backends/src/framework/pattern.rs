@@ -25,9 +25,10 @@ impl Capture<'_> {
         let bytes = self.segments.iter().map(|segment| segment.len());
         let is_long = self.segments.len() > PATH_SEGMENTS_MAX
             || bytes.sum::<usize>() + slashes > PATH_BYTES_MAX;
-        match is_long {
-            true => Err(RequestError::argument("path", PathError::Length)),
-            false => Ok(()),
+        if is_long {
+            Err(RequestError::argument("path", PathError::Length))
+        } else {
+            Ok(())
         }
     }
 }
@@ -48,7 +49,9 @@ fn segments(pattern: &'static str) -> impl Iterator<Item = Segment> {
         let variable = part.strip_prefix('{');
         match variable.and_then(|part| part.strip_suffix('}')) {
             None => Segment::Literal(part),
-            Some(name) => (name.strip_suffix("...")).map_or(Segment::Variable(name), Segment::Rest),
+            Some(name) => name
+                .strip_suffix("...")
+                .map_or(Segment::Variable(name), Segment::Rest),
         }
     })
 }

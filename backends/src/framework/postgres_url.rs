@@ -37,7 +37,8 @@ pub(crate) fn split_scheme(text: &str) -> Option<(&str, &str)> {
 pub(crate) fn split_credentials(text: &str) -> Option<(&str, &str)> {
     let authority = text.split(['/', '?']).next().unwrap_or(text);
     let at = authority.rfind('@').or_else(|| text.find('@'))?;
-    let (credentials, rest) = (text.get(..at)?, text.get(at + 1..)?);
+    let credentials = text.get(..at)?;
+    let rest = text.get(at + 1..)?;
     let query = credentials.split_once('?').map(|(_, query)| query);
     let is_in_parameter = query.is_some_and(|query| query.contains('='));
     (!is_in_parameter).then_some((credentials, rest))
@@ -64,7 +65,8 @@ fn parse_url(text: &str) -> Result<Vec<Parameter>, &'static str> {
     };
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (hosts, database) = rest.split_once('/').unwrap_or((rest, ""));
-    let (mut names, mut ports) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut ports = Vec::new();
     for host in hosts.split(',') {
         let (name, port) = match host.strip_prefix('[') {
             Some(bracketed) => match bracketed.split_once(']') {

@@ -49,14 +49,16 @@ pub struct RecordName<'a> {
 
 impl<'a, S: AsRef<str> + ?Sized> From<&'a S> for RecordName<'a> {
     fn from(name: &'a S) -> Self {
-        let (group, name) = (None, name.as_ref());
+        let group = None;
+        let name = name.as_ref();
         Self { group, name }
     }
 }
 
 impl<'a, G: AsRef<str> + ?Sized, S: AsRef<str> + ?Sized> From<(&'a G, &'a S)> for RecordName<'a> {
     fn from((group, name): (&'a G, &'a S)) -> Self {
-        let (group, name) = (Some(group.as_ref()), name.as_ref());
+        let group = Some(group.as_ref());
+        let name = name.as_ref();
         Self { group, name }
     }
 }
@@ -165,7 +167,8 @@ impl Request<'_> {
         name: impl Into<RecordName<'n>>,
         record: &R,
     ) -> Result<(), RequestError> {
-        let (context, record_id) = (self.context, (self.mount.id, name.into()));
+        let context = self.context;
+        let record_id = (self.mount.id, name.into());
         write(context, record_id, record, &mut self.txn, self.random)
     }
 
@@ -187,7 +190,8 @@ impl Request<'_> {
         &self,
         group: Option<&str>,
     ) -> (Vec<u8>, impl Fn(NameHash) -> BackendKey + use<R>) {
-        let (mount, kind) = (self.mount.id, R::KIND);
+        let mount = self.mount.id;
+        let kind = R::KIND;
         let group = group.map(|group| self.key::<R>(group.into()).name);
         let mut prefix = [mount.as_bytes().as_slice(), &[kind]].concat();
         prefix.extend(group.iter().flat_map(|group| group.as_bytes()));
@@ -207,10 +211,14 @@ impl Request<'_> {
     /// Fails if the state cannot be read.
     pub fn all_records<R: Record>(&self) -> Result<Vec<(String, R)>, RequestError> {
         let (prefix, _) = self.key_prefix::<R>(None);
-        let ((mut start, end), mut records) = (range_of::<BackendRows>(&prefix), Vec::new());
+        let (mut start, end) = range_of::<BackendRows>(&prefix);
+        let mut records = Vec::new();
         loop {
             let range = (start, end.clone());
-            let rows = (self.context.view).scan::<BackendRows>(range, PAGE_ROWS_MAX)?;
+            let rows = self
+                .context
+                .view
+                .scan::<BackendRows>(range, PAGE_ROWS_MAX)?;
             let Some(last) = rows.last() else {
                 break;
             };
@@ -305,9 +313,10 @@ impl Request<'_> {
             .last()
             .map(|row| row.key.member.unwrap_or(row.key.name));
         let Some(last) = last else {
-            return match is_first {
-                true => Err(NOT_FOUND),
-                false => Ok(Reply::default()),
+            return if is_first {
+                Err(NOT_FOUND)
+            } else {
+                Ok(Reply::default())
             };
         };
         // A page of large records may be shorter than the limit, so check for another row.
@@ -322,9 +331,10 @@ impl Request<'_> {
         }
         Ok(Reply {
             keys,
-            next_page: match has_more {
-                true => hex::encode(last.as_bytes()),
-                false => String::new(),
+            next_page: if has_more {
+                hex::encode(last.as_bytes())
+            } else {
+                String::new()
             },
             ..Reply::default()
         })

@@ -124,7 +124,8 @@ impl<'a, T: Setting> Codec<'a, T> {
         let value = default.and_then(T::from_default).unwrap_or_default();
         #[cfg(test)]
         if let Some(default) = self.field.default {
-            let (name, shown) = (self.field.name, (self.show)(&value, self.field).to_string());
+            let name = self.field.name;
+            let shown = (self.show)(&value, self.field).to_string();
             assert_eq!(
                 shown, default,
                 "{name} does not start with its declared default"
@@ -146,10 +147,13 @@ impl<'a, T: Setting> Codec<'a, T> {
         let field = &request.as_sent(self.field);
         let value = match (self.parse)(request, field)? {
             Some(value) => (self.check)(field, value)?,
-            None if nulls == Nulls::Clear && request.is_null(field) => match self.stores_default {
-                true => T::cleared(field),
-                false => T::default(),
-            },
+            None if nulls == Nulls::Clear && request.is_null(field) => {
+                if self.stores_default {
+                    T::cleared(field)
+                } else {
+                    T::default()
+                }
+            }
             None => return Ok(()),
         };
         // An empty value is not encoded, so older nodes can store it.
@@ -223,9 +227,12 @@ impl Setting for String {
         if field.kind == FieldKind::Object {
             return Ok(request.object(field)?.map(str::to_owned));
         }
-        Ok(request.text(field)?.map(|text| match text.is_empty() {
-            true => Self::cleared(field),
-            false => text,
+        Ok(request.text(field)?.map(|text| {
+            if text.is_empty() {
+                Self::cleared(field)
+            } else {
+                text
+            }
         }))
     }
 

@@ -124,9 +124,10 @@ fn printable(name: &str) -> String {
         short.truncate(IGNORED_NAME_CHARS_MAX);
         short.push_str("...");
     }
-    match !short.is_empty() && short.chars().all(is_plain) {
-        true => short,
-        false => format!("\"{short}\""),
+    if !short.is_empty() && short.chars().all(is_plain) {
+        short
+    } else {
+        format!("\"{short}\"")
     }
 }
 

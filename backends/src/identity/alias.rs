@@ -45,7 +45,9 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id: Option<AliasId> = fields::id_to_write(request)?;
     // An empty `canonical_id` counts as omitted, so the legacy name can still supply the ID.
-    let mut ids = (CANONICAL_ID.spellings()).map(|field| fields::id(request, &field));
+    let mut ids = CANONICAL_ID
+        .spellings()
+        .map(|field| fields::id(request, &field));
     let entity = ids.find_map(Result::transpose).transpose()?;
     let before = match id {
         Some(id) => find_alias(request.context, EntityLookup::AliasId(id))?,
@@ -66,7 +68,8 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let plan = identity::write_alias(request.context, id, change, request.random)?;
     request.txn.append(plan.txn);
     let (entity, alias) = plan.response;
-    let (entity, alias) = (entity.to_string(), alias.to_string());
+    let entity = entity.to_string();
+    let alias = alias.to_string();
     Ok(Reply::json(
         json!({ "canonical_id": entity, "id": alias }).to_string(),
     ))

@@ -68,12 +68,12 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let plan = identity::write(request.context, id.as_ref(), change, request.random)?;
     request.txn.append(plan.txn);
     let written = plan.response;
-    Ok(match written.is_new {
-        true => {
-            let (id, name) = (written.entity.id.to_string(), written.entity.name);
-            Reply::json(json!({ "aliases": null, "id": id, "name": name }).to_string())
-        }
-        false => Reply::default(),
+    Ok(if written.is_new {
+        let id = written.entity.id.to_string();
+        let name = written.entity.name;
+        Reply::json(json!({ "aliases": null, "id": id, "name": name }).to_string())
+    } else {
+        Reply::default()
     })
 }
 

@@ -221,7 +221,9 @@ pub(super) fn policies(
     let policies = request
         .string_list(&POLICIES)?
         .map(|names| AsWritten::policies(&names));
-    (policies.transpose()).map_err(|error| RequestError::argument(POLICIES.name, error))
+    policies
+        .transpose()
+        .map_err(|error| RequestError::argument(POLICIES.name, error))
 }
 
 /// How a request identifies an entity or a group.

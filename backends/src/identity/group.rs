@@ -66,9 +66,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.txn.append(plan.txn);
     let written = plan.response;
     let data = json!({ "id": written.id.to_string(), "name": written.name });
-    Ok(match written.is_new {
-        true => Reply::json(data.to_string()),
-        false => Reply::default(),
+    Ok(if written.is_new {
+        Reply::json(data.to_string())
+    } else {
+        Reply::default()
     })
 }
 
@@ -110,9 +111,10 @@ fn reply(scope: &Scope<'_>, group: &GroupRecord) -> Result<Reply, RequestError> 
         None => json!({}),
     };
     // Vault's clients expect `null` for an external group that nobody has joined.
-    let entities = match members.entities.is_empty() && !group.external {
-        true => json!([]),
-        false => ids_or_null(&members.entities),
+    let entities = if members.entities.is_empty() && !group.external {
+        json!([])
+    } else {
+        ids_or_null(&members.entities)
     };
     let data = json!({
         "alias": alias,

@@ -19,7 +19,8 @@ struct Node<'a> {
 
 /// Applies a merge patch (RFC 7396). Both arguments must be objects.
 pub(crate) fn merge(target: &str, patch: &str) -> Result<Zeroizing<String>, RequestError> {
-    let (fields, changes) = (read(target)?, read(patch)?);
+    let fields = read(target)?;
+    let changes = read(patch)?;
     // Reserve the maximum size, so that no reallocation leaves a copy of the secret in memory.
     let mut out = Zeroizing::new(String::with_capacity(target.len() + patch.len()));
     merge_into(&mut out, Some(&fields), &changes);

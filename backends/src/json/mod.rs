@@ -154,7 +154,9 @@ pub fn read_parameters(object: &str) -> Option<Parameters<'_>> {
 /// Formats a duration as Go does, which is what clients expect.
 pub(crate) fn go_duration(ttl: Option<Ttl>) -> String {
     let seconds = ttl.map_or(0, Ttl::as_seconds);
-    let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
+    let seconds = seconds % 60;
     match (hours, minutes) {
         (0, 0) => format!("{seconds}s"),
         (0, _) => format!("{minutes}m{seconds}s"),

@@ -212,7 +212,8 @@ impl<'a> Reader<'a> {
         }
         self.remaining.strings = decrement(self.remaining.strings, "strings", self.bounds.strings)?;
         let bytes = self.rest.as_bytes();
-        let (mut end, mut has_no_escapes) = (1, true);
+        let mut end = 1;
+        let mut has_no_escapes = true;
         loop {
             end += plain_prefix_len(bytes.get(end..).unwrap_or_default());
             match bytes.get(end) {

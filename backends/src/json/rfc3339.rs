@@ -26,7 +26,8 @@ fn whole_millis(at: &Timestamp) -> Option<String> {
         return None;
     }
     let utc = UtcDateTime::from_unix_timestamp(at.seconds).ok()?;
-    let ((year, month, day), (hour, minute, second)) = (utc.to_calendar_date(), utc.as_hms());
+    let (year, month, day) = utc.to_calendar_date();
+    let (hour, minute, second) = utc.as_hms();
     let year = u32::try_from(year).ok().filter(|year| *year <= 9999)?;
     let mut text = String::with_capacity(24);
     let mut push = |number: u32, digits: u32, end: char| {

@@ -60,7 +60,8 @@ impl Policy {
     /// # Errors
     /// Fails if the policy is malformed or no password can satisfy it.
     pub fn parse(text: &str) -> Result<Self, RequestError> {
-        let (mut length, mut rules) = (None, Vec::new());
+        let mut length = None;
+        let mut rules = Vec::new();
         for item in hcl::read(text).map_err(invalid_policy)?.items {
             match item.key.text.as_str() {
                 LENGTH => length = Some(parse_count(&item.node, LENGTH)?),
@@ -82,7 +83,8 @@ impl Policy {
 
     fn check(&self) -> Result<(), RequestError> {
         if !PASSWORD_CHARS.contains(&self.length) {
-            let (from, to) = (PASSWORD_CHARS.start(), PASSWORD_CHARS.end());
+            let from = PASSWORD_CHARS.start();
+            let to = PASSWORD_CHARS.end();
             return Err(invalid_policy(format!("length must be {from} to {to}")));
         }
         if self.rules.len() > PASSWORD_RULES_MAX {
@@ -103,11 +105,12 @@ impl Policy {
             return Err(invalid_policy("a rule has no charset"));
         }
         let minimums = self.rules.iter().map(|rule| rule.min_chars);
-        match minimums.fold(0, usize::saturating_add) > self.length {
-            true => Err(invalid_policy(
+        if minimums.fold(0, usize::saturating_add) > self.length {
+            Err(invalid_policy(
                 "the rules require more characters than length allows",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

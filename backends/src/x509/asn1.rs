@@ -64,7 +64,8 @@ impl<'a> Element<'a> {
 
     /// Returns the elements inside this one, if it has this tag.
     pub fn children(self, tag: u8) -> Option<Vec<Self>> {
-        let (mut rest, mut children) = (self.content_of(tag)?, Vec::new());
+        let mut rest = self.content_of(tag)?;
+        let mut children = Vec::new();
         while !rest.is_empty() {
             let (child, after) = Self::split(rest)?;
             children.push(child);
@@ -87,7 +88,11 @@ impl<'a> Element<'a> {
         let text = str::from_utf8(self.content).ok()?.strip_suffix('Z')?;
         // Some OCSP responders add a fraction of a second.
         let (text, fraction) = text.split_once('.').unwrap_or((text, ""));
-        if !(text.bytes().chain(fraction.bytes())).all(|byte| byte.is_ascii_digit()) {
+        if !text
+            .bytes()
+            .chain(fraction.bytes())
+            .all(|byte| byte.is_ascii_digit())
+        {
             return None;
         }
         let text = match (self.tag, text.len()) {
@@ -189,9 +194,10 @@ pub(crate) fn oid(oid: &ObjectIdentifier) -> Vec<u8> {
 /// on. Returns `None` after the year 9999.
 pub(crate) fn time(seconds: u64) -> Option<Vec<u8>> {
     let text = time_text(seconds)?;
-    Some(match text.as_str() < "2050" {
-        true => element(UTC_TIME, &[text.get(2..)?]),
-        false => element(GENERALIZED_TIME, &[text]),
+    Some(if text.as_str() < "2050" {
+        element(UTC_TIME, &[text.get(2..)?])
+    } else {
+        element(GENERALIZED_TIME, &[text])
     })
 }
 
@@ -202,8 +208,12 @@ pub(crate) fn generalized_time(seconds: u64) -> Option<Vec<u8>> {
 
 fn time_text(seconds: u64) -> Option<String> {
     let time = DateTime::from_unix_duration(Duration::from_secs(seconds)).ok()?;
-    let (year, month, day) = (time.year(), time.month(), time.day());
-    let (hour, minutes, seconds) = (time.hour(), time.minutes(), time.seconds());
+    let year = time.year();
+    let month = time.month();
+    let day = time.day();
+    let hour = time.hour();
+    let minutes = time.minutes();
+    let seconds = time.seconds();
     Some(format!(
         "{year}{month:02}{day:02}{hour:02}{minutes:02}{seconds:02}Z"
     ))

@@ -32,7 +32,8 @@ impl<'a> Crl<'a> {
         let signed = Signed::parse(der)?;
         let mut fields = asn1::parse_sequence(signed.body)?.into_iter().peekable();
         let _version = fields.next_if(|field| field.tag == INTEGER);
-        let (_algorithm, issuer) = (fields.next()?, fields.next()?);
+        let _algorithm = fields.next()?;
+        let issuer = fields.next()?;
         // Anything else that a CA signs, such as a certificate, has no time in this position.
         let this_update = fields.next()?.time()?;
         let next_update =

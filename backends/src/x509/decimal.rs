@@ -55,9 +55,10 @@ pub(crate) fn format(bytes: &[u8]) -> Zeroizing<String> {
     }
     let mut out = Zeroizing::new(String::with_capacity(chunks.len() * CHUNK_DIGITS + 1));
     for chunk in chunks.iter().rev() {
-        match out.is_empty() {
-            true => out.push_str(&chunk.to_string()),
-            false => out.push_str(&format!("{chunk:09}")),
+        if out.is_empty() {
+            out.push_str(&chunk.to_string())
+        } else {
+            out.push_str(&format!("{chunk:09}"))
         }
     }
     if out.is_empty() {

@@ -28,7 +28,9 @@ pub(crate) fn constrained_names<'a>(certificate: &Certificate<'a>) -> Option<Vec
     let alternative = certificate.extensions.alt_names()?.into_iter();
     let mut names: Vec<_> = alternative.map(|name| (name.tag, name.content)).collect();
     let attributes = name::parse(certificate.subject)?.concat();
-    let emails = (attributes.iter()).filter(|attribute| attribute.id.oid() == Some(EMAIL_ADDRESS));
+    let emails = attributes
+        .iter()
+        .filter(|attribute| attribute.id.oid() == Some(EMAIL_ADDRESS));
     names.extend(emails.map(|attribute| (EMAIL, attribute.value.content)));
     names.extend((!attributes.is_empty()).then_some((DIRECTORY_NAME, certificate.subject)));
     Some(names)
@@ -50,7 +52,8 @@ fn check(constraints: &[u8], names: &[GeneralName<'_>]) -> Option<bool> {
         return None;
     }
     for list in lists {
-        let (is_excluded, subtrees) = (list.tag == EXCLUDED, list.children(list.tag)?);
+        let is_excluded = list.tag == EXCLUDED;
+        let subtrees = list.children(list.tag)?;
         let bases = subtrees.iter().map(|subtree| {
             // RFC 5280 forbids a subtree's other fields, minimum and maximum.
             let base = Element::parse(subtree.content_of(SEQUENCE)?)?;
@@ -68,7 +71,8 @@ fn check(constraints: &[u8], names: &[GeneralName<'_>]) -> Option<bool> {
             return None;
         }
         for name in names {
-            let (mut is_constrained, mut is_listed) = (false, false);
+            let mut is_constrained = false;
+            let mut is_listed = false;
             for base in bases
                 .iter()
                 .filter(|base| name_type(base) == name_type(name))
@@ -136,7 +140,8 @@ fn is_in_domain(host: &str, domain: &str, includes_subdomains: bool) -> Option<b
     if !is_valid(host) || !(domain.is_empty() || is_valid(bare)) {
         return None;
     }
-    let (host, is_dotted) = (host.to_ascii_lowercase(), bare != domain);
+    let host = host.to_ascii_lowercase();
+    let is_dotted = bare != domain;
     Some(match host.strip_suffix(&bare.to_ascii_lowercase()) {
         _ if domain.is_empty() => true,
         Some("") => !is_dotted,
@@ -147,7 +152,8 @@ fn is_in_domain(host: &str, domain: &str, includes_subdomains: bool) -> Option<b
 
 /// Returns whether a name with a wildcard in its first label is valid for `host`.
 fn wildcard_covers(name: &str, host: &str) -> bool {
-    let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
+    let name = name.to_ascii_lowercase();
+    let host = host.to_ascii_lowercase();
     let parts = name.split_once('.').zip(host.split_once('.'));
     parts.is_some_and(|((pattern, parent), (label, other))| {
         parent == other && !label.is_empty() && matches_glob(pattern, label)

@@ -188,7 +188,8 @@ impl<'a> PublicKey<'a> {
         let [algorithm, key] = asn1::parse_sequence(der)?[..] else {
             return None;
         };
-        let (algorithm, bytes) = (algorithm.children(SEQUENCE)?, key.bits()?);
+        let algorithm = algorithm.children(SEQUENCE)?;
+        let bytes = key.bits()?;
         let curve = algorithm.get(1).copied().and_then(Element::oid);
         let kind = match (algorithm.first()?.oid()?, curve) {
             (rfc5912::RSA_ENCRYPTION, _) => {

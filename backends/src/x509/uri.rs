@@ -18,7 +18,9 @@ pub(crate) fn is_valid(uri: &str) -> bool {
     let first_segment = uri.split(['/', '?', '#']).next().unwrap_or_default();
     has_valid_characters(uri)
         && uri.split('%').skip(1).all(is_escape)
-        && (first_segment.split_once(':')).is_none_or(|(scheme, _)| is_scheme(scheme))
+        && first_segment
+            .split_once(':')
+            .is_none_or(|(scheme, _)| is_scheme(scheme))
         && (authority(uri).is_none() || host(uri).is_some())
 }
 

@@ -57,9 +57,10 @@ impl Report {
             }
             fs::write(page, text).map_err(|error| failed(&error))?;
         }
-        match self.missed.is_empty() {
-            true => Ok(()),
-            false => Err(format!("missed targets:\n{}", self.missed.join("\n"))),
+        if self.missed.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("missed targets:\n{}", self.missed.join("\n")))
         }
     }
 }

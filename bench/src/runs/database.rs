@@ -147,9 +147,11 @@ async fn configure_database(tenure: &mut Tenure, database: &Postgres, name: &str
         "max_ttl": "100h",
     });
     for mut client in tenure.clients(active, 1).await? {
-        let (path, data) = (format!("db/config/{name}"), connection.to_string());
+        let path = format!("db/config/{name}");
+        let data = connection.to_string();
         client.write(&path, &data).await?;
-        let (path, data) = (format!("db/roles/{name}"), role.to_string());
+        let path = format!("db/roles/{name}");
+        let data = role.to_string();
         client.write(&path, &data).await?;
     }
     Ok(())
@@ -188,7 +190,8 @@ async fn psql_baseline(tenure: &Tenure, database: &Postgres, arguments: &Argumen
         END LOOP; END $$")).await?;
     let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
     sleep(BASELINE_DURATION).await;
-    let (baseline, began) = (foreground.take_latency()?, Instant::now());
+    let baseline = foreground.take_latency()?;
+    let began = Instant::now();
     run_sql(database, DROP_ALL_USERS_SQL.to_owned()).await?;
     println!(
         "baseline: psql dropped {count} users in {}; lookup p50 / p99 in ms: {baseline} before, \
@@ -227,7 +230,8 @@ async fn mass_expiry(
     sleep_until(expires_at.into()).await;
     let baseline = foreground.take_latency()?;
     wait_until_users_dropped(database).await?;
-    let (took, during) = (expires_at.elapsed(), foreground.take_latency()?);
+    let took = expires_at.elapsed();
+    let during = foreground.take_latency()?;
     println!(
         "mass expiry: {count} users, the last dropped after {}; lookup p50 / p99 in ms: \
          {baseline} before, {during} during",
@@ -237,12 +241,13 @@ async fn mass_expiry(
 }
 
 fn check_time_limit(took: Duration, arguments: &Arguments) -> Outcome<()> {
-    match took <= Duration::from_secs(arguments.limit_seconds) {
-        true => Ok(()),
-        false => Err(format!(
+    if took <= Duration::from_secs(arguments.limit_seconds) {
+        Ok(())
+    } else {
+        Err(format!(
             "dropping the users took longer than {} s",
             arguments.limit_seconds
-        )),
+        ))
     }
 }
 
@@ -265,7 +270,8 @@ async fn prefix_revocation(
     let mut revoker = LeaseCreator::for_clients(clients, None, "db")
         .pop()
         .ok_or("no client")?;
-    let (baseline, began) = (foreground.take_latency()?, Instant::now());
+    let baseline = foreground.take_latency()?;
+    let began = Instant::now();
     revoker.revoke_all().await?;
     let responded = began.elapsed();
     for node in 0..tenure.nodes() {
@@ -280,7 +286,8 @@ async fn prefix_revocation(
         }
     }
     wait_until_users_dropped(database).await?;
-    let (took, during) = (began.elapsed(), foreground.take_latency()?);
+    let took = began.elapsed();
+    let during = foreground.take_latency()?;
     println!(
         "prefix revocation: {} users, rejected on all nodes once the request returned after \
          {}; the last dropped after {}, while another database with {OFFLINE_DATABASE_USERS} users was down; \
@@ -311,7 +318,8 @@ async fn outage(
     let outage_ms = i64::try_from(DAY.as_millis()).unwrap_or(i64::MAX);
     tenure.cluster.simulate_outage(outage_ms).await?;
     let after_restart_mib = memory_mib(tenure).await?;
-    let (mut peak_mib, began) = (0, Instant::now());
+    let mut peak_mib = 0;
+    let began = Instant::now();
     let expected = i64::try_from(count).unwrap_or(i64::MAX);
     wait_until("all leases have expired", TIMEOUT, async || {
         peak_mib = peak_mib.max(memory_mib(tenure).await?);
@@ -321,7 +329,8 @@ async fn outage(
         }
     })
     .await?;
-    let (expiry_duration, after_expiry_mib) = (began.elapsed(), memory_mib(tenure).await?);
+    let expiry_duration = began.elapsed();
+    let after_expiry_mib = memory_mib(tenure).await?;
     // Tenure keeps retrying the revocations during these 30 seconds, which must not increase its
     // memory.
     for _ in 0..30 {
@@ -330,7 +339,8 @@ async fn outage(
     }
     let after_wait_mib = memory_mib(tenure).await?;
     database.resume()?;
-    let (resumed_at, mut draining_mib) = (Instant::now(), 0);
+    let resumed_at = Instant::now();
+    let mut draining_mib = 0;
     wait_until("all users are dropped", TIMEOUT, async || {
         draining_mib = draining_mib.max(memory_mib(tenure).await?);
         check_no_users_remain(database).await
@@ -347,12 +357,13 @@ async fn outage(
     if after_wait_mib > after_expiry_mib + WAITING_GROWTH_MIB_MAX {
         return Err("memory grew while the revocations were queued".to_owned());
     }
-    match peak_mib.max(draining_mib) <= initial_mib + arguments.limit_mib {
-        true => Ok(()),
-        false => Err(format!(
+    if peak_mib.max(draining_mib) <= initial_mib + arguments.limit_mib {
+        Ok(())
+    } else {
+        Err(format!(
             "memory grew by more than {} MiB",
             arguments.limit_mib
-        )),
+        ))
     }
 }
 
@@ -379,9 +390,10 @@ async fn run_sql(database: &Postgres, statement: String) -> Outcome<String> {
     let output = tokio::task::spawn_blocking(move || client.output()).await;
     let output = output.map_err(|error| error.to_string())?;
     let output = output.map_err(|error| error.to_string())?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
 

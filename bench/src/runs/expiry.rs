@@ -74,7 +74,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     tenure.write_creator_policy().await?;
     for count in arguments.count.iter().copied() {
         let bound = Duration::from_secs(arguments.limit_seconds * (1 + count as u64 / 10_000));
-        let (rate, lookups) = (arguments.creation_rate, arguments.lookups);
+        let rate = arguments.creation_rate;
+        let lookups = arguments.lookups;
         expire_tokens(&mut tenure, count, rate, lookups)
             .await?
             .check_limits(bound)?;
@@ -89,7 +90,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     if let Some(program) = &arguments.openbao {
         let mut openbao = OpenBao::start(program, &temp.path().join("openbao")).await?;
         openbao.write_creator_policy().await?;
-        let (count, rate) = (arguments.openbao_count, arguments.openbao_made);
+        let count = arguments.openbao_count;
+        let rate = arguments.openbao_made;
         expire_tokens(&mut openbao, count, rate, arguments.lookups).await?;
     }
     Ok(())
@@ -141,9 +143,10 @@ impl Row {
                 self.checks.count
             ));
         }
-        match self.cleanup_delay(1.0) <= bound {
-            true => Ok(()),
-            false => Err(format!("the cleanup delay exceeded {bound:?}")),
+        if self.cleanup_delay(1.0) <= bound {
+            Ok(())
+        } else {
+            Err(format!("the cleanup delay exceeded {bound:?}"))
         }
     }
 }
@@ -191,7 +194,8 @@ async fn expire_token_trees(
     rate: u32,
     lookups: u32,
 ) -> Outcome<Row> {
-    let (active, half) = (tenure.active().await?, count / 2);
+    let active = tenure.active().await?;
+    let half = count / 2;
     let end = expiry_time(count, rate);
     let creators =
         TokenCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, Vec::new());
@@ -249,7 +253,8 @@ async fn measure<S: System, M: Creator>(
     let (Some(first), Some(last)) = (records.first(), records.last()) else {
         return Err("no records were created".to_owned());
     };
-    let (first, last) = (first.earliest_expiry, last.earliest_expiry);
+    let first = first.earliest_expiry;
+    let last = last.earliest_expiry;
     let sampled = sample(&records, SAMPLE_SIZE);
     for checker in &mut checkers {
         for record in sampled.iter().take(5) {
@@ -282,12 +287,11 @@ async fn measure<S: System, M: Creator>(
             count = expected - 1;
         }
         deletions.push((Instant::now(), count));
-        match count >= expected {
-            true => Ok(()),
-            false => {
-                sleep(S::POLL_INTERVAL).await;
-                Err(format!("{count} of {expected}"))
-            }
+        if count >= expected {
+            Ok(())
+        } else {
+            sleep(S::POLL_INTERVAL).await;
+            Err(format!("{count} of {expected}"))
         }
     })
     .await?;

@@ -67,11 +67,12 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         format_millis(median(&mut gaps)),
         format_millis(longest)
     );
-    match longest <= Duration::from_millis(arguments.limit_ms) {
-        true => Ok(()),
-        false => Err(format!(
+    if longest <= Duration::from_millis(arguments.limit_ms) {
+        Ok(())
+    } else {
+        Err(format!(
             "writes paused for longer than {} ms",
             arguments.limit_ms
-        )),
+        ))
     }
 }

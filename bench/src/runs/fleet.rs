@@ -58,7 +58,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 
     let started = Instant::now();
     let fleet = Fleet::start(cluster, arguments.clients, ttl).await?;
-    let (clients, seconds) = (arguments.clients, started.elapsed().as_secs_f64());
+    let clients = arguments.clients;
+    let seconds = started.elapsed().as_secs_f64();
     println!("{clients} clients connected in {seconds:.1} s");
     fleet.set_renewing(false);
     sleep(SETTLE).await;
@@ -76,10 +77,12 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
 
     let active = cluster.wait_active().await?;
     let last_term = term(cluster, active).await?;
-    let (displaced, killed) = (fleet.clients_on(active), Instant::now());
+    let displaced = fleet.clients_on(active);
+    let killed = Instant::now();
     cluster.node_mut(active)?.kill();
     let successor = cluster.wait_active_except(&[active]).await?;
-    let (election, new_term) = (killed.elapsed(), term(cluster, successor).await?);
+    let election = killed.elapsed();
+    let new_term = term(cluster, successor).await?;
     fleet.wait_connected(Some(active), TIMEOUT).await?;
     let resumed_ms = killed.elapsed().as_millis();
     println!(
@@ -105,9 +108,10 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     ];
     let missed = missed.iter().filter(|(is_missed, _)| *is_missed);
     let missed: Vec<&str> = missed.map(|(_, target)| *target).collect();
-    match missed.is_empty() {
-        true => Ok(()),
-        false => Err(format!("missed targets: {}", missed.join(", "))),
+    if missed.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("missed targets: {}", missed.join(", ")))
     }
 }
 
@@ -121,10 +125,8 @@ fn report_memory(cluster: &mut ServerCluster, fleet: &Fleet, nodes: &[usize]) ->
     let mut highest = 0;
     for &node in nodes {
         let pid = cluster.node_mut(node)?.process()?.pid();
-        let (now, peak) = (
-            memory::mib(pid, memory::RESIDENT)?,
-            memory::mib(pid, memory::PEAK)?,
-        );
+        let now = memory::mib(pid, memory::RESIDENT)?;
+        let peak = memory::mib(pid, memory::PEAK)?;
         let clients = fleet.clients_on(node);
         println!("node {node}: {clients} clients, {now} MiB resident, {peak} MiB at the peak");
         highest = highest.max(peak);
@@ -138,9 +140,11 @@ async fn cpu_percent(cluster: &mut ServerCluster, period: Duration) -> Outcome<V
         let nodes = cluster.nodes.iter_mut();
         nodes.map(|node| node.process()?.cpu_time()).collect()
     };
-    let (before, started) = (cpu_times()?, Instant::now());
+    let before = cpu_times()?;
+    let started = Instant::now();
     sleep(period).await;
-    let (after, elapsed) = (cpu_times()?, started.elapsed());
+    let after = cpu_times()?;
+    let elapsed = started.elapsed();
     let used = after.into_iter().zip(before);
     let percent =
         |(after, before): (Duration, Duration)| (after - before).div_duration_f64(elapsed) * 100.0;

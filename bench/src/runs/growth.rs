@@ -64,7 +64,9 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let endpoint = tenure.http_endpoint(TargetNode::Active).await?;
     let fixture = Fixture::create(&endpoint, tenure.keys.root.expose()).await?;
     let empty = measure(&mut tenure, &fixture).await?;
-    let (mut rates, mut created, mut failed_logins) = (Vec::new(), 0.0, 0);
+    let mut rates = Vec::new();
+    let mut created = 0.0;
+    let mut failed_logins = 0;
     while created < f64::from(arguments.tokens) {
         let Sample {
             rate,
@@ -170,7 +172,8 @@ async fn measure(tenure: &mut Tenure, fixture: &Fixture) -> Outcome<Figures> {
     let node = tenure.cluster.node_mut(active)?;
     let memory_mib = memory::mib(node.process()?.pid(), memory::RESIDENT)?;
     let disk_mib = disk_usage(&node.data)? >> 20;
-    let (mut failovers, mut restarts) = (Vec::new(), Vec::new());
+    let mut failovers = Vec::new();
+    let mut restarts = Vec::new();
     for _ in 0..ROUNDS {
         let (failover, restart) = kill_and_restart(tenure).await?;
         failovers.push(failover);
@@ -218,7 +221,8 @@ async fn kill_and_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> 
     let started = Instant::now();
     cluster.restart(active).await?;
     cluster.unseal(active).await?;
-    let (node, root) = (cluster.node(active)?, cluster.root());
+    let node = cluster.node(active)?;
+    let root = cluster.root();
     let read = async || node.ensure_accepts(&root).await;
     wait_until("the restarted node serves a read", CATCH_UP_TIMEOUT, read).await?;
     let restart = started.elapsed();
@@ -228,7 +232,8 @@ async fn kill_and_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> 
 
 /// Adds a node, and returns the time until it is an unsealed voter.
 async fn add_node(tenure: &mut Tenure) -> Outcome<Duration> {
-    let (cluster, started) = (&mut tenure.cluster, Instant::now());
+    let cluster = &mut tenure.cluster;
+    let started = Instant::now();
     let index = cluster.add_node().await?;
     wait_until("the new node is a voter", CATCH_UP_TIMEOUT, async || {
         cluster.unseal(index).await?;

@@ -46,7 +46,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let temp = temp_dir(dir)?;
         let mut tenure = Tenure::start(temp.path(), 1, false).await?;
         grant_leases(&mut tenure, *leases).await?;
-        let (mut starts, mut writes) = (Vec::new(), Vec::new());
+        let mut starts = Vec::new();
+        let mut writes = Vec::new();
         for _ in 0..arguments.rounds {
             let (start, write) = measure_restart(&mut tenure).await?;
             starts.push(start);
@@ -101,13 +102,14 @@ fn check_limits(
     };
     let bound = (*time_with_fewest * arguments.limit_growth + GROWTH_ALLOWANCE)
         .min(Duration::from_millis(arguments.limit_ms));
-    match *time_with_most <= bound {
-        true => Ok(()),
-        false => Err(format!(
+    if *time_with_most <= bound {
+        Ok(())
+    } else {
+        Err(format!(
             "the first write took {} with {leases} leases; the limit is {}",
             format_millis(*time_with_most),
             format_millis(bound)
-        )),
+        ))
     }
 }
 

@@ -67,7 +67,10 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             let cluster = &mut tenure.cluster;
             let replica = cluster.add_node().await?;
             cluster.unseal(replica).await?;
-            (cluster.node(replica)?.ensure_accepts(&cluster.root())).await?;
+            cluster
+                .node(replica)?
+                .ensure_accepts(&cluster.root())
+                .await?;
             replicas.push(replica);
         }
         let (rate, cost) = measure(&mut tenure, &arguments, leader, &replicas).await?;

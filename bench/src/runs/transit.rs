@@ -68,7 +68,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             warm_up: Duration::from_secs(1),
             measured: Duration::from_secs(arguments.seconds),
         };
-        let (clients, before) = (workers.len(), tenure.scrape().await?);
+        let clients = workers.len();
+        let before = tenure.scrape().await?;
         let sample = measure(workers, window).await?;
         let after = tenure.scrape().await?;
         if let Some(reason) = sample.first_failure {

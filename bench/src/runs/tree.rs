@@ -121,9 +121,10 @@ impl Row {
                 self.accepted_count
             ));
         }
-        match self.cleanup_time <= bound {
-            true => Ok(()),
-            false => Err(format!("cleanup took longer than {bound:?}")),
+        if self.cleanup_time <= bound {
+            Ok(())
+        } else {
+            Err(format!("cleanup took longer than {bound:?}"))
         }
     }
 }
@@ -224,14 +225,13 @@ async fn measure<S: System, M: Creator>(
     let check_task = tokio::task::spawn_local(check_revoked(checkers, sampled, responded));
     sleep(GAUGE_AGE).await;
     let bound = Duration::from_secs(600);
-    wait_until(
-        "the revoked records are deleted",
-        bound,
-        async || match system.is_clean().await? {
-            true => Ok(()),
-            false => Err("cleanup is still pending".to_owned()),
-        },
-    )
+    wait_until("the revoked records are deleted", bound, async || {
+        if system.is_clean().await? {
+            Ok(())
+        } else {
+            Err("cleanup is still pending".to_owned())
+        }
+    })
     .await?;
     let cleanup = responded.elapsed();
     let during = foreground.take_latency()?;
@@ -262,7 +262,8 @@ async fn check_revoked<M: Creator>(
     for mut checker in checkers {
         let sampled = sampled.clone();
         tasks.spawn_local(async move {
-            let (mut accepted, mut first) = (0, None);
+            let mut accepted = 0;
+            let mut first = None;
             for item in &sampled {
                 accepted += usize::from(!checker.rejects(item).await?);
                 first.get_or_insert_with(|| since.elapsed());
@@ -270,7 +271,8 @@ async fn check_revoked<M: Creator>(
             Ok::<_, String>((accepted, first.unwrap_or_default()))
         });
     }
-    let (mut accepted, mut first_check) = (0, Duration::ZERO);
+    let mut accepted = 0;
+    let mut first_check = Duration::ZERO;
     while let Some(result) = tasks.join_next().await {
         let (more, first) = result.map_err(|error| format!("a checker task failed: {error}"))??;
         (accepted, first_check) = (accepted + more, first_check.max(first));

@@ -70,10 +70,13 @@ pub(super) async fn show(
     if keys.is_empty() {
         return Err(Failure::not_found(format!("No entries found at {path}")));
     }
-    let (output, env, console) = (&common.output, context.env, &mut *context.console);
-    match detailed {
-        true => output.show(&detailed_keys_report(&keys, &key_info), env, console)?,
-        false => output.show(&keys_report(&keys), env, console)?,
+    let output = &common.output;
+    let env = context.env;
+    let console = &mut *context.console;
+    if detailed {
+        output.show(&detailed_keys_report(&keys, &key_info), env, console)?;
+    } else {
+        output.show(&keys_report(&keys), env, console)?;
     }
     Ok(code::OK)
 }
@@ -110,7 +113,8 @@ async fn fetch_page(
 
 /// Returns all pages, with the keys sorted.
 async fn fetch_all(depth: ListDepth, client: &Client, path: &str) -> Result<Listing, Failure> {
-    let (mut listing, mut page_token) = (Listing::default(), String::new());
+    let mut listing = Listing::default();
+    let mut page_token = String::new();
     let progress = Progress::start("Listing keys", Unit::Rows);
     loop {
         let page = fetch_page(depth, client, path, &page_token).await;

@@ -64,9 +64,10 @@ fn page(name: &str, command: &Command) -> io::Result<Vec<u8>> {
 
 /// Renders the notes and examples. `clap_mangen` would reflow their tables and commands as prose.
 fn closing_sections(name: &str, command: &Command) -> Roff {
-    let examples = match command.has_subcommands() {
-        true => Vec::new(),
-        false => examples::for_command(name),
+    let examples = if command.has_subcommands() {
+        Vec::new()
+    } else {
+        examples::for_command(name)
     };
     let examples = examples
         .iter()

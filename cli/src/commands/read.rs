@@ -32,27 +32,34 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
         .await
         .map_err(|error| Failure::call("reading", &error))?;
     if let Some(raw) = &read.raw {
-        return (args.common.output).show_raw(raw, read.warnings, context.env, context.console);
+        return args
+            .common
+            .output
+            .show_raw(raw, read.warnings, context.env, context.console);
     }
     let id = client.last_request_id();
     let deleted = read.deleted;
     if let Some(mut auth) = read.auth.take() {
         auth.warnings.extend(read.warnings);
         let report = auth_report(auth, id);
-        (args.common.output).show(&report, context.env, context.console)?;
+        args.common
+            .output
+            .show(&report, context.env, context.console)?;
         return Ok(code::OK);
     }
-    let report = match read.lease_id.is_empty() {
-        true => data_report(&read.data, read.lease_duration, read.warnings, id)?,
-        false => leased_report(read, id)?,
+    let report = if read.lease_id.is_empty() {
+        data_report(&read.data, read.lease_duration, read.warnings, id)?
+    } else {
+        leased_report(read, id)?
     };
     args.common
         .output
         .show(&report, context.env, context.console)?;
-    Ok(match deleted {
+    Ok(if deleted {
         // Like Vault's 404 for a deleted version, the response has metadata. The exit code reports
         // the deletion.
-        true => code::REJECTED,
-        false => code::OK,
+        code::REJECTED
+    } else {
+        code::OK
     })
 }

@@ -62,7 +62,8 @@ struct ThisNode<'a>(&'a LocalApi);
 impl Cluster for ThisNode<'_> {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>> {
         Box::pin(async move {
-            let (method, target) = (request.method.http_name(), request.target());
+            let method = request.method.http_name();
+            let target = request.target();
             let response = self
                 .0
                 .send(method, &target, request.body.as_bytes())

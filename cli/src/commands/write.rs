@@ -64,9 +64,10 @@ pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Resul
         .write(WriteRequest {
             path: path.to_owned(),
             data: data.into_bytes(),
-            request_id: match is_builtin {
-                true => String::new(),
-                false => new_request_id(),
+            request_id: if is_builtin {
+                String::new()
+            } else {
+                new_request_id()
             },
         })
         .await
@@ -89,7 +90,9 @@ pub(super) fn print_write_result(
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     if let Some(raw) = &written.raw {
-        return (common.output).show_raw(raw, written.warnings, context.env, context.console);
+        return common
+            .output
+            .show_raw(raw, written.warnings, context.env, context.console);
     }
     let is_empty = written.data.is_empty()
         && written.lease_id.is_empty()
@@ -109,7 +112,8 @@ pub(super) fn show(
     output: &OutputArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let (env, console) = (context.env, &mut *context.console);
+    let env = context.env;
+    let console = &mut *context.console;
     if let Some(info) = response.wrap_info {
         let info = WrapInfo {
             warnings: response.warnings,

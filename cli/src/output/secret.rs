@@ -103,7 +103,9 @@ pub(crate) fn leased_report(
     ];
     let lease = lease.map(|(name, value)| (name.to_owned(), ExactJson::from(&value)));
     report.fields.0.splice(..0, lease);
-    report.document = (report.document).with_lease(read.lease_id, seconds, read.renewable);
+    report.document = report
+        .document
+        .with_lease(read.lease_id, seconds, read.renewable);
     Ok(report)
 }
 
@@ -193,10 +195,13 @@ pub(crate) fn detailed_keys_report(
     keys: &[String],
     key_info: &BTreeMap<String, String>,
 ) -> Report<Envelope<Map<String, Value>, ()>> {
-    let details: BTreeMap<&String, Map<String, Value>> = (key_info.iter())
+    let details: BTreeMap<&String, Map<String, Value>> = key_info
+        .iter()
         .map(|(key, info)| (key, serde_json::from_str(info).unwrap_or_default()))
         .collect();
-    let names: BTreeSet<&str> = (details.values().flat_map(Map::keys))
+    let names: BTreeSet<&str> = details
+        .values()
+        .flat_map(Map::keys)
         .map(String::as_str)
         .collect();
     let row = |key: &String| {

@@ -124,10 +124,8 @@ impl RenewalApi for ClusterApi {
         let deadline = Instant::now() + timeout;
         match self.exchange_over_stream(message, timeout).await {
             Err(error) if error.reason() == Some(TOO_MANY_STREAMS) => {
-                let (client, remaining) = (
-                    self.client(),
-                    deadline.saturating_duration_since(Instant::now()),
-                );
+                let client = self.client();
+                let remaining = deadline.saturating_duration_since(Instant::now());
                 let response = unary::exchange(&client, message, remaining).await?;
                 // Move to the next node only if this one renewed nothing, because the next node may
                 // be unresponsive.

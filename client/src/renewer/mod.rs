@@ -149,7 +149,8 @@ impl Renewer {
         token: Secret,
         terms: LeaseTerms,
     ) -> Result<(), Error> {
-        (self.state).add_token(name.into(), token, terms.into_settings(None))
+        self.state
+            .add_token(name.into(), token, terms.into_settings(None))
     }
 
     /// Adds a lease of the token that was added as `name`. The first renewal is attempted by the

@@ -124,12 +124,18 @@ impl RenewalPlan {
         let expiry_advanced = self
             .ends_at
             .is_none_or(|previous_expiry| expiry > previous_expiry + tolerance);
-        let outcome = match self.capped {
-            false if ttl >= self.granted_ttl => RenewalOutcome::Renewed,
-            false => RenewalOutcome::ReachedMax,
-            true if expiry_advanced => RenewalOutcome::Renewed,
-            true if self.failures > 0 => RenewalOutcome::ReachedMax,
-            true => RenewalOutcome::StillAtMax,
+        let outcome = if self.capped {
+            if expiry_advanced {
+                RenewalOutcome::Renewed
+            } else if self.failures > 0 {
+                RenewalOutcome::ReachedMax
+            } else {
+                RenewalOutcome::StillAtMax
+            }
+        } else if ttl >= self.granted_ttl {
+            RenewalOutcome::Renewed
+        } else {
+            RenewalOutcome::ReachedMax
         };
         self.capped = outcome != RenewalOutcome::Renewed;
         self.granted_ttl = ttl;

@@ -152,7 +152,8 @@ impl RenewerState {
 
     /// Schedules a token's leases for immediate renewal.
     pub(super) fn renew_leases_now(&self, name: &str) {
-        let (mut state, now) = (self.lock(), Instant::now());
+        let mut state = self.lock();
+        let now = Instant::now();
         let State { leases, tokens, .. } = &mut *state;
         for id in tokens.get(name).into_iter().flat_map(|token| &token.leases) {
             if let Some(lease) = leases.get_mut(id) {
@@ -204,7 +205,9 @@ impl RenewerState {
     /// leases granted together stay in one message.
     pub(super) fn next_step(&self, now: Instant) -> NextStep {
         let mut state = self.lock();
-        let (mut wake_at, mut any_due, mut expired) = (None::<Instant>, false, Vec::new());
+        let mut wake_at = None::<Instant>;
+        let mut any_due = false;
+        let mut expired = Vec::new();
         let mut min_ttl = None::<Duration>;
         let mut batch: Vec<(Option<Duration>, BatchItem<'_>)> = Vec::new();
         let tokens = state.tokens.iter();
@@ -282,12 +285,13 @@ impl BatchItem<'_> {
 impl State {
     fn check_capacity(&self, is_present: bool) -> Result<(), Error> {
         let full = self.leases.len() + self.tokens.len() >= RENEWER_LEASES_MAX && !is_present;
-        match full || self.events.len() > RENEWER_LEASES_MAX {
-            true => Err(Error::config(format!(
+        if full || self.events.len() > RENEWER_LEASES_MAX {
+            Err(Error::config(format!(
                 "the renewer is full: it holds at most {RENEWER_LEASES_MAX} leases or \
                  unread events"
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 
@@ -329,7 +333,9 @@ impl State {
             let Some(token) = self.tokens.get(name) else {
                 continue;
             };
-            (contents.tokens).push((name.to_owned(), is_renewed, ids(&renewals)));
+            contents
+                .tokens
+                .push((name.to_owned(), is_renewed, ids(&renewals)));
             token_renewals.push(v1::TokenRenewal {
                 token: token.secret.expose().to_owned(),
                 leases_only: !is_renewed,

@@ -119,9 +119,10 @@ impl RenewalApi for Server {
         }
         let results = model.renew_all(&message.renewals);
         let tokens = message.tokens.iter().map(|entry| {
-            let ttl = match entry.leases_only {
-                true => Ok(None),
-                false => model.renew(&entry.token).map(Some),
+            let ttl = if entry.leases_only {
+                Ok(None)
+            } else {
+                model.renew(&entry.token).map(Some)
             };
             let (ttl, reason) = match ttl {
                 Ok(ttl) => (ttl, ""),

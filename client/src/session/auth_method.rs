@@ -77,7 +77,8 @@ impl AuthMethod {
         role_id: impl Into<String>,
         file: impl Into<PathBuf>,
     ) -> Self {
-        let (role_id, secret_id_file) = (role_id.into(), file.into());
+        let role_id = role_id.into();
+        let secret_id_file = file.into();
         Self::new(Credentials::AppRoleFile {
             role_id,
             secret_id_file,
@@ -104,7 +105,8 @@ impl AuthMethod {
 
     /// Logs in with the Kubernetes service account token in a file, which is read at every login.
     pub fn kubernetes_with_token_file(role: impl Into<String>, file: impl Into<PathBuf>) -> Self {
-        let (role, token_file) = (role.into(), file.into());
+        let role = role.into();
+        let token_file = file.into();
         Self::new(Credentials::Kubernetes { role, token_file })
     }
 
@@ -117,7 +119,8 @@ impl AuthMethod {
 
     /// Logs in with the JSON Web Token in a file, which is read at every login.
     pub fn jwt_with_token_file(role: impl Into<String>, file: impl Into<PathBuf>) -> Self {
-        let (role, token_file) = (role.into(), file.into());
+        let role = role.into();
+        let token_file = file.into();
         Self::new(Credentials::JwtFile { role, token_file })
     }
 
@@ -135,10 +138,8 @@ impl AuthMethod {
         certificate_file: impl Into<PathBuf>,
         key_file: impl Into<PathBuf>,
     ) -> Self {
-        let (role, files) = (
-            role.into(),
-            Some((certificate_file.into(), key_file.into())),
-        );
+        let role = role.into();
+        let files = Some((certificate_file.into(), key_file.into()));
         Self::new(Credentials::Cert { role, files })
     }
 
@@ -260,12 +261,12 @@ impl AuthMethod {
                 };
                 Ok(Login { client, auth })
             }
-            Credentials::Custom(login) => {
-                (login(client.clone()).await).map_err(|error| match error.downcast::<Error>() {
-                    Ok(error) => *error,
-                    Err(error) => Error::config(format!("the custom login failed: {error}")),
-                })
-            }
+            Credentials::Custom(login) => login(client.clone()).await.map_err(|error| match error
+                .downcast::<Error>(
+            ) {
+                Ok(error) => *error,
+                Err(error) => Error::config(format!("the custom login failed: {error}")),
+            }),
         }
     }
 }

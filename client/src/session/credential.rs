@@ -124,7 +124,8 @@ impl Session {
         mount: &str,
         role: &str,
     ) -> Result<Handle<DatabaseCredential>, Error> {
-        let (mount, role) = (mount.to_owned(), role.to_owned());
+        let mount = mount.to_owned();
+        let role = role.to_owned();
         self.maintain(DatabaseRole { mount, role }).await
     }
 
@@ -182,7 +183,8 @@ impl Lease {
         issuer: &I,
         owner: Arc<Token>,
     ) -> Result<(I::Credential, Self), Error> {
-        let (requested_at, invalid_leases) = (Instant::now(), owner.invalid_leases.subscribe());
+        let requested_at = Instant::now();
+        let invalid_leases = owner.invalid_leases.subscribe();
         let issued = issuer.issue(&owner.client).await;
         let (credential, lease) = issued.inspect_err(|error| owner.check_error(error))?;
         let ttl = lease.lease_duration.map(to_std_duration);
@@ -201,7 +203,8 @@ impl Lease {
 
     /// Renews the lease, and watches for its revocation.
     async fn maintain(&mut self) -> Infallible {
-        let (id, owner) = (&self.id, &self.owner);
+        let id = &self.id;
+        let owner = &self.owner;
         let renewals = self.lifetime.keep_renewed(|timeout| async move {
             let renewed = owner
                 .client
@@ -260,7 +263,8 @@ async fn keep_valid<I: Issuer>(
     publisher: Publisher<I::Credential>,
 ) {
     loop {
-        let (lifetime, owner) = (Arc::clone(&lease.lifetime), Arc::clone(&lease.owner));
+        let lifetime = Arc::clone(&lease.lifetime);
+        let owner = Arc::clone(&lease.owner);
         let replacement = async {
             tokio::select! {
                 () = lifetime.needs_replacement() => {}

@@ -110,9 +110,10 @@ impl<T> State<T> {
     }
 
     fn current(&self) -> Result<Arc<T>, Error> {
-        match self.is_expired() {
-            true => Err(Error::expired(self.error.as_ref())),
-            false => self.value.clone(),
+        if self.is_expired() {
+            Err(Error::expired(self.error.as_ref()))
+        } else {
+            self.value.clone()
         }
     }
 }

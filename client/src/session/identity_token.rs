@@ -73,7 +73,8 @@ impl Session {
         &self,
         role: &str,
     ) -> Result<Handle<IdentityToken>, Error> {
-        let (client, path) = (self.client(), format!("identity/oidc/token/{role}"));
+        let client = self.client();
+        let path = format!("identity/oidc/token/{role}");
         let first = issue(&client, &path).await?;
         let mut replace_at = first.replace_at;
         Ok(Handle::start(

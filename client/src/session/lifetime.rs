@@ -131,7 +131,8 @@ impl Lifetime {
     }
 
     fn request_replacement(&self) {
-        (self.state).send_modify(|state| state.needs_replacement = true);
+        self.state
+            .send_modify(|state| state.needs_replacement = true);
     }
 }
 

@@ -39,9 +39,10 @@ pub(super) struct Backoff {
 impl Backoff {
     /// Waits before the retry of a call that failed with `error`.
     pub(super) async fn wait_after(&mut self, error: &Error) {
-        self.wait_at_most(match error.is_outage() {
-            true => SESSION_RETRY_MS_MAX,
-            false => SESSION_REJECTED_RETRY_MS_MAX,
+        self.wait_at_most(if error.is_outage() {
+            SESSION_RETRY_MS_MAX
+        } else {
+            SESSION_REJECTED_RETRY_MS_MAX
         })
         .await;
     }

@@ -52,7 +52,8 @@ impl Token {
     ) -> Result<(Arc<Self>, Watch), Error> {
         let requested_at = Instant::now();
         let login = method.log_in(client).await?;
-        let (client, auth) = (login.client, login.auth);
+        let client = login.client;
+        let auth = login.auth;
         let secret = client.token();
         let secret = secret.ok_or_else(|| Error::config("the login's client has no token"))?;
         if auth.num_uses.is_some() {

@@ -55,7 +55,8 @@ impl CreatedRecords {
         context: Context<'_>,
         random: &mut dyn Random,
     ) -> Result<Txn, TokenError> {
-        let (view, mut txn) = (context.view, Txn::default());
+        let view = context.view;
+        let mut txn = Txn::default();
         for hash in &self.leases {
             if let Some(row) = view.get::<Leases>(hash)? {
                 let termination = lease::Termination::new(EventKind::Revoked, context.now);

@@ -73,7 +73,8 @@ pub fn write_header(
     hashed: bool,
     random: &mut dyn Random,
 ) -> Result<Plan<()>, RequestError> {
-    let (view, header) = (permit.context().view, normalize_name(header)?);
+    let view = permit.context().view;
+    let header = normalize_name(header)?;
     let mut row = load(view)?;
     row.value.insert(header, hashed);
     if row.value.len() > AUDITED_HEADERS_MAX {

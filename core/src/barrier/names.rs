@@ -131,7 +131,8 @@ impl NameChain {
     }
 
     pub(super) fn hash<'a>(key: &HashKey, names: impl Iterator<Item = &'a str>) -> Self {
-        let (mut chain, mut parent) = (Vec::new(), NameHash::ROOT);
+        let mut chain = Vec::new();
+        let mut parent = NameHash::ROOT;
         for name in names {
             parent = key.name(&parent, name);
             chain.extend_from_slice(parent.as_bytes());

@@ -145,7 +145,8 @@ pub fn combine(shares: &[Share]) -> Result<Secret<Vec<u8>>, CombineError> {
 
 /// Rejects zero and duplicate x coordinates. Always compares all pairs, to run in constant time.
 fn check_xs(xs: &[u8]) -> Result<(), CombineError> {
-    let (mut zero, mut duplicate) = (Choice::from(0), Choice::from(0));
+    let mut zero = Choice::from(0);
+    let mut duplicate = Choice::from(0);
     for (i, x) in xs.iter().enumerate() {
         zero |= x.ct_eq(&0);
         for other in &xs[..i] {
@@ -186,7 +187,8 @@ fn distinct_xs(count: usize, random: &mut dyn Random) -> Vec<u8> {
 
 /// Multiplies in GF(2^8) modulo x^8 + x^4 + x^3 + x + 1. Always takes eight steps.
 fn mul(a: u8, b: u8) -> u8 {
-    let (mut a, mut product) = (a, 0);
+    let mut a = a;
+    let mut product = 0;
     for bit in 0..8 {
         // 0xff if the bit is set, else 0: masks instead of branches.
         let take = ((b >> bit) & 1).wrapping_neg();

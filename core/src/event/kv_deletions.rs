@@ -39,10 +39,16 @@ pub fn reschedule_deletions(
         version,
         name: secret.chain(),
     };
-    for cancelled in (before.iter()).filter(|entry| after.binary_search(entry).is_err()) {
+    for cancelled in before
+        .iter()
+        .filter(|entry| after.binary_search(entry).is_err())
+    {
         txn.delete::<KvDeletions>(&key(cancelled));
     }
-    for added in (after.iter()).filter(|entry| before.binary_search(entry).is_err()) {
+    for added in after
+        .iter()
+        .filter(|entry| before.binary_search(entry).is_err())
+    {
         txn.insert_key::<KvDeletions>(&key(added));
     }
 }
@@ -57,7 +63,9 @@ pub fn report_due_deletions(
     from: UnixMillis,
     rows: usize,
 ) -> Result<Plan<Option<UnixMillis>>, ReadError> {
-    let (view, mut txn, mut last) = (context.view, Txn::default(), None);
+    let view = context.view;
+    let mut txn = Txn::default();
+    let mut last = None;
     for row in view.peek::<KvDeletions>(KvDeletions::range_between(from, context.now), rows)? {
         let KvDeletionKey::Version {
             at,
@@ -124,8 +132,12 @@ pub fn backfill_deletions(
     cursor: Option<&BackfillCursor>,
     rows: usize,
 ) -> Result<Option<Plan<Option<BackfillCursor>>>, ReadError> {
-    let (view, mut txn) = (context.view, Txn::default());
-    if (view.peek_revision::<KvDeletions>(&KvDeletionKey::Backfill)?).is_none() {
+    let view = context.view;
+    let mut txn = Txn::default();
+    if view
+        .peek_revision::<KvDeletions>(&KvDeletionKey::Backfill)?
+        .is_none()
+    {
         return Ok(None);
     }
     let mounts = context.cache.mounts.singleton(view)?;

@@ -19,9 +19,10 @@ const RECORDING_FENCE: u64 = 0;
 /// Adds an event to the transaction, if the cluster version allows that. It reads nothing, so it
 /// causes no conflicts between writes.
 pub fn record_secret_event(view: &View<'_>, txn: &mut Txn, event: SecretEvent) {
-    match is_at_least(view, SECRET_EVENTS_VERSION) {
-        true => txn.emit_secret_event(event),
-        false => view.depend_on::<SecretEvents>(&RECORDING_FENCE),
+    if is_at_least(view, SECRET_EVENTS_VERSION) {
+        txn.emit_secret_event(event)
+    } else {
+        view.depend_on::<SecretEvents>(&RECORDING_FENCE)
     }
 }
 

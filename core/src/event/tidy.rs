@@ -88,7 +88,10 @@ impl EventTidy {
             let deleted = view.get::<EventFloor>(&())?.map_or(0, |row| row.value);
             txn.delete_range(Events::range_between(deleted, to));
             let secret_events = SecretEvents::range_between(deleted, to);
-            if !(view.peek_keys::<SecretEvents>(secret_events.clone(), 1)?).is_empty() {
+            if !view
+                .peek_keys::<SecretEvents>(secret_events.clone(), 1)?
+                .is_empty()
+            {
                 txn.delete_range(secret_events);
             }
             txn.delete::<EventMarks>(&to);

@@ -141,7 +141,9 @@ impl WatchedTokens {
     }
 
     fn affects_watched_token(&self, event: &Event) -> bool {
-        (event.token).is_some_and(|hash| self.affected.contains_key(&hash))
+        event
+            .token
+            .is_some_and(|hash| self.affected.contains_key(&hash))
     }
 
     /// Rechecks the tokens that the event affects, and returns whether it is a lease event to

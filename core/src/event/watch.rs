@@ -133,9 +133,10 @@ impl WatchFilter {
     /// # Errors
     /// Fails if the watch covers other tokens' leases and the caller has lost `sudo`.
     pub fn check_still_allowed(&self, permit: &Permit<'_, WatchLeases>) -> Result<(), TokenError> {
-        match self.covers_other_tokens && !permit.has_sudo() {
-            true => Err(MissingPrivilege::NoSudo("watch other tokens' leases").into()),
-            false => Ok(()),
+        if self.covers_other_tokens && !permit.has_sudo() {
+            Err(MissingPrivilege::NoSudo("watch other tokens' leases").into())
+        } else {
+            Ok(())
         }
     }
 

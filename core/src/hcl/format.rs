@@ -54,7 +54,8 @@ impl Printer {
 
     fn items(&mut self, items: &[Item], comments: &[Comment]) {
         for (index, item) in items.iter().enumerate() {
-            let (first, trivia) = (index == 0, &item.trivia);
+            let first = index == 0;
+            let trivia = &item.trivia;
             // Top-level items are always separated by a blank line. Nested items keep the author's
             // spacing.
             let needs_blank_line = self.depth == 0;

@@ -136,7 +136,8 @@ impl Parser<'_> {
     }
 
     fn text(&mut self) -> Result<Word, SyntaxError> {
-        let (at, start) = (self.cursor.position(), self.cursor.rest());
+        let at = self.cursor.position();
+        let start = self.cursor.rest();
         self.cursor.next();
         let mut text = String::new();
         loop {

@@ -68,7 +68,8 @@ impl<'t> Lexer<'t> {
     }
 
     fn comment(&mut self) -> Result<Option<Comment>, SyntaxError> {
-        let (at, blank_before) = (self.cursor.position(), self.blank_before());
+        let at = self.cursor.position();
+        let blank_before = self.blank_before();
         let rest = self.cursor.rest();
         let text = if rest.starts_with('#') || rest.starts_with("//") {
             let text = self.cursor.take_while(|c| c != '\n').trim_end();
@@ -133,7 +134,8 @@ impl<'t> Lexer<'t> {
 
     /// Lexes a quoted, single-line string.
     fn text(&mut self) -> Result<Word, SyntaxError> {
-        let (at, start) = (self.cursor.position(), self.cursor.rest());
+        let at = self.cursor.position();
+        let start = self.cursor.rest();
         let unterminated = || Kind::Unterminated("string").at(at);
         self.cursor.take(1);
         let mut text = String::new();
@@ -199,7 +201,8 @@ impl<'t> Lexer<'t> {
     /// Lexes the lines between `<<END` and `END`, keeping their newlines. `<<-END` strips the
     /// closing line's indentation if every line has it.
     fn heredoc(&mut self) -> Result<Word, SyntaxError> {
-        let (at, start) = (self.cursor.position(), self.cursor.rest());
+        let at = self.cursor.position();
+        let start = self.cursor.rest();
         self.cursor.take(2);
         let indented = self.cursor.eat("-");
         let delimiter = self.cursor.take_while(|c| c == '_' || c.is_alphanumeric());

@@ -181,7 +181,10 @@ pub fn write_alias(
     check_name("name", &alias.name)?;
     check_mount(context, &alias.mount)?;
     let same_name = find_alias(context, EntityLookup::Alias(&alias.mount, &alias.name))?;
-    if (same_name.as_ref()).is_some_and(|(_, other)| other.id != alias.id) {
+    if same_name
+        .as_ref()
+        .is_some_and(|(_, other)| other.id != alias.id)
+    {
         return invalid("name", "another alias at this mount already has this name");
     }
     let target = match (change.entity, &source) {

@@ -58,7 +58,8 @@ pub fn find_group(
     context: Context<'_>,
     lookup: GroupLookup<'_>,
 ) -> Result<Option<Arc<GroupRecord>>, ReadError> {
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     let key = match lookup {
         GroupLookup::Id(id) => return context.cache.groups.row(view, &id),
         GroupLookup::Name(name) => name_key(barrier, name),
@@ -130,7 +131,8 @@ pub(super) fn save(
 ) -> Result<(), TokenError> {
     group.modify_index += 1;
     group.updated = context.now;
-    let (id, barrier) = (group.id, context.view.barrier());
+    let id = group.id;
+    let barrier = context.view.barrier();
     let before = context.view.get::<Groups>(&id)?;
     let old_keys = before.as_ref().map(|row| index_keys(barrier, &row.value));
     let keys = (old_keys.unwrap_or_default(), index_keys(barrier, &group));
@@ -187,7 +189,8 @@ pub fn write_group(
         let problem = format!("a group's metadata and policies exceed {GROUP_BYTES_MAX} bytes");
         return invalid("metadata", &problem);
     }
-    let (entities, groups) = (change.member_entities, change.member_groups);
+    let entities = change.member_entities;
+    let groups = change.member_groups;
     let mut txn = group_members::replace(context, &group, entities, groups, random)?;
     let response = WrittenGroup {
         id: group.id,

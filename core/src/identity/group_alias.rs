@@ -75,7 +75,8 @@ pub fn write_group_alias(
     if !target.external {
         return invalid("canonical_id", "an internal group cannot have an alias");
     }
-    let (mut txn, mut changes) = (Txn::default(), MembershipChanges::new(context));
+    let mut txn = Txn::default();
+    let mut changes = MembershipChanges::new(context);
     if let Some(source) = source.filter(|source| source.id != target.id) {
         let source = without_alias(&mut changes, &source)?;
         save(context, &mut txn, source, random)?;

@@ -74,7 +74,9 @@ pub(super) fn replace(
     }
     let members = |entities: &BTreeSet<EntityId>, groups: &BTreeSet<GroupId>| -> Vec<Member> {
         let entities = entities.iter().copied().map(Member::Entity);
-        (entities.chain(groups.iter().copied().map(Member::Group))).collect()
+        entities
+            .chain(groups.iter().copied().map(Member::Group))
+            .collect()
     };
     let added = members(&entities.added, &groups.added);
     let removed = members(&entities.removed, &groups.removed);
@@ -128,7 +130,8 @@ fn levels(
     first: BTreeSet<GroupId>,
     neighbours: impl Fn(GroupId) -> Result<Vec<GroupId>, ReadError>,
 ) -> Result<Vec<BTreeSet<GroupId>>, ReadError> {
-    let (mut levels, mut level) = (Vec::new(), first);
+    let mut levels = Vec::new();
+    let mut level = first;
     while !level.is_empty() && levels.len() <= GROUP_DEPTH_MAX {
         let mut next = BTreeSet::new();
         for id in &level {

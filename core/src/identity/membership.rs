@@ -146,8 +146,10 @@ impl<'a> MembershipChanges<'a> {
         group: &GroupRecord,
         random: &mut dyn Random,
     ) -> Result<(), TokenError> {
-        let (barrier, key) = (self.context.view.barrier(), (member, group.id));
-        (self.txn).insert::<Memberships>(barrier, &key, &group.generation, random)?;
+        let barrier = self.context.view.barrier();
+        let key = (member, group.id);
+        self.txn
+            .insert::<Memberships>(barrier, &key, &group.generation, random)?;
         self.txn.insert_key::<GroupMembers>(&(group.id, member));
         *self.count_changes.entry(member).or_default() += 1;
         Ok(())
@@ -222,7 +224,9 @@ impl<'a> MembershipChanges<'a> {
             }
             match count {
                 0 => self.txn.delete::<MembershipCounts>(&member),
-                _ => (self.txn).insert_plain::<MembershipCounts>(&member, &(count as u64))?,
+                _ => self
+                    .txn
+                    .insert_plain::<MembershipCounts>(&member, &(count as u64))?,
             }
         }
         Ok(self.txn)

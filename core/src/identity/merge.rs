@@ -103,8 +103,9 @@ fn choose_aliases<'e>(
     }
     let choose = |(mount, candidates): (&'e str, Vec<(EntityId, &AliasRecord)>)| {
         let is_only = candidates.len() == 1;
-        let mut kept =
-            (candidates.iter()).filter(|(_, alias)| is_only || to_keep.contains(&alias.id));
+        let mut kept = candidates
+            .iter()
+            .filter(|(_, alias)| is_only || to_keep.contains(&alias.id));
         if let (Some((entity, _)), None) = (kept.next(), kept.next()) {
             return Ok((mount, *entity));
         }
@@ -131,7 +132,9 @@ fn move_memberships(
     random: &mut dyn Random,
 ) -> Result<Txn, TokenError> {
     let is_kept = |entity: EntityId, group: &GroupRecord| {
-        (group.alias_mount()).is_none_or(|mount| aliases.get(mount) == Some(&entity))
+        group
+            .alias_mount()
+            .is_none_or(|mount| aliases.get(mount) == Some(&entity))
     };
     let member = Member::Entity(target.id);
     let mut changes = MembershipChanges::new(context);

@@ -77,7 +77,8 @@ pub fn find(
     context: Context<'_>,
     name: EntityLookup<'_>,
 ) -> Result<Option<Arc<EntityRecord>>, ReadError> {
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     let row = match name {
         EntityLookup::Alias(mount, name) if alias_case::setting(context, mount)? == Some(true) => {
             let name = name.to_lowercase();
@@ -131,12 +132,13 @@ pub(super) fn generated_name(prefix: &str, random: &mut dyn Random) -> String {
 /// Validates the name of an entity, a group or an alias.
 pub(crate) fn check_name(field: &'static str, name: &str) -> Result<(), TokenError> {
     let length_ok = (1..=ENTITY_NAME_BYTES_MAX).contains(&name.len());
-    match length_ok && !name.chars().any(char::is_control) {
-        true => Ok(()),
-        false => Err(TokenError::argument(
+    if length_ok && !name.chars().any(char::is_control) {
+        Ok(())
+    } else {
+        Err(TokenError::argument(
             field,
             format!("must be 1 to {ENTITY_NAME_BYTES_MAX} bytes, without control characters"),
-        )),
+        ))
     }
 }
 
@@ -152,7 +154,8 @@ pub(super) fn save(
         let problem = format!("an entity and its aliases must not exceed {ENTITY_BYTES_MAX} bytes");
         return Err(TokenError::argument("metadata", problem));
     }
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     let before = view.get::<Entities>(&entity.id)?;
     let old_keys = before
         .as_ref()

@@ -176,7 +176,8 @@ pub(crate) fn remove(
     lease: &Row<Leases>,
     termination: Termination,
 ) {
-    let (key, record) = (&lease.key, &lease.value);
+    let key = &lease.key;
+    let record = &lease.value;
     match &record.credential {
         None => txn.tally.record_lease_removal(key, lease.create_revision),
         Some(credential) => {

@@ -47,7 +47,8 @@ impl ValidLease {
 /// Returns a valid lease that the caller may manage: its own, or with `sudo` any. Unknown and
 /// terminated leases, and those of other tokens, all produce the same error.
 pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<ValidLease, LeaseError> {
-    let (context, caller) = (permit.context, permit.caller.entry());
+    let context = permit.context;
+    let caller = permit.caller.entry();
     let key = context.view.barrier().name_chain(id.segments());
     let lease = match context.view.get::<Leases>(&key)? {
         // The permit's caller was validated in this view, so its rows need not be read again.
@@ -88,9 +89,10 @@ pub(super) fn validate_cached(
     row: Row<Leases>,
     owners: &mut BTreeMap<TokenHash, Option<TokenEntry>>,
 ) -> Result<Option<ValidLease>, LeaseError> {
-    match row.value.is_issuing() {
-        true => Ok(None),
-        false => validate_including_issuing(context, row, owners),
+    if row.value.is_issuing() {
+        Ok(None)
+    } else {
+        validate_including_issuing(context, row, owners)
     }
 }
 
@@ -123,7 +125,9 @@ pub(super) fn validate_including_issuing(
 /// Returns whether the lease has expired or was revoked by prefix, regardless of its token.
 fn is_terminated(context: Context<'_>, row: &Row<Leases>) -> bool {
     depend_on_prefix_tombstones(context, &row.key);
-    (context.revocations).revokes_lease(&row.key, row.create_revision)
+    context
+        .revocations
+        .revokes_lease(&row.key, row.create_revision)
         || context.view.has_expired(row.value.expires, context.now)
 }
 

@@ -57,9 +57,10 @@ pub enum LeasePrecondition {
 impl LeaseError {
     /// Returns the error for a lease that does not exist or that the caller does not own.
     pub(super) fn not_found<A>(permit: &Permit<'_, A>) -> Self {
-        match permit.has_sudo() {
-            true => Self::NotFound,
-            false => Self::NotFoundAmongOwn,
+        if permit.has_sudo() {
+            Self::NotFound
+        } else {
+            Self::NotFoundAmongOwn
         }
     }
 

@@ -99,7 +99,8 @@ pub(super) fn create_lease(
         ttl = batch_token_expiry.remaining(context.now);
         granted.warnings.push(batch_token_cap_warning(ttl));
     }
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     let owner = caller.entry();
     let mut record = LeaseRecord {
         id: LeaseId::issue(new.path, random),

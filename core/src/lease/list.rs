@@ -100,7 +100,8 @@ pub fn list_children(
         leases: Vec::new(),
         next: after.cloned(),
     };
-    let (mut budget, mut step) = (limit.clamp(1, PAGE_ROWS_MAX), 1);
+    let mut budget = limit.clamp(1, PAGE_ROWS_MAX);
+    let mut step = 1;
     while budget > 0 {
         let rows = step.min(budget);
         let page = list(permit, scope, listing.next.as_ref(), rows)?;
@@ -130,7 +131,8 @@ pub fn count(
     after: Option<&NameChain>,
     group_by: Option<CountBy>,
 ) -> Result<LeaseCountPage, LeaseError> {
-    let (mut count, mut after) = (0, after.cloned());
+    let mut count = 0;
+    let mut after = after.cloned();
     let mut groups = BTreeMap::<String, LeaseCountGroup>::new();
     let prefix = permit.action.prefix();
     let depth = prefix.map_or(0, |prefix| prefix.segments().count());
@@ -190,9 +192,10 @@ fn walk(
     if permit.has_sudo() {
         // Include the leases that represent tokens only if the prefix is `auth` or under it. In a
         // listing of all leases, a million tokens could bury a few ordinary leases.
-        let extra = match permit.action.prefix().is_some_and(issues_tokens) {
-            true => ExtraEntries::Tokens,
-            false => ExtraEntries::PendingRevocation,
+        let extra = if permit.action.prefix().is_some_and(issues_tokens) {
+            ExtraEntries::Tokens
+        } else {
+            ExtraEntries::PendingRevocation
         };
         walk_all(permit, &prefix, after, limit, extra, visit)
     } else {
@@ -281,7 +284,8 @@ fn walk_caller_leases(
     mut visit: impl FnMut(LeaseInfo),
 ) -> Result<Option<NameChain>, LeaseError> {
     let context = permit.context;
-    let (mut last, mut owners) = (None, BTreeMap::new());
+    let mut last = None;
+    let mut owners = BTreeMap::new();
     let owner = permit.caller.entry().hash();
     let index_prefix = [owner.as_bytes(), prefix.as_bytes()].concat();
     let (mut start, end) = range_of::<LeasesByToken>(&index_prefix);

@@ -102,7 +102,8 @@ pub(super) fn list_page(
         .view
         .scan::<Credentials>((start, end.clone()), limit)?;
     let last = context.view.last_key_if_more(&rows, end)?;
-    let (mut found, mut owners) = (BTreeMap::new(), BTreeMap::new());
+    let mut found = BTreeMap::new();
+    let mut owners = BTreeMap::new();
     for row in rows {
         if has_terminated(context, &row.key, &mut owners)? {
             found.insert(row.key, lease_info(row.value));
@@ -120,7 +121,8 @@ pub fn list_irrevocable(
     after: Option<&QueuedCredential>,
     limit: usize,
 ) -> Result<IrrevocablePage, LeaseError> {
-    let (context, view) = (permit.context, permit.context.view);
+    let context = permit.context;
+    let view = permit.context.view;
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
     let mounts = context.cache.mounts.singleton(view)?;
     let (mut start, end) = range_of::<CredentialQueue>(&[]);

@@ -26,7 +26,8 @@ pub fn revoke(
     if permit.action.0.is_token_lease() {
         return revoke_token(permit, random);
     }
-    let (id, view) = (&permit.action.0, permit.context.view);
+    let id = &permit.action.0;
+    let view = permit.context.view;
     let row = match resolve(permit, id) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             pending_revocation::find(permit, id)?.ok_or(error)?;

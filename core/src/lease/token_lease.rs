@@ -14,7 +14,8 @@ use crate::{
 /// Returns the valid token behind a lease ID, if the caller may manage it. Unknown and terminated
 /// tokens, and those the caller may not manage, all produce the same error.
 pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<TokenEntry, LeaseError> {
-    let (context, view) = (permit.context, permit.context.view);
+    let context = permit.context;
+    let view = permit.context.view;
     let key = view.barrier().name_chain(id.segments());
     let Some(row) = view.get::<TokenLeases>(&key)? else {
         return Err(LeaseError::not_found(permit));
@@ -67,7 +68,8 @@ pub(super) fn page(
     after: Option<&NameChain>,
     limit: usize,
 ) -> Result<(BTreeMap<NameChain, LeaseInfo>, Option<NameChain>), LeaseError> {
-    let (context, view) = (permit.context, permit.context.view);
+    let context = permit.context;
+    let view = permit.context.view;
     let (mut start, end) = range_of::<TokenLeases>(prefix.as_bytes());
     if let Some(after) = after {
         start = successor(&key_of::<TokenLeases>(after));

@@ -101,6 +101,8 @@ pub(crate) fn is_token_accessor(accessor: &str) -> bool {
 pub fn built_in_id(view: &View<'_>, path: &'static str) -> MountId {
     // Stored names never contain "/", so the trailing slash keeps this hash distinct from the hash
     // of any stored name.
-    let hash = (view.barrier()).name_hash(&NameHash::ROOT, &format!("{path}/"));
+    let hash = view
+        .barrier()
+        .name_hash(&NameHash::ROOT, &format!("{path}/"));
     MountId::from_name_hash(&hash)
 }

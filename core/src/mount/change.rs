@@ -284,7 +284,8 @@ pub fn tune(
     random: &mut dyn Random,
 ) -> Result<Plan<MountInfo>, MountError> {
     let context = permit.context;
-    let (mut is_upgraded, mut alias_case_changes) = (false, false);
+    let mut is_upgraded = false;
+    let mut alias_case_changes = false;
     let mut plan = edit(permit, path, random, |_, record| {
         if let Some(description) = change.description {
             if description != record.description {
@@ -306,16 +307,19 @@ pub fn tune(
         audit.request = change
             .audit_request
             .unwrap_or(mem::take(&mut audit.request));
-        audit.response = (change.audit_response).unwrap_or(mem::take(&mut audit.response));
+        audit.response = change
+            .audit_response
+            .unwrap_or(mem::take(&mut audit.response));
         let attributes = change.attributes.apply(mem::take(&mut record.attributes));
         record.attributes = storable_attributes(context.view, attributes)?;
         let version = record.version();
         record.options.extend(change.options);
         validate(record, context)?;
         is_upgraded = record.version() > version;
-        match record.version() < version {
-            true => Err(MountPrecondition::Downgrade.into()),
-            false => Ok(()),
+        if record.version() < version {
+            Err(MountPrecondition::Downgrade.into())
+        } else {
+            Ok(())
         }
     })?;
     if alias_case_changes {

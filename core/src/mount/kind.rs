@@ -14,9 +14,10 @@ pub enum MountKind {
 impl MountKind {
     /// Returns the kind of a mount at `path`.
     pub fn for_path(path: &Path) -> Self {
-        match issues_tokens(path) {
-            true => Self::Auth,
-            false => Self::Secrets,
+        if issues_tokens(path) {
+            Self::Auth
+        } else {
+            Self::Secrets
         }
     }
 }

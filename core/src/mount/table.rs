@@ -55,9 +55,10 @@ impl MountTable {
     /// that exceeds the limit, so a change that does not grow the table is always allowed.
     pub(super) fn check_size(&self, view: &View<'_>) -> Result<(), MountError> {
         let bytes = self.encoded_bytes();
-        match bytes <= MOUNT_TABLE_BYTES_MAX || bytes <= Self::load(view)?.encoded_bytes() {
-            true => Ok(()),
-            false => Err(MountPrecondition::TableTooLarge.into()),
+        if bytes <= MOUNT_TABLE_BYTES_MAX || bytes <= Self::load(view)?.encoded_bytes() {
+            Ok(())
+        } else {
+            Err(MountPrecondition::TableTooLarge.into())
         }
     }
 

@@ -201,7 +201,8 @@ pub fn resolve(
     mount: MountId,
     chain: &NameChain,
 ) -> Result<Option<Path>, ReadError> {
-    let (mut directory, mut segments) = (root_hash(mount), Vec::new());
+    let mut directory = root_hash(mount);
+    let mut segments = Vec::new();
     for name in chain.names() {
         let key = SecretNameKey {
             mount,

@@ -81,7 +81,8 @@ impl NamePath<'_> {
         let limit = limit.clamp(1, PAGE_ROWS_MAX);
         let (mount, _) = self.key();
         let mut levels = self.levels(view, after)?;
-        let (mut paths, mut visited) = (Vec::new(), 0);
+        let mut paths = Vec::new();
+        let mut visited = 0;
         while let Some(level) = levels.last_mut().filter(|_| visited < limit) {
             let Some(row) = level.advance(view, mount, limit - visited)? else {
                 levels.pop();

@@ -283,9 +283,10 @@ impl Acl {
             let matches = |path| rule.denial.pattern.matches(path);
             let restricts = |found: &MatchedRule<'_>| {
                 // An exact rule would win over the rejected one, or be merged with it.
-                match found.pattern.is_exact() && found.pattern.head() == path {
-                    true => rule.intended.has_restrictions(),
-                    false => rule.intended.is_narrower_than(&found.grant),
+                if found.pattern.is_exact() && found.pattern.head() == path {
+                    rule.intended.has_restrictions()
+                } else {
+                    rule.intended.is_narrower_than(&found.grant)
                 }
             };
             found.is_none_or(restricts) && (matches(path) || trimmed.is_some_and(matches))
@@ -362,9 +363,10 @@ impl ListRules<'_> {
             return true;
         };
         let path = template.render(&self.prefix, name);
-        let operation = match name.ends_with('/') {
-            true => Operation::List,
-            false => Operation::Read,
+        let operation = if name.ends_with('/') {
+            Operation::List
+        } else {
+            Operation::Read
         };
         self.acl.allows(self.context, &path, operation)
     }

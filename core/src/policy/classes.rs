@@ -72,7 +72,8 @@ impl PathClasses {
         }
         patterns.extend(normalized);
         let mut search = Search {
-            patterns: (patterns.iter())
+            patterns: patterns
+                .iter()
                 .map(|(pattern, is_wanted)| (pattern.segments(), *is_wanted))
                 .collect(),
             pending: VecDeque::from([Node {
@@ -152,7 +153,8 @@ impl Search<'_> {
             if !open.iter().chain(&matched).any(is_wanted) {
                 continue;
             }
-            let (path, depth) = (format!("{}{segment}/", node.path), node.depth + 1);
+            let path = format!("{}{segment}/", node.path);
+            let depth = node.depth + 1;
             *steps = steps.checked_sub(STEPS_PER_CLASS + path.len() / 64)?;
             self.paths
                 .extend([format!("{}{segment}", node.path), path.clone()]);

@@ -63,9 +63,12 @@ impl Constraints {
 
     fn is_denied(&self, parameter: &Parameter<'_>) -> bool {
         (parameter.origin.is_sent() && self.denied.contains_key(ANY_NAME))
-            || listed(&self.denied, parameter).any(|(_, values)| match values.is_empty() {
-                true => !matches!(parameter.origin, Origin::PathName | Origin::Derived),
-                false => values.iter().any(|value| denies(value, parameter)),
+            || listed(&self.denied, parameter).any(|(_, values)| {
+                if values.is_empty() {
+                    !matches!(parameter.origin, Origin::PathName | Origin::Derived)
+                } else {
+                    values.iter().any(|value| denies(value, parameter))
+                }
             })
     }
 
@@ -176,12 +179,13 @@ impl RuleValue {
             (None, _) => return None,
         };
         let are_patterns = !matches!(value, Value::List(_));
-        Some(match are_patterns && entries.len() == 1 {
-            true => Self::Entry(entries.pop()?),
-            false => Self::Whole {
+        Some(if are_patterns && entries.len() == 1 {
+            Self::Entry(entries.pop()?)
+        } else {
+            Self::Whole {
                 entries,
                 are_patterns,
-            },
+            }
         })
     }
 
@@ -232,7 +236,8 @@ fn denies(value: &Value<'_>, parameter: &Parameter<'_>) -> bool {
 /// Returns whether the values in `allowed_parameters` match the parameter or all of its entries.
 fn allow(values: &[&Value<'_>], parameter: &Parameter<'_>) -> bool {
     let is_listed = |sent: &Value<'_>| values.iter().any(|value| matches(value, sent));
-    let (sent, sent_items) = (&parameter.sent, items(&parameter.sent));
+    let sent = &parameter.sent;
+    let sent_items = items(&parameter.sent);
     let Some(canonical) = &parameter.canonical else {
         return is_listed(sent) || (!sent_items.is_empty() && sent_items.iter().all(is_listed));
     };

@@ -49,7 +49,8 @@ pub fn check_draft(
         return Err(ManagePolicyError::Paths(EXPLAINED_PATHS_MAX));
     }
     let context = permit.context();
-    let (mut stored, mut template_values) = (others.clone(), None);
+    let mut stored = others.clone();
+    let mut template_values = None;
     if !matches!(target, TokenTarget::Caller) {
         let entry = lookup_target(permit, target)?;
         stored =

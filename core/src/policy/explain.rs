@@ -34,9 +34,10 @@ impl Acl {
 
     /// Returns the rule that decides on `operation` at `path`.
     pub(crate) fn rule_for_operation(&self, path: &str, operation: Operation) -> DecidingRule {
-        match operation.is_list() && !path.ends_with('/') {
-            true => self.describe_rule(&[path, "/"].concat(), true),
-            false => self.describe_rule(path, operation.is_list()),
+        if operation.is_list() && !path.ends_with('/') {
+            self.describe_rule(&[path, "/"].concat(), true)
+        } else {
+            self.describe_rule(path, operation.is_list())
         }
     }
 

@@ -210,8 +210,12 @@ pub(super) fn validate(
     let text = decode_base64(text).unwrap_or_else(|_| text.clone());
     let policy = parse(&text)?;
     policy.check_restrictions_apply()?;
-    let slashes = (templates.allow_slashes).then_some("allow_slashes_in_identity_templates");
-    let wildcards = (templates.allow_wildcards).then_some("allow_wildcards_in_identity_templates");
+    let slashes = templates
+        .allow_slashes
+        .then_some("allow_slashes_in_identity_templates");
+    let wildcards = templates
+        .allow_wildcards
+        .then_some("allow_wildcards_in_identity_templates");
     for (version, feature) in [
         (ClusterVersion::V3, policy.v3_feature),
         (ClusterVersion::V5, slashes.or(wildcards)),
@@ -352,9 +356,10 @@ pub(super) fn require_readable(
 ) -> Result<(), TokenError> {
     let read = policies.iter().cloned().map(ReadPolicy);
     let readable = allowed(permit.context(), permit.caller(), read)?;
-    match readable.into_iter().all(|readable| readable) {
-        true => Ok(()),
-        false => Err(MissingPrivilege::NoPolicyRead.into()),
+    if readable.into_iter().all(|readable| readable) {
+        Ok(())
+    } else {
+        Err(MissingPrivilege::NoPolicyRead.into())
     }
 }
 

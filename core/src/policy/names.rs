@@ -84,10 +84,13 @@ impl NameInPath {
     /// Returns a path, or a pattern for it, with the name in lower case.
     pub fn normalize(self, path: &str) -> String {
         let segments = path.split('/').enumerate().map(|(index, segment)| {
-            match index == self.segment || (self.is_rest && index > self.segment) {
-                true if self.is_ascii => Cow::Owned(segment.to_ascii_lowercase()),
-                true => Cow::Owned(segment.to_lowercase()),
-                false => Cow::Borrowed(segment),
+            let is_name = index == self.segment || (self.is_rest && index > self.segment);
+            if !is_name {
+                Cow::Borrowed(segment)
+            } else if self.is_ascii {
+                Cow::Owned(segment.to_ascii_lowercase())
+            } else {
+                Cow::Owned(segment.to_lowercase())
             }
         });
         segments.collect::<Vec<_>>().join("/")

@@ -197,7 +197,8 @@ fn add_rule(
 }
 
 fn parse_rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, PolicyError> {
-    let (mut grant, mut expires) = (Grant::default(), None);
+    let mut grant = Grant::default();
+    let mut expires = None;
     let mut seen: Vec<&str> = Vec::new();
     for item in items {
         let key = item.key.text.as_str();

@@ -105,10 +105,12 @@ impl Pattern {
         let segments = self.text.split('/').map(|text| {
             let is_wildcard = self.plus_offsets.binary_search(&start).is_ok();
             start += text.len() + 1;
-            match is_wildcard {
-                true => Segment::Any,
-                false if self.glob && start > self.text.len() => Segment::Prefix(text),
-                false => Segment::Literal(text),
+            if is_wildcard {
+                Segment::Any
+            } else if self.glob && start > self.text.len() {
+                Segment::Prefix(text)
+            } else {
+                Segment::Literal(text)
             }
         });
         segments.collect()
@@ -209,9 +211,10 @@ impl Tail {
         for part in rest.trim_end_matches('/').split('/') {
             match remaining.split_first() {
                 Some((Some(start), [])) if *glob => {
-                    return match part.starts_with(&**start) {
-                        true => expand_glob(prefix),
-                        false => Vec::new(),
+                    return if part.starts_with(&**start) {
+                        expand_glob(prefix)
+                    } else {
+                        Vec::new()
                     };
                 }
                 Some((segment, after)) if segment.as_ref().is_none_or(|s| **s == *part) => {

@@ -69,7 +69,8 @@ impl RuleSet {
     /// Merges the rules of `policies`; see [`super::Acl::compile`].
     pub fn compile(policies: &[&Policy], identity: Option<&Identity>, now: UnixMillis) -> Self {
         let mut merged: BTreeMap<Pattern, (Grant, Vec<usize>)> = BTreeMap::new();
-        let (mut names, mut rejected) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut rejected = Vec::new();
         let is_unexpired = |rule: &&Rule| rule.expires.is_none_or(|end| now < end);
         for policy in policies {
             let policy_index = policy.name.as_ref().map(|_| names.len());

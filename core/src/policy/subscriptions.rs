@@ -10,7 +10,8 @@ use crate::types::is_canonical_path;
 impl Policy {
     /// Returns the feature of the text that a node of cluster version 4 cannot parse, if any.
     pub fn v5_feature(&self) -> Option<&'static str> {
-        (self.names_subscriptions).then_some("a policy with subscribe or subscribe_event_types")
+        self.names_subscriptions
+            .then_some("a policy with subscribe or subscribe_event_types")
     }
 }
 

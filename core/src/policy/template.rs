@@ -285,9 +285,10 @@ impl PathTemplate {
             return Filled::Unmatchable(Pattern::new(text, true, &values));
         }
         let pattern = Pattern::new(text, glob, &values);
-        match is_rejected {
-            true => Filled::Rejected(pattern),
-            false => Filled::Pattern(pattern),
+        if is_rejected {
+            Filled::Rejected(pattern)
+        } else {
+            Filled::Pattern(pattern)
         }
     }
 

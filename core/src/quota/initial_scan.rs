@@ -28,7 +28,8 @@ pub fn count_existing(
     limit: usize,
     random: &mut dyn Random,
 ) -> Result<Plan<bool>, QuotaError> {
-    let (mut row, mut txn) = (load_quotas(view)?, Txn::default());
+    let mut row = load_quotas(view)?;
+    let mut txn = Txn::default();
     let Some(index) = row.value.quotas.iter().position(|quota| quota.counting) else {
         return Ok(Plan {
             txn,

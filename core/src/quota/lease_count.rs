@@ -62,7 +62,8 @@ pub(super) fn store_quotas(
 /// Returns the chain of the lease IDs that a quota covers. They have a userpass name in lower case.
 /// An LDAP name keeps the spelling of its alias.
 fn covered_chain(context: Context<'_>, path: &QuotaPath) -> Result<NameChain, ReadError> {
-    let (barrier, text) = (context.view.barrier(), path.normalized());
+    let barrier = context.view.barrier();
+    let text = path.normalized();
     if let Ok(parsed) = Path::parse(text)
         && mount_for_path(context, &parsed)?.is_some_and(|mount| mount.backend == "userpass")
         && let Some(name) = NameInPath::find(context, text)?
@@ -89,8 +90,10 @@ pub fn write_lease_count(
     let path =
         QuotaPath::parse(&action.path).map_err(|problem| QuotaError::argument("path", problem))?;
     let view = permit.context().view;
-    let (barrier, chain) = (view.barrier(), covered_chain(permit.context(), &path)?);
-    let (mut row, mut txn) = (load_quotas(view)?, Txn::default());
+    let barrier = view.barrier();
+    let chain = covered_chain(permit.context(), &path)?;
+    let mut row = load_quotas(view)?;
+    let mut txn = Txn::default();
     let record = &mut row.value;
     let others = record
         .quotas
@@ -217,7 +220,8 @@ pub fn delete_lease_count(
     random: &mut dyn Random,
 ) -> Result<Plan<()>, QuotaError> {
     let view = permit.context().view;
-    let (mut row, mut txn) = (load_quotas(view)?, Txn::default());
+    let mut row = load_quotas(view)?;
+    let mut txn = Txn::default();
     let name = &permit.action().0;
     let quotas = &mut row.value.quotas;
     if let Some(index) = quotas.iter().position(|quota| quota.name == *name) {

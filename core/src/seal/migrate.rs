@@ -62,7 +62,8 @@ pub fn migrate(
 ) -> Result<Txn, SealError> {
     check_can_migrate(view)?;
     quorum.check(view)?;
-    let (barrier, key_from_shares) = (view.barrier(), shared_key(view)?);
+    let barrier = view.barrier();
+    let key_from_shares = shared_key(view)?;
     let mut txn = Txn::default();
     let (old_kind, new_kind) = match seal {
         NewSeal::Shamir => {

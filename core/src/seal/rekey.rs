@@ -156,7 +156,8 @@ pub fn rekey(
         }
         _ => return Err(SealError::Stale),
     }
-    let (barrier, key) = (view.barrier(), &candidate.key);
+    let barrier = view.barrier();
+    let key = &candidate.key;
     if let Some(digests) = &candidate.digests {
         txn.insert_plain::<ShareDigestSets>(&(), digests)?;
     }

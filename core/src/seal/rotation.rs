@@ -90,7 +90,8 @@ pub(super) fn write_config(
         }
         updated.interval = (!interval.is_zero()).then_some(interval);
     }
-    let (barrier, mut txn) = (view.barrier(), Txn::default());
+    let barrier = view.barrier();
+    let mut txn = Txn::default();
     match row {
         None => txn.insert::<RotationConfigs>(barrier, &(), &updated, random)?,
         Some(row) => {

@@ -479,9 +479,10 @@ fn migrations_keep_the_shares_and_retire_the_old_seal() {
         cluster.write();
         cluster.rotate();
         let quorum = cluster.verify_quorum(&cluster.shares[..3]).unwrap();
-        let seal = match to_provider {
-            true => cluster.new_provider_seal(),
-            false => NewSeal::Shamir,
+        let seal = if to_provider {
+            cluster.new_provider_seal()
+        } else {
+            NewSeal::Shamir
         };
         cluster.migrate(&quorum, &seal).unwrap();
         let repeated = cluster.migrate(&quorum, &seal);

@@ -82,13 +82,14 @@ impl Table for Dedupes {
         let mut plain = proto::Dedupe::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
-        let attempt = match plain.attempt_lease.is_empty() {
-            true => None,
-            false => Some(IssueAttempt {
+        let attempt = if plain.attempt_lease.is_empty() {
+            None
+        } else {
+            Some(IssueAttempt {
                 term: plain.attempt_term,
                 lease: NameChain::from_slice(&plain.attempt_lease)?,
                 username: std::mem::take(&mut plain.attempt_username),
-            }),
+            })
         };
         Some(DedupeRecord {
             fingerprint: plain.fingerprint.as_slice().try_into().ok()?,

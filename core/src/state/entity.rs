@@ -108,7 +108,9 @@ impl Table for Entities {
                 .into_iter()
                 .map(decode_alias)
                 .collect::<Option<_>>()?,
-            merged_ids: (plain.merged_ids.iter())
+            merged_ids: plain
+                .merged_ids
+                .iter()
                 .map(|id| EntityId::from_slice(id))
                 .collect::<Option<_>>()?,
             created: UnixMillis::new(plain.created_ms),

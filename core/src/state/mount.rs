@@ -174,7 +174,9 @@ impl Table for Mounts {
                 .as_ref()
                 .map_or_else(String::new, |path| path.as_str().to_owned()),
             backend: mount.backend.clone(),
-            options: (mount.options.iter())
+            options: mount
+                .options
+                .iter()
                 .map(|(key, value)| proto::MetaEntry {
                     key: key.clone(),
                     value: value.clone(),

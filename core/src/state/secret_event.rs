@@ -119,7 +119,8 @@ impl SecretEvent {
             About::Change(change) => Self::Changed(SecretChange {
                 mount: MountId::from_slice(&change.mount_id)?,
                 name: Path::parse_logical(&change.name).ok()?,
-                operation: (SecretOperation::ALL.into_iter())
+                operation: SecretOperation::ALL
+                    .into_iter()
                     .find(|operation| *operation as u32 == change.operation)?,
                 versions: change.versions,
                 latest_version: change.latest_version,

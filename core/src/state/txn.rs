@@ -194,7 +194,8 @@ impl Txn {
         value: &T::Value,
         random: &mut dyn Random,
     ) -> Result<(), BarrierError> {
-        let (table_prefix, plain) = ([TAG, T::ID], T::encode(value));
+        let table_prefix = [TAG, T::ID];
+        let plain = T::encode(value);
         self.ops.push(Op::PutAtRevision {
             prefix: Bytes::copy_from_slice(&table_prefix),
             value: barrier.seal(&table_prefix, &plain, random)?.into(),

@@ -36,10 +36,10 @@ impl Txn {
             Op::Put { key, .. } | Op::Delete(key) => key.starts_with(&[TAG, Policies::ID]),
             Op::PutAtRevision { .. } | Op::DeleteRange(..) => false,
         };
-        match self.ops().iter().any(changes_policy) && self.size_bytes() <= URGENT_POLICY_BYTES_MAX
-        {
-            true => Urgency::Revocation,
-            false => self.urgency,
+        if self.ops().iter().any(changes_policy) && self.size_bytes() <= URGENT_POLICY_BYTES_MAX {
+            Urgency::Revocation
+        } else {
+            self.urgency
         }
     }
 }

@@ -56,7 +56,9 @@ pub fn clean_up_some(
     trees: impl IntoIterator<Item = (TokenHash, TreeCursor)>,
     limit: usize,
 ) -> Result<Plan<Vec<(TokenHash, TreeProgress)>>, TokenError> {
-    let (mut txn, mut progress, mut budget) = (Txn::default(), Vec::new(), limit);
+    let mut txn = Txn::default();
+    let mut progress = Vec::new();
+    let mut budget = limit;
     for (tree_root, cursor) in trees {
         let plan = plan_step(context, &tree_root, cursor, &mut budget)?;
         txn.append(plan.txn);
@@ -192,7 +194,8 @@ pub fn sweep_marker(
     hash: &TokenHash,
     limit: usize,
 ) -> Result<Plan<bool>, TokenError> {
-    let (view, mut txn) = (context.view, Txn::default());
+    let view = context.view;
+    let mut txn = Txn::default();
     if let Some(marker_revision) = context.revocations.marker(hash) {
         view.depend_on::<OrphanMarkers>(hash);
         let deleted = lease::delete_token_leases(context, &mut txn, hash, marker_revision, limit)?;

@@ -52,7 +52,8 @@ pub fn clean_up_cubbyholes(
     limit: usize,
     is_skipped: impl Fn(&CleanupTask) -> bool,
 ) -> Result<Plan<TokenHash>, TokenError> {
-    let (mut txn, mut token) = (Txn::default(), first);
+    let mut txn = Txn::default();
+    let mut token = first;
     loop {
         txn.append(clean_up_cubbyhole(context, &token, limit - txn.ops().len())?.txn);
         let next = next_cleanup_task(context.view, Some(&CleanupTask::Cubbyhole(token)))?;
@@ -75,7 +76,8 @@ pub fn clean_up_cubbyhole(
     token: &TokenHash,
     limit: usize,
 ) -> Result<Plan<bool>, TokenError> {
-    let (view, mut txn) = (context.view, Txn::default());
+    let view = context.view;
+    let mut txn = Txn::default();
     let task = CleanupTask::Cubbyhole(*token);
     let mut more = false;
     if let Some(row) = view.get::<CleanupQueue>(&task)? {

@@ -234,12 +234,13 @@ fn check_privileges(
 
 /// Rejects the `response-wrapping` policy, which would let a token pass as a wrapping token.
 pub(super) fn check_assignable(policies: &PolicySet) -> Result<(), TokenError> {
-    match policies.contains(&PolicyName::response_wrapping()) {
-        true => Err(TokenError::argument(
+    if policies.contains(&PolicyName::response_wrapping()) {
+        Err(TokenError::argument(
             "policies",
             "the response-wrapping policy is reserved for wrapping tokens",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -252,9 +253,10 @@ fn child_policies(
     let policies = allowed_policies(permit, request, role)?;
     let role_omits_default =
         role.is_some_and(|role| role.no_default_policy) && request.policies.is_empty();
-    Ok(match request.no_default_policy || role_omits_default {
-        true => policies.without_default(),
-        false => policies,
+    Ok(if request.no_default_policy || role_omits_default {
+        policies.without_default()
+    } else {
+        policies
     })
 }
 
@@ -362,7 +364,8 @@ pub(crate) fn plan_token(
     if record.accessor.is_none() {
         return plan_batch(context, record, entity, warnings, random);
     }
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     let id = id.unwrap_or_else(|| TokenId::issue(random));
     let hash = barrier.token_hash(&id);
     // The ID of a revoked or expired token stays taken until its record is cleaned up.

@@ -130,8 +130,12 @@ impl TokenEntry {
     /// # Errors
     /// Fails if the state cannot be read or a stored policy cannot be parsed.
     pub fn acl(&self, context: Context<'_>) -> Result<Acl, ReadError> {
-        let (policies, entity) = (&self.record.policies, self.entity.as_ref());
-        (context.cache.acls).acl_for(context.view, policies, entity, context.now)
+        let policies = &self.record.policies;
+        let entity = self.entity.as_ref();
+        context
+            .cache
+            .acls
+            .acl_for(context.view, policies, entity, context.now)
     }
 
     /// Returns whether the token may make requests: its entity, if it has one, must exist and be
@@ -298,16 +302,17 @@ pub(super) fn revalidate(
     context: Context<'_>,
     entry: &TokenEntry,
 ) -> Result<Option<TokenEntry>, TokenError> {
-    let found = match entry.is_batch() {
-        false => find_by_hash(context, &entry.hash)?,
-        true => match batch::validate(context, &batch::to_owner(entry))? {
+    let found = if entry.is_batch() {
+        match batch::validate(context, &batch::to_owner(entry))? {
             None => None,
             Some(ancestry) => Some(TokenEntry {
                 entity: identity::resolve_token_entity(context, entry.record.entity)?,
                 ancestors_expire: ancestry.expires,
                 ..entry.clone()
             }),
-        },
+        }
+    } else {
+        find_by_hash(context, &entry.hash)?
     };
     Ok(found.filter(TokenEntry::is_usable))
 }
@@ -355,7 +360,10 @@ pub(crate) fn find_by_hash(
 }
 
 fn has_expired(context: Context<'_>, record: &TokenRecord) -> bool {
-    (record.expiry.at()).is_some_and(|expiry| context.view.has_expired(expiry, context.now))
+    record
+        .expiry
+        .at()
+        .is_some_and(|expiry| context.view.has_expired(expiry, context.now))
 }
 
 /// Checks the ancestors of a token created at revision `created`. Returns `None` if any is invalid.
@@ -364,7 +372,8 @@ fn validate_ancestors(
     ancestors: &[TokenHash],
     created: u64,
 ) -> Result<Option<ValidAncestry>, TokenError> {
-    let (mut parent, mut expires) = (None, None);
+    let mut parent = None;
+    let mut expires = None;
     for ancestor in ancestors {
         let Some((DecodedToken { record, path }, ancestor_created)) =
             context.cache.tokens.token(context.view, ancestor)?

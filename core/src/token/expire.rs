@@ -73,7 +73,8 @@ pub fn expire(
     rows: &[Due],
     random: &mut dyn Random,
 ) -> Result<Plan<ExpiredCounts>, TokenError> {
-    let (mut txn, mut expired) = (Txn::default(), ExpiredCounts::default());
+    let mut txn = Txn::default();
+    let mut expired = ExpiredCounts::default();
     for due in rows.iter().filter(|due| due.at <= context.now) {
         let counter = match &due.kind {
             DueKind::Token(hash) => match context.view.get::<Tokens>(hash)? {
@@ -93,9 +94,10 @@ pub fn expire(
             DueKind::Lease(key) => match context.view.get::<Leases>(key)? {
                 Some(row) if row.value.expires == due.at => {
                     // A prefix revocation may have terminated the lease before it expired.
-                    let kind = match context.revocations.revokes_lease(key, row.create_revision) {
-                        true => EventKind::Revoked,
-                        false => EventKind::Expired,
+                    let kind = if context.revocations.revokes_lease(key, row.create_revision) {
+                        EventKind::Revoked
+                    } else {
+                        EventKind::Expired
                     };
                     let termination = lease::Termination::new(kind, context.now);
                     lease::remove(context.view.barrier(), &mut txn, &row, termination);

@@ -66,7 +66,8 @@ pub fn list(
     if let Some(after) = after {
         start = successor(&key_of::<Accessors>(after));
     }
-    let (mut tokens, mut scanned) = (Vec::new(), 0);
+    let mut tokens = Vec::new();
+    let mut scanned = 0;
     loop {
         // Read no more rows than still fit, so that no scanned token is dropped from the page.
         let remaining_capacity = limit - tokens.len();

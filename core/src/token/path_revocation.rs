@@ -44,7 +44,8 @@ pub(crate) fn revoke_path(
     path: &NameChain,
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     txn.mark_urgent(Urgency::Revocation);
     // This tombstone supersedes those on paths under it. Delete them only if any exist, because a
     // range deletion slows every later read.
@@ -71,7 +72,8 @@ pub fn queue_old_path_tombstones(
     after: Option<&NameChain>,
     limit: usize,
 ) -> Result<Plan<Option<NameChain>>, TokenError> {
-    let (view, mut txn) = (context.view, Txn::default());
+    let view = context.view;
+    let mut txn = Txn::default();
     let (_, end) = range_of::<TokenPathTombstones>(&[]);
     // Skip the row with the empty key. It only records the revision of the latest path revocation,
     // and is never deleted.
@@ -214,7 +216,8 @@ impl CleanupStep<'_> {
         after: Option<&NameChain>,
         random: &mut dyn Random,
     ) -> Result<(Option<NameChain>, bool), TokenError> {
-        let (context, view) = (self.context, self.context.view);
+        let context = self.context;
+        let view = self.context.view;
         let (mut start, end) = range_of::<TokenLeases>(self.path.as_bytes());
         if let Some(after) = after {
             start = successor(&key_of::<TokenLeases>(after));

@@ -43,7 +43,9 @@ pub fn renew(
     if entry.is_batch() {
         return Err(TokenPrecondition::BatchRenewal.into());
     }
-    let groups = (current_params.as_mut()).and_then(|params| params.group_aliases.take());
+    let groups = current_params
+        .as_mut()
+        .and_then(|params| params.group_aliases.take());
     let (bounds, effective_record) = match &entry.record.login {
         Some(login) => renewal_terms(context, &entry.record, login, current_params)?,
         None => (

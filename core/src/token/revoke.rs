@@ -52,7 +52,8 @@ pub fn revoke(
             return Err(TokenPrecondition::BatchRevocation.into());
         }
         Some((entry, _)) => {
-            let (record, created) = (&entry.record, entry.created);
+            let record = &entry.record;
+            let created = entry.created;
             warnings.extend(last_root_warning(context, &entry, true)?);
             revoke_tree(context, &mut txn, &entry.hash, record, created, random)?;
             emit_termination(context, &mut txn, EventKind::Revoked, &entry);
@@ -78,7 +79,8 @@ fn revoke_if_expiration_paused(
     target: &TokenTarget,
     random: &mut dyn Random,
 ) -> Result<bool, TokenError> {
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     if view.peek_row::<ExpirationHolds>(&())?.is_none() {
         return Ok(false);
     }
@@ -144,7 +146,8 @@ pub fn revoke_orphan(
     if entry.is_batch() {
         return Err(TokenPrecondition::BatchRevocation.into());
     }
-    let (view, mut txn) = (context.view, Txn::default());
+    let view = context.view;
+    let mut txn = Txn::default();
     if has_children(view, &entry.hash)? || has_leases(view, &entry.hash)? {
         txn.insert::<OrphanMarkers>(view.barrier(), &entry.hash, &context.now, random)?;
     }

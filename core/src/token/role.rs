@@ -46,9 +46,10 @@ impl Action for ManageRoles {
         let role_path = |name: &RoleName| format!("auth/token/roles/{name}");
         match self {
             Self::Write(name, exists) => {
-                let operation = match exists {
-                    true => Operation::Update,
-                    false => Operation::Create,
+                let operation = if exists {
+                    Operation::Update
+                } else {
+                    Operation::Create
                 };
                 RequiredAccess::new(operation, role_path(name))
             }

@@ -43,7 +43,8 @@ pub fn spend_use(
             false
         }
         None => {
-            let (record, created) = (&entry.record, entry.created);
+            let record = &entry.record;
+            let created = entry.created;
             revoke_tree(context, &mut txn, &entry.hash, record, created, random)?;
             emit_termination(context, &mut txn, EventKind::Revoked, &entry);
             true

@@ -105,7 +105,8 @@ pub fn tree(
             after.next(context.view, skip_descendants)?
         }
     };
-    let (mut tokens, mut scanned) = (Vec::new(), 0);
+    let mut tokens = Vec::new();
+    let mut scanned = 0;
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
     while let Some(current) = position {
         let token = token_at(context, &current)?;

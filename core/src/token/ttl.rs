@@ -158,7 +158,8 @@ pub(crate) fn extend(
     now: UnixMillis,
     warnings: &mut Vec<String>,
 ) -> Option<UnixMillis> {
-    let (end, latest_expiry) = (now.saturating_add(requested), created.saturating_add(max));
+    let end = now.saturating_add(requested);
+    let latest_expiry = created.saturating_add(max);
     if latest_expiry <= now {
         return None;
     }

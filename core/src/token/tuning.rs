@@ -89,7 +89,8 @@ pub fn tune(
         let problem = format!("must not exceed the max TTL of {max}");
         return Err(TokenError::argument("default_lease_ttl", problem));
     }
-    let (mut txn, barrier) = (Txn::default(), view.barrier());
+    let mut txn = Txn::default();
+    let barrier = view.barrier();
     match found {
         None => txn.insert::<TokenTunings>(barrier, &(), &tuned, random)?,
         Some(row) => {

@@ -36,13 +36,15 @@ fn parse_with_precision(
     }
     // A number without a unit must be the whole string: "90" is valid, "1h90" is not.
     let digits = text.strip_prefix('+').unwrap_or(text);
-    let nanos = match digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        true => integer(digits)? * SECOND_NANOS,
-        false => sum_of_parts(text, digits_max)?,
+    let nanos = if digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        integer(digits)? * SECOND_NANOS
+    } else {
+        sum_of_parts(text, digits_max)?
     };
-    match nanos <= max.as_nanos() {
-        true => Ok(Duration::from_nanos_u128(nanos)),
-        false => Err(DurationError::TooLong),
+    if nanos <= max.as_nanos() {
+        Ok(Duration::from_nanos_u128(nanos))
+    } else {
+        Err(DurationError::TooLong)
     }
 }
 

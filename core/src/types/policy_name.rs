@@ -102,18 +102,20 @@ impl PolicySet {
     /// Creates a set from `names`.
     pub fn new(names: impl IntoIterator<Item = PolicyName>) -> Result<Self, PolicySetError> {
         let set = Self::normalized(names.into_iter().collect());
-        match set.0.len() > POLICIES_MAX {
-            true => Err(PolicySetError::TooMany),
-            false => Ok(set),
+        if set.0.len() > POLICIES_MAX {
+            Err(PolicySetError::TooMany)
+        } else {
+            Ok(set)
         }
     }
 
     fn normalized(mut names: Vec<PolicyName>) -> Self {
         names.sort();
         names.dedup();
-        match names.iter().any(PolicyName::is_root) {
-            true => Self::root(),
-            false => Self(names.into()),
+        if names.iter().any(PolicyName::is_root) {
+            Self::root()
+        } else {
+            Self(names.into())
         }
     }
 

@@ -50,10 +50,13 @@ pub fn join_lines(text: &str) -> Zeroizing<String> {
 /// Decodes padded standard base64, which may be wrapped into lines.
 pub fn decode_base64(text: &str) -> Option<Vec<u8>> {
     // Without an early exit, the compiler checks many bytes at once.
-    let is_one_line = (text.bytes()).fold(true, |all, byte| all & byte.is_ascii_graphic());
-    match is_one_line {
-        true => STANDARD.decode(text).ok(),
-        false => STANDARD.decode(join_lines(text).as_bytes()).ok(),
+    let is_one_line = text
+        .bytes()
+        .fold(true, |all, byte| all & byte.is_ascii_graphic());
+    if is_one_line {
+        STANDARD.decode(text).ok()
+    } else {
+        STANDARD.decode(join_lines(text).as_bytes()).ok()
     }
 }
 

@@ -143,7 +143,9 @@ impl FromStr for Ttl {
 /// Formats the duration as [`FromStr`] accepts it, such as `768h`, `1h30m` or `0s`.
 impl fmt::Display for Ttl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (hours, minutes, seconds) = (self.0 / 3600, self.0 / 60 % 60, self.0 % 60);
+        let hours = self.0 / 3600;
+        let minutes = self.0 / 60 % 60;
+        let seconds = self.0 % 60;
         if hours > 0 {
             write!(f, "{hours}h")?;
         }

@@ -121,12 +121,11 @@ impl TokenId {
         let mut redacted = String::with_capacity(text.len());
         for piece in text.split_inclusive(is_separator) {
             let word = piece.trim_end_matches(is_separator);
-            match Self::looks_like_token(word) {
-                true => {
-                    redacted.push_str(&replacement(word));
-                    redacted.push_str(piece.strip_prefix(word).unwrap_or_default());
-                }
-                false => redacted.push_str(piece),
+            if Self::looks_like_token(word) {
+                redacted.push_str(&replacement(word));
+                redacted.push_str(piece.strip_prefix(word).unwrap_or_default());
+            } else {
+                redacted.push_str(piece)
             }
         }
         Cow::Owned(redacted)

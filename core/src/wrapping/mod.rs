@@ -102,7 +102,8 @@ pub fn wrap(
     let ttl = ttl.min(context.ttl.max_ttl());
     let record = wrapping_token_record(context, path, ttl, random);
     let issued = token::issue(context, None, record, None, Vec::new(), random)?;
-    let (mut txn, issued) = (issued.txn, issued.response);
+    let mut txn = issued.txn;
+    let issued = issued.response;
     let barrier = context.view.barrier();
     let hash = barrier.token_hash(&issued.id);
     let summary = CubbyholeRecord {

@@ -98,9 +98,10 @@ impl Environment {
     /// Returns the value of the variable with exactly this name. For a token or a seal key, returns
     /// the reference `env://NAME` instead.
     pub fn get_exact(&self, name: &str) -> Option<String> {
-        match self.secrets.contains(name) {
-            true => Some(format!("env://{name}")),
-            false => self.variables.get(name).cloned(),
+        if self.secrets.contains(name) {
+            Some(format!("env://{name}"))
+        } else {
+            self.variables.get(name).cloned()
         }
     }
 

@@ -73,7 +73,9 @@ fn local_interfaces() -> Result<Vec<Interface>, String> {
     let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
     let default = routes.lines().find_map(|route| {
         let route: Vec<&str> = route.split_whitespace().collect();
-        let (name, to, mask) = (route.first()?, route.get(1)?, route.get(7)?);
+        let name = route.first()?;
+        let to = route.get(1)?;
+        let mask = route.get(7)?;
         (*to == "00000000" && *mask == "00000000").then_some(*name)
     });
     let flags_of = |name: &str| {
@@ -161,7 +163,8 @@ fn unsupported_step_error(step: &[&str]) -> String {
 
 /// Splits a template into steps, and each step into words. A quoted string is one word.
 fn split_steps(template: &str) -> Result<Vec<Vec<&str>>, String> {
-    let (mut steps, mut step) = (Vec::new(), Vec::new());
+    let mut steps = Vec::new();
+    let mut step = Vec::new();
     let mut rest = template.trim_start();
     while let Some(first) = rest.chars().next() {
         let (word, after) = match first {
@@ -278,9 +281,10 @@ fn sort(list: &mut [Interface], key: &str) -> Result<(), String> {
         } else {
             compare(a, b)
         };
-        match is_by_family {
-            true => is_v6(a).cmp(&is_v6(b)).then(order),
-            false => order,
+        if is_by_family {
+            is_v6(a).cmp(&is_v6(b)).then(order)
+        } else {
+            order
         }
     });
     Ok(())

@@ -320,7 +320,8 @@ impl Section {
             self.table.stanza
         );
         for label in &self.labels {
-            let (origin, name) = (self.origin_at(Some(label.at)), &self.name);
+            let origin = self.origin_at(Some(label.at));
+            let name = &self.name;
             let text = &label.text;
             warnings.push(format!(
                 "{origin}: {name}: the label {text:?} has no effect"

@@ -11,7 +11,8 @@ use crate::limits::FILE_BYTES_MAX;
 /// Expands `paths` to a deduplicated list of files. A file is used whatever its name. A directory
 /// contributes its `*.hcl` and `*.json` files in name order.
 pub fn expand_paths(paths: &[PathBuf]) -> Result<Vec<PathBuf>, ConfigError> {
-    let (mut files, mut seen) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut seen = Vec::new();
     for path in paths {
         for file in files_at(path)? {
             // Skip duplicates: a listener that is defined twice would fail to bind.

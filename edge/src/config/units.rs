@@ -117,9 +117,10 @@ impl fmt::Display for HostPort {
 
 /// Returns an error that quotes an invalid URL, unless it may contain a password.
 fn url_error(text: &str, problem: &str) -> String {
-    match text.contains('@') {
-        true => problem.to_owned(),
-        false => format!("{text:?} {problem}"),
+    if text.contains('@') {
+        problem.to_owned()
+    } else {
+        format!("{text:?} {problem}")
     }
 }
 

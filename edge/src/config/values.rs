@@ -12,7 +12,8 @@ pub type Value = Node;
 
 /// Creates a string value that does not come from a file.
 pub(super) fn text_value(text: String) -> Value {
-    let (at, raw) = (Position { line: 1, column: 1 }, String::new());
+    let at = Position { line: 1, column: 1 };
+    let raw = String::new();
     let kind = NodeKind::Text(Word { text, raw, at });
     Node { at, kind }
 }

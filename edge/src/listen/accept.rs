@@ -207,9 +207,10 @@ where
         let remote = remote.map(|remote| remote.ip());
         // Unix socket clients and trusted proxies stand for many clients, so no per-client limit
         // applies.
-        let class = match remote.is_none_or(|remote| self.proxies.is_trusted_proxy(remote)) {
-            true => SlotClass::Unrestricted,
-            false => SlotClass::Common,
+        let class = if remote.is_none_or(|remote| self.proxies.is_trusted_proxy(remote)) {
+            SlotClass::Unrestricted
+        } else {
+            SlotClass::Common
         };
         let network = ClientNetwork::from_address(remote);
         self.limiter

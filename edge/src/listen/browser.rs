@@ -94,19 +94,16 @@ impl Middleware for GuardBrowsers {
 }
 
 fn grpc_web_rejection(is_cross_origin: bool) -> Response<Body> {
-    let (http_status, status) = match is_cross_origin {
-        true => {
-            let message = "gRPC-Web requests must come from a page that this server serves";
-            let code = Code::PermissionDenied;
-            let status = error_status(code, "PERMISSION_DENIED", message, Applied::No);
-            (StatusCode::FORBIDDEN, status)
-        }
-        false => {
-            let message = "gRPC-Web needs a direct connection to a server with ui = true, and the \
+    let (http_status, status) = if is_cross_origin {
+        let message = "gRPC-Web requests must come from a page that this server serves";
+        let code = Code::PermissionDenied;
+        let status = error_status(code, "PERMISSION_DENIED", message, Applied::No);
+        (StatusCode::FORBIDDEN, status)
+    } else {
+        let message = "gRPC-Web needs a direct connection to a server with ui = true, and the \
                            content type application/grpc-web+proto";
-            let status = error_status(Code::Unimplemented, "UNKNOWN_METHOD", message, Applied::No);
-            (StatusCode::UNSUPPORTED_MEDIA_TYPE, status)
-        }
+        let status = error_status(Code::Unimplemented, "UNKNOWN_METHOD", message, Applied::No);
+        (StatusCode::UNSUPPORTED_MEDIA_TYPE, status)
     };
     let mut response = status.into_http();
     *response.status_mut() = http_status;

@@ -64,15 +64,20 @@ impl ClientCertVerifier for AnyIssuer {
         };
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
         // In TLS 1.2, an ECDSA scheme does not name the curve, so it has several algorithms.
-        let is_valid = (self.0.mapping.iter())
+        let is_valid = self
+            .0
+            .mapping
+            .iter()
             .filter(|(scheme, _)| *scheme == signed.scheme)
             .flat_map(|(_, algorithms)| algorithms.iter())
             .any(|algorithm| {
-                (key.verify_signature(*algorithm, message, signed.signature())).is_ok()
+                key.verify_signature(*algorithm, message, signed.signature())
+                    .is_ok()
             });
-        match is_valid {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
+        if is_valid {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
         }
     }
 

@@ -393,9 +393,13 @@ where
         request.extensions_mut().insert(tcp.clone());
         request.extensions_mut().insert(info.clone());
         shedder.on_request(&request);
-        let (shedder, version) = (Arc::clone(&shedder), request.version());
-        (info.activity.is_http2).store(version == Version::HTTP_2, Ordering::Relaxed);
-        let (upgrade, response) = (upgrade.clone(), service.clone().oneshot(request));
+        let shedder = Arc::clone(&shedder);
+        let version = request.version();
+        info.activity
+            .is_http2
+            .store(version == Version::HTTP_2, Ordering::Relaxed);
+        let upgrade = upgrade.clone();
+        let response = service.clone().oneshot(request);
         response.map_ok(move |mut response| {
             shedder.on_response(version, &mut response);
             upgrade.adopt(&mut response);

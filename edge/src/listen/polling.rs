@@ -21,7 +21,8 @@ pub(super) async fn after_ready_tasks<T>(
     connection: impl Future<Output = T>,
     is_http2: impl Fn() -> bool,
 ) -> T {
-    let (mut connection, mut has_yielded) = (pin!(connection), false);
+    let mut connection = pin!(connection);
+    let mut has_yielded = false;
     poll_fn(|cx| {
         has_yielded = !has_yielded && is_http2();
         if has_yielded {

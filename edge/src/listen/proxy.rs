@@ -158,19 +158,19 @@ impl ForwardedFor {
         remote: SocketAddr,
     ) -> Result<SocketAddr, &'static str> {
         if !headers.contains_key(FORWARDED_FOR) {
-            return match self.reject_not_present {
-                true => {
-                    Err("missing x-forwarded-for header and configured to reject when not present")
-                }
-                false => Ok(remote),
+            return if self.reject_not_present {
+                Err("missing x-forwarded-for header and configured to reject when not present")
+            } else {
+                Ok(remote)
             };
         }
         if !self.authorized.allows(Some(remote.ip())) {
-            return match self.reject_not_authorized {
-                true => Err(
+            return if self.reject_not_authorized {
+                Err(
                     "client address not authorized for x-forwarded-for and configured to reject connection",
-                ),
-                false => Ok(remote),
+                )
+            } else {
+                Ok(remote)
             };
         }
         // The nearest hop is last, whether there is one header line or several.

@@ -120,7 +120,7 @@ impl ConnectionShedder {
                 }
             }
         };
-        (self.responded_while_shedding)
+        self.responded_while_shedding
             .run_until_cancelled(without_response)
             .await;
     }

@@ -247,9 +247,10 @@ fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
                 roots.add(certificate).map_err(|e| problem(e.to_string()))?;
             }
             let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
-            let verifier = match files.require_client_cert {
-                true => verifier,
-                false => verifier.allow_unauthenticated(),
+            let verifier = if files.require_client_cert {
+                verifier
+            } else {
+                verifier.allow_unauthenticated()
             };
             builder.with_client_cert_verifier(verifier.build().map_err(|e| problem(e.to_string()))?)
         }

@@ -61,17 +61,21 @@ struct EventText {
 
 impl EventText {
     fn line(self) -> String {
-        match self.fields.is_empty() {
-            true => self.message,
-            false => format!("{}:{}", self.message, self.fields),
+        if self.fields.is_empty() {
+            self.message
+        } else {
+            format!("{}:{}", self.message, self.fields)
         }
     }
 
     fn add(&mut self, field: &Field, value: &str) {
         if field.name() == "message" {
-            value.chars().for_each(|c| match c.is_control() {
-                true => self.message.extend(c.escape_default()),
-                false => self.message.push(c),
+            value.chars().for_each(|c| {
+                if c.is_control() {
+                    self.message.extend(c.escape_default())
+                } else {
+                    self.message.push(c)
+                }
             });
             return;
         }
@@ -79,9 +83,10 @@ impl EventText {
         // A `Debug`-formatted string is already quoted.
         let is_quoted = value.starts_with('"') && !value.contains(char::is_control);
         // Writing to a `String` cannot fail.
-        let _ = match is_quoted || value.chars().all(is_plain) {
-            true => write!(self.fields, " {}={value}", field.name()),
-            false => write!(self.fields, " {}={value:?}", field.name()),
+        let _ = if is_quoted || value.chars().all(is_plain) {
+            write!(self.fields, " {}={value}", field.name())
+        } else {
+            write!(self.fields, " {}={value:?}", field.name())
         };
     }
 }

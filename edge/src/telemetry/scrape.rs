@@ -76,7 +76,8 @@ async fn serve(listener: MetricsListener, metrics: Arc<Metrics>, stop: Cancellat
         else {
             continue;
         };
-        let (metrics, stop) = (metrics.clone(), stop.clone());
+        let metrics = metrics.clone();
+        let stop = stop.clone();
         tokio::spawn(async move {
             let service = service_fn(|request: Request<Incoming>| {
                 let response = respond(&request, &metrics);

@@ -19,7 +19,8 @@ struct Sample {
 /// sum and mean.
 pub fn summary(text: &str, now: SystemTime) -> Value {
     let mut kinds: BTreeMap<&str, &str> = BTreeMap::new();
-    let (mut gauges, mut counters) = (Vec::new(), Vec::new());
+    let mut gauges = Vec::new();
+    let mut counters = Vec::new();
     let mut samples: BTreeMap<(&str, &str), Sample> = BTreeMap::new();
     for line in text.lines() {
         if let Some(declared) = line.strip_prefix("# TYPE ") {

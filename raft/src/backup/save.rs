@@ -102,7 +102,8 @@ fn send_all(
     };
     let (mut encoder, first) = Encoder::begin(view.cluster_version(), &header);
     send(first)?;
-    let (mut records, mut bytes) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut bytes = 0;
     view.for_each_record(&[RECORDS_TAG], &[RECORDS_TAG + 1], |key, record| {
         bytes += key.len() + record.value.len();
         records.push(BackupRecord {

@@ -156,7 +156,8 @@ impl Queue {
     /// Returns the writes that are not known to be applied, unless the queue is closed.
     pub fn uncommitted(&self) -> Option<Uncommitted> {
         (!self.is_closed).then(|| {
-            let (entries, revision) = (self.rows.iter().cloned().collect(), self.next_revision - 1);
+            let entries = self.rows.iter().cloned().collect();
+            let revision = self.next_revision - 1;
             Uncommitted::new(self.sequencer_id, entries, self.applied, revision)
         })
     }
@@ -181,7 +182,8 @@ impl Queue {
     /// many seconds of work before its first batch is overdue.
     fn expected_wait(&self) -> Duration {
         let full_entries = self.queued / ENTRY_TRANSACTIONS_MAX;
-        (self.entry_time).saturating_mul(u32::try_from(full_entries).unwrap_or(u32::MAX))
+        self.entry_time
+            .saturating_mul(u32::try_from(full_entries).unwrap_or(u32::MAX))
     }
 
     /// Returns whether ordinary writes have to wait to enter, or are slow to commit.
@@ -263,7 +265,8 @@ impl Queue {
     }
 
     fn check(&self, proposal: &Proposal, bytes: usize, now: Instant) -> Result<(), Rejection> {
-        let (txn, basis) = (&proposal.txn, proposal.basis);
+        let txn = &proposal.txn;
+        let basis = proposal.basis;
         if bytes > TRANSACTION_BYTES_MAX {
             return Err(SubmitError::TooLarge { bytes }.into());
         }
@@ -277,7 +280,10 @@ impl Queue {
         if proposal.deadline <= now {
             return Err(SubmitError::Expired.into());
         }
-        if (txn.valid_until_ms).is_some_and(|until| until <= self.time_ms) {
+        if txn
+            .valid_until_ms
+            .is_some_and(|until| until <= self.time_ms)
+        {
             reached("transaction sequenced after an expiry that it depends on");
             return Err(Rejection::Conflict(Conflict {
                 newest: self.applied,
@@ -287,7 +293,11 @@ impl Queue {
         }
         if let Some(restore) = &proposal.restore {
             let (at, chunks) = &restore.staged;
-            if (self.resolver.conflict(ReadRevisions::applied(*at), chunks)).is_some() {
+            if self
+                .resolver
+                .conflict(ReadRevisions::applied(*at), chunks)
+                .is_some()
+            {
                 return Err(Rejection::StagedChanged);
             }
         }

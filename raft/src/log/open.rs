@@ -93,10 +93,12 @@ impl LogStore {
         let marker_path = data_dir.join(MARKER_FILE);
         let log_path = data_dir.join(LOG_DIR);
         // Create the marker first, so that a crash cannot leave a log without one.
-        let marker = match marker_path.exists() {
-            true => Marker::open(&marker_path)?,
-            false if log_path.exists() => return Err(LogError::MarkerMissing),
-            false => Marker::create(&marker_path)?,
+        let marker = if marker_path.exists() {
+            Marker::open(&marker_path)?
+        } else if log_path.exists() {
+            return Err(LogError::MarkerMissing);
+        } else {
+            Marker::create(&marker_path)?
         };
         files::create_private_dir(&log_path)?;
         let db = DB::open(&rocks::log_options()?, &log_path)?;

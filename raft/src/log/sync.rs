@@ -166,7 +166,8 @@ impl SyncThread {
         if !batch.appends.is_empty() {
             fail::fail_point!("append::before_sync");
         }
-        let (mark, began) = (self.marker.mark(), Instant::now());
+        let mark = self.marker.mark();
+        let began = Instant::now();
         self.sync(Mark {
             last: batch.last.or(mark.last),
             vote: batch.vote.or(mark.vote),

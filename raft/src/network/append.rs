@@ -257,7 +257,8 @@ impl Network {
         sent_at: Option<SendTime>,
         response: &internal::AppendResponse,
     ) -> AppendResult {
-        let (progress, target) = (self.peers.progress(), self.target);
+        let progress = self.peers.progress();
+        let target = self.target;
         let result =
             wire::append_response_from_proto(response).map_err(|e| malformed_response(&e))?;
         progress.record_state(target, response.follower);

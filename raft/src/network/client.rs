@@ -52,7 +52,8 @@ impl Network {
 
     /// Logs a failed request with the peer's name. openraft's own warnings only have its ID.
     pub(super) fn log_failure(&self, reason: &str) {
-        let (node, address) = (&self.node.name, &self.node.peer_address);
+        let node = &self.node.name;
+        let address = &self.node.peer_address;
         tracing::warn!(
             node,
             address,

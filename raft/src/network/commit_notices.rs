@@ -59,7 +59,8 @@ struct Merger {
 impl Merger {
     async fn next(&mut self) -> Option<Request> {
         let mut request = self.requests.next().await?;
-        let (due, sent_commit) = (Instant::now() + DELAY_MAX, self.sent_commit);
+        let due = Instant::now() + DELAY_MAX;
+        let sent_commit = self.sent_commit;
         while self.is_busy && request.entries.is_empty() {
             let later = tokio::select! {
                 biased;

@@ -34,7 +34,8 @@ impl Network {
         // In a heartbeat, openraft sets `prev_log_id` to the follower's last acknowledged entry.
         let progress = self.peers.progress();
         progress.acknowledge(self.target, heartbeat.vote, heartbeat.prev_log_id);
-        let (request, sent_at) = (wire::append_request_to_proto(heartbeat), SendTime::now());
+        let request = wire::append_request_to_proto(heartbeat);
+        let sent_at = SendTime::now();
         match timeout(limit, self.exchange(request)).await {
             Ok(Ok(response)) => self.process_response(heartbeat.vote, Some(sent_at), &response),
             Ok(Err(status)) => Err(self.rpc_error(RPCTypes::AppendEntries, limit, &status)),

@@ -35,7 +35,8 @@ impl Node {
     /// an old IP address, as it does for a while after a pod restarts. This node's IP address is
     /// then announced instead.
     pub(super) fn address_to_announce(&self, core: &Core, peer: NodeId) -> String {
-        let (config, peers) = (&self.shared.config, &self.shared.peers);
+        let config = &self.shared.config;
+        let peers = &self.shared.peers;
         let is_dns_name = config.peer_address.parse::<SocketAddr>().is_err();
         if is_dns_name && self.recent_sample(core, peer).is_some() && !peers.is_connected_from(peer)
         {

@@ -87,7 +87,7 @@ impl Node {
             }
         };
         check_joining_node(core, &request)?;
-        (core.check_role_is_supported(member.role))
+        core.check_role_is_supported(member.role)
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         self.check_name(core, &member).await?;
         let id = self.allocate(&member, token).await?;
@@ -105,11 +105,15 @@ impl Node {
         // A non-voter gets a new ID for each attempt, so drop those of its earlier ones.
         let membership = stored.membership();
         let has_same_key = |other: &NodeId| {
-            (membership.get_node(other)).is_some_and(|known| known.public_key == member.public_key)
+            membership
+                .get_node(other)
+                .is_some_and(|known| known.public_key == member.public_key)
         };
         let earlier = membership.learner_ids().filter(has_same_key).collect();
         let change = ChangeMembers::Batch(vec![ChangeMembers::RemoveNodes(earlier), add]);
-        (core.commit_change(&stored, change, false).await).map_err(failed)?;
+        core.commit_change(&stored, change, false)
+            .await
+            .map_err(failed)?;
         if let Some(Proof::Challenge(proof)) = &request.proof {
             self.shared.join_gate.admitted(&member, proof);
         }

@@ -72,9 +72,12 @@ impl Node {
     /// Looks for an older process with this identity, at the member's listed address and
     /// at `hints`. Returns the error to report if there is one.
     pub(super) async fn find_older_duplicate(&self, hints: &[String]) -> Option<String> {
-        let (config, own_start) = (&self.shared.config, self.shared.started_ns);
+        let config = &self.shared.config;
+        let own_start = self.shared.started_ns;
         let member = self.shared.peers.member(self.id()?)?;
-        let addresses: BTreeSet<&String> = (hints.iter().chain([&member.peer_address]))
+        let addresses: BTreeSet<&String> = hints
+            .iter()
+            .chain([&member.peer_address])
             .filter(|address| **address != config.peer_address && is_valid_name_or_address(address))
             .collect();
         let probes = addresses.into_iter().map(async |address| {

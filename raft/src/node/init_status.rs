@@ -55,13 +55,14 @@ impl Node {
         request: InitStatusRequest,
     ) -> Result<InitStatusResponse, Status> {
         let own_key = self.public_key();
-        let mut state = match caller_key == own_key && request.started_ns == self.shared.started_ns
-        {
-            true => InitState::Caller,
-            false => self.init_state(),
+        let mut state = if caller_key == own_key && request.started_ns == self.shared.started_ns {
+            InitState::Caller
+        } else {
+            self.init_state()
         };
         if state == InitState::Uninitialized {
-            let (gate, name) = (&self.shared.join_gate, &self.shared.config.name);
+            let gate = &self.shared.join_gate;
+            let name = &self.shared.config.name;
             let response = gate.prove_uninitialized(&caller_key, &own_key, name, &request);
             let response = response.await?;
             // The proof takes time, in which a join may have started.

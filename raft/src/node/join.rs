@@ -326,13 +326,14 @@ pub(super) fn with_join_timeout<T>(message: T) -> tonic::Request<T> {
 
 /// Like [`to_join_error`], but explains an earlier release's rejection of a non-voter.
 fn explain_rejection(status: Status, role: Role) -> JoinError {
-    match role.is_non_voter() && status.message().contains("peer protocol version") {
-        true => JoinError::Refused(
+    if role.is_non_voter() && status.message().contains("peer protocol version") {
+        JoinError::Refused(
             "a member runs a release without non-voters: upgrade every node, then run `tenure \
              operator cluster-version raise`"
                 .to_owned(),
-        ),
-        false => to_join_error(status),
+        )
+    } else {
+        to_join_error(status)
     }
 }
 

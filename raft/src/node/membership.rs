@@ -38,7 +38,9 @@ impl Core {
             return Err(ChangeMemberError::NotLeader);
         }
         // The first step of a demotion has stored the new role.
-        let is_demotion = (old.difference(new)).any(|id| is_non_voter(stored.membership(), *id));
+        let is_demotion = old
+            .difference(new)
+            .any(|id| is_non_voter(stored.membership(), *id));
         if is_demotion {
             reached("interrupted demotion completed");
         }
@@ -66,7 +68,9 @@ impl Core {
         let is_unchanged = Precondition::LastMembershipLogId {
             last_membership_log_id: *base.log_id(),
         };
-        let changed = (self.raft).change_membership_if(change, retain, [is_unchanged]);
+        let changed = self
+            .raft
+            .change_membership_if(change, retain, [is_unchanged]);
         let committed = changed
             .await
             .map_err(|error| ChangeMemberError::Failed(error.to_string()))?;
@@ -86,14 +90,16 @@ impl Core {
     fn has_caught_up(&self, id: NodeId) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let matched = (metrics.replication.as_ref()).and_then(|all| *all.get(&id)?);
+        let matched = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
         let last_index = metrics.last_log_index.unwrap_or(0);
         matched.is_some_and(|at| at.index() + CAUGHT_UP_ENTRIES >= last_index)
     }
 }
 
 fn is_non_voter(membership: &Membership, id: NodeId) -> bool {
-    (membership.get_node(&id)).is_some_and(|member| member.role.is_non_voter())
+    membership
+        .get_node(&id)
+        .is_some_and(|member| member.role.is_non_voter())
 }
 
 /// Returns the older members that have the name of the member `id`, which replaces them.
@@ -128,12 +134,16 @@ impl Node {
     /// change. Returns `false` if there is none.
     async fn promote_learner(&self, core: &Core, stored: &StoredMembership) -> bool {
         let membership = stored.membership();
-        let mut learners = (membership.learner_ids()).filter(|id| !is_non_voter(membership, *id));
+        let mut learners = membership
+            .learner_ids()
+            .filter(|id| !is_non_voter(membership, *id));
         let Some(id) = learners.find(|id| self.may_take_over(core, membership, *id)) else {
             return false;
         };
         let replaced = predecessors(membership, id);
-        let voters = (membership.voter_ids()).filter(|voter| !replaced.contains(voter));
+        let voters = membership
+            .voter_ids()
+            .filter(|voter| !replaced.contains(voter));
         let change = ChangeMembers::ReplaceAllVoters(voters.chain([id]).collect());
         let name = membership.get_node(&id).map(|member| &member.name);
         tracing::info!(node = id, name, ?replaced, "promoting a learner to voter");
@@ -150,7 +160,8 @@ impl Node {
         let replaced = membership.nodes().find_map(|(id, member)| {
             let mut older = predecessors(membership, *id).into_iter();
             let old = older.find(|old| membership.learner_ids().any(|other| other == *old))?;
-            (self.may_take_over(core, membership, *id)).then_some((old, &member.name))
+            self.may_take_over(core, membership, *id)
+                .then_some((old, &member.name))
         });
         let Some((id, name)) = replaced else { return };
         match self.drop_member(core, stored, id).await {

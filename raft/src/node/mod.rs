@@ -318,7 +318,12 @@ impl Node {
         }
         let began = (consistency == Consistency::Quorum).then(|| core.clock.boottime());
         // An activation can complete just after a transfer has begun.
-        let active_term = (self.shared.active.load().as_ref().map(|active| active.term))
+        let active_term = self
+            .shared
+            .active
+            .load()
+            .as_ref()
+            .map(|active| active.term)
             .filter(|_| !self.shared.transferring.load(Ordering::Acquire));
         let read = core.reads.read(consistency, active_term, deadline).await?;
         if let Some(began) = began {

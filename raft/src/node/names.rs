@@ -69,9 +69,12 @@ impl Node {
         let same_name = membership.nodes().filter(|(_, known)| {
             known.name == joining.name && known.public_key != joining.public_key
         });
-        let live = same_name.filter_map(|(id, _)| match *id == core.identity.node_id {
-            true => Some((*id, core.clock.boottime())),
-            false => Some((*id, self.recent_sample(core, *id)?.at)),
+        let live = same_name.filter_map(|(id, _)| {
+            if *id == core.identity.node_id {
+                Some((*id, core.clock.boottime()))
+            } else {
+                Some((*id, self.recent_sample(core, *id)?.at))
+            }
         });
         live.max_by_key(|(_, at)| *at)
     }

@@ -67,7 +67,8 @@ impl PeerHandler for Node {
              directory is an older copy. Move it aside and join the cluster as a new node"
         );
         // Spawn a task, so that the log is marked even if the leader's request is cancelled.
-        let (log, stop) = (core.log.clone(), self.shared.stop.clone());
+        let log = core.log.clone();
+        let stop = self.shared.stop.clone();
         tokio::spawn(async move {
             if let Err(error) = log.mark_reverted(acknowledged).await {
                 tracing::error!(%error, "failed to mark the Raft log as incomplete");
@@ -86,7 +87,10 @@ impl PeerHandler for Node {
             .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
         // After a full outage, a leader does not know cluster time until it is active.
         let is_known = core.clock.is_known();
-        let point = (core.reads.confirm_for_member(from, vote).await)
+        let point = core
+            .reads
+            .confirm_for_member(from, vote)
+            .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(wire::ReadIndexResponse {
             index: point.index,
@@ -117,7 +121,12 @@ impl PeerHandler for Node {
             found: Vec::new(),
             disk_stalled: self.is_disk_stalled(),
             started_ns: self.shared.started_ns,
-            snapshot_schedules: (self.shared.snapshot_schedules.get().cloned()).unwrap_or_default(),
+            snapshot_schedules: self
+                .shared
+                .snapshot_schedules
+                .get()
+                .cloned()
+                .unwrap_or_default(),
         }
     }
 

@@ -27,7 +27,10 @@ fn poll_ticks() -> Interval {
 
 fn members_with_role(core: &Core, role: Role) -> Vec<NodeId> {
     let stored = core.membership();
-    let members = (stored.membership().nodes()).filter(|(_, member)| member.role == role);
+    let members = stored
+        .membership()
+        .nodes()
+        .filter(|(_, member)| member.role == role);
     members.map(|(id, _)| *id).collect()
 }
 
@@ -66,7 +69,9 @@ impl Node {
                 .any(|response| response.as_ref().is_ok_and(|peer| peer.leads == Some(true)));
         self.record_removal_report(core, removed && !has_quorum_leader);
         let stored = core.membership();
-        (self.shared.samples()).retain(|id, _| stored.membership().get_node(id).is_some());
+        self.shared
+            .samples()
+            .retain(|id, _| stored.membership().get_node(id).is_some());
         self.correct_clock(core);
     }
 

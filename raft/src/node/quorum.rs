@@ -135,7 +135,8 @@ impl Node {
             let since = SendTime::now().earlier_by(self.shared.config.timing.safe_lease());
             let metrics = core.raft.server_metrics();
             let stored = metrics.borrow_watched().membership_config.clone();
-            let (progress, this_node) = (self.shared.peers.progress(), *core.raft.node_id());
+            let progress = self.shared.peers.progress();
+            let this_node = *core.raft.node_id();
             core.leadership().is_some_and(|leader| {
                 progress.has_quorum_since(stored.membership(), this_node, leader.term, since)
             })

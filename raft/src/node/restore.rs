@@ -270,13 +270,15 @@ impl Restore {
             .node
             .view()
             .map_err(|error| failed(error.to_string()))?;
-        let (id, chunks) = (self.id, self.chunks);
+        let id = self.id;
+        let chunks = self.chunks;
         let read = spawn_blocking(move || {
             let summary = staging::read::<StagedError>(&view, &id, chunks, |frame| {
                 inspect(&frame);
                 Ok(())
             })?;
-            let (snapshot, cluster) = (summary.cluster_version, view.cluster_version());
+            let snapshot = summary.cluster_version;
+            let cluster = view.cluster_version();
             if snapshot > cluster {
                 return Err(RestoreError::ClusterVersionTooLow { snapshot, cluster });
             }

@@ -61,9 +61,10 @@ impl Core {
     /// Fails if the cluster version does not allow this role.
     pub(super) fn check_role_is_supported(&self, role: Role) -> Result<(), ChangeMemberError> {
         let version = self.state.cluster_version();
-        match role.is_non_voter() && version < NON_VOTER_CLUSTER_VERSION {
-            true => Err(ChangeMemberError::VersionTooLow(version)),
-            false => Ok(()),
+        if role.is_non_voter() && version < NON_VOTER_CLUSTER_VERSION {
+            Err(ChangeMemberError::VersionTooLow(version))
+        } else {
+            Ok(())
         }
     }
 }
@@ -86,8 +87,11 @@ impl Node {
         let (core, _guard, stored) = self.begin_change().await?;
         core.check_role_is_supported(role)?;
         let membership = stored.membership();
-        let member = (membership.get_node(&id)).ok_or(ChangeMemberError::Unknown)?;
-        if (membership.nodes()).any(|(other, known)| *other != id && known.name == member.name) {
+        let member = membership.get_node(&id).ok_or(ChangeMemberError::Unknown)?;
+        if membership
+            .nodes()
+            .any(|(other, known)| *other != id && known.name == member.name)
+        {
             return Err(ChangeMemberError::NameInUse);
         }
         let mut voters: BTreeSet<NodeId> = membership.voter_ids().collect();
@@ -157,7 +161,7 @@ impl Node {
         if id == core.identity.node_id {
             return Err(ChangeMemberError::Leader);
         }
-        (membership.get_node(&id)).ok_or(ChangeMemberError::Unknown)?;
+        membership.get_node(&id).ok_or(ChangeMemberError::Unknown)?;
         let mut voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         let change = if voters.remove(&id) {
             self.check_quorum_of(core, membership, &voters).await?;
@@ -177,13 +181,16 @@ impl Node {
         let wait = core.raft.wait(Some(CATCH_UP_TIMEOUT));
         let caught_up = wait.metrics(
             |metrics| {
-                let matched = (metrics.replication.as_ref()).and_then(|all| *all.get(&id)?);
+                let matched = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
                 matched.is_some_and(|at| at.index() >= last_index)
             },
             "the member catches up",
         );
         let is_ready = caught_up.await.is_ok()
-            && (self.unavailable_members(core, &BTreeSet::from([id])).await).is_empty();
+            && self
+                .unavailable_members(core, &BTreeSet::from([id]))
+                .await
+                .is_empty();
         is_ready.then_some(()).ok_or(ChangeMemberError::NotCaughtUp)
     }
 

@@ -33,9 +33,10 @@ impl<T: PartialEq> StallTimer<T> {
 
     /// Takes this tick's value, or `None` if nothing is pending. Returns how long it has been stuck.
     fn tick(&mut self, value: Option<T>) -> Duration {
-        self.duration = match value.is_some() && value == self.value {
-            true => self.duration + TICK,
-            false => Duration::ZERO,
+        self.duration = if value.is_some() && value == self.value {
+            self.duration + TICK
+        } else {
+            Duration::ZERO
         };
         self.value = value;
         self.duration
@@ -65,7 +66,10 @@ impl LagMonitor {
             None => self.leader_indexes.clear(),
         }
         self.leader_indexes.len() > self.ticks_max
-            && (self.leader_indexes.pop_front()).is_some_and(|index| applied < index)
+            && self
+                .leader_indexes
+                .pop_front()
+                .is_some_and(|index| applied < index)
     }
 }
 
@@ -93,7 +97,8 @@ impl Node {
     pub(super) async fn watchdog(self) {
         let Some(core) = self.core() else { return };
         let stall_limit = self.shared.config.timing.stall_limit();
-        let (mut quorum_timer, mut commit_timer) = (StallTimer::new(), StallTimer::new());
+        let mut quorum_timer = StallTimer::new();
+        let mut commit_timer = StallTimer::new();
         let mut lag = LagMonitor::new(self.shared.config.timing.lag_limit());
         loop {
             sleep(TICK).await;
@@ -143,7 +148,8 @@ impl Node {
     /// exists and enough other voters respond to form a quorum on their own, but too few of them
     /// have the entry or are receiving log data.
     fn is_replication_blocked(&self, core: &Core, index: u64) -> bool {
-        let (voters, progress) = (core.voters(), self.shared.peers.progress());
+        let voters = core.voters();
+        let progress = self.shared.peers.progress();
         let responding = voters
             .iter()
             .filter(|id| self.recent_sample(core, **id).is_some());

@@ -127,9 +127,10 @@ impl<'a> Writer<'a> {
         let give_up = async {
             let now = Instant::now();
             let wait = Duration::from_millis(BACKLOG_WAIT_MS_MAX).min((deadline - now) / 2);
-            match self.node.is_active_until(now + wait).await {
-                true => SubmitError::Overloaded,
-                false => SubmitError::NotActive,
+            if self.node.is_active_until(now + wait).await {
+                SubmitError::Overloaded
+            } else {
+                SubmitError::NotActive
             }
         };
         let outcome = tokio::select! {
@@ -159,10 +160,13 @@ impl<'a> Writer<'a> {
             biased;
             _ = applied.wait_for(|position| position.revision >= revision) => Ok(()),
             () = self.active.sequencer.stopping() => Err(SubmitError::NotActive),
-            is_active = self.node.is_active_until(deadline) => Err(match is_active {
-                true => SubmitError::Expired,
-                false => SubmitError::NotActive,
-            }),
+            is_active = self.node.is_active_until(deadline) => {
+                if is_active {
+                    Err(SubmitError::Expired)
+                } else {
+                    Err(SubmitError::NotActive)
+                }
+            }
         }
     }
 }

@@ -29,7 +29,9 @@ pub(super) async fn handle(
     handler: Arc<dyn PeerHandler>,
     request: AppendEntriesRequest<TypeConfig>,
 ) -> Result<StreamAppendResult<TypeConfig>, RaftError<TypeConfig>> {
-    let (vote, previous, received) = (request.vote, request.prev_log_id, TypeConfig::now());
+    let vote = request.vote;
+    let previous = request.prev_log_id;
+    let received = TypeConfig::now();
     let request = AppendEntriesRequest {
         entries: Vec::new(),
         ..request

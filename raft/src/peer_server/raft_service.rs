@@ -139,7 +139,9 @@ fn omit_other_non_voters(status: &mut PeerStatusResponse, caller: NodeId) {
     };
     let configs = &membership.configs;
     let is_voter = |id| configs.iter().any(|voters| voters.node_ids.contains(&id));
-    (membership.nodes).retain(|id, node| !node.non_voter || *id == caller || is_voter(*id));
+    membership
+        .nodes
+        .retain(|id, node| !node.non_voter || *id == caller || is_voter(*id));
     let is_listed = |key: &[u8]| membership.nodes.values().any(|node| node.public_key == key);
     status.found.retain(|found| is_listed(&found.public_key));
 }
@@ -162,9 +164,10 @@ fn accepted_requests(
                 return Err(Status::invalid_argument("only a leader may append entries"));
             }
             caller.record_leader_contact();
-            match is_stalled() {
-                true => Err(disk_stalled_status()),
-                false => Ok(rpc),
+            if is_stalled() {
+                Err(disk_stalled_status())
+            } else {
+                Ok(rpc)
             }
         };
         let next = match inbound.message().await {

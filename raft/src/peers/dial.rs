@@ -84,7 +84,8 @@ pub(super) fn lazy_channel(
         .initial_connection_window_size(limits::PEER_CONNECTION_WINDOW_BYTES)
         .http2_max_header_list_size(limits::PEER_HEADER_LIST_BYTES_MAX)
         .connect_with_connector_lazy(service_fn(move |_: Uri| {
-            let (target, config) = (target.clone(), config.clone());
+            let target = target.clone();
+            let config = config.clone();
             async move { target.connect(config).await.map(TokioIo::new) }
         }))
 }

@@ -225,7 +225,10 @@ impl Peers {
     /// Returns whether a member is a non-voter.
     pub(crate) fn is_non_voter(&self, id: NodeId) -> bool {
         let trust = self.shared.trust.load();
-        (trust.members.get(&id)).is_some_and(|member| member.role.is_non_voter())
+        trust
+            .members
+            .get(&id)
+            .is_some_and(|member| member.role.is_non_voter())
     }
 
     /// Returns the channel for forwarding calls to a member. It is reused until the member's

@@ -210,7 +210,8 @@ impl ReadConfirmer {
     /// Waits until a quorum has accepted this leader's requests that were at most `age` old when
     /// the call started.
     async fn confirm(&self, age: Duration) -> Result<ReadPoint, ReadError> {
-        let (since, wait) = (SendTime::now().earlier_by(age), self.timeout());
+        let since = SendTime::now().earlier_by(age);
+        let wait = self.timeout();
         let rounds = async {
             let mut option = read_option(age, wait);
             loop {
@@ -235,7 +236,8 @@ impl ReadConfirmer {
 
     fn has_quorum_since(&self, term: u64, since: SendTime) -> bool {
         let stored = self.membership();
-        let (progress, this_node) = (self.peers.progress(), *self.raft.node_id());
+        let progress = self.peers.progress();
+        let this_node = *self.raft.node_id();
         progress.has_quorum_since(stored.membership(), this_node, term, since)
     }
 }

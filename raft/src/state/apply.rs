@@ -311,7 +311,8 @@ impl WritePlan {
                 self.batch.delete(&key);
                 continue;
             };
-            let (created, modified) = (record.create_revision, record.mod_revision);
+            let created = record.create_revision;
+            let modified = record.mod_revision;
             view::encode_record(&mut buffer, created, modified, &record.value);
             self.batch.put(&key, &buffer);
         }

@@ -227,8 +227,9 @@ pub(crate) fn inspect(
 }
 
 fn check_cluster(found: &[u8], cluster_id: &[u8; 16]) -> Result<(), StateError> {
-    match found == cluster_id {
-        true => Ok(()),
-        false => Err(StateError::OtherCluster),
+    if found == cluster_id {
+        Ok(())
+    } else {
+        Err(StateError::OtherCluster)
     }
 }

@@ -78,12 +78,14 @@ fn prepare(
     files::remove_dir_if_exists(dir)?;
     files::create_private_dir(dir)?;
     for name in snapshot::list_files(snapshot.path())? {
-        let (from, to) = (snapshot.path().join(&name), dir.join(&name));
+        let from = snapshot.path().join(&name);
+        let to = dir.join(&name);
         // SST files are immutable, so they can be hard-linked. An open database modifies the
         // others.
-        match snapshot::is_table(&name) {
-            true => files::link_or_copy(&from, &to)?,
-            false => files::copy_file(&from, &to)?,
+        if snapshot::is_table(&name) {
+            files::link_or_copy(&from, &to)?
+        } else {
+            files::copy_file(&from, &to)?
         }
     }
     files::sync_dir(dir)?;

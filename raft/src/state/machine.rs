@@ -77,7 +77,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: SnapshotDir,
     ) -> io::Result<()> {
         reached("snapshot installed");
-        let (inner, meta) = (Arc::clone(&self.inner), meta.clone());
+        let inner = Arc::clone(&self.inner);
+        let meta = meta.clone();
         spawn_blocking(move || install::install(&inner, &meta, snapshot))
             .await
             .map_err(io::Error::other)??;

@@ -193,9 +193,10 @@ impl State {
             return Ok(view.clone());
         }
         let view = View::clone(&self.inner.current.load());
-        match view.is_replaced() {
-            true => Err(ViewError::GenerationReplaced.into()),
-            false => Ok(view),
+        if view.is_replaced() {
+            Err(ViewError::GenerationReplaced.into())
+        } else {
+            Ok(view)
         }
     }
 

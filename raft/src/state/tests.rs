@@ -139,11 +139,10 @@ fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for name in files::names_in(from).unwrap() {
         let (from, to) = (from.join(&name), to.join(&name));
-        match from.is_dir() {
-            true => copy_tree(&from, &to),
-            false => {
-                fs::copy(from, to).unwrap();
-            }
+        if from.is_dir() {
+            copy_tree(&from, &to)
+        } else {
+            fs::copy(from, to).unwrap();
         }
     }
 }

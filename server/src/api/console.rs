@@ -147,11 +147,14 @@ pub(super) fn respond(request: &Request<Body>) -> Response<Body> {
         Some(_) => INDEX.respond(request),
     };
     for (name, value) in SECURITY_HEADERS {
-        (response.headers_mut()).insert(name, HeaderValue::from_static(value));
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
     }
-    response.extensions_mut().insert(match is_read {
-        true => Code::Ok,
-        false => Code::Unimplemented,
+    response.extensions_mut().insert(if is_read {
+        Code::Ok
+    } else {
+        Code::Unimplemented
     });
     response
 }

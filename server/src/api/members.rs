@@ -186,9 +186,10 @@ async fn execute(
     let response = pipeline.serve(&*call, &context).instrument(span).await?;
     let is_wrapped = response.wrap_info().is_some();
     let bytes = response.into_bytes();
-    let (body, wrap_info) = match is_wrapped {
-        true => (Bytes::new(), bytes),
-        false => (bytes, Bytes::new()),
+    let (body, wrap_info) = if is_wrapped {
+        (Bytes::new(), bytes)
+    } else {
+        (bytes, Bytes::new())
     };
     Ok(ForwardResponse { body, wrap_info })
 }

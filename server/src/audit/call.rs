@@ -159,9 +159,10 @@ impl AuditCollector {
         let is_allowed = access.is_ok();
         let (operation, rule) = match access {
             Ok(access) => {
-                let suffix = match access.operation.is_list() && !access.path.ends_with('/') {
-                    true => "/",
-                    false => "",
+                let suffix = if access.operation.is_list() && !access.path.ends_with('/') {
+                    "/"
+                } else {
+                    ""
                 };
                 let path = [&access.path, suffix].concat();
                 let view = context.view.fork();

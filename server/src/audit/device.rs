@@ -78,7 +78,8 @@ impl Device {
         let (jobs, receiver) = channel();
         let health = Arc::new(DeviceHealth::default());
         health.lock_status().error = problem;
-        let (sink, thread_health) = (Sink::new(config.file.clone()), Arc::clone(&health));
+        let sink = Sink::new(config.file.clone());
+        let thread_health = Arc::clone(&health);
         let started =
             spawn_parking_worker("audit", |parker| run(sink, receiver, thread_health, parker));
         if let Err(error) = &started {
@@ -135,9 +136,10 @@ impl Device {
 
     /// Returns the device's current error, if any.
     pub(super) fn problem(&self) -> Option<String> {
-        match self.health.is_hung() {
-            true => Some("the device is not responding".to_owned()),
-            false => self.health.lock_status().error.clone(),
+        if self.health.is_hung() {
+            Some("the device is not responding".to_owned())
+        } else {
+            self.health.lock_status().error.clone()
         }
     }
 }
@@ -204,7 +206,9 @@ async fn run(
             }
             Err(RecvTimeoutError::Disconnected) => return,
         };
-        let (mut lines, mut acks, mut batch_bytes) = (Vec::new(), Vec::new(), 0);
+        let mut lines = Vec::new();
+        let mut acks = Vec::new();
+        let mut batch_bytes = 0;
         while let Some(job) = next {
             batch_bytes += job.lines.len();
             if !job.rejected.load(Ordering::Relaxed) {

@@ -98,9 +98,10 @@ impl<'a> JsonHasher<'a> {
             if is_object {
                 let name = self.consume_value();
                 item_visibility = visibility(Some(&unescaped(name)));
-                match name.len() > AUDIT_NAME_BYTES_MAX || Content::Plain.is_secret(name) {
-                    true => self.push_hash(name),
-                    false => self.out.push_str(name),
+                if name.len() > AUDIT_NAME_BYTES_MAX || Content::Plain.is_secret(name) {
+                    self.push_hash(name);
+                } else {
+                    self.out.push_str(name);
                 }
                 self.out.push(':');
                 self.consume(':');
@@ -113,7 +114,8 @@ impl<'a> JsonHasher<'a> {
 
     /// Consumes the remaining items and the closing character, and writes one hash for all of them.
     fn hash_remaining(&mut self, end: char) {
-        let (start, mut count) = (self.offset, 0);
+        let start = self.offset;
+        let mut count = 0;
         let mut items_end = start;
         while !self.consume(end) && self.peek().is_some() {
             self.consume_value();
@@ -123,7 +125,9 @@ impl<'a> JsonHasher<'a> {
             (items_end, count) = (self.offset, count + 1);
             self.consume(',');
         }
-        let hash = (self.key).hash(self.text.get(start..items_end).unwrap_or_default());
+        let hash = self
+            .key
+            .hash(self.text.get(start..items_end).unwrap_or_default());
         let separator = if end == '}' { "\":\"" } else { ": " };
         self.out
             .push_str(&format!("\"and {count} others{separator}{hash}\""));
@@ -135,9 +139,10 @@ impl<'a> JsonHasher<'a> {
         match (first, visibility) {
             (_, AuditVisibility::Screened(content)) => {
                 let raw = self.consume_value();
-                match has_secret(content, raw) {
-                    true => self.push_hash(&unescaped(raw)),
-                    false => self.out.push_str(raw),
+                if has_secret(content, raw) {
+                    self.push_hash(&unescaped(raw))
+                } else {
+                    self.out.push_str(raw)
                 }
             }
             (Some('{' | '['), AuditVisibility::StringsHashed | AuditVisibility::AllHashed)
@@ -151,12 +156,13 @@ impl<'a> JsonHasher<'a> {
                 AuditVisibility::StringsHashed | AuditVisibility::AllHashed,
             ) => {
                 let raw = self.consume_value();
-                match self.is_response
+                if self.is_response
                     && visibility == AuditVisibility::StringsHashed
                     && is_timestamp(raw)
                 {
-                    true => self.out.push_str(raw),
-                    false => self.push_hash(&unescaped(raw)),
+                    self.out.push_str(raw)
+                } else {
+                    self.push_hash(&unescaped(raw))
                 }
             }
             (Some(first), AuditVisibility::AllHashed) if first != 'n' => {
@@ -431,9 +437,10 @@ mod tests {
         fn structure_is_preserved_and_strings_are_hashed(value in any_json(), pretty: bool) {
             let key = key();
             let value = json!({ "a": value });
-            let text = match pretty {
-                true => serde_json::to_string_pretty(&value).unwrap(),
-                false => value.to_string(),
+            let text = if pretty {
+                serde_json::to_string_pretty(&value).unwrap()
+            } else {
+                value.to_string()
             };
             let found = hash_json(&text, (&key, false), |_| AuditVisibility::StringsHashed).unwrap();
             let found: Value = serde_json::from_str(&found).unwrap();

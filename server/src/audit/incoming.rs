@@ -85,9 +85,10 @@ impl IncomingRequest {
         if self.recorded.load(Ordering::Relaxed) || !(is_rejected || is_node_operation) {
             return;
         }
-        let kind = match is_node_operation {
-            true => RecordKind::Response,
-            false => RecordKind::Both,
+        let kind = if is_node_operation {
+            RecordKind::Response
+        } else {
+            RecordKind::Both
         };
         let error = is_rejected.then(|| code.description());
         self.write(audit, kind, error).await;

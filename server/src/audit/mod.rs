@@ -123,9 +123,10 @@ impl Audit {
                 }
             }
             rejected.store(has_devices, Ordering::Relaxed);
-            match has_devices {
-                true => Err(Error::not_audited()),
-                false => Ok(()),
+            if has_devices {
+                Err(Error::not_audited())
+            } else {
+                Ok(())
             }
         }
     }
@@ -177,12 +178,13 @@ impl Audit {
     /// The configuration does not allow creating devices through the API.
     pub fn check_api_creation(&self) -> Result<bool, Error> {
         let config = &self.active.load().config;
-        match config.api_creation {
-            true => Ok(config.prefixing),
-            false => Err(Error::invalid_argument(
+        if config.api_creation {
+            Ok(config.prefixing)
+        } else {
+            Err(Error::invalid_argument(
                 "cannot enable audit device via API; use declarative, config-based audit device \
                  management instead",
-            )),
+            ))
         }
     }
 
@@ -325,7 +327,8 @@ impl ActiveDevices {
         let device = Arc::new(Device::start(new, problem));
         match old.filter(|_| old_is_working) {
             Some(old) if !device.can_open().await => {
-                let (path, problem) = (&device.config.path, device.problem().unwrap_or_default());
+                let path = &device.config.path;
+                let problem = device.problem().unwrap_or_default();
                 tracing::error!(
                     device = path,
                     problem,

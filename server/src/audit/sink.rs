@@ -94,9 +94,10 @@ impl OpenTarget {
             self.file.write_all(b"\n")?;
             self.is_torn = false;
         }
-        let previous_len = match self.is_file {
-            true => Some(self.file.metadata()?.len()),
-            false => None,
+        let previous_len = if self.is_file {
+            Some(self.file.metadata()?.len())
+        } else {
+            None
         };
         let mut remaining = lines;
         while !remaining.is_empty() {

@@ -117,14 +117,16 @@ async fn restore_unaudited(
     // Being able to decrypt the snapshot is not enough. One from before a rekey can be decrypted
     // too, but restoring it would make the old shares valid again, so it requires `force`.
     let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
-    let has_same_root_key = (snapshot_keys.as_ref())
+    let has_same_root_key = snapshot_keys
+        .as_ref()
         .is_some_and(|snapshot_keys| snapshot_keys.has_same_root_key(&current));
     if !has_same_root_key && !options.force {
         return Err(keyring_mismatch().into());
     }
-    let wrapped_key = match options.recover {
-        true => sealer.wrapped_key_for_recovery(&seal_records).await?,
-        false => sealer.wrapped_key_for_snapshot(&seal_records).await?,
+    let wrapped_key = if options.recover {
+        sealer.wrapped_key_for_recovery(&seal_records).await?
+    } else {
+        sealer.wrapped_key_for_snapshot(&seal_records).await?
     };
     let verified = restore.verify(|_| {}).await.map_err(Error::from)?;
     if verified.summary != summary {
@@ -192,7 +194,8 @@ async fn stage(
     mut seal_records: SealRecords,
     deadline: Instant,
 ) -> Result<(Summary, SealRecords), Status> {
-    let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
+    let mut unpacker = Unpacker::default();
+    let mut decoder = Decoder::default();
     loop {
         if Instant::now() >= deadline {
             return Err(Error::deadline(Applied::No).into());

@@ -47,7 +47,9 @@ impl SnapshotSaver {
         let frames = self.stream_frames(pipeline, context).await;
         if let Err(error) = &frames {
             // The request was already audited as successful, so record the failure too.
-            (pipeline.audit_final_response(&call, context, Err(error.clone()))).await;
+            pipeline
+                .audit_final_response(&call, context, Err(error.clone()))
+                .await;
         }
         frames
     }

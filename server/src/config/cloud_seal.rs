@@ -106,11 +106,12 @@ fn name(
     let parsed = section.parse(key, |value| {
         let text = as_string(value)?;
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || punctuation.contains(c);
-        match text.chars().all(is_allowed) && text.contains(|c: char| c.is_ascii_alphanumeric()) {
-            true => Ok(text),
-            false => Err(format!(
+        if text.chars().all(is_allowed) && text.contains(|c: char| c.is_ascii_alphanumeric()) {
+            Ok(text)
+        } else {
+            Err(format!(
                 "must be letters, digits and any of {punctuation:?}"
-            )),
+            ))
         }
     });
     Ok(parsed?.map(|setting| setting.value))
@@ -196,9 +197,12 @@ fn as_azure_cloud(value: &Value) -> Result<(&'static str, &'static str), String>
         "azureusgovernment" => "AzureUSGovernmentCloud".to_owned(),
         other => other.to_owned(),
     };
-    let cloud = (AZURE_CLOUDS.iter()).find(|(known, ..)| known.eq_ignore_ascii_case(&name));
+    let cloud = AZURE_CLOUDS
+        .iter()
+        .find(|(known, ..)| known.eq_ignore_ascii_case(&name));
     let names = AZURE_CLOUDS.map(|(name, ..)| name).join(", ");
-    (cloud.map(|&(_, suffix, authority)| (suffix, authority)))
+    cloud
+        .map(|&(_, suffix, authority)| (suffix, authority))
         .ok_or_else(|| format!("must be one of {names}"))
 }
 

@@ -103,7 +103,8 @@ pub enum EvalType {
 impl InitializeRequest {
     /// Returns the sources in all of the request's values.
     pub fn sources(&self) -> Vec<(&Source, EvalType)> {
-        let (target, content) = ([&self.operation, &self.path], [&self.data, &self.headers]);
+        let target = [&self.operation, &self.path];
+        let content = [&self.data, &self.headers];
         let options = [&self.token, &self.allow_failure, &self.when];
         let values = target.into_iter().chain(content).chain(options);
         values.flat_map(Expression::sources).collect()
@@ -212,9 +213,10 @@ fn check_name(name: &str, section: &Section) -> Result<(), ConfigError> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
     let starts_well = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
     let problem = "must start with a letter or '_', and contain only letters, digits, '_' and '-'";
-    match starts_well && name.chars().all(is_allowed) {
-        true => Ok(()),
-        false => Err(section.error("name", problem)),
+    if starts_well && name.chars().all(is_allowed) {
+        Ok(())
+    } else {
+        Err(section.error("name", problem))
     }
 }
 
@@ -290,7 +292,9 @@ fn read_source(mut fields: SourceFields) -> Result<Expression, String> {
     let source = match kind.as_str() {
         "env" => Source::Variable {
             name: fields.string("env_var")?,
-            is_required: (fields.0.remove("require_present"))
+            is_required: fields
+                .0
+                .remove("require_present")
                 .map_or(Some(false), |value| value.as_bool())
                 .ok_or("require_present must be true or false")?,
         },

@@ -127,8 +127,9 @@ impl Draft {
         let node_id = self.node_id_env.take().map(|setting| setting.value);
         let non_voter = self.non_voter_env.take().map(|setting| setting.value);
         let storage = storage.build(path, node_id, non_voter, env)?;
-        let service_registration =
-            (self.registration).and_then(|stanza| stanza.build(&mut self.warnings));
+        let service_registration = self
+            .registration
+            .and_then(|stanza| stanza.build(&mut self.warnings));
         let (self_init, claim) = self.self_init.build(&storage, &self.seal)?;
         let standard = LogFormat::Standard;
         Ok(Config {

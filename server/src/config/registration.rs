@@ -50,11 +50,12 @@ pub(super) fn read(
 pub(super) fn object_name(name: &str) -> Result<String, String> {
     let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_allowed = |c: char| is_alphanumeric(c) || c == '-' || c == '.';
-    match name.starts_with(is_alphanumeric) && name.chars().all(is_allowed) {
-        true => Ok(name.to_owned()),
-        false => Err(format!(
+    if name.starts_with(is_alphanumeric) && name.chars().all(is_allowed) {
+        Ok(name.to_owned())
+    } else {
+        Err(format!(
             "{name:?} is not a Kubernetes name; use lowercase letters, digits, '-' and '.'"
-        )),
+        ))
     }
 }
 

@@ -195,7 +195,8 @@ pub(super) fn read(
     env: &Environment,
     warnings: &mut Vec<String>,
 ) -> Result<SealStanzas, ConfigError> {
-    let (mut stanzas, mut missing_new_seal_error) = (SealStanzas::default(), None);
+    let mut stanzas = SealStanzas::default();
+    let mut missing_new_seal_error = None;
     for (kind, section) in sections {
         let table = key_table(&kind).ok_or_else(|| section.error("type", UNSUPPORTED_TYPE))?;
         let mut section = section.with_table(table);
@@ -209,15 +210,16 @@ pub(super) fn read(
             section.finish(warnings)?;
             continue;
         }
-        let (slot, problem) = match is_disabled {
-            true => (
+        let (slot, problem) = if is_disabled {
+            (
                 &mut stanzas.disabled,
                 "only one seal stanza can be disabled",
-            ),
-            false => (
+            )
+        } else {
+            (
                 &mut stanzas.enabled,
                 "only one seal stanza is allowed; to migrate, set disabled = true in the old one",
-            ),
+            )
         };
         if slot.is_some() {
             return Err(section.error("type", problem));

@@ -30,12 +30,13 @@ pub(super) fn supply(
             if section.has_string(key) {
                 continue;
             }
-            match has_address && *key != "token" {
-                false => section.add_variable(key, name, value),
-                true => warnings.push(format!(
+            if has_address && *key != "token" {
+                warnings.push(format!(
                     "environment variable {name}: ignored by seal {kind:?}, whose stanza sets \
                      address; if the seal needs it, set {key} in the stanza"
-                )),
+                ))
+            } else {
+                section.add_variable(key, name, value)
             }
         }
     }
@@ -72,5 +73,7 @@ fn set_variables(
     names: &'static [&'static str],
     env: &Environment,
 ) -> impl Iterator<Item = (&'static str, String)> {
-    (names.iter()).filter_map(|name| Some((*name, env.get_exact(name)?)))
+    names
+        .iter()
+        .filter_map(|name| Some((*name, env.get_exact(name)?)))
 }

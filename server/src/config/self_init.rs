@@ -122,13 +122,14 @@ impl Draft {
             name: name.value,
         });
         let Some(stanza) = self.stanza else {
-            return match self.initialize.is_empty() {
-                true => Ok((None, claim_from_env)),
-                false => Err(ConfigError::Missing {
+            return if self.initialize.is_empty() {
+                Ok((None, claim_from_env))
+            } else {
+                Err(ConfigError::Missing {
                     key: "initialize",
                     problem: "requires a self_init stanza, which names the founder, the claim \
                          and the holders of the recovery keys",
-                }),
+                })
             };
         };
         let invalid = |problem: &str| ConfigError::Key {
@@ -252,9 +253,10 @@ fn read_recovery(section: &mut Section) -> Result<Option<RecoveryRecipients>, Co
     let threshold = section.number("recovery_threshold")?;
     if section.flag("waive_recovery_keys")? {
         let problem = "cannot be combined with recovery_pgp_keys or recovery_threshold";
-        return match files.is_empty() && threshold.is_none() {
-            true => Ok(None),
-            false => Err(section.error("waive_recovery_keys", problem)),
+        return if files.is_empty() && threshold.is_none() {
+            Ok(None)
+        } else {
+            Err(section.error("waive_recovery_keys", problem))
         };
     }
     if files.is_empty() {
@@ -276,7 +278,8 @@ fn read_recovery(section: &mut Section) -> Result<Option<RecoveryRecipients>, Co
 
 fn read_files(section: &mut Section) -> Result<Option<ConfigurationFiles>, ConfigError> {
     let allow_files = list(section, "allow_files")?;
-    let (allow_env, allow_kv) = (list(section, "allow_env")?, list(section, "allow_kv")?);
+    let allow_env = list(section, "allow_env")?;
+    let allow_kv = list(section, "allow_kv")?;
     let directory = section.parse("directory", as_string)?;
     if directory.is_none() && allow_files.len() + allow_env.len() + allow_kv.len() > 0 {
         let text = "is not set, so allow_files, allow_env and allow_kv have no effect";

@@ -125,9 +125,10 @@ fn read_local(section: &mut Section, path: String) -> Result<PathBuf, ConfigErro
         })?;
     }
     let path = PathBuf::from(path);
-    match path.is_absolute() {
-        true => Ok(path),
-        false => Err(section.error("path_prefix", "must be the absolute path of a directory")),
+    if path.is_absolute() {
+        Ok(path)
+    } else {
+        Err(section.error("path_prefix", "must be the absolute path of a directory"))
     }
 }
 
@@ -209,11 +210,12 @@ fn plain_name(name: String) -> Result<String, String> {
     let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.len() <= SNAPSHOT_NAME_BYTES_MAX
         && name.chars().all(is_allowed);
-    match is_valid {
-        true => Ok(name),
-        false => Err(format!(
+    if is_valid {
+        Ok(name)
+    } else {
+        Err(format!(
             "must start with a letter or digit, and have at most {SNAPSHOT_NAME_BYTES_MAX} \
              letters, digits, '-', '_' and '.'"
-        )),
+        ))
     }
 }

@@ -34,11 +34,12 @@ pub async fn send(
     let mut bytes = 0;
     let responses = responses.map(move |result: HttpResult| {
         bytes += result.as_ref().map_or(0, |response| response.body.len());
-        match bytes > API_QUERIES_BYTES_MAX {
-            true => Err(HttpError::unusable(format!(
+        if bytes > API_QUERIES_BYTES_MAX {
+            Err(HttpError::unusable(format!(
                 "the responses exceed {API_QUERIES_BYTES_MAX} bytes in total"
-            ))),
-            false => result,
+            )))
+        } else {
+            result
         }
     });
     let result: Result<Vec<_>, _> = responses.try_collect().await;
@@ -52,7 +53,8 @@ async fn send_one(query: &HttpsRequest, deadline: Instant) -> HttpResult {
     let last_start = deadline.min(Instant::now() + Duration::from_millis(RETRY_WINDOW_MS_MAX));
     let mut backoff = Backoff::new(API_QUERY_RETRIES, last_start);
     loop {
-        let (policy, time_limit) = (EgressPolicy::AllowHttp, request_timeout(deadline));
+        let policy = EgressPolicy::AllowHttp;
+        let time_limit = request_timeout(deadline);
         let sent = request_with_headers(query, policy, Delivery::Repeatable, time_limit).await;
         let (problem, retry_after) = match sent {
             Err(error) if error.is_too_large => return Err(HttpError::unusable(error.problem)),

@@ -12,7 +12,8 @@ use rustls::{
 pub(super) fn parse(pem: &[u8]) -> Result<CertifiedKey, &'static str> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let chain = chain.ok().filter(|chain| !chain.is_empty());
-    let (chain, key) = (chain.zip(PrivateKeyDer::from_pem_slice(pem).ok()))
+    let (chain, key) = chain
+        .zip(PrivateKeyDer::from_pem_slice(pem).ok())
         .ok_or("expected a certificate and its key in PEM")?;
     let key = any_supported_type(&key)
         .map_err(|_| "the key must be an RSA key of at least 2048 bits, ECDSA or Ed25519")?;

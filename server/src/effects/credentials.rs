@@ -96,7 +96,8 @@ impl CredentialManager {
     /// Records an outage. The connection backs off exponentially, so that other connections can use
     /// the limited number of revocation tasks.
     fn record_outage(&self, connection: ConnectionKey, problem: String) {
-        let (mut outages, failed_at) = (self.outages(), Instant::now());
+        let mut outages = self.outages();
+        let failed_at = Instant::now();
         let max_backoff = Duration::from_millis(DATABASE_RETRY_MS_MAX);
         let previous = outages
             .get(&connection)

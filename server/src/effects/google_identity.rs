@@ -28,9 +28,10 @@ async fn try_fetch(scopes: &'static [&'static str]) -> Result<GoogleIdentity, St
     let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
     let api_endpoint = variable(API_ENDPOINT).map(|text| {
         let url = HttpUrl::parse(&text).and_then(HttpUrl::require_no_path)?;
-        match url.is_tls() || url.is_loopback() {
-            true => Ok(url.base()),
-            false => Err("must use https"),
+        if url.is_tls() || url.is_loopback() {
+            Ok(url.base())
+        } else {
+            Err("must use https")
         }
     });
     let api_endpoint = api_endpoint.transpose();

@@ -34,7 +34,8 @@ pub async fn send(path: &str, patch: Option<&Value>) -> Result<StatusAndBody, St
         body: Zeroizing::new(patch.map(Value::to_string).unwrap_or_default().into_bytes()),
         ca_certs: account.ca_certificates,
     };
-    let (policy, delivery) = (EgressPolicy::HttpsOnly, Delivery::Repeatable);
+    let policy = EgressPolicy::HttpsOnly;
+    let delivery = Delivery::Repeatable;
     let response = request(&outgoing, policy, delivery, REQUEST_TIMEOUT).await;
     response.map_err(|error| error.problem)
 }
@@ -44,8 +45,9 @@ fn api_url() -> Result<String, String> {
     let variable = |name| env::var(name).map_err(|_| format!("{name} is not set"));
     let host = variable("KUBERNETES_SERVICE_HOST")?;
     let port = variable("KUBERNETES_SERVICE_PORT")?;
-    Ok(match host.contains(':') {
-        true => format!("https://[{host}]:{port}"),
-        false => format!("https://{host}:{port}"),
+    Ok(if host.contains(':') {
+        format!("https://[{host}]:{port}")
+    } else {
+        format!("https://{host}:{port}")
     })
 }

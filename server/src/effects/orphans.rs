@@ -70,7 +70,8 @@ struct OrphanSearch {
 
 impl OrphanSearch {
     async fn run(&self, problems: &Problems) {
-        let (mut searched, mut backoff_ms) = (BTreeSet::new(), ORPHANS_RETRY_MS_MIN);
+        let mut searched = BTreeSet::new();
+        let mut backoff_ms = ORPHANS_RETRY_MS_MIN;
         loop {
             match self.search_all(&mut searched).await {
                 Ok(SearchOutcome::Complete) => return,
@@ -147,7 +148,8 @@ impl OrphanSearch {
     /// Drops the users that were created through this connection and have no lease.
     async fn drop_orphans(&self, server: &DatabaseServer) -> Result<(), String> {
         let driver = self.credentials.drivers.database(server)?;
-        let (mut after, mut problem) = (String::new(), None);
+        let mut after = String::new();
+        let mut problem = None;
         loop {
             let deadline = Instant::now() + STEP_TIMEOUT;
             let cluster = self.state.node.cluster_id();
@@ -207,9 +209,10 @@ fn without_lease(
     if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
         return Ok(orphans);
     }
-    let leased_names = match marked.iter().any(|user| user.lease.is_none()) {
-        true => leased_names(context, connection)?,
-        false => BTreeSet::new(),
+    let leased_names = if marked.iter().any(|user| user.lease.is_none()) {
+        leased_names(context, connection)?
+    } else {
+        BTreeSet::new()
     };
     for user in marked {
         let has_lease = match &user.lease {
@@ -240,7 +243,8 @@ fn leased_names(
     context: Context<'_>,
     connection: &ConnectionKey,
 ) -> Result<BTreeSet<String>, Error> {
-    let (view, mut names) = (context.view, BTreeSet::new());
+    let view = context.view;
+    let mut names = BTreeSet::new();
     let (mut start, end) = CredentialQueue::connection_range(connection);
     loop {
         let rows = view.peek_keys::<CredentialQueue>((start, end.clone()), PAGE_ROWS_MAX)?;

@@ -145,9 +145,10 @@ impl PasswordRotator {
         // restore paused.
         let mounts = self.deps.read_state(|context| {
             let is_expiration_paused = context.view.peek_row::<ExpirationHolds>(&())?.is_some();
-            match is_expiration_paused {
-                true => Ok(Vec::new()),
-                false => Ok(mounts_with_passwords(context)?),
+            if is_expiration_paused {
+                Ok(Vec::new())
+            } else {
+                Ok(mounts_with_passwords(context)?)
             }
         });
         for mount in mounts.await? {
@@ -158,7 +159,8 @@ impl PasswordRotator {
                     .read_state(|context| Ok(due_passwords(context, mount, after)?));
                 let (due, next_page) = page.await?;
                 for mut due in due {
-                    let (connection, now) = (due.server.connection, Instant::now());
+                    let connection = due.server.connection;
+                    let now = Instant::now();
                     due.targets
                         .retain(|target| self.backoffs.can_retry(target, now));
                     if due.targets.is_empty() {
@@ -261,7 +263,8 @@ pub async fn rotate(
     credentials: &CredentialManager,
     rotation: &Rotation,
 ) -> Result<(), Error> {
-    let (node, server) = (&state.node, &rotation.call.server);
+    let node = &state.node;
+    let server = &rotation.call.server;
     let driver = credentials
         .drivers
         .database(server)
@@ -273,8 +276,10 @@ pub async fn rotate(
     // Otherwise another node may have resumed the rotation.
     let may_start = || node.is_active() && node.cluster_time_ms() <= start_deadline_ms;
     // The attempt, including the verification logins, must finish before another attempt may start.
-    let attempt_deadline =
-        (rotation.started_at.get()).saturating_add(CREDENTIAL_ISSUE_MS_MAX - FINAL_COMMIT_MS);
+    let attempt_deadline = rotation
+        .started_at
+        .get()
+        .saturating_add(CREDENTIAL_ISSUE_MS_MAX - FINAL_COMMIT_MS);
     let attempt_deadline = Instant::now()
         + Duration::from_millis(attempt_deadline.saturating_sub(node.cluster_time_ms()));
     let statement_deadline =
@@ -282,9 +287,10 @@ pub async fn rotate(
     // There are no statements if the operation is `LogIn`. Such an attempt sets no password, and
     // only determines the outcome of an earlier attempt.
     let statements = rotation.call.operation.statements();
-    let update = statements.map(match rotation.target.is_root {
-        true => PasswordUpdate::Admin,
-        false => PasswordUpdate::StaticRole,
+    let update = statements.map(if rotation.target.is_root {
+        PasswordUpdate::Admin
+    } else {
+        PasswordUpdate::StaticRole
     });
     let (result, statement_outcome) = driver
         .set_password(server, update, &may_start, statement_deadline)

@@ -160,7 +160,9 @@ impl Drivers {
         &self,
         credentials: &[CredentialRevocation],
     ) -> Result<Vec<Option<String>>, String> {
-        let (mut servers, mut users, mut aws_users) = (Vec::new(), Vec::new(), Vec::new());
+        let mut servers = Vec::new();
+        let mut users = Vec::new();
+        let mut aws_users = Vec::new();
         for credential in credentials {
             match credential {
                 CredentialRevocation::Database(server, user) => {

@@ -94,9 +94,10 @@ impl Error {
     /// Adds the request's path to an error about that path, unless it already names a mount. The
     /// path follows from the request alone, so it reveals nothing.
     pub fn at_path(self, path: &str) -> Self {
-        match PATH_REASONS.contains(&self.reason) && self.metadata.is_none() {
-            true => self.naming(path),
-            false => self,
+        if PATH_REASONS.contains(&self.reason) && self.metadata.is_none() {
+            self.naming(path)
+        } else {
+            self
         }
     }
 

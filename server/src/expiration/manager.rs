@@ -142,7 +142,10 @@ impl Manager {
     /// Returns whether a job that can run has fallen behind.
     fn is_overdue(&self) -> bool {
         let is_deferred = |name| self.shared.retry_queue.contains_job(name);
-        (self.jobs.0.iter()).any(|(name, job)| job.is_overdue() && !is_deferred(name))
+        self.jobs
+            .0
+            .iter()
+            .any(|(name, job)| job.is_overdue() && !is_deferred(name))
     }
 
     /// Runs one bounded step of the next job that has work, or returns how long to sleep.
@@ -203,7 +206,8 @@ impl Manager {
             }
         }
         let view = View::new(&pinned.state, &keys.barrier);
-        let (due, retry_queue) = (&self.shared.time_index.due, &self.shared.retry_queue);
+        let due = &self.shared.time_index.due;
+        let retry_queue = &self.shared.retry_queue;
         let idle = idle_wait(due, retry_queue, is_expiration_held, &view, pinned.now)?;
         Ok(StepOutcome::Idle(idle))
     }
@@ -285,7 +289,8 @@ impl Manager {
             Ok(planned) => planned,
             Err(error) => return Ok(Attempt::Failed(error.reason)),
         };
-        let (mut bytes, mut revision) = (0, None);
+        let mut bytes = 0;
+        let mut revision = None;
         if let Some(reads) = reads {
             // Steps run one at a time, so they leave room for other revocations.
             let txn = Prepared::new(reads, txn, None, &keys.barrier)?.into_revocation();

@@ -33,13 +33,14 @@ impl Reporter {
 
     /// Reports whether expiration is suspended after a restore.
     pub(super) fn report_hold(&self, held: bool) {
-        match held {
-            false => self.problems.clear(EXPIRATION_HELD),
-            true => self.problems.set(
+        if held {
+            self.problems.set(
                 EXPIRATION_HELD,
                 "Expiration is held after a restore. Expired tokens and leases are \
                  rejected, but are not deleted until an operator resumes expiration.",
-            ),
+            )
+        } else {
+            self.problems.clear(EXPIRATION_HELD)
         }
     }
 

@@ -45,12 +45,13 @@ impl Scheduler {
     /// Returns the maximum number of rows for the job's next step. A paced job, which pauses after
     /// each step, takes smaller ones.
     pub(super) fn rows_max(&self, kind: JobKind, is_paced: bool) -> usize {
-        let limit = match is_paced {
-            true => CREDENTIAL_REVOCATION_BATCH,
-            false => (self.rows_needed).clamp(
+        let limit = if is_paced {
+            CREDENTIAL_REVOCATION_BATCH
+        } else {
+            self.rows_needed.clamp(
                 limit!(CLEANUP_ROWS_MAX),
                 limit!(CLEANUP_LARGE_STEP_ROWS_MAX),
-            ),
+            )
         };
         let shrunk = self.rows_max.get(kind.name);
         shrunk.map_or(limit, |rows| limit.min(*rows))

@@ -130,9 +130,12 @@ fn report_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
 }
 
 fn report_replication(problems: &Problems, node: &Node) {
-    let report = |kind, present: bool, text: &str| match present {
-        true => problems.set(kind, text),
-        false => problems.clear(kind),
+    let report = |kind, present: bool, text: &str| {
+        if present {
+            problems.set(kind, text)
+        } else {
+            problems.clear(kind)
+        }
     };
     report(
         DISK_STALLED,

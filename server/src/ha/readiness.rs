@@ -29,7 +29,8 @@ pub struct Readiness {
 impl Readiness {
     /// Creates the readiness of a node that is not ready yet.
     pub fn new(state: State, streams: Streams) -> Self {
-        let (keys, watched) = (Arc::clone(&state.keys), streams.clone());
+        let keys = Arc::clone(&state.keys);
+        let watched = streams.clone();
         Self {
             shedding: Shedding::new(move || keys.is_sealed() || watched.is_shedding()),
             health: watch::Sender::default(),
@@ -54,12 +55,16 @@ impl Readiness {
     pub(super) fn update(&mut self, is_audited: bool) {
         let node = &self.state.node;
         let unsealed = !self.state.keys.is_sealed();
-        let condition = match unsealed {
-            false => Condition::Sealed,
-            true if node.quorum() == Quorum::Removed => Condition::Removed,
-            true if !node.can_serve_reads() => Condition::Stalled,
-            true if !is_audited => Condition::Unaudited,
-            true => Condition::Ready,
+        let condition = if !unsealed {
+            Condition::Sealed
+        } else if node.quorum() == Quorum::Removed {
+            Condition::Removed
+        } else if !node.can_serve_reads() {
+            Condition::Stalled
+        } else if !is_audited {
+            Condition::Unaudited
+        } else {
+            Condition::Ready
         };
         let sheds = self.outage.sheds(condition, Instant::now());
         if sheds && !self.streams.is_shedding() {

@@ -101,7 +101,8 @@ fn external_age(state: &State) -> Result<Duration, Error> {
     let keys = state.keys.get().ok_or_else(Error::sealed)?;
     let view = View::new(&store, &keys.barrier);
     let now_ms = state.node.cluster_time_ms();
-    let (mut oldest_ms, mut last) = (now_ms, None);
+    let mut oldest_ms = now_ms;
+    let mut last = None;
     while let Some(connection) = credential::next_connection(&view, last.as_ref())? {
         for stage in [RevocationStage::Revoked, RevocationStage::Expired] {
             let range = CredentialQueue::stage_range(&connection, stage);

@@ -49,7 +49,8 @@ pub async fn run(
 }
 
 async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsReload)>) {
-    let (metrics, problems) = (&instance.metrics.edge, &instance.problems);
+    let metrics = &instance.metrics.edge;
+    let problems = &instance.problems;
     let certificates = CertificateCheck::new(metrics, listeners);
     let mut voters = VoterCheck::new(metrics);
     let mut non_voters = NonVoterCheck::new(metrics, instance.sealer.join_role(false));

@@ -154,7 +154,8 @@ impl RecordCounter {
         let mut counts = Counts::default();
         for (mut start, end) in CountedKind::ranges() {
             loop {
-                let (view, end) = (view.clone(), end.clone());
+                let view = view.clone();
+                let end = end.clone();
                 let page = move || view.scan_keys(&start, &end, RECORD_COUNT_PAGE_ROWS);
                 let keys = self.read(page).await?;
                 self.keys_read.inc_by(keys.len() as u64);

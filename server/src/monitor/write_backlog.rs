@@ -16,9 +16,10 @@ pub(super) struct WriteBacklogCheck {
 
 impl WriteBacklogCheck {
     pub(super) fn check(&mut self, is_congested: bool, problems: &Problems) {
-        self.level = match is_congested {
-            true => CHECKS.min(self.level + 1),
-            false => self.level.saturating_sub(1),
+        self.level = if is_congested {
+            CHECKS.min(self.level + 1)
+        } else {
+            self.level.saturating_sub(1)
         };
         match self.level {
             0 => problems.clear(WRITE_BACKLOG),

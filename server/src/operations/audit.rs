@@ -123,7 +123,10 @@ impl Call for v1::HashAuditInputRequest {
                 .ok_or_else(Error::sealed)?;
             let path = parse_path("path", &self.path)?;
             let barrier = Arc::clone(&keys.barrier);
-            let hash = (context.instance.audit).hash(&barrier, path.as_str(), &self.input)?;
+            let hash = context
+                .instance
+                .audit
+                .hash(&barrier, path.as_str(), &self.input)?;
             Ok(Some(v1::HashAuditInputResponse { hash }))
         }))
     }

@@ -35,9 +35,10 @@ impl Call for v1::RestoreOptions {
         if self.recover && !self.force {
             return Err(Error::invalid_argument("recover: requires force"));
         }
-        Ok(match self.force {
-            true => Administer::ForceRestoreSnapshot,
-            false => Administer::RestoreSnapshot,
+        Ok(if self.force {
+            Administer::ForceRestoreSnapshot
+        } else {
+            Administer::RestoreSnapshot
         })
     }
 }

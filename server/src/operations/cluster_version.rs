@@ -21,10 +21,8 @@ impl Call for v1::RaiseClusterVersionRequest {
 
     fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let (node, deadline) = (
-                context.instance.state.node.clone(),
-                context.requester.deadline,
-            );
+            let node = context.instance.state.node.clone();
+            let deadline = context.requester.deadline;
             let writes = raise_writes(&context.instance.state)?;
             // A separate task keeps joins blocked until the commit even if the caller disconnects.
             let task =

@@ -175,9 +175,10 @@ impl Call for v1::RevokePrefixRequest {
 
     fn action(&self) -> Result<RevokePrefix, Error> {
         let prefix = parse_path("prefix", &self.prefix)?;
-        Ok(match self.force {
-            true => RevokePrefix::Forced(prefix),
-            false => RevokePrefix::Normal(prefix),
+        Ok(if self.force {
+            RevokePrefix::Forced(prefix)
+        } else {
+            RevokePrefix::Normal(prefix)
         })
     }
 

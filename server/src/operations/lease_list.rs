@@ -26,9 +26,10 @@ impl Call for v1::ListLeasesRequest {
     const IS_LIST: bool = true;
 
     fn action(&self) -> Result<ListLeases, Error> {
-        match self.irrevocable {
-            true => Ok(ListLeases::Irrevocable),
-            false => prefix(&self.prefix).map(ListLeases::Under),
+        if self.irrevocable {
+            Ok(ListLeases::Irrevocable)
+        } else {
+            prefix(&self.prefix).map(ListLeases::Under)
         }
     }
 
@@ -60,7 +61,8 @@ impl Call for v1::ListLeasesRequest {
     /// directory are adjacent, and one of them is enough to represent the directory.
     fn reduce(&self, page: &mut Self::Answer) {
         if !self.irrevocable {
-            (page.leases).dedup_by_key(|lease| direct_child(&self.prefix, &lease.lease_id));
+            page.leases
+                .dedup_by_key(|lease| direct_child(&self.prefix, &lease.lease_id));
         }
         for lease in &mut page.leases {
             *lease = v1::LeaseSummary {
@@ -108,9 +110,10 @@ impl Call for v1::CountLeasesRequest {
     const IS_LIST: bool = true;
 
     fn action(&self) -> Result<ListLeases, Error> {
-        match self.irrevocable {
-            true => Ok(ListLeases::CountIrrevocable),
-            false => prefix(&self.prefix).map(ListLeases::Under),
+        if self.irrevocable {
+            Ok(ListLeases::CountIrrevocable)
+        } else {
+            prefix(&self.prefix).map(ListLeases::Under)
         }
     }
 
@@ -186,9 +189,10 @@ fn list_page(
         return list_irrevocable(permit, request);
     }
     let after = page_start(&request.page_token, NameChain::from_slice)?;
-    let list_scope = match request.readable {
-        true => LeaseListScope::Readable,
-        false => LeaseListScope::Managed,
+    let list_scope = if request.readable {
+        LeaseListScope::Readable
+    } else {
+        LeaseListScope::Managed
     };
     let page = list(
         permit,

@@ -119,9 +119,10 @@ impl Call for v1::UnmountRequest {
                 .external_results
                 .follow_up(FollowUp::Revoke(revocation));
         }
-        let warnings = match plan.response {
-            true => Vec::new(),
-            false => vec!["nothing is mounted at this path".to_owned()],
+        let warnings = if plan.response {
+            Vec::new()
+        } else {
+            vec!["nothing is mounted at this path".to_owned()]
         };
         Ok(Planned {
             txn: plan.txn,
@@ -151,7 +152,9 @@ impl Call for v1::TuneMountRequest {
             max_ttl: ttl_update("max_lease_ttl", &self.max_lease_ttl)?,
             options: self.options.clone().into_iter().collect(),
             token_type: role_token_type(self.token_type)?,
-            user_lockout: (self.user_lockout_config.as_ref())
+            user_lockout: self
+                .user_lockout_config
+                .as_ref()
                 .map(lockout_change)
                 .transpose()?,
             audit_request: audit_keys(&self.audit_non_hmac_request_keys),
@@ -189,7 +192,8 @@ impl Call for v1::RemountRequest {
         permit: &Permit<'_, ManageMounts>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        let (from, to) = (parse_path("from", &self.from)?, parse_path("to", &self.to)?);
+        let from = parse_path("from", &self.from)?;
+        let to = parse_path("to", &self.to)?;
         let plan = mount::remount(permit, &from, to, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
@@ -392,7 +396,8 @@ fn public_mount_to_proto(mount: MountRecord) -> v1::MountInfo {
 }
 
 fn mount_to_proto(info: MountInfo) -> v1::MountInfo {
-    let (mount, effective) = (info.mount, info.effective);
+    let mount = info.mount;
+    let effective = info.effective;
     let token_type = match mount.kind() {
         MountKind::Auth => token_type(mount.token_type).into(),
         MountKind::Secrets => v1::RoleTokenType::Unspecified.into(),
@@ -435,9 +440,10 @@ fn mount_to_proto(info: MountInfo) -> v1::MountInfo {
         listing_visibility: attributes.listing_visibility,
         passthrough_request_headers: attributes.passthrough_request_headers,
         allowed_response_headers: attributes.allowed_response_headers,
-        type_alias: match attributes.generic_alias {
-            true => GENERIC.to_owned(),
-            false => String::new(),
+        type_alias: if attributes.generic_alias {
+            GENERIC.to_owned()
+        } else {
+            String::new()
         },
     }
 }

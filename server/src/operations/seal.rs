@@ -27,7 +27,8 @@ impl UnauthenticatedCall for v1::InitRequest {
         _remote: Option<SocketAddr>,
     ) -> Result<v1::InitResponse, Error> {
         // A separate task finishes initialization even if the caller disconnects.
-        let (sealer, founding) = (Arc::clone(&instance.sealer), instance.founding.clone());
+        let sealer = Arc::clone(&instance.sealer);
+        let founding = instance.founding.clone();
         let plan = InitPlan {
             shares: self.secret_shares,
             threshold: self.secret_threshold,
@@ -82,8 +83,10 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         instance: &Instance,
         remote: Option<SocketAddr>,
     ) -> Result<v1::UnsealResponse, Error> {
-        let (share, reset) = (Secret::new(std::mem::take(&mut self.share)), self.reset);
-        let (migrate, recover) = (self.migrate, self.recover);
+        let share = Secret::new(std::mem::take(&mut self.share));
+        let reset = self.reset;
+        let migrate = self.migrate;
+        let recover = self.recover;
         if share.expose().len() > SHARE_BYTES_MAX {
             return Err(Error::invalid_argument("share: too long to be a key share"));
         }
@@ -135,10 +138,8 @@ impl Call for v1::SealRequest {
 
     fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let (node, keys) = (
-                context.instance.state.node.clone(),
-                context.instance.state.keys.clone(),
-            );
+            let node = context.instance.state.node.clone();
+            let keys = context.instance.state.keys.clone();
             let sealed = tokio::spawn(async move { seal::seal(&node, &keys).await });
             sealed
                 .await

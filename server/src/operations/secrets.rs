@@ -251,17 +251,19 @@ impl Call for v1::WriteRequest {
     /// The first attempt may have created the entry, so a retry is allowed by the permission for
     /// either state.
     fn reauthorize(&self, scope: &Scope<'_>) -> Result<(), Error> {
-        let (context, caller) = (scope.context, scope.caller);
+        let context = scope.context;
+        let caller = scope.caller;
         let target = Target::find(context, caller, &self.path, Verb::Write, &self.data)?;
         let context = token::Context {
             parameters: &target,
             ..context
         };
         let allowed = allowed(context, caller, target.candidate_actions())?;
-        match allowed.contains(&true) {
-            true => Ok(()),
+        if allowed.contains(&true) {
+            Ok(())
+        } else {
             // Authorize again to get the specific denial.
-            false => authorize(scope, &self.path, Verb::Write, &self.data).map(drop),
+            authorize(scope, &self.path, Verb::Write, &self.data).map(drop)
         }
     }
 
@@ -321,7 +323,8 @@ fn run_unauthenticated(
 ) -> Result<(Run, Option<v1::Auth>), Error> {
     let mut run =
         target.run_unauthenticated(scope.context, &mut SystemRandom, scope.external_results)?;
-    let (login, mut new_token) = (run.reply.login.take(), None);
+    let login = run.reply.login.take();
+    let mut new_token = None;
     if let Some(Login {
         alias,
         token_params,

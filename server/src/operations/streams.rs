@@ -155,8 +155,11 @@ impl AuthorizedCall for Renewals<'_> {
     }
 
     fn plan(&self, _options: &ListOptions) -> Result<Planned<CallResponse>, Error> {
-        let (mut txn, mut results, mut seen) = (Txn::default(), Vec::new(), BTreeSet::new());
-        let (mut bytes, mut denied) = (0, None);
+        let mut txn = Txn::default();
+        let mut results = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut bytes = 0;
+        let mut denied = None;
         let authorizer = Authorizer::new(self.1.context, self.1.caller)?;
         for renewal in &self.0.renewals {
             let id = renewal.lease_id.as_str();

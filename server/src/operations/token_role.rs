@@ -156,7 +156,10 @@ fn role_change(call: &v1::WriteTokenRoleRequest) -> Result<RoleChange, Error> {
             .transpose()?,
         token_type: role_token_type(call.token_type)?,
         no_default_policy: call.no_default_policy,
-        allowed_entity_aliases: (call.allowed_entity_aliases.clone()).map(|texts| texts.values),
+        allowed_entity_aliases: call
+            .allowed_entity_aliases
+            .clone()
+            .map(|texts| texts.values),
     })
 }
 

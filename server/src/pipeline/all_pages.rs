@@ -97,9 +97,10 @@ fn trim_to_window<C: Call>(
     }
     let rows = rows.min(window.limit.unwrap_or(usize::MAX));
     let bytes = shrink_to_fit(call, response);
-    match rows > LIST_ROWS_MAX || bytes > LIST_BYTES_MAX {
-        true => Err(too_many_rows()),
-        false => Ok(bytes),
+    if rows > LIST_ROWS_MAX || bytes > LIST_BYTES_MAX {
+        Err(too_many_rows())
+    } else {
+        Ok(bytes)
     }
 }
 

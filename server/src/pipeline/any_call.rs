@@ -148,9 +148,10 @@ impl<C: Call> AuthorizedCall for TypedAuthorizedCall<'_, C> {
     }
 
     fn plan(&self, options: &ListOptions) -> Result<Planned<CallResponse>, Error> {
-        let planned = match C::IS_LIST {
-            true => lists::plan(self.call, &self.permit, &self.scope, options),
-            false => self.call.plan(&self.permit, &self.scope),
+        let planned = if C::IS_LIST {
+            lists::plan(self.call, &self.permit, &self.scope, options)
+        } else {
+            self.call.plan(&self.permit, &self.scope)
         };
         let planned = planned.map_err(|error| error.at_path(&AnyCall::path(self.call)))?;
         Ok(planned.into())

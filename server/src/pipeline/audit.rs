@@ -108,7 +108,9 @@ impl Pipeline {
         if let Some(keys) = self.state.keys.get().filter(|_| self.audit.is_enabled()) {
             context.audit.set_path(path, scope.context, &keys.barrier);
             context.audit.set_caller(scope.caller);
-            (context.audit).set_authorization(scope.context, scope.caller, access);
+            context
+                .audit
+                .set_authorization(scope.context, scope.caller, access);
         }
     }
 
@@ -120,11 +122,11 @@ impl Pipeline {
         let Some((pinned, keys)) = self.state.try_pin_local() else {
             return;
         };
-        let (view, ttl) = (
-            View::new(&pinned.state, &keys.barrier),
-            self.state.ttl.load(),
-        );
-        (context.audit).capture_headers(pinned.context(&view, &keys, &ttl, &(), None));
+        let view = View::new(&pinned.state, &keys.barrier);
+        let ttl = self.state.ttl.load();
+        context
+            .audit
+            .capture_headers(pinned.context(&view, &keys, &ttl, &(), None));
     }
 
     /// Writes the response record for a call that this node served, and returns the result.
@@ -159,9 +161,10 @@ impl Pipeline {
             return response;
         }
         context.audit.mark_recorded();
-        let record = match details.is_request_recorded {
-            true => RecordKind::Response,
-            false => RecordKind::Both,
+        let record = if details.is_request_recorded {
+            RecordKind::Response
+        } else {
+            RecordKind::Both
         };
 
         let served = response.as_ref().ok();
@@ -189,7 +192,8 @@ impl Pipeline {
             wrap_info: response.as_ref().ok().and_then(CallResponse::wrap_info),
             error,
         };
-        let (is_forwarded, created) = (details.is_forwarded, std::mem::take(&mut details.created));
+        let is_forwarded = details.is_forwarded;
+        let created = std::mem::take(&mut details.created);
 
         let generation = self.audit.generation();
         let write = |details| self.record(record, (call, context, details), &outcome);
@@ -276,7 +280,8 @@ impl Pipeline {
                 .ok()
                 .filter(|token| !token.is_empty()),
             caller: details.caller.as_ref(),
-            operation: (details.operation)
+            operation: details
+                .operation
                 .or_else(|| call.operation())
                 .or_else(|| context.audit.operation()),
             path: &details.path,
@@ -289,7 +294,8 @@ impl Pipeline {
             rule: details.rule.as_ref(),
         };
         let barrier = details.barrier.as_deref();
-        (self.audit).write(&|device| format_records(record, device, barrier, &request, outcome))
+        self.audit
+            .write(&|device| format_records(record, device, barrier, &request, outcome))
     }
 }
 

@@ -107,7 +107,8 @@ impl BindTurn {
 impl Drop for BindTurn {
     fn drop(&mut self) {
         if *self.has_uncounted_failure.get_mut() {
-            (self.failed_logins).record_failure(&self.attempt, self.started);
+            self.failed_logins
+                .record_failure(&self.attempt, self.started);
         }
         self.logins.running.fetch_sub(1, Ordering::SeqCst);
         self.logins.finished.notify_one();

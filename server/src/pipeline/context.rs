@@ -72,7 +72,8 @@ impl Context {
     /// The token or the wrapping TTL is malformed.
     pub fn from_request<T>(request: &Request<T>, options: CallOptions) -> Result<Self, Error> {
         let extensions = request.extensions();
-        let (address, connection) = (request.remote_addr(), extensions.get::<ConnInfo>());
+        let address = request.remote_addr();
+        let connection = extensions.get::<ConnInfo>();
         let remote = match connection.filter(|connection| connection.remote == address) {
             Some(connection) => connection.remote_text().map(str::to_owned),
             // A trusted proxy has reported the address.

@@ -133,9 +133,10 @@ impl Pipeline {
             deadline: context.deadline,
             external_results,
         };
-        match caller.is_use_limited() {
-            true => self.decide_use_limited(call, scope, context),
-            false => Ok(to_decision(view, self.plan(call, scope, context))),
+        if caller.is_use_limited() {
+            self.decide_use_limited(call, scope, context)
+        } else {
+            Ok(to_decision(view, self.plan(call, scope, context)))
         }
     }
 
@@ -163,12 +164,13 @@ impl Pipeline {
         // Otherwise anyone could create any number of wrapping tokens, for example by reading a
         // CA certificate.
         let is_wrapped_read = call.kind().access == Access::Read && context.wrap.is_some();
-        Some(
-            planned.and_then(|planned| match is_wrapped_read && planned.txn.is_empty() {
-                true => Err(wrapping_unsupported()),
-                false => self.wrap(call, context, token_context, planned),
-            }),
-        )
+        Some(planned.and_then(|planned| {
+            if is_wrapped_read && planned.txn.is_empty() {
+                Err(wrapping_unsupported())
+            } else {
+                self.wrap(call, context, token_context, planned)
+            }
+        }))
     }
 
     /// Decides the call of a use-limited token. It spends a use whether it succeeds or fails, in the
@@ -212,12 +214,15 @@ impl Pipeline {
         scope: Scope<'_>,
         context: &Context,
     ) -> Result<Planned<CallResponse>, Error> {
-        let (view, now) = (scope.context.view, scope.context.now);
+        let view = scope.context.view;
+        let now = scope.context.now;
         let plan = || {
             let permitted = call.authorize(scope);
             if self.audit.is_enabled() {
                 let access = permitted.as_ref().map(|permitted| permitted.access());
-                (context.audit).set_authorization(scope.context, scope.caller, access);
+                context
+                    .audit
+                    .set_authorization(scope.context, scope.caller, access);
             }
             let permitted = permitted?;
             if let Some(expected) = &context.expected_mount {
@@ -233,9 +238,10 @@ impl Pipeline {
             }
             let planned = planned?;
             // An incomplete response is wrapped later, when it is complete.
-            match scope.external_results.is_completed_later() {
-                true => Ok(planned),
-                false => self.wrap(call, context, scope.context, planned),
+            if scope.external_results.is_completed_later() {
+                Ok(planned)
+            } else {
+                self.wrap(call, context, scope.context, planned)
             }
         };
         let Some(key) = request_key(call, &scope)? else {
@@ -286,9 +292,13 @@ impl Pipeline {
             // The record stays pending until the external system has created the credential.
             let until = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
             let pending = PendingRequest::new(key.clone(), response.clone(), until);
-            match (scope.external_results).defer_idempotency_record(|| pending.clone()) {
-                true => pending.begin(view, &mut planned.txn, attempt, &mut SystemRandom)?,
-                false => key.record(view, &mut planned.txn, response, now, &mut SystemRandom)?,
+            if scope
+                .external_results
+                .defer_idempotency_record(|| pending.clone())
+            {
+                pending.begin(view, &mut planned.txn, attempt, &mut SystemRandom)?
+            } else {
+                key.record(view, &mut planned.txn, response, now, &mut SystemRandom)?
             }
         }
         Ok(planned)

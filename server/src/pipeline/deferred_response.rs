@@ -66,9 +66,10 @@ impl CallResponse {
     /// The saved wrapping details cannot be decoded.
     pub(super) fn from_saved(saved: &SavedResponse) -> Result<Self, Error> {
         let bytes = Bytes::from_owner(Zeroizing::new(saved.bytes.expose().clone()));
-        match saved.wrapped {
-            true => Self::from_parts(Bytes::new(), bytes),
-            false => Ok(Self::encoded(bytes)),
+        if saved.wrapped {
+            Self::from_parts(Bytes::new(), bytes)
+        } else {
+            Ok(Self::encoded(bytes))
         }
     }
 }

@@ -174,7 +174,9 @@ impl<'a> RunningCall<'a> {
 
     /// Pins a state, and authenticates, routes, authorizes and plans the call on it.
     async fn plan(&mut self) -> Result<(Attempt, Decision), Error> {
-        let (pipeline, call, context) = (self.pipeline, self.call, self.context);
+        let pipeline = self.pipeline;
+        let call = self.call;
+        let context = self.context;
         let worker = if self.external_results.has_slow_plan() {
             let job = cpu_queues::job(
                 call.kind().method,
@@ -224,7 +226,8 @@ impl<'a> RunningCall<'a> {
     }
 
     async fn pin(&mut self, source: StateSource) -> Result<Pinned, Error> {
-        let (state, deadline) = (&self.pipeline.state, self.context.deadline);
+        let state = &self.pipeline.state;
+        let deadline = self.context.deadline;
         let kind = self.call.kind();
         match source {
             // A list can report the revision that it is complete at, and the latest state lacks
@@ -245,11 +248,13 @@ impl<'a> RunningCall<'a> {
         if let Some(key) = self.submitter.contended_key()
             && basis.is_some_and(|basis| basis.depends_on.is_some())
         {
-            (self.pipeline).record_contention(self.call, self.context, self.access, key);
+            self.pipeline
+                .record_contention(self.call, self.context, self.access, key);
         }
-        let committed = match commit.spends_use {
-            true => Committed::TokenUse,
-            false => Committed::Writes,
+        let committed = if commit.spends_use {
+            Committed::TokenUse
+        } else {
+            Committed::Writes
         };
         let prepared = Prepared::new(commit.reads, commit.txn, basis, &attempt.keys.barrier)?;
         match self.submitter.submit(prepared).await {
@@ -263,7 +268,8 @@ impl<'a> RunningCall<'a> {
 
     /// Executes the external call at which the plan stopped.
     async fn call_external(&mut self, pending: ExternalCall) -> Result<Step, Error> {
-        let (work, state) = (&self.pipeline.external_work, &self.pipeline.state);
+        let work = &self.pipeline.external_work;
+        let state = &self.pipeline.state;
         work.execute(state, pending, &mut self.external_results, self.context)
             .await?;
         Ok(Step::Replan(Replan::ExternalResult))
@@ -271,7 +277,8 @@ impl<'a> RunningCall<'a> {
 
     /// Waits until no renewal of an expired token or lease can commit any more.
     async fn await_expiry(&mut self, pending: PendingExpiry) -> Result<Step, Error> {
-        let (state, deadline) = (&self.pipeline.state, self.context.deadline);
+        let state = &self.pipeline.state;
+        let deadline = self.context.deadline;
         self.expiry_wait.wait(state, pending, deadline).await?;
         Ok(Step::Replan(Replan::Waited))
     }
@@ -279,7 +286,9 @@ impl<'a> RunningCall<'a> {
     /// Counts a login's outcome. If the call succeeded, runs its follow-up and then its node-local
     /// effect, either of which may complete or replace the response.
     async fn finish(&mut self, outcome: Outcome) -> Result<CallResponse, Error> {
-        let (pipeline, call, context) = (self.pipeline, self.call, self.context);
+        let pipeline = self.pipeline;
+        let call = self.call;
+        let context = self.context;
         let adjust = move |error| outcome.committed.adjust(error);
         pipeline.count_login(&self.external_results, &outcome.response);
         if let Some(warning) = self.external_results.take_failure_warning() {

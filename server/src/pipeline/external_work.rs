@@ -127,7 +127,8 @@ impl ExternalWork {
         guards: impl Send + 'static,
         context: &Context,
     ) -> Result<LdapOutcome, Error> {
-        let (credentials, deadline) = (Arc::clone(&self.credentials), context.deadline);
+        let credentials = Arc::clone(&self.credentials);
+        let deadline = context.deadline;
         let abandoned = CancellationToken::new();
         let _cancel_on_drop = abandoned.clone().drop_guard();
         let task = tokio::spawn(async move {
@@ -141,6 +142,7 @@ impl ExternalWork {
             }
             outcome
         });
-        (task.await).map_err(|_| Error::internal("the LDAP request failed unexpectedly"))
+        task.await
+            .map_err(|_| Error::internal("the LDAP request failed unexpectedly"))
     }
 }

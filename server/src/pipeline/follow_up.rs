@@ -55,14 +55,15 @@ impl Pipeline {
         (call, response): (&dyn AnyCall, CallResponse),
         context: &Context,
     ) -> Result<CallResponse, Error> {
-        let (state, credentials) = (&self.state, &self.external_work.credentials);
+        let state = &self.state;
+        let credentials = &self.external_work.credentials;
         match follow_up {
             FollowUp::Issue(issue) => {
                 let (caller, result_receiver) = oneshot::channel();
-                let (planned, deferred_response) = match issue.create.generates_secret_externally()
-                {
-                    true => (None, Some(self.defer_response(call, context, response))),
-                    false => (Some(response), None),
+                let (planned, deferred_response) = if issue.create.generates_secret_externally() {
+                    (None, Some(self.defer_response(call, context, response)))
+                } else {
+                    (Some(response), None)
                 };
                 let task = IssueTask {
                     state: state.clone(),
@@ -83,7 +84,8 @@ impl Pipeline {
                 }
             }
             FollowUp::Rotate(rotation) => {
-                let (state, credentials) = (state.clone(), Arc::clone(credentials));
+                let state = state.clone();
+                let credentials = Arc::clone(credentials);
                 let rotation_task = tokio::spawn(async move {
                     passwords::rotate(&state, &credentials, &rotation).await
                 });
@@ -154,10 +156,8 @@ impl IssueTask {
         // attempt as abandoned.
         let may_still_begin = || node.is_active() && node.cluster_time_ms() <= begin_deadline_ms;
         let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
-        let (drivers, marker) = (
-            &self.credentials.drivers,
-            (&self.issue.lease, node.cluster_id()),
-        );
+        let drivers = &self.credentials.drivers;
+        let marker = (&self.issue.lease, node.cluster_id());
         let creation = drivers.create(&self.issue.create, marker, &may_still_begin, deadline);
         let (result, created) = creation.await;
         // With a request ID, a caller that has disconnected can still fetch the response.
@@ -194,7 +194,8 @@ impl IssueTask {
     /// Confirms the credential: extends its short initial lease to the full TTL, and saves the
     /// response under the request ID.
     async fn confirm(&self, generated: Option<Zeroizing<Vec<u8>>>) -> IssueOutcome {
-        let (issue, is_confirmed) = (&self.issue, AtomicBool::new(false));
+        let issue = &self.issue;
+        let is_confirmed = AtomicBool::new(false);
         let completed = Mutex::new(None);
         let confirm: TxnPlanner<'_> = &|context, random| {
             let plan = credential::confirm(context, &issue.lease, random)?;
@@ -222,15 +223,14 @@ impl IssueTask {
         };
         let committed = commit(&self.state, confirm).await;
         committed.map_err(Error::after_commit)?;
-        match is_confirmed.load(Relaxed) {
-            true => Ok(completed
+        if is_confirmed.load(Relaxed) {
+            Ok(completed
                 .into_inner()
-                .unwrap_or_else(PoisonError::into_inner)),
-            false => {
-                let message = "the token became invalid or the mount was removed while the credential \
+                .unwrap_or_else(PoisonError::into_inner))
+        } else {
+            let message = "the token became invalid or the mount was removed while the credential \
                      was being created; the credential is being revoked";
-                Err(Error::new(Code::Aborted, "LEASE_ENDED", message))
-            }
+            Err(Error::new(Code::Aborted, "LEASE_ENDED", message))
         }
     }
 
@@ -265,7 +265,8 @@ async fn wait_for_revocation(
     let max_wait = wait_start + Duration::from_millis(CREDENTIAL_REVOCATION_WAIT_MS_MAX);
     let margin = Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX);
     let wait_deadline = max_wait.min(deadline.checked_sub(margin).unwrap_or(wait_start));
-    let (mut progress, mut started_at) = (credentials.progress(), None);
+    let mut progress = credentials.progress();
+    let mut started_at = None;
     loop {
         let (now, Some(pending)) =
             pending_revocations(state, &revocation.credentials, deadline).await?

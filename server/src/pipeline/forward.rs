@@ -92,8 +92,9 @@ pub async fn send(
     let leadership = *node.leadership().borrow();
     let (channel, mut call) = prepare_forward(node, kind.method, body, context)?;
     let sender = pipeline.forwarder.sender(node);
-    let batched =
-        (sender.as_deref()).and_then(|sender| sender.enqueue(&mut call, context.deadline));
+    let batched = sender
+        .as_deref()
+        .and_then(|sender| sender.enqueue(&mut call, context.deadline));
     let result = match batched {
         Some(batched) => batched.result().await,
         // Boxed, so that every call's future does not reserve memory for it.
@@ -204,7 +205,11 @@ pub fn prepare_forward(
             .as_ref()
             .map(|raw_parameters| raw_parameters.0.clone()),
         expected_mount: context.expected_mount.clone().map(Into::into),
-        audited_headers: (context.audit.details().headers.into_iter())
+        audited_headers: context
+            .audit
+            .details()
+            .headers
+            .into_iter()
             .map(|header| ForwardHeader {
                 name: header.name,
                 value: header.value,

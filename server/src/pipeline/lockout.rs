@@ -30,10 +30,8 @@ impl Pipeline {
         let Some(attempt) = external_results.record_outcome(error_reason, now) else {
             return;
         };
-        let (state, failed_logins) = (
-            self.state.clone(),
-            Arc::clone(&self.external_work.failed_logins),
-        );
+        let state = self.state.clone();
+        let failed_logins = Arc::clone(&self.external_work.failed_logins);
         tokio::spawn(async move {
             if let Err(error) = lock_user(&state, &failed_logins, &attempt).await {
                 tracing::warn!(

@@ -115,10 +115,22 @@ impl MessageReader<'_> {
     fn ignores(&self, sent: &Parameter<'_>) -> bool {
         let is_named = |field: &Field| sent.names.iter().any(|name| name == field.name);
         if !self.declared.iter().any(is_named) {
-            return (self.declared.iter().flat_map(|field| field.members)).any(is_named);
+            return self
+                .declared
+                .iter()
+                .flat_map(|field| field.members)
+                .any(is_named);
         }
-        let is_empty = (sent.canonical.as_ref()).is_some_and(|value| value.entries.is_empty());
-        is_empty && !(self.parameters.list.iter()).any(|one| one.names == sent.names)
+        let is_empty = sent
+            .canonical
+            .as_ref()
+            .is_some_and(|value| value.entries.is_empty());
+        is_empty
+            && !self
+                .parameters
+                .list
+                .iter()
+                .any(|one| one.names == sent.names)
     }
 
     fn add_call(&mut self, call: &dyn AnyCall) -> Option<()> {

@@ -56,10 +56,8 @@ impl Pipeline {
     /// snapshot install, the whole path counts as one, so that no spelling escapes its limit.
     fn find_name(&self, path: &str) -> Option<NameInPath> {
         let found = self.state.try_pin_local().and_then(|(pinned, keys)| {
-            let (view, ttl) = (
-                View::new(&pinned.state, &keys.barrier),
-                self.state.ttl.load(),
-            );
+            let view = View::new(&pinned.state, &keys.barrier);
+            let ttl = self.state.ttl.load();
             NameInPath::find(pinned.context(&view, &keys, &ttl, &(), None), path).ok()
         });
         found.unwrap_or(Some(NameInPath {

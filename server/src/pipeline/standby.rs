@@ -59,9 +59,10 @@ impl Pipeline {
         self.check_for_older_leader(call, context).await?;
         self.capture_audit_headers(context);
         let body = Bytes::from_owner(call.encode());
-        let sent = match self_removal::is_requested(&self.state.node, kind, &body) {
-            true => self_removal::forward(self, kind, body, context).await,
-            false => forward::send(self, kind, body, context).await,
+        let sent = if self_removal::is_requested(&self.state.node, kind, &body) {
+            self_removal::forward(self, kind, body, context).await
+        } else {
+            forward::send(self, kind, body, context).await
         };
         older_leader::check_result(kind, &sent)?;
         let was_not_delivered = sent.as_ref().is_err_and(forward::is_no_active_node);

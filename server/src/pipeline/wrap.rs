@@ -176,9 +176,10 @@ impl Pipeline {
         // responses that cannot be requested again, such as key shares and root tokens, cannot be
         // wrapped.
         if self.has_effect(call, context) {
-            return match self.state.node.is_active() && call.share_charge().is_none() {
-                true => Ok(planned),
-                false => Err(wrapping_unsupported()),
+            return if self.state.node.is_active() && call.share_charge().is_none() {
+                Ok(planned)
+            } else {
+                Err(wrapping_unsupported())
             };
         }
         let wrapped = wrapping.wrap(token_context, planned.response)?;
@@ -204,7 +205,8 @@ impl Pipeline {
         let Some(rendered) = wrapping.render(response.clone())? else {
             return Ok(CallResponse::encoded(response));
         };
-        let (ttl, mut wrapped) = (self.state.ttl.load(), None);
+        let ttl = self.state.ttl.load();
+        let mut wrapped = None;
         let committed = self.state.commit(context.deadline, |pinned, view, keys| {
             let token_context = pinned.context(view, keys, &ttl, &(), None);
             let mut planned = wrapping.create_wrapping_token(token_context, &rendered)?;

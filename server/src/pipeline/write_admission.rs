@@ -40,7 +40,8 @@ impl Pipeline {
         context: &Context,
         decision: Option<&Decision>,
     ) -> WriteShare {
-        let (caller, declared) = (self.identify_locally(context), call.kind().urgency);
+        let caller = self.identify_locally(context);
+        let declared = call.kind().urgency;
         match (caller, decision) {
             (Some(caller), _) if caller.is_root() => WriteShare::Operator,
             _ if declared != Urgency::Ordinary => share_for(declared),
@@ -48,7 +49,9 @@ impl Pipeline {
             (None, _) => WriteShare::Ordinary,
             (Some(_), Some(decision)) => planned_share(decision),
             // Only its plan shows that a policy change or a backend's endpoint withdraws access.
-            (Some(_), None) => (self.plan_locally(call, context).as_ref())
+            (Some(_), None) => self
+                .plan_locally(call, context)
+                .as_ref()
                 .map_or(WriteShare::Ordinary, planned_share),
         }
     }
@@ -56,7 +59,8 @@ impl Pipeline {
     fn plan_locally(&self, call: &dyn AnyCall, context: &Context) -> Option<Decision> {
         let (pinned, keys) = self.state.try_pin_local()?;
         let mut external_results = self.external_work.new_results();
-        (self.decide(call, context, (&pinned, &keys), &mut external_results)).ok()
+        self.decide(call, context, (&pinned, &keys), &mut external_results)
+            .ok()
     }
 }
 

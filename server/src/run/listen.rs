@@ -51,11 +51,16 @@ pub(super) async fn listen(
             .map_err(|error| build_error(&error))?;
     }
     methods.add(console::ROOT);
-    methods.add_patterns(http::patterns(), |path| match console::serves(path) {
-        true => console::ROOT,
-        false => http::pattern_of(path),
+    methods.add_patterns(http::patterns(), |path| {
+        if console::serves(path) {
+            console::ROOT
+        } else {
+            http::pattern_of(path)
+        }
     });
-    let grpc_web = (config.ui).then_some::<GrpcWebTranslator>(console::translate_grpc_web);
+    let grpc_web = config
+        .ui
+        .then_some::<GrpcWebTranslator>(console::translate_grpc_web);
     let edge = Edge {
         metrics: Arc::clone(metrics),
         methods: Arc::new(methods),

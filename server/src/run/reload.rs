@@ -36,9 +36,10 @@ pub(super) struct Reloader {
 impl Reloader {
     /// Reloads everything and logs the result.
     pub async fn run(&mut self) {
-        let read = match self.paths.is_empty() {
-            true => Ok(None),
-            false => self.read().await.map(Some),
+        let read = if self.paths.is_empty() {
+            Ok(None)
+        } else {
+            self.read().await.map(Some)
         };
         match read {
             Ok(Some((config, ttl))) => self.apply(config, ttl).await,
@@ -96,7 +97,8 @@ impl Reloader {
         self.audit.configure(new.audit.clone()).await;
         // Keep the old values of settings that need a restart, so that the next reload compares
         // against what is in effect.
-        let (old, mut effective) = (&self.config, self.config.clone());
+        let old = &self.config;
+        let mut effective = self.config.clone();
         effective.log.level = new.log.level;
         effective.audit = new.audit.clone();
         (effective.default_lease_ttl, effective.max_lease_ttl) =

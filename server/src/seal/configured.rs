@@ -107,7 +107,10 @@ impl ConfiguredSeals {
             return Ok(false);
         };
         if [new.kind(), old.kind()] != [stored.provider.as_str(); 2]
-            || (new.is_configured_key(stored).await).map_err(provider_failed)?
+            || new
+                .is_configured_key(stored)
+                .await
+                .map_err(provider_failed)?
         {
             return Ok(false);
         }
@@ -167,7 +170,11 @@ async fn check_wrapped_by(
     stored: &StoredRootKey,
 ) -> Result<(), Error> {
     decrypt_stored_key(provider, stored).await?;
-    if (provider.is_configured_key(stored).await).map_err(provider_failed)? {
+    if provider
+        .is_configured_key(stored)
+        .await
+        .map_err(provider_failed)?
+    {
         return Ok(());
     }
     let message = format!("the cluster uses key {:?}", stored.key_id);

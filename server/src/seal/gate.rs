@@ -226,7 +226,8 @@ impl JoinGate for SealJoinGate {
                 ..JoinChallenge::default()
             }
         } else {
-            let (config, digests) = (&keys.seal_info.config, &keys.seal_info.digests);
+            let config = &keys.seal_info.config;
+            let digests = &keys.seal_info.digests;
             let sealed = keys.join.challenge(public_key, expires, &mut SystemRandom);
             JoinChallenge {
                 shares: config.shares.into(),
@@ -282,7 +283,8 @@ impl JoinGate for SealJoinGate {
         name: &str,
         request: &InitStatusRequest,
     ) -> Result<InitStatusResponse, Status> {
-        let (provider, keys) = (self.seals.provider.as_deref(), (caller_key, own_key));
+        let provider = self.seals.provider.as_deref();
+        let keys = (caller_key, own_key);
         self.uninitialized
             .prove(provider, keys, name, request)
             .await
@@ -290,7 +292,8 @@ impl JoinGate for SealJoinGate {
 
     fn admitted(&self, member: &Member, proof: &ChallengeProof) {
         let challenge = decode_challenge(&proof.challenge);
-        let (name, address) = (&member.name, &member.peer_address);
+        let name = &member.name;
+        let address = &member.peer_address;
         if challenge.is_some_and(|challenge| !challenge.provider_key.is_empty()) {
             tracing::warn!(
                 name,
@@ -327,11 +330,13 @@ impl JoinRequirement {
         if !challenge.provider_key.is_empty() {
             return StoredRootKey::from_bytes(&challenge.provider_key).map(Self::Provider);
         }
-        let digests = match challenge.share_digests.is_empty() {
-            true => None,
-            false => Some(ShareDigests::from_bytes(&challenge.share_digests)?),
+        let digests = if challenge.share_digests.is_empty() {
+            None
+        } else {
+            Some(ShareDigests::from_bytes(&challenge.share_digests)?)
         };
-        let (shares, threshold) = (challenge.shares, challenge.threshold);
+        let shares = challenge.shares;
+        let threshold = challenge.threshold;
         Some(Self::Shares(
             shares.try_into().ok()?,
             threshold.try_into().ok()?,

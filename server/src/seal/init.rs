@@ -107,7 +107,8 @@ impl InitPlan {
                      recovery_pgp_keys",
                 ));
             }
-            let (shares, threshold) = (self.recovery_shares, self.recovery_threshold);
+            let shares = self.recovery_shares;
+            let threshold = self.recovery_threshold;
             (shares, threshold, "recovery_")
         } else {
             let is_given = (self.recovery_shares, self.recovery_threshold) != (0, 0);
@@ -321,7 +322,8 @@ impl Sealer {
         stored: Option<StoredRootKey>,
         initiator: Initiator,
     ) -> Result<InitKeys, Error> {
-        let (shares, threshold) = (plan.shares, plan.threshold);
+        let shares = plan.shares;
+        let threshold = plan.threshold;
         let deadline = Instant::now() + ELECTION_WAIT;
         let now = UnixMillis::new(self.node.cluster_time_ms());
         let keyring = Keyring::generate(now, &mut SystemRandom);

@@ -55,19 +55,16 @@ impl Sealer {
             let should_log = last_logged.as_ref().is_none_or(|(message, at)| {
                 *message != error.message || at.elapsed() >= LOG_REPEAT_INTERVAL
             });
-            match is_rejected {
-                true if should_log => {
+            if is_rejected {
+                if should_log {
                     tracing::warn!("failed to join the cluster: {}", error.message);
                     last_logged = Some((error.message, Instant::now()));
                 }
-                true => {}
-                false if last_waiting_log.is_none_or(|at| at.elapsed() >= LOG_REPEAT_INTERVAL) => {
-                    self.log_waiting(&error, last_waiting_log.is_none());
-                    last_waiting_log = Some(Instant::now());
-                }
-                false => {
-                    tracing::debug!(reason = error.reason, "no cluster member is reachable yet")
-                }
+            } else if last_waiting_log.is_none_or(|at| at.elapsed() >= LOG_REPEAT_INTERVAL) {
+                self.log_waiting(&error, last_waiting_log.is_none());
+                last_waiting_log = Some(Instant::now());
+            } else {
+                tracing::debug!(reason = error.reason, "no cluster member is reachable yet");
             }
             // A rejection is unlikely to be resolved quickly.
             sleep(if is_rejected {
@@ -86,15 +83,17 @@ impl Sealer {
     fn log_waiting(&self, error: &Error, is_first: bool) {
         let targets = self.retry_join.iter();
         let addresses: Vec<_> = targets.map(|target| target.peer_addr.to_string()).collect();
-        let (retry_join, cause) = (addresses.join(","), &error.message);
-        match is_first {
-            true => tracing::info!(%retry_join, %cause, "waiting for a cluster to join"),
-            false => tracing::warn!(
+        let retry_join = addresses.join(",");
+        let cause = &error.message;
+        if is_first {
+            tracing::info!(%retry_join, %cause, "waiting for a cluster to join")
+        } else {
+            tracing::warn!(
                 %retry_join,
                 %cause,
                 "still waiting for a cluster to join; check the retry_join addresses, or if the \
                  cluster is new, initialize and unseal one node"
-            ),
+            )
         }
     }
 
@@ -106,7 +105,8 @@ impl Sealer {
     /// Returns the role for an attempt of `retry_join`. An operator may have requested another one than
     /// the configuration, in a join that is waiting for key shares.
     fn retry_role(&self) -> Role {
-        (self.join_target()).map_or(self.configured_role, |target| target.role)
+        self.join_target()
+            .map_or(self.configured_role, |target| target.role)
     }
 
     /// Tries each target once.

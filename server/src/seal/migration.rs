@@ -79,9 +79,10 @@ impl Sealer {
     pub(super) async fn catch_up_and_check_migrate_flag(&self, migrate: bool) -> Result<(), Error> {
         let is_allowed = || self.check_migrate_flag(migrate).is_ok();
         self.catch_up_until(CATCH_UP_WAIT, is_allowed).await;
-        match self.keys.is_sealed() {
-            true => self.check_migrate_flag(migrate),
-            false => Ok(()),
+        if self.keys.is_sealed() {
+            self.check_migrate_flag(migrate)
+        } else {
+            Ok(())
         }
     }
 
@@ -122,7 +123,9 @@ impl Sealer {
             _ => combined_key,
         };
         let quorum = {
-            let (keys, _) = (self.decrypt_keyring(&root)?).ok_or_else(Error::not_initialized)?;
+            let (keys, _) = self
+                .decrypt_keyring(&root)?
+                .ok_or_else(Error::not_initialized)?;
             let state = StateView(self.node.view()?);
             let view = View::new(&state, &keys.barrier);
             check_can_migrate(&view)?;

@@ -248,17 +248,23 @@ impl Sealer {
         let (shares, threshold) = share_config.unwrap_or_default();
         let sealed = self.keys.is_sealed();
         let progress_snapshot = self.progress_snapshot().clone();
-        let is_expiration_paused = match self.node.is_initialized() {
-            true => expiration_hold(&StateView(self.node.view()?))?.is_some(),
-            false => false,
+        let is_expiration_paused = if self.node.is_initialized() {
+            expiration_hold(&StateView(self.node.view()?))?.is_some()
+        } else {
+            false
         };
         let info = self.seal_info()?;
         let has_data = info.is_some();
-        let migration =
-            (info.as_ref()).is_some_and(|info| self.seals.compare(info) == SealMatch::Migration);
+        let migration = info
+            .as_ref()
+            .is_some_and(|info| self.seals.compare(info) == SealMatch::Migration);
         let provider = match info {
             Some(info) => info.stored.map(|stored| stored.provider),
-            None => (self.seals.provider.as_ref()).map(|provider| provider.kind().to_owned()),
+            None => self
+                .seals
+                .provider
+                .as_ref()
+                .map(|provider| provider.kind().to_owned()),
         };
         let ha = self.node.status().map(|status| {
             let leader = status.members.iter().find(|member| member.leader);

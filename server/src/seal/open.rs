@@ -83,9 +83,10 @@ impl Sealer {
         }
         // Catching up may have applied a seal migration.
         self.check_migrate_flag(migrate)?;
-        let (root, approval) = match migrate {
-            true => self.approve_migration(combined_key.clone(), shares).await?,
-            false => (combined_key.clone(), None),
+        let (root, approval) = if migrate {
+            self.approve_migration(combined_key.clone(), shares).await?
+        } else {
+            (combined_key.clone(), None)
         };
         self.decrypt_keyring_until_accepted(&root, |_, _| true)
             .await?;
@@ -144,7 +145,8 @@ impl Sealer {
     /// end of the log may contain a rekey. Waits briefly for the result. If no leader appears in
     /// that time, verification continues in the background.
     async fn reverify(&self, root: RootKey, combined_key: RootKey) -> Result<(), Error> {
-        let (node, keys) = (self.node.clone(), self.keys.clone());
+        let node = self.node.clone();
+        let keys = self.keys.clone();
         let task = tokio::spawn(async move {
             verify_on_current_state(&node, &keys, &root, &combined_key).await
         });

@@ -44,7 +44,8 @@ struct Statement<'a> {
 
 impl Statement<'_> {
     fn encode(self) -> Vec<u8> {
-        let (name, founder) = (self.name.as_bytes(), self.founder.as_bytes());
+        let name = self.name.as_bytes();
+        let founder = self.founder.as_bytes();
         let parts = [self.nonce, self.caller_key, self.peer_key, name, founder];
         let with_length = |part: &[u8]| [&(part.len() as u64).to_be_bytes(), part].concat();
         parts.map(with_length).concat()

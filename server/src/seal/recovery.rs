@@ -92,9 +92,10 @@ impl Sealer {
                 "the cluster is sealed with key shares; submit them without -recover",
             ));
         }
-        match self.has_recovery_unseal()? {
-            true => Ok(()),
-            false => Err(SealError::RecoveryUnsealDisabled.into()),
+        if self.has_recovery_unseal()? {
+            Ok(())
+        } else {
+            Err(SealError::RecoveryUnsealDisabled.into())
         }
     }
 
@@ -128,7 +129,9 @@ impl Sealer {
     /// Decrypts the keys in this node's state with the recovery key, without installing them.
     fn recover_keys(&self, recovery_key: &RootKey) -> Result<Unsealed, Error> {
         let root = recovery::recover_root_key(&StateView(self.node.view()?), recovery_key)?;
-        let (keys, _) = (self.decrypt_keyring(&root)?).ok_or_else(Error::not_initialized)?;
+        let (keys, _) = self
+            .decrypt_keyring(&root)?
+            .ok_or_else(Error::not_initialized)?;
         Ok(keys)
     }
 
@@ -140,7 +143,7 @@ impl Sealer {
             return Ok(());
         };
         if decrypt_stored_key(provider, &stored).await.is_ok()
-            && (provider.is_configured_key(&stored).await).unwrap_or(true)
+            && provider.is_configured_key(&stored).await.unwrap_or(true)
         {
             return Err(no_migration(
                 "the configured seal decrypts the root key, so there is nothing to recover; this \

@@ -44,8 +44,10 @@ impl Sealer {
     ) {
         let is_active = || self.node.is_active() && !self.keys.is_sealed();
         loop {
-            let (mut backoff, mut failures) = (Backoff::default(), 0_u32);
-            let (mut check_at, mut decrypt_at) = (Instant::now(), Instant::now());
+            let mut backoff = Backoff::default();
+            let mut failures = 0_u32;
+            let mut check_at = Instant::now();
+            let mut decrypt_at = Instant::now();
             while is_active() {
                 if Instant::now() < check_at {
                     sleep(POLL_INTERVAL).await;
@@ -148,7 +150,8 @@ impl Sealer {
 }
 
 fn report(problems: &Problems, failures: u32, error: &Error) {
-    let (reason, error) = (error.reason, error.message.as_str());
+    let reason = error.reason;
+    let error = error.message.as_str();
     tracing::warn!(
         reason,
         error,

@@ -106,9 +106,10 @@ impl ShareRateLimiter {
     /// # Errors
     /// RESOURCE_EXHAUSTED, with a retry delay, if the limit is exceeded.
     pub fn spend(&self, remote: &str, is_authorized: bool) -> Result<(), Error> {
-        let buckets = match is_authorized {
-            true => &self.authorized,
-            false => &self.unauthenticated,
+        let buckets = if is_authorized {
+            &self.authorized
+        } else {
+            &self.unauthenticated
         };
         buckets
             .spend_at(parse_client_ip(remote).map(network_of), Instant::now())

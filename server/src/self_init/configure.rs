@@ -55,7 +55,8 @@ impl Configurator {
     pub fn start(self: &Arc<Self>, deactivated: CancellationToken) {
         let this = Arc::clone(self);
         tokio::spawn(deactivated.run_until_cancelled_owned(async move {
-            let (pipeline, mut check) = (&this.services.pipeline, PendingCheck::default());
+            let pipeline = &this.services.pipeline;
+            let mut check = PendingCheck::default();
             loop {
                 if check.is_pending(&pipeline.state.node) == Some(true) {
                     let prefix = "failed to configure the new cluster";
@@ -173,7 +174,8 @@ impl Marker<'_> {
         &self,
         plan: impl Fn(Context<'_>, PendingSelfInit) -> Result<(Txn, T), Error>,
     ) -> Result<Option<T>, Error> {
-        let (state, mut result) = (self.0, None);
+        let state = self.0;
+        let mut result = None;
         let committed = state.commit(Instant::now() + COMMIT_TIMEOUT, |pinned, view, keys| {
             result = None;
             let Some(row) = view.get::<SelfInits>(&())? else {

@@ -29,12 +29,15 @@ pub(super) fn evaluate(
 pub(super) fn read(source: &Source, started: &[SelfInitRequest]) -> Result<Value, String> {
     match source {
         Source::Variable { name, is_required } => match std::env::var_os(name) {
-            Some(value) => (value.into_string().map(Value::from))
+            Some(value) => value
+                .into_string()
+                .map(Value::from)
                 .map_err(|_| format!("environment variable {name} is not UTF-8")),
             None if *is_required => Err(format!("environment variable {name} is not set")),
             None => Ok("".into()),
         },
-        Source::File(path) => (std::fs::read_to_string(path).map(Value::from))
+        Source::File(path) => std::fs::read_to_string(path)
+            .map(Value::from)
             .map_err(|error| format!("failed to read {}: {error}", path.display())),
         Source::Earlier { request, selector } => {
             let earlier = started.iter().find(|earlier| earlier.name == *request);
@@ -46,7 +49,9 @@ pub(super) fn read(source: &Source, started: &[SelfInitRequest]) -> Result<Value
                 index => value.get(usize::try_from(index.as_u64()?).ok()?),
             });
             let selector = Value::from(selector.as_slice());
-            (selected.cloned()).ok_or_else(|| format!("request {request:?} has no {selector}"))
+            selected
+                .cloned()
+                .ok_or_else(|| format!("request {request:?} has no {selector}"))
         }
     }
 }

@@ -71,13 +71,14 @@ impl Founding {
             sleep(FOUNDER_WAIT).await;
         }
         while !self.has_cluster() {
-            let result = match self.name == founder {
-                true => self.found_cluster().await,
-                false => Err(format!(
+            let result = if self.name == founder {
+                self.found_cluster().await
+            } else {
+                Err(format!(
                     "only node {founder:?} may found the cluster, and this node has found no \
                      cluster to join"
                 )
-                .into()),
+                .into())
             };
             if let Err(obstacle) = result
                 && !self.has_cluster()
@@ -105,7 +106,8 @@ impl Founding {
         let guard = Guard(self, ClaimState::Initializing);
         // A consumed claim is the usual obstacle, and needs no call to the provider or the peers.
         guard.read_claim().await?;
-        let (config, applier) = (self.config.clone(), self.applier.clone());
+        let config = self.config.clone();
+        let applier = self.applier.clone();
         let allows_api_audit = self.allows_api_audit;
         // Find what would fail after initialization, as far as that is possible without a cluster.
         let plan = spawn_blocking(move || {
@@ -184,7 +186,9 @@ impl Guard<'_> {
             founder_key,
             cluster_id: cluster_id.map(hex::encode).unwrap_or_default(),
             // The shares of a lost cluster still belong to its snapshots.
-            recovery_keys: (stored.claim.iter())
+            recovery_keys: stored
+                .claim
+                .iter()
                 .flat_map(|claim| claim.recovery_keys.clone())
                 .collect(),
         };
@@ -203,7 +207,8 @@ impl Guard<'_> {
     async fn take_claim(&self) -> Result<(), String> {
         let founding = self.0;
         let (stored, own) = self.read_claim().await?;
-        let (peers, founder) = (&founding.config.peers, founding.config.founder.as_str());
+        let peers = &founding.config.peers;
+        let founder = founding.config.founder.as_str();
         let sealer = &founding.sealer;
         let checked = sealer.check_peers_uninitialized(peers, &founding.name, founder);
         let checked = checked.await;

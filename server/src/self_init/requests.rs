@@ -150,9 +150,10 @@ impl Prepared {
         if self.enables_audit_device() && !allows_audit {
             return Err("the API cannot enable audit devices; use an audit stanza".to_owned());
         }
-        match generic::serves(self.operation, path) {
-            true => Ok(()),
-            false => Err(format!("{} {path} is not supported", self.method)),
+        if generic::serves(self.operation, path) {
+            Ok(())
+        } else {
+            Err(format!("{} {path} is not supported", self.method))
         }
     }
 
@@ -161,7 +162,8 @@ impl Prepared {
     }
 
     async fn send(&self, api: &LocalApi) -> Result<LocalResponse, String> {
-        let (body, headers) = (self.body.as_bytes(), self.headers.clone());
+        let body = self.body.as_bytes();
+        let headers = self.headers.clone();
         let token = self.token.as_ref().map(|token| token.as_str());
         api.send_with(self.method, &self.target, body, headers, token)
             .await
@@ -243,7 +245,8 @@ impl<'a> Runner<'a> {
         fail::fail_point!("self_init::before_request", |_| std::process::abort());
         let response = prepared.send(self.api).await.map_err(invalid)?;
         fail::fail_point!("self_init::after_request", |_| std::process::abort());
-        let (status, errors) = (response.status, response.errors());
+        let status = response.status;
+        let errors = response.errors();
         let mut result = json!({ "request": prepared.fields });
         match status {
             200..300 => {

@@ -21,19 +21,22 @@ impl State {
         mut plan: impl FnMut(&Pinned, &View<'_>, &Unsealed) -> Result<Option<Txn>, Error>,
     ) -> Result<bool, Error> {
         let mut submitter = Submitter::new(self, None, deadline);
-        let (mut needs_quorum_read, mut on_latest_state) = (false, false);
+        let mut needs_quorum_read = false;
+        let mut on_latest_state = false;
         let mut overload_backoff = Backoff::default();
         // The loop ends by the deadline, because `pin` checks it.
         loop {
             let (prepared, basis) = {
-                let pinned = match on_latest_state {
-                    true => submitter.pin_latest().await?,
-                    false => self.pin(needs_quorum_read, deadline).await?,
+                let pinned = if on_latest_state {
+                    submitter.pin_latest().await?
+                } else {
+                    self.pin(needs_quorum_read, deadline).await?
                 };
                 let keys = self.keys.get().ok_or_else(Error::sealed)?;
                 let view = View::new(&pinned.state, &keys.barrier);
                 let outcome = plan(&pinned, &view, &keys);
-                let (reads, basis) = (view.into_reads(), pinned.state.0.basis());
+                let reads = view.into_reads();
+                let basis = pinned.state.0.basis();
                 let prepared = match outcome {
                     Ok(Some(txn)) => Some(Prepared::new(reads, txn, basis, &keys.barrier)?),
                     outcome if needs_quorum_read && !on_latest_state => {

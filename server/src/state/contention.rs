@@ -133,10 +133,8 @@ impl Contention {
 
     /// Records that requests like `request` are contending for the row with this key.
     pub fn set_hint(&self, request: impl Hash, key: Bytes) {
-        let (request, expires) = (
-            self.hasher.hash_one(request),
-            Instant::now() + HINT_LIFETIME,
-        );
+        let request = self.hasher.hash_one(request);
+        let expires = Instant::now() + HINT_LIFETIME;
         let mut hints = lock(&self.hints);
         hints.resize(HINT_SLOTS, None);
         hints[request as usize % HINT_SLOTS] = Some(Hint {

@@ -60,7 +60,9 @@ impl ExpiryWait {
     ) -> Result<(), Error> {
         tenure_platform::reached("request waits until an expiry is final");
         let wait_max = Duration::from_millis(EXPIRY_WAIT_MS_MAX);
-        let give_up_at = *(self.give_up_at).get_or_insert_with(|| Instant::now() + wait_max);
+        let give_up_at = *self
+            .give_up_at
+            .get_or_insert_with(|| Instant::now() + wait_max);
         self.repeats = Some(pending.now);
         let mut applied = state.node.watch_applied()?;
         let expiry_ms = pending.expiry.get();

@@ -205,7 +205,9 @@ impl Keys {
     }
 
     fn expected_root(&self) -> MutexGuard<'_, Weak<RootKey>> {
-        (self.expected_root.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.expected_root
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Drops the keys.

@@ -88,7 +88,8 @@ impl ApplyObserver for StateObserver {
         self.records.applied(applied.changes);
         let keys = self.keys.get();
         let barrier = keys.as_ref().map(|keys| &*keys.barrier);
-        (self.watches).applied(applied.changes, applied.revision, barrier);
+        self.watches
+            .applied(applied.changes, applied.revision, barrier);
         let earliest = applied.changes.iter().filter_map(|change| match change {
             Change::Put { key, .. } => TimeIndex::time_of(key),
             _ => None,

@@ -122,7 +122,8 @@ pub fn transaction(
         Urgency::Revocation => Lane::Revocation,
     };
     planned.seal_events(barrier, &mut SystemRandom)?;
-    let (mut ops, mut at_revision) = (Vec::new(), Vec::new());
+    let mut ops = Vec::new();
+    let mut at_revision = Vec::new();
     for op in planned.into_ops() {
         match op {
             Op::Put {

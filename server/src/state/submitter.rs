@@ -49,9 +49,10 @@ impl Prepared {
         basis: Option<Basis>,
         barrier: &Barrier,
     ) -> Result<Self, Error> {
-        let visibility = match txn.is_readable_before_commit() {
-            true => Visibility::Immediate,
-            false => Visibility::AfterCommit,
+        let visibility = if txn.is_readable_before_commit() {
+            Visibility::Immediate
+        } else {
+            Visibility::AfterCommit
         };
         Ok(Self {
             txn: transaction(reads, txn, barrier)?,

@@ -80,7 +80,8 @@ impl ExpirationWakeup {
 
     /// Returns the latest revision that has announced any work. It may not be readable yet.
     pub fn announced_revision(&self) -> u64 {
-        (self.revision.load(SeqCst))
+        self.revision
+            .load(SeqCst)
             .max(self.revocations_revision.load(SeqCst))
             .max(self.last_cleanup_revision())
     }

@@ -114,7 +114,9 @@ impl WatchIndex {
             [Trigger::Topic(topic), Trigger::EventTable(table)]
         });
         let topics = index.hash_all(triggers);
-        (index.triggers).extend(topics.iter().map(|topic| (*topic, id)));
+        index
+            .triggers
+            .extend(topics.iter().map(|topic| (*topic, id)));
         if index.recent.is_none() && index.is_watched(Events::ID) {
             index.recent = Some(RecentEvents::after(index.revision));
         }
@@ -134,7 +136,10 @@ impl WatchIndex {
 
     /// Makes every stream check again whether it can continue.
     pub fn recheck_all(&self) {
-        (self.lock().streams.values_mut()).for_each(IndexedStream::request_recheck);
+        self.lock()
+            .streams
+            .values_mut()
+            .for_each(IndexedStream::request_recheck);
     }
 
     /// Wakes the streams that are due for an authorization at this cluster time. Timers follow
@@ -369,7 +374,9 @@ impl Subscription {
             for row in &self.rows {
                 index.triggers.remove(&(*row, self.id));
             }
-            (index.triggers).extend(rows.iter().map(|row| (*row, self.id)));
+            index
+                .triggers
+                .extend(rows.iter().map(|row| (*row, self.id)));
             self.rows = rows;
         }
         let applied_revision = index.revision;
@@ -382,9 +389,10 @@ impl Subscription {
             stream.changed_revision = applied_revision;
         }
         stream.earliest_recheck_ms = now.get().saturating_add(STREAM_RECHECK_MS_MIN);
-        let recheck_at_ms = match stream.changed_revision > reads.revision {
-            true => stream.earliest_recheck_ms,
-            false => now.get().saturating_add(STREAM_RECHECK_MS_MAX),
+        let recheck_at_ms = if stream.changed_revision > reads.revision {
+            stream.earliest_recheck_ms
+        } else {
+            now.get().saturating_add(STREAM_RECHECK_MS_MAX)
         };
         let expires_ms = expires.map_or(u64::MAX, UnixMillis::get);
         // A time in the past must not make the stream spin, so it waits for the clock to advance.

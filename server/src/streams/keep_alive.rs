@@ -128,11 +128,14 @@ impl KeepAliveTask {
     async fn recheck(&self, subscription: &mut Subscription) -> Result<(), Error> {
         wait_until_readable(&self.pipeline, subscription.take().revision).await?;
         let subscribe = |scope: &Scope<'_>, _| {
-            let (context, expires) = (scope.context, scope.caller.entry().valid_until());
+            let context = scope.context;
+            let expires = scope.caller.entry().valid_until();
             subscription.authorized(&context.view.reads(), context.now, expires);
             Ok(())
         };
-        (self.pipeline.recheck_locally(&self.context, &(), subscribe)).await
+        self.pipeline
+            .recheck_locally(&self.context, &(), subscribe)
+            .await
     }
 
     /// Executes a message as an ordinary request, with the stream's token and connection.
@@ -153,10 +156,9 @@ impl KeepAliveTask {
         }
         // Check the stream's token here, because a message that carries other tokens may make no
         // call with it.
-        (self
-            .pipeline
-            .recheck_locally(&self.context, &(), |_, _| Ok(())))
-        .await?;
+        self.pipeline
+            .recheck_locally(&self.context, &(), |_, _| Ok(()))
+            .await?;
         let caller = (&self.metadata, &extensions);
         named::renew(&self.pipeline, caller, message.renewals, tokens).await
     }

@@ -123,9 +123,10 @@ impl StreamLimiter {
         token_count: usize,
     ) -> Result<StreamSlot, Error> {
         let mut slot = self.admit(owner, false)?;
-        match slot.named_tokens.resize(token_count) {
-            true => Ok(slot),
-            false => Err(Error::too_many_streams()),
+        if slot.named_tokens.resize(token_count) {
+            Ok(slot)
+        } else {
+            Err(Error::too_many_streams())
         }
     }
 
@@ -135,9 +136,10 @@ impl StreamLimiter {
     }
 
     fn admit(&self, owner: &StreamOwner, is_evictable: bool) -> Result<StreamSlot, Error> {
-        let slot_class = match owner.is_root {
-            true => SlotClass::Unrestricted,
-            false => SlotClass::Common,
+        let slot_class = if owner.is_root {
+            SlotClass::Unrestricted
+        } else {
+            SlotClass::Common
         };
         let activity = Arc::default();
         let evictable = is_evictable.then_some(&activity);

@@ -67,7 +67,8 @@ impl Streams {
             Err(error) => {
                 let status = Status::from(error);
                 // The request was already audited as successful, so record the failure too.
-                (pipeline.audit_final_response(&watch_request, &context, Err(status.clone())))
+                pipeline
+                    .audit_final_response(&watch_request, &context, Err(status.clone()))
                     .await;
                 Err(status)
             }
@@ -94,7 +95,7 @@ impl Streams {
             if pipeline.audit.is_enabled() {
                 // Needed for the audit record when the watch closes.
                 context.audit.set_caller(scope.caller);
-                (context.audit).set_authorization(
+                context.audit.set_authorization(
                     scope.context,
                     scope.caller,
                     Ok(permit.action().required_access()),
@@ -105,9 +106,10 @@ impl Streams {
             let slot = self.slots.watch(&StreamOwner::new(scope)?, tokens.len());
             let slot =
                 slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(ShedReason::Streams))?;
-            let named_tokens = match action.names_tokens {
-                true => Some(WatchedTokens::open(scope.context, &action, &tokens)?),
-                false => None,
+            let named_tokens = if action.names_tokens {
+                Some(WatchedTokens::open(scope.context, &action, &tokens)?)
+            } else {
+                None
             };
             Ok((WatchFilter::open(&permit)?, named_tokens, slot))
         };
@@ -118,7 +120,9 @@ impl Streams {
             Some(named_tokens) => named_tokens.topics(),
             None => event_filter.topics(),
         };
-        let subscription = (self.watch_index).subscribe(topics.into_iter().map(Topic::Leases));
+        let subscription = self
+            .watch_index
+            .subscribe(topics.into_iter().map(Topic::Leases));
         let mut task = WatchTask {
             watch: Watch {
                 streams: self.clone(),
@@ -140,7 +144,8 @@ impl Streams {
                 () = sender.messages.closed() => Ok(()),
                 result = task.serve(&sender) => result,
             };
-            let (result, watch) = (result.map_err(Status::from), &task.watch);
+            let result = result.map_err(Status::from);
+            let watch = &task.watch;
             // Audit the close under the same request ID as the open.
             let pipeline = &watch.pipeline;
             Box::pin(pipeline.audit_final_response(&watch.request, &watch.context, result.clone()))
@@ -195,7 +200,10 @@ impl WatchTask {
             if has_backlog {
                 events = Box::pin(self.read_events()).await?;
             }
-            let has_notices = (self.named_tokens.as_ref()).is_some_and(WatchedTokens::has_notices);
+            let has_notices = self
+                .named_tokens
+                .as_ref()
+                .is_some_and(WatchedTokens::has_notices);
             if !events.is_empty() || has_notices || Instant::now() >= progress_at {
                 Box::pin(self.send(sender, events)).await?;
                 progress_at = Instant::now() + PROGRESS_INTERVAL;
@@ -239,7 +247,8 @@ impl WatchTask {
         let parameters = CallParameters::for_stream(&watch.request);
         let check = |scope: &Scope<'_>, is_confirmed| {
             watch.authorize(scope)?;
-            let (view, now) = (scope.context.view, scope.context.now);
+            let view = scope.context.view;
+            let now = scope.context.now;
             let mut expires = scope.caller.entry().authorized_until(scope.context)?;
             let mut reads = view.reads();
             if let Some(named_tokens) = &mut self.named_tokens {
@@ -260,10 +269,10 @@ impl WatchTask {
             self.subscription.authorized(&reads, now, expires);
             Ok(())
         };
-        (watch
+        watch
             .pipeline
-            .recheck_locally(&watch.context, &parameters, check))
-        .await
+            .recheck_locally(&watch.context, &parameters, check)
+            .await
     }
 
     /// Reads a message's worth of events from one state, authorizes them against that same state,
@@ -281,7 +290,8 @@ impl WatchTask {
                 EventPage::Events(revisions, to) => (revisions, to),
                 EventPage::Compacted { oldest } => return Err(Error::compacted(oldest)),
             };
-            let (mut visible, mut bytes) = (Vec::new(), 0);
+            let mut visible = Vec::new();
+            let mut bytes = 0;
             for RevisionEvents { revision, events } in revisions {
                 for event in events.iter() {
                     let is_visible = match &mut self.named_tokens {
@@ -300,10 +310,10 @@ impl WatchTask {
             }
             Ok((visible, to))
         };
-        let (events, to) = (watch
+        let (events, to) = watch
             .pipeline
-            .recheck_locally(&watch.context, &parameters, read))
-        .await?;
+            .recheck_locally(&watch.context, &parameters, read)
+            .await?;
         self.cursor.delivered_to = to;
         Ok(events)
     }

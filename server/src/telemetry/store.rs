@@ -45,7 +45,8 @@ impl StoreMetrics {
     }
 
     pub(super) fn register(&self, registry: &mut Registry) {
-        let (term, leader) = (self.term.clone(), self.leader_id.clone());
+        let term = self.term.clone();
+        let leader = self.leader_id.clone();
         registry.register("raft_term", "Current Raft term", term);
         registry.register(
             "raft_leader_id",
@@ -78,7 +79,8 @@ impl StoreMetrics {
             "Revision of the last transaction",
             self.revision.clone(),
         );
-        let (bytes, voters) = (self.log_bytes.clone(), self.voters.clone());
+        let bytes = self.log_bytes.clone();
+        let voters = self.voters.clone();
         registry.register_with_unit(
             "raft_log",
             "Size of the Raft log since the last snapshot",

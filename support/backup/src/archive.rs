@@ -140,9 +140,12 @@ fn checksum(header: &[u8; BLOCK]) -> u64 {
     let (offset, length) = CHECKSUM;
     let checksum_field = offset..offset + length;
     let bytes = header.iter().enumerate();
-    let counted = bytes.map(|(offset, byte)| match checksum_field.contains(&offset) {
-        true => u64::from(b' '),
-        false => u64::from(*byte),
+    let counted = bytes.map(|(offset, byte)| {
+        if checksum_field.contains(&offset) {
+            u64::from(b' ')
+        } else {
+            u64::from(*byte)
+        }
     });
     counted.sum()
 }
@@ -234,7 +237,9 @@ impl Packed {
     fn decompress_some(&mut self, input: &mut BytesMut) -> Result<Option<Vec<u8>>, FormatError> {
         let mut decompressed = Vec::with_capacity(SNAPSHOT_UNPACKED_BYTES);
         let total_in_before = self.gzip.total_in();
-        let progress = (self.gzip).decompress_vec(input, &mut decompressed, FlushDecompress::None);
+        let progress = self
+            .gzip
+            .decompress_vec(input, &mut decompressed, FlushDecompress::None);
         let progress = progress.map_err(|_| FormatError::Checksum)?;
         let read = usize::try_from(self.gzip.total_in() - total_in_before).unwrap_or(usize::MAX);
         input.advance(read.min(input.len()));

@@ -200,7 +200,8 @@ impl HttpClient {
                 Some(proxy) => format!("{} through the proxy {}", url.authority(), proxy.uri()),
                 None => url.authority().to_owned(),
             },
-            proxy_credentials: (proxy.filter(|_| !url.is_tls()))
+            proxy_credentials: proxy
+                .filter(|_| !url.is_tls())
                 .and_then(|proxy| proxy.basic_auth().cloned()),
             pooled: builder.build(Connector {
                 ack_timeout: Some(Duration::from_millis(POOL_ACK_MS_MAX)),
@@ -327,9 +328,10 @@ impl HttpClient {
             Err(_) => format!("timed out after {} ms", time_limit.as_millis()),
         };
         let was_sent = connection.connection_metadata().is_some();
-        let problem = match was_sent {
-            true => format!("the request to {} failed: {cause}", self.name),
-            false => format!("failed to connect to {}: {cause}", self.name),
+        let problem = if was_sent {
+            format!("the request to {} failed: {cause}", self.name)
+        } else {
+            format!("failed to connect to {}: {cause}", self.name)
         };
         Err(SendError {
             problem,

@@ -25,13 +25,14 @@ pub(crate) fn proxy_for(
     };
     // Go, and therefore Vault, also accepts `*.domain` and `host:port`, and applies `*` to IP
     // addresses.
-    let (no_proxy, port) = (
-        read("NO_PROXY").unwrap_or_default(),
-        format!(":{}", url.port()),
-    );
+    let no_proxy = read("NO_PROXY").unwrap_or_default();
+    let port = format!(":{}", url.port());
     let exceptions = no_proxy.split(',').map(str::trim).map(|entry| match entry {
         "*" => "*,0.0.0.0/0,::/0",
-        entry => (entry.strip_suffix(&port).unwrap_or(entry)).trim_matches(['*', '[', ']']),
+        entry => entry
+            .strip_suffix(&port)
+            .unwrap_or(entry)
+            .trim_matches(['*', '[', ']']),
     });
     let exceptions = exceptions.collect::<Vec<_>>().join(",");
     // Use a placeholder, because the matcher treats an invalid proxy like an exception.
@@ -59,7 +60,9 @@ fn escape_credentials(proxy: &str) -> String {
     let Some((credentials, host)) = rest.rsplit_once('@') else {
         return proxy.to_owned();
     };
-    let credentials = (credentials.replace('@', "%40").replace('/', "%2F"))
+    let credentials = credentials
+        .replace('@', "%40")
+        .replace('/', "%2F")
         .replace('?', "%3F")
         .replace('#', "%23");
     format!("{scheme}://{credentials}@{host}")

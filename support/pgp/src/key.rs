@@ -102,7 +102,8 @@ fn signature_count(key: &SignedPublicKey) -> usize {
 
 /// Returns the newest unexpired self-signature, or `None` if there is none or the key is revoked.
 fn newest_self_signature(key: &SignedPublicKey, now: u64) -> Option<&Signature> {
-    let (primary, details) = (&key.primary_key, &key.details);
+    let primary = &key.primary_key;
+    let details = &key.details;
     let mut revocations = details.revocation_signatures.iter();
     if revocations.any(|signature| signature.verify_key(primary).is_ok()) {
         return None;

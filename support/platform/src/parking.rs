@@ -71,7 +71,10 @@ pub fn spawn_parking_worker<F: Future<Output = ()> + Send + 'static>(
         tokio::spawn(worker(Parker::Task(Arc::clone(&wakeup))));
         return Ok(Unparker::Task(wakeup));
     }
-    let (builder, worker) = (thread::Builder::new(), worker(Parker::Thread));
-    let handle = (builder.name(name.to_owned())).spawn(move || run_to_completion(worker))?;
+    let builder = thread::Builder::new();
+    let worker = worker(Parker::Thread);
+    let handle = builder
+        .name(name.to_owned())
+        .spawn(move || run_to_completion(worker))?;
     Ok(Unparker::Thread(handle.thread().clone()))
 }

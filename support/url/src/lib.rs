@@ -28,9 +28,10 @@ impl HttpUrl {
         }
         let host = url.0.host().unwrap_or_default();
         let is_name = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
-        let is_valid = match host.starts_with('[') {
-            true => url.host().parse::<Ipv6Addr>().is_ok(),
-            false => !host.is_empty() && host.chars().all(is_name),
+        let is_valid = if host.starts_with('[') {
+            url.host().parse::<Ipv6Addr>().is_ok()
+        } else {
+            !host.is_empty() && host.chars().all(is_name)
         };
         if !is_valid {
             return Err("must have a valid host name or IP address");
@@ -39,9 +40,10 @@ impl HttpUrl {
         let port = url.authority().strip_prefix(host).unwrap_or("?");
         let is_number = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
         let is_valid = port.strip_prefix(':').is_some_and(is_number) && url.0.port_u16() > Some(0);
-        match port.is_empty() || is_valid {
-            true => Ok(url),
-            false => Err("must have a port from 1 to 65535"),
+        if port.is_empty() || is_valid {
+            Ok(url)
+        } else {
+            Err("must have a port from 1 to 65535")
         }
     }
 
@@ -50,9 +52,10 @@ impl HttpUrl {
     /// # Errors
     /// See [`Self::parse`].
     pub fn parse_or_https(text: &str) -> Result<Self, &'static str> {
-        match text.contains("://") {
-            true => Self::parse(text),
-            false => Self::parse(&format!("https://{text}")),
+        if text.contains("://") {
+            Self::parse(text)
+        } else {
+            Self::parse(&format!("https://{text}"))
         }
     }
 
@@ -61,9 +64,10 @@ impl HttpUrl {
     /// # Errors
     /// The URL has one.
     pub fn require_no_path(self) -> Result<Self, &'static str> {
-        match self.0.path() == "/" && self.0.query().is_none() {
-            true => Ok(self),
-            false => Err("must contain only a scheme, host and port"),
+        if self.0.path() == "/" && self.0.query().is_none() {
+            Ok(self)
+        } else {
+            Err("must contain only a scheme, host and port")
         }
     }
 

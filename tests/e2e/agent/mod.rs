@@ -105,9 +105,10 @@ pub fn cluster_stanza(cluster: &ServerCluster, directory: &Path) -> TestResult<S
 pub async fn wait_for_new_content(path: &Path, old: &str) -> TestResult<String> {
     Ok(wait_until(&format!("{} is written", path.display()), WAIT_TIMEOUT, async || {
         let found = std::fs::read_to_string(path)?;
-        match found.is_empty() || found == old {
-            true => Err(failure!("the file is empty or unchanged ({} bytes)", found.len())),
-            false => Ok(found),
+        if found.is_empty() || found == old {
+            Err(failure!("the file is empty or unchanged ({} bytes)", found.len()))
+        } else {
+            Ok(found)
         }
     })
     .await?)

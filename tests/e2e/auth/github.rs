@@ -100,9 +100,8 @@ fn api_response(head: &str, members: &BTreeSet<String>) -> (&'static str, Value)
     let is_member = members.contains(name);
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
     let is_first_page = query.ends_with("&page=1");
-    let list = |item: Value| match is_member && is_first_page {
-        true => ("200 OK", json!([item])),
-        false => ("200 OK", json!([])),
+    let list = |item: Value| {
+        if is_member && is_first_page { ("200 OK", json!([item])) } else { ("200 OK", json!([])) }
     };
     match path {
         _ if header(head, "user-agent").is_empty() => {

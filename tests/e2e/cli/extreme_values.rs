@@ -112,14 +112,13 @@ impl Shell {
     async fn run(&self, args: &[OsString], input: &[u8], directory: &Path) -> TestResult<Output> {
         let program = tenure_binary()?;
         // Interrupt an endless command after two seconds.
-        let mut command = match args.get(1).is_some_and(|arg| arg == ENDLESS_COMMAND) {
-            true => {
-                let mut command = tokio::process::Command::from(tenure_tests::command("timeout"));
-                command.args(["--preserve-status", "--signal=INT", "2"]);
-                command.arg(program);
-                command
-            }
-            false => tokio::process::Command::from(tenure_tests::command(program)),
+        let mut command = if args.get(1).is_some_and(|arg| arg == ENDLESS_COMMAND) {
+            let mut command = tokio::process::Command::from(tenure_tests::command("timeout"));
+            command.args(["--preserve-status", "--signal=INT", "2"]);
+            command.arg(program);
+            command
+        } else {
+            tokio::process::Command::from(tenure_tests::command(program))
         };
         command
             .args(args)
@@ -254,9 +253,10 @@ fn collect_leaf_commands(
     let inner = command.get_subcommands();
     for inner in inner.filter(|inner| inner.get_name() != "help") {
         let name = format!("{parent_name} {}", inner.get_name()).trim().to_owned();
-        match inner.has_subcommands() {
-            true => collect_leaf_commands(inner, &name, leaves),
-            false => leaves.push((name, inner.clone())),
+        if inner.has_subcommands() {
+            collect_leaf_commands(inner, &name, leaves)
+        } else {
+            leaves.push((name, inner.clone()))
         }
     }
 }
@@ -278,10 +278,8 @@ fn command_line(
         if !is_tested && conflicts.iter().any(|other| other.get_id() == arg.get_id()) {
             continue;
         }
-        let value = match is_tested {
-            true => value.map(OsStr::to_owned),
-            false => Some(plausible_value(arg, files)),
-        };
+        let value =
+            if is_tested { value.map(OsStr::to_owned) } else { Some(plausible_value(arg, files)) };
         // Always pass a quota's path. A quota without one is global, and would limit the other
         // cases.
         let is_quota_path = name.starts_with("quota") && arg.get_id() == "path";

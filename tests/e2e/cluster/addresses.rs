@@ -55,10 +55,8 @@ fn nodes_move_one_at_a_time() {
         for is_leader in [false, true] {
             let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
             traffic.wait_acked(50).await?;
-            let moving = match is_leader {
-                true => cluster.wait_active().await?,
-                false => cluster.standby().await?,
-            };
+            let moving =
+                if is_leader { cluster.wait_active().await? } else { cluster.standby().await? };
             // The traffic generator only knows the node's old address, so stop it before the
             // address changes.
             let ledger = traffic.finish().await?;

@@ -94,10 +94,8 @@ fn leader_with_a_one_way_partition_serves_nothing() {
         let mut cluster = start_cluster_on(scenario, network).await?;
         for can_receive in [true, false] {
             let isolated = cluster.wait_active().await?;
-            let links = other_nodes_of(isolated).map(|other| match can_receive {
-                true => (isolated, other),
-                false => (other, isolated),
-            });
+            let links = other_nodes_of(isolated)
+                .map(|other| if can_receive { (isolated, other) } else { (other, isolated) });
             let gap = isolate_and_verify(&mut cluster, isolated, network, &links).await?;
             scenario.log(format!("node {isolated} can receive: {can_receive}; gap {gap:?}"));
         }

@@ -61,10 +61,7 @@ async fn wait_for_roles(
             bail!("no single node is active");
         };
         for &index in nodes {
-            let role = match index == active {
-                true => "active",
-                false => "perf-standby",
-            };
+            let role = if index == active { "active" } else { "perf-standby" };
             pods.lock().unwrap().check(index, &["initialized", role])?;
         }
         Ok(active)

@@ -233,10 +233,7 @@ impl Http {
         let head = String::from_utf8_lossy(&received).to_lowercase();
         let is_file = head.starts_with("http/1.1 200") && head.contains("application/octet-stream");
         ensure!(is_file, "{head}");
-        match head.contains("transfer-encoding: chunked") {
-            true => decode_chunked(&body),
-            false => Ok(body),
-        }
+        if head.contains("transfer-encoding: chunked") { decode_chunked(&body) } else { Ok(body) }
     }
 
     /// Uploads a file of any size and returns the response.

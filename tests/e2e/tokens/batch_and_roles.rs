@@ -29,10 +29,7 @@ fn ensure_error<T>(label: &str, code: Code, reason: &str, result: Result<T, Erro
 
 async fn check_on_all_nodes(cluster: &ServerCluster, token: &Secret, valid: bool) -> TestResult {
     for node in &cluster.nodes {
-        match valid {
-            true => node.ensure_accepts(token).await?,
-            false => node.ensure_rejects(token).await?,
-        }
+        if valid { node.ensure_accepts(token).await? } else { node.ensure_rejects(token).await? }
     }
     Ok(())
 }

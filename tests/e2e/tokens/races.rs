@@ -189,9 +189,10 @@ async fn use_until_rejected(
 #[test]
 fn renewals_of_one_token_all_succeed() {
     run(async |scenario| {
-        let cluster = match is_slow_run() {
-            true => three_nodes(scenario).await?,
-            false => stable_cluster(scenario).await?,
+        let cluster = if is_slow_run() {
+            three_nodes(scenario).await?
+        } else {
+            stable_cluster(scenario).await?
         };
         let (token, _) = create_token(&cluster.client()?, token_request("busy")).await?;
         let before = cluster.members().await?.term;

@@ -186,9 +186,10 @@ fn auth_method(request: &Value) -> AuthMethod {
             }
         });
     }
-    let method = match file.is_empty() {
-        true => AuthMethod::approle(role_id, Secret::new(secret_id)),
-        false => AuthMethod::approle_with_secret_id_file(role_id, file),
+    let method = if file.is_empty() {
+        AuthMethod::approle(role_id, Secret::new(secret_id))
+    } else {
+        AuthMethod::approle_with_secret_id_file(role_id, file)
     };
     method.mount(mount)
 }

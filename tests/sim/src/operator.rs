@@ -88,9 +88,10 @@ pub async fn wait_for_all_members(client: &Client) {
         wait_until_serving(client, node).await;
     }
     let has_role = |members: &[v1::Member], node| {
-        let role = match plan.non_voter_nodes().contains(&node) {
-            true => v1::MemberRole::NonVoter,
-            false => v1::MemberRole::Voter,
+        let role = if plan.non_voter_nodes().contains(&node) {
+            v1::MemberRole::NonVoter
+        } else {
+            v1::MemberRole::Voter
         };
         // A delayed request can undo the return to the configured role.
         let may_differ = plan.faults.contains(&Fault::ChangeRole);
@@ -129,9 +130,10 @@ pub async fn set_role(client: &Client, node: usize, is_non_voter: bool) {
         peer: Some(v1::promote_peer_request::Peer::Name(name)),
     };
     loop {
-        let reason = match is_non_voter {
-            true => client.send(&root, &demote).await.reason().to_owned(),
-            false => client.send(&root, &promote).await.reason().to_owned(),
+        let reason = if is_non_voter {
+            client.send(&root, &demote).await.reason().to_owned()
+        } else {
+            client.send(&root, &promote).await.reason().to_owned()
         };
         member(client, node).await;
         match reason.as_str() {

@@ -92,9 +92,10 @@ impl Plan {
 
     /// Returns the shortest one-way delay between two nodes.
     pub fn latency_min(&self, one: usize, other: usize) -> Duration {
-        match self.non_voters == 1 && one.max(other) == self.voters() {
-            true => DISTANT_ROUND_TRIP / 2,
-            false => Duration::ZERO,
+        if self.non_voters == 1 && one.max(other) == self.voters() {
+            DISTANT_ROUND_TRIP / 2
+        } else {
+            Duration::ZERO
         }
     }
 
@@ -137,9 +138,10 @@ impl Plan {
         if restores && !workloads.contains(&Workload::Secrets) {
             workloads.push(Workload::Secrets);
         }
-        let (snapshot_threshold_bytes, trailing_logs) = match random.chance(40) {
-            true => (random.between(4_000..=24_000), random.between(1..=5)),
-            false => (64 << 20, 10_000),
+        let (snapshot_threshold_bytes, trailing_logs) = if random.chance(40) {
+            (random.between(4_000..=24_000), random.between(1..=5))
+        } else {
+            (64 << 20, 10_000)
         };
         let outage = Duration::from_secs(3_600 * random.pick(&[2, 48]));
         Self {
@@ -161,9 +163,10 @@ impl Plan {
             is_audited: random.chance(40),
             // A read lease relies on a clock that keeps running.
             confirms_reads_by_quorum: faults.contains(&Fault::Freeze) || random.chance(5),
-            limits: match random.chance(40) {
-                true => SmallLimits::choose(random),
-                false => SmallLimits::default(),
+            limits: if random.chance(40) {
+                SmallLimits::choose(random)
+            } else {
+                SmallLimits::default()
             },
             // The survivors are chosen among the nodes that joined as voters.
             recovers: turn.is_multiple_of(3) && !faults.contains(&Fault::ChangeRole),

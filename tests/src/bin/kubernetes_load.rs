@@ -76,9 +76,10 @@ async fn write(address: &str, request_ids: bool) -> Result<()> {
         let request = proto::WriteRequest {
             path: format!("{MOUNT}/{key}"),
             data: serde_json::to_vec(&json!({ "value": key }))?,
-            request_id: match request_ids {
-                true => format!("kubernetes-load-{number:016}"),
-                false => String::new(),
+            request_id: if request_ids {
+                format!("kubernetes-load-{number:016}")
+            } else {
+                String::new()
             },
         };
         match client.write(request).await {

@@ -89,9 +89,10 @@ impl ServerOptions {
 
     /// Returns the extra lines of the `storage` stanza. A test's own timing takes precedence.
     pub(super) fn storage_lines(&self) -> String {
-        match self.stable_leader && !self.storage.contains("performance") {
-            true => self.storage.clone() + STABLE_TIMING,
-            false => self.storage.clone(),
+        if self.stable_leader && !self.storage.contains("performance") {
+            self.storage.clone() + STABLE_TIMING
+        } else {
+            self.storage.clone()
         }
     }
 }

@@ -130,11 +130,12 @@ impl ServerNode {
             .map(|peer| format!("  retry_join {{\n    leader_peer_addr = \"{peer}\"\n  }}\n"))
             .collect();
         let dir = self.dir.display();
-        let tls = match self.tls {
-            true => format!(
+        let tls = if self.tls {
+            format!(
                 "  tls_cert_file = \"{dir}/server.crt\"\n  tls_key_file = \"{dir}/server.key\"\n"
-            ),
-            false => "  tls_disable = true\n".to_owned(),
+            )
+        } else {
+            "  tls_disable = true\n".to_owned()
         };
         let written = write!(
             text,
@@ -329,9 +330,10 @@ impl ServerNode {
             }
             // A node that joins with its shares unseals slightly later.
             let status = self.status().await.map_err(|error| error.to_string())?;
-            match status.sealed {
-                false => Ok(()),
-                true => Err(format!("still sealed, progress {}", status.progress)),
+            if status.sealed {
+                Err(format!("still sealed, progress {}", status.progress))
+            } else {
+                Ok(())
             }
         })
         .await

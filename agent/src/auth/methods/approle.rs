@@ -107,8 +107,10 @@ impl Approle {
         let mut secret_id = file.read().await?;
         if let Some(path) = &self.wrapping_path {
             // A wrapping token is single-use, so cache its secret ID for later logins.
-            let cached =
-                (self.unwrapped.as_ref()).filter(|(token, _)| token.expose() == secret_id.expose());
+            let cached = self
+                .unwrapped
+                .as_ref()
+                .filter(|(token, _)| token.expose() == secret_id.expose());
             secret_id = match cached {
                 Some((_, cached)) => cached.clone(),
                 None => {

@@ -135,7 +135,8 @@ impl Aws {
         };
         let region = optional("region")?.unwrap_or_default();
         let header_value = optional("header_value")?.unwrap_or_default();
-        let (id, secret) = (optional("access_key")?, optional("secret_key")?);
+        let id = optional("access_key")?;
+        let secret = optional("secret_key")?;
         let token = optional("session_token")?;
         let static_keys = match (id, secret) {
             (Some(id), Some(secret)) => Some(AwsKeys::new(&id, &secret, token.as_deref())),

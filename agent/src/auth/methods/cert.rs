@@ -128,7 +128,8 @@ impl Cert {
             let found = section.parse(key, as_string)?;
             Ok::<_, ConfigError>(found.map(|configured| configured.value))
         };
-        let (role, ca_file) = (text("name")?, text("ca_cert")?);
+        let role = text("name")?;
+        let ca_file = text("ca_cert")?;
         let files = match (text("client_cert")?, text("client_key")?) {
             (Some(certificate), Some(key)) => Some((certificate.into(), key.into())),
             (None, None) => None,

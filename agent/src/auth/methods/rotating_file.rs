@@ -94,9 +94,10 @@ impl RotatingFile {
         if !self.remove_after_reading || self.has_changed().await {
             return;
         }
-        match self.follows_symlinks {
-            true => self.file.remove_target().await,
-            false => self.file.remove().await,
+        if self.follows_symlinks {
+            self.file.remove_target().await
+        } else {
+            self.file.remove().await
         }
     }
 }

@@ -40,9 +40,10 @@ impl Fixture {
             trailers: None,
             rest: None,
         };
-        let credential = match name.contains('.') {
-            true => CachedCredential::Token(self.token_hash(name), format!("{name}-accessor")),
-            false => CachedCredential::Lease(name.to_owned()),
+        let credential = if name.contains('.') {
+            CachedCredential::Token(self.token_hash(name), format!("{name}-accessor"))
+        } else {
+            CachedCredential::Lease(name.to_owned())
         };
         let end = self.now + Duration::from_secs(60);
         let entry = Entry {

@@ -26,9 +26,10 @@ impl TestReview {
             let pod_annotations = request.pod()["metadata"]["annotations"]
                 .as_object_mut()
                 .unwrap();
-            let full = match name.contains('/') {
-                true => (*name).to_owned(),
-                false => format!("{}{name}", PREFIXES[0]),
+            let full = if name.contains('/') {
+                (*name).to_owned()
+            } else {
+                format!("{}{name}", PREFIXES[0])
             };
             match value {
                 Value::Null => pod_annotations.remove(&full),

@@ -56,7 +56,8 @@ pub(super) fn single_message(body: &Bytes) -> Option<&[u8]> {
 
 /// Returns `message` without one field, leaving the other bytes unchanged.
 pub(super) fn without_field(message: &[u8], number: u32) -> Option<Bytes> {
-    let (mut rest, mut remaining_fields) = (message, Vec::with_capacity(message.len()));
+    let mut rest = message;
+    let mut remaining_fields = Vec::with_capacity(message.len());
     while !rest.is_empty() {
         let before = rest;
         let (field_number, kind) = decode_key(&mut rest).ok()?;

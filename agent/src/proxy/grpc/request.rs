@@ -88,9 +88,10 @@ fn plan_by_method(
         CREATE_TOKEN => {
             let call = proto::CreateTokenRequest::decode(message)?;
             set_request_id(call.request_id);
-            match call.orphan {
-                true => set_http_path("auth/token/create-orphan"),
-                false => set_http_path(&format!("auth/token/create/{}", call.role)),
+            if call.orphan {
+                set_http_path("auth/token/create-orphan");
+            } else {
+                set_http_path(&format!("auth/token/create/{}", call.role));
             }
             plan.cache_body = without_field(message, CREATE_TOKEN_REQUEST_ID_FIELD);
         }

@@ -119,7 +119,7 @@ pub fn lease_info(method: &str, response: &Relayed) -> Option<LeaseInfo> {
                 let remaining = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
                 let ttl_override = proto::GrantLeaseResponse {
                     lease_duration: proto_seconds(seconds),
-                    expire_time: (SystemTime::now().checked_add(remaining)).map(Into::into),
+                    expire_time: SystemTime::now().checked_add(remaining).map(Into::into),
                     ..Default::default()
                 };
                 ttl_override.encode_to_vec()

@@ -235,7 +235,8 @@ pub(super) fn slice_range(args: Args<'_>, length: usize) -> Result<Range<usize>,
 
 /// Concatenates values, with a space between two that are not strings.
 fn print(values: &[Value]) -> String {
-    let (mut output, mut after_string) = (String::new(), true);
+    let mut output = String::new();
+    let mut after_string = true;
     for value in values {
         let is_string = value.as_str().is_some();
         if !is_string && !after_string {

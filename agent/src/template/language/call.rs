@@ -63,7 +63,8 @@ impl Function {
     }
 
     pub(super) fn call(&self, pass: &RenderPass<'_>, values: &[Value]) -> FunctionResult {
-        let ((min, max), count) = (self.arity, values.len());
+        let (min, max) = self.arity;
+        let count = values.len();
         if count < min {
             return Err(format!("expects at least {min} arguments, got {count}"));
         }
@@ -85,11 +86,12 @@ impl Function {
 /// Enforces the limit on a function's output, so that a template cannot grow a string without
 /// bound. A function whose output can be many times its input calls this before it allocates.
 pub(super) fn check_length(length: usize) -> Result<(), String> {
-    match length <= TEMPLATE_BYTES_MAX {
-        true => Ok(()),
-        false => Err(format!(
+    if length <= TEMPLATE_BYTES_MAX {
+        Ok(())
+    } else {
+        Err(format!(
             "the result exceeds the limit of {TEMPLATE_BYTES_MAX} bytes"
-        )),
+        ))
     }
 }
 

@@ -62,7 +62,8 @@ impl Evaluator<'_> {
 
     fn block(&mut self, list: &ListNode, dot: &Value) -> Result<Flow, String> {
         let depth = self.descend()?;
-        let (scope, mut flow) = (self.variables.len(), Flow::Next);
+        let scope = self.variables.len();
+        let mut flow = Flow::Next;
         for node in &list.nodes {
             flow = self.node(node, dot)?;
             if flow != Flow::Next {
@@ -177,11 +178,12 @@ impl Evaluator<'_> {
 
     fn count_iteration(&self) -> Result<(), String> {
         self.pass.iterations.set(self.pass.iterations.get() + 1);
-        match self.pass.iterations.get() <= TEMPLATE_ITERATIONS_MAX {
-            true => Ok(()),
-            false => Err(format!(
+        if self.pass.iterations.get() <= TEMPLATE_ITERATIONS_MAX {
+            Ok(())
+        } else {
+            Err(format!(
                 "exceeded the limit of {TEMPLATE_ITERATIONS_MAX} iterations"
-            )),
+            ))
         }
     }
 
@@ -202,9 +204,10 @@ impl Evaluator<'_> {
         }
         let value = piped.unwrap_or(Value::Nil);
         for name in &pipe.decl {
-            match pipe.is_assign {
-                true => *self.variable(name)? = value.clone(),
-                false => self.variables.push((name.clone(), value.clone())),
+            if pipe.is_assign {
+                *self.variable(name)? = value.clone();
+            } else {
+                self.variables.push((name.clone(), value.clone()))
             }
         }
         Ok(value)
@@ -296,9 +299,12 @@ impl Evaluator<'_> {
         let function = function.ok_or_else(|| format!("function {name:?} is not defined"))?;
         let result = function.call(self.pass, arguments);
         // A recursive `executeTemplate` would repeat its name for each level.
-        result.map_err(|problem| match problem.starts_with(&format!("{name}: ")) {
-            true => problem,
-            false => format!("{name}: {problem}"),
+        result.map_err(|problem| {
+            if problem.starts_with(&format!("{name}: ")) {
+                problem
+            } else {
+                format!("{name}: {problem}")
+            }
         })
     }
 }

@@ -49,7 +49,8 @@ fn write_to_file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
         .ok()
         .filter(|mode| *mode <= 0o777);
     let mode = mode.ok_or("the mode must be an octal string up to \"0777\"")?;
-    let (mut content, mut appends) = (bytes::from_text(&args.text(args.len() - 1)?), false);
+    let mut content = bytes::from_text(&args.text(args.len() - 1)?);
+    let mut appends = false;
     if args.len() == 6 {
         for flag in args.text(4)?.split(',').map(str::trim) {
             match flag {

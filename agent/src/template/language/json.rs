@@ -40,7 +40,8 @@ pub fn parse_response(body: &[u8]) -> Option<Value> {
 }
 
 fn read_exact(raw: &RawValue, depth: usize) -> Option<Value> {
-    let (json, depth) = (raw.get(), depth.checked_sub(1)?);
+    let json = raw.get();
+    let depth = depth.checked_sub(1)?;
     Some(match json.as_bytes().first()? {
         b'{' => {
             let entries: BTreeMap<String, &RawValue> = serde_json::from_str(json).ok()?;
@@ -75,9 +76,10 @@ pub(crate) fn write(value: &Value, pretty: bool, escape: bool) -> Result<String,
         is_valid: true,
     };
     out.value(value, 0);
-    match out.is_valid {
-        true => Ok(out.text),
-        false => Err("JSON cannot represent NaN or infinity".to_owned()),
+    if out.is_valid {
+        Ok(out.text)
+    } else {
+        Err("JSON cannot represent NaN or infinity".to_owned())
     }
 }
 
@@ -174,12 +176,12 @@ impl Writer {
                 '\u{2028}' | '\u{2029}' => true,
                 _ => false,
             };
-            match escaped {
-                _ if bytes::raw_byte(character).is_some() => self.text.push_str("\\ufffd"),
-                true => {
-                    let _ = write!(self.text, "\\u{:04x}", u32::from(character));
-                }
-                false => self.text.push(character),
+            if bytes::raw_byte(character).is_some() {
+                self.text.push_str("\\ufffd");
+            } else if escaped {
+                let _ = write!(self.text, "\\u{:04x}", u32::from(character));
+            } else {
+                self.text.push(character);
             }
         }
     }
@@ -191,9 +193,10 @@ fn float(number: f64) -> String {
     let size = number.abs();
     if size != 0.0 && !(1e-6..1e21).contains(&size) {
         let text = format!("{number:e}");
-        return match text.contains("e-") {
-            true => text,
-            false => text.replace('e', "e+"),
+        return if text.contains("e-") {
+            text
+        } else {
+            text.replace('e', "e+")
         };
     }
     number.to_string()

@@ -54,11 +54,12 @@ pub(super) const FUNCTIONS: &[Function] = &[
                 _ => (args.number(0)?, args.number(1)?),
             };
             let count = u64::try_from(to.saturating_sub(from)).unwrap_or_default();
-            match count <= TEMPLATE_ITERATIONS_MAX {
-                true => list((from..to).map(Value::Int)),
-                false => Err(format!(
+            if count <= TEMPLATE_ITERATIONS_MAX {
+                list((from..to).map(Value::Int))
+            } else {
+                Err(format!(
                     "exceeds the limit of {TEMPLATE_ITERATIONS_MAX} iterations"
-                )),
+                ))
             }
         },
     ),

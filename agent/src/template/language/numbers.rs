@@ -90,7 +90,8 @@ fn arithmetic(
     int_op: fn(i64, i64) -> Option<i64>,
     float_op: fn(f64, f64) -> f64,
 ) -> FunctionResult {
-    let (last, first) = (args.value(0), args.value(1));
+    let last = args.value(0);
+    let first = args.value(1);
     let is_float = |value: &Value| matches!(value.to_numeric(), Some(Value::Float(_)));
     if is_float(first) || is_float(last) {
         let numbers = first.to_float().zip(last.to_float());

@@ -65,9 +65,10 @@ impl<'a> Parser<'a> {
     fn directive(&mut self) -> Result<Option<Directive<'a>>, String> {
         let flags = self.take_while(|character| "+-# 0".contains(character));
         let width = self.number()?.unwrap_or_default();
-        let precision = match self.skip('.') {
-            true => Some(self.number()?.unwrap_or_default()),
-            false => None,
+        let precision = if self.skip('.') {
+            Some(self.number()?.unwrap_or_default())
+        } else {
+            None
         };
         self.argument_index()?;
         let mut characters = self.rest.chars();
@@ -119,11 +120,11 @@ impl<'a> Parser<'a> {
     /// Parses a width or precision: digits, or `*` for the next argument.
     fn number(&mut self) -> Result<Option<usize>, String> {
         self.argument_index()?;
-        let digits = match self.skip('*') {
-            true => self.argument().unwrap_or(&Value::Nil).to_string(),
-            false => self
-                .take_while(|character| character.is_ascii_digit())
-                .to_owned(),
+        let digits = if self.skip('*') {
+            self.argument().unwrap_or(&Value::Nil).to_string()
+        } else {
+            self.take_while(|character| character.is_ascii_digit())
+                .to_owned()
         };
         match digits.parse() {
             Ok(number @ 0..=WIDTH_MAX) => Ok(Some(number)),

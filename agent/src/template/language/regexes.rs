@@ -52,7 +52,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (3, 3),
         "`sprig_regexFindAll \"[0-9]+\" . 2`: returns up to this many matches, or all for -1.",
         |_, args| {
-            let (regex, value) = (compile(args)?, args.text(1)?);
+            let regex = compile(args)?;
+            let value = args.text(1)?;
             list(
                 regex
                     .find_iter(&value)
@@ -98,9 +99,10 @@ fn replace(args: Args<'_>, value: &str, replacement: &str, expands: bool) -> Fun
             .count()
             .saturating_mul(replacement.len()),
     )?;
-    text(match expands {
-        true => regex.replace_all(value, replacement),
-        false => regex.replace_all(value, NoExpand(replacement)),
+    text(if expands {
+        regex.replace_all(value, replacement)
+    } else {
+        regex.replace_all(value, NoExpand(replacement))
     })
 }
 
@@ -113,7 +115,8 @@ fn split<'a>(regex: &Regex, value: &'a str, limit: usize) -> Vec<&'a str> {
     let matches = regex
         .find_iter(value)
         .filter(|found| !(found.is_empty() && is_at_end(found.start())));
-    let (mut parts, mut start) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut start = 0;
     for found in matches.take(cuts) {
         parts.extend(value.get(start..found.start()));
         start = found.end();

@@ -70,7 +70,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (3, 3),
         "`replaceAll \"a\" \"b\" .`: replaces each `a` with `b`.",
         |_, args| {
-            let (old, new, value) = (args.text(0)?, args.text(1)?, args.text(2)?);
+            let old = args.text(0)?;
+            let new = args.text(1)?;
+            let value = args.text(2)?;
             check_length(value.matches(&*old).count().saturating_mul(new.len()))?;
             text(value.replace(&*old, &new))
         },
@@ -81,7 +83,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`split \",\" .`: splits a string into a list.",
         |_, args| {
-            let (separator, value) = (args.text(0)?, args.text(1)?);
+            let separator = args.text(0)?;
+            let value = args.text(1)?;
             match value.trim() {
                 "" => list([]),
                 value => list(
@@ -97,7 +100,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
         (3, 3),
         "`splitToMap \",\" \"=\" .`: parses a string such as `a=1,b=2` into a map.",
         |_, args| {
-            let (separator, pair_separator, value) = (args.text(0)?, args.text(1)?, args.text(2)?);
+            let separator = args.text(0)?;
+            let pair_separator = args.text(1)?;
+            let value = args.text(2)?;
             let pairs = value.trim().split(&*separator);
             let pairs = pairs.filter_map(|pair| pair.split_once(&*pair_separator));
             let pairs: Map = pairs
@@ -162,14 +167,15 @@ pub(super) fn lower(character: char) -> char {
 
 /// Indents the lines of the second argument by the number of spaces in the first.
 pub(super) fn indented(args: Args<'_>, indent_empty_lines: bool) -> Result<String, String> {
-    let (padding, value) = (
-        " ".repeat(args.count(0, TEMPLATE_INDENT_MAX)?),
-        args.text(1)?,
-    );
+    let padding = " ".repeat(args.count(0, TEMPLATE_INDENT_MAX)?);
+    let value = args.text(1)?;
     check_length(value.lines().count().saturating_mul(padding.len()))?;
-    let line = |line: &str| match line.is_empty() && !indent_empty_lines {
-        true => String::new(),
-        false => format!("{padding}{line}"),
+    let line = |line: &str| {
+        if line.is_empty() && !indent_empty_lines {
+            String::new()
+        } else {
+            format!("{padding}{line}")
+        }
     };
     Ok(value.split('\n').map(line).collect::<Vec<_>>().join("\n"))
 }
@@ -177,11 +183,13 @@ pub(super) fn indented(args: Args<'_>, indent_empty_lines: bool) -> Result<Strin
 /// Capitalizes the first letter of each word. Digits, apostrophes, periods and underscores do not
 /// end a word.
 fn title(value: &str) -> String {
-    let (mut out, mut in_word) = (String::new(), false);
+    let mut out = String::new();
+    let mut in_word = false;
     for character in value.chars() {
-        match character.is_alphabetic() && !in_word {
-            true => out.extend(character.to_uppercase()),
-            false => out.push(character),
+        if character.is_alphabetic() && !in_word {
+            out.extend(character.to_uppercase());
+        } else {
+            out.push(character);
         }
         in_word = character.is_alphabetic()
             || (in_word && (character.is_numeric() || "'’._".contains(character)));

@@ -81,9 +81,10 @@ fn format_inline(value: &Value) -> String {
 fn format_key(key: &str) -> String {
     let plain =
         |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
-    match !key.is_empty() && key.chars().all(plain) {
-        true => key.to_owned(),
-        false => quoted(key),
+    if !key.is_empty() && key.chars().all(plain) {
+        key.to_owned()
+    } else {
+        quoted(key)
     }
 }
 

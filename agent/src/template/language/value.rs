@@ -77,9 +77,10 @@ impl Map {
 
     /// Returns the value that a missing key reads as.
     pub(super) fn zero_value(&self) -> Value {
-        match self.only_strings {
-            true => Value::from(""),
-            false => Value::Nil,
+        if self.only_strings {
+            Value::from("")
+        } else {
+            Value::Nil
         }
     }
 
@@ -147,7 +148,10 @@ impl Value {
     pub(super) fn to_numeric(&self) -> Option<Self> {
         match self {
             Self::Int(_) | Self::Uint(_) | Self::Float(_) => Some(self.clone()),
-            Self::Number(text) => (text.parse().map(Self::Int).ok())
+            Self::Number(text) => text
+                .parse()
+                .map(Self::Int)
+                .ok()
                 .or_else(|| text.parse().map(Self::Uint).ok())
                 .or_else(|| text.parse().map(Self::Float).ok()),
             _ => None,
@@ -224,12 +228,13 @@ impl Value {
     /// Checks that the value is safe to traverse recursively. A map may even contain itself.
     pub(super) fn check_size(&self) -> Result<(), String> {
         let mut remaining = TEMPLATE_VALUE_ELEMENTS_MAX;
-        match self.fits(TEMPLATE_VALUE_DEPTH_MAX, &mut remaining) {
-            true => Ok(()),
-            false => Err(format!(
+        if self.fits(TEMPLATE_VALUE_DEPTH_MAX, &mut remaining) {
+            Ok(())
+        } else {
+            Err(format!(
                 "a value exceeds the limit of {TEMPLATE_VALUE_DEPTH_MAX} levels or \
                  {TEMPLATE_VALUE_ELEMENTS_MAX} elements"
-            )),
+            ))
         }
     }
 

@@ -93,21 +93,24 @@ fn write_scalar(out: &mut String, text: &str, indent: usize, is_key: bool) {
     let parses_as_other_type = NON_STRING_SCALARS
         .as_ref()
         .is_some_and(|others| others.is_match(text));
-    let (first, last) = (text.chars().next(), text.chars().next_back());
+    let first = text.chars().next();
+    let last = text.chars().next_back();
     let needs_escaping = !text.chars().all(is_printable) || text.contains(" \n");
     if text.contains('\n') {
-        match is_key || needs_escaping || last == Some(' ') {
-            true => write_double_quoted(out, text, indent, is_key),
-            false => write_literal_block(out, text, indent + 2),
+        if is_key || needs_escaping || last == Some(' ') {
+            write_double_quoted(out, text, indent, is_key)
+        } else {
+            write_literal_block(out, text, indent + 2)
         }
     } else if parses_as_other_type || needs_escaping {
         write_double_quoted(out, text, indent, is_key);
     } else {
         let spaces = first == Some(' ') || last == Some(' ');
         let quote = spaces || has_indicators(text);
-        let text = match quote {
-            true => format!("'{}'", text.replace('\'', "''")),
-            false => text.to_owned(),
+        let text = if quote {
+            format!("'{}'", text.replace('\'', "''"))
+        } else {
+            text.to_owned()
         };
         write_folded(out, &text, indent, is_key);
     }
@@ -140,15 +143,12 @@ fn write_folded(out: &mut String, text: &str, indent: usize, is_key: bool) {
     while let Some(character) = rest.next() {
         let is_single_space =
             character == ' ' && previous != ' ' && rest.peek().is_some_and(|next| *next != ' ');
-        match is_single_space && !is_key && column > COLUMNS {
-            true => {
-                start_line(out, indent + 2);
-                column = indent + 2;
-            }
-            false => {
-                out.push(character);
-                column += 1;
-            }
+        if is_single_space && !is_key && column > COLUMNS {
+            start_line(out, indent + 2);
+            column = indent + 2;
+        } else {
+            out.push(character);
+            column += 1;
         }
         previous = character;
     }
@@ -170,12 +170,11 @@ fn write_literal_block(out: &mut String, text: &str, indent: usize) {
         Some(_) => {}
     }
     for part in body.unwrap_or(text).split('\n') {
-        match part.is_empty() {
-            true => out.push('\n'),
-            false => {
-                start_line(out, indent);
-                out.push_str(part);
-            }
+        if part.is_empty() {
+            out.push('\n')
+        } else {
+            start_line(out, indent);
+            out.push_str(part);
         }
     }
 }
@@ -237,10 +236,8 @@ fn natural_order(one: &str, other: &str) -> Ordering {
     let common_prefix_len = common_prefix_len
         .map(|(one, _)| one.len_utf8())
         .sum::<usize>();
-    let (a, b) = (
-        one.get(common_prefix_len..).unwrap_or_default(),
-        other.get(common_prefix_len..).unwrap_or_default(),
-    );
+    let a = one.get(common_prefix_len..).unwrap_or_default();
+    let b = other.get(common_prefix_len..).unwrap_or_default();
     let (Some(first), Some(second)) = (a.chars().next(), b.chars().next()) else {
         return one.len().cmp(&other.len());
     };

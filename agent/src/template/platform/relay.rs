@@ -42,7 +42,8 @@ impl Relay {
         // process runs only `report_signals`.
         let (pid, error) = unsafe {
             // The helper must not run this process's handlers, nor be stopped or killed with the program.
-            let (mut all, mut previous) = (mem::zeroed(), mem::zeroed());
+            let mut all = mem::zeroed();
+            let mut previous = mem::zeroed();
             libc::sigfillset(&raw mut all);
             libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, &raw mut previous);
             let pid = libc::fork();
@@ -85,7 +86,10 @@ impl Relay {
                 signals.push(signal);
             }
         };
-        if (timeout(Duration::from_millis(EXEC_KILL_MS_MAX), draining).await).is_ok() {
+        if timeout(Duration::from_millis(EXEC_KILL_MS_MAX), draining)
+            .await
+            .is_ok()
+        {
             let _ = waitpid(Some(self.pid), WaitOptions::empty());
         }
         signals

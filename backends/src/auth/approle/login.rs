@@ -61,9 +61,10 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let accessor = accessor(entry.key.expose(), &secret_id);
     let secret_record = request.get_live::<SecretId>((&entry.role, &accessor))?;
     let is_verified = entry.skips_secret_id || secret_record.is_some();
-    let role = match is_verified {
-        true => request.get::<Role>(&entry.role)?,
-        false => None,
+    let role = if is_verified {
+        request.get::<Role>(&entry.role)?
+    } else {
+        None
     };
     let role = role.ok_or(TokenError::WrongCredentials)?;
     let secret_record = secret_record.filter(|_| !entry.skips_secret_id);

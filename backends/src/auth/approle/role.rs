@@ -108,9 +108,10 @@ impl RoleIdEntry {
     pub fn find(scope: &Scope<'_>, role_id: &str) -> Result<(Self, bool), RequestError> {
         let found = scope.get::<Self>(role_id)?;
         let exists = found.is_some();
-        let other = match exists {
-            true => Self::ABSENT_NAME,
-            false => Self::DECOY_NAME,
+        let other = if exists {
+            Self::ABSENT_NAME
+        } else {
+            Self::DECOY_NAME
         };
         let other = scope.get::<Self>(other)?;
         Ok((found.or(other).unwrap_or_else(Self::decoy), exists))
@@ -221,7 +222,8 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (name, found) = (name(request), find(request)?);
+    let name = name(request);
+    let found = find(request)?;
     let local = Role::FIELD.local_secret_ids;
     if found.is_some() && request.is_given(&local) {
         let problem = "can only be set when the role is created";

@@ -178,7 +178,8 @@ pub(super) fn register_custom(request: &mut Request<'_>) -> Result<Reply, Reques
 }
 
 fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Reply, RequestError> {
-    let (name, role) = (role::name(request), require_role(request)?);
+    let name = role::name(request);
+    let role = require_role(request)?;
     if !role.bind_secret_id {
         return Err(RequestError::invalid(
             "bind_secret_id is not set on the role, so it does not use secret IDs",
@@ -186,12 +187,13 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
     }
     let validated_cidrs = |field: &Field, role_cidrs: &Cidrs| {
         let networks = request.networks(field)?.unwrap_or_default();
-        match role::is_within(&networks, role_cidrs) {
-            true => Ok(networks.items().to_vec()),
-            false => Err(RequestError::argument(
+        if role::is_within(&networks, role_cidrs) {
+            Ok(networks.items().to_vec())
+        } else {
+            Err(RequestError::argument(
                 field.name,
                 "must be a subset of the role's CIDR blocks",
-            )),
+            ))
         }
     };
     let now = request.context.now.get();
@@ -263,9 +265,10 @@ fn parse_metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, Re
     };
     let decoded = crate::json::base64(text).and_then(|bytes| String::from_utf8(bytes).ok());
     let text = tenure_core::types::text::trim(decoded.as_deref().unwrap_or(text));
-    let entries = match text.is_empty() {
-        true => Some(BTreeMap::new()),
-        false => parse_json_object(text).or_else(|| parse_pairs(text)),
+    let entries = if text.is_empty() {
+        Some(BTreeMap::new())
+    } else {
+        parse_json_object(text).or_else(|| parse_pairs(text))
     };
     let entries = entries.ok_or_else(invalid)?;
     // A token's metadata also includes the role name, which counts against the limits.
@@ -342,12 +345,13 @@ pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, RequestError> 
 fn required_accessor(request: &Request<'_>) -> Result<String, RequestError> {
     require_role(request)?;
     let accessor = request.text(&ACCESSOR[0])?.unwrap_or_default();
-    match accessor.is_empty() {
-        true => Err(RequestError::argument(
+    if accessor.is_empty() {
+        Err(RequestError::argument(
             ACCESSOR[0].name,
             "this field is required",
-        )),
-        false => Ok(accessor),
+        ))
+    } else {
+        Ok(accessor)
     }
 }
 
@@ -359,9 +363,10 @@ pub(super) fn look_up_accessor(request: &mut Request<'_>) -> Result<Reply, Reque
 
 pub(super) fn destroy_accessor(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let accessor = required_accessor(request)?;
-    match delete(request, &accessor)? {
-        true => Ok(Reply::default()),
-        false => Err(NOT_FOUND),
+    if delete(request, &accessor)? {
+        Ok(Reply::default())
+    } else {
+        Err(NOT_FOUND)
     }
 }
 

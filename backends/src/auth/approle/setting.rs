@@ -102,7 +102,8 @@ pub(super) const fn reset<const N: usize>() -> Endpoint {
 
 fn run_read<const N: usize>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = role::find(request)?.ok_or(NOT_FOUND)?;
-    let (name, data) = (SETTINGS[N].1[0].name, role.to_json());
+    let name = SETTINGS[N].1[0].name;
+    let data = role.to_json();
     let value = match name {
         _ if name == ROLE_ID.name => json!(role.role_id),
         // The deprecated `bound_cidr_list` returns the value of `secret_id_bound_cidrs`.
@@ -118,16 +119,18 @@ fn run_write<const N: usize>(request: &mut Request<'_>) -> Result<Reply, Request
         return Err(RequestError::argument(field.name, "this field is required"));
     }
     let body = request.body.only(fields);
-    match update_role(request, &body)? {
-        true => Ok(Reply::default()),
-        false => Err(NOT_FOUND),
+    if update_role(request, &body)? {
+        Ok(Reply::default())
+    } else {
+        Err(NOT_FOUND)
     }
 }
 
 fn run_reset<const N: usize>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let [field] = SETTINGS[N].1;
     // An empty string clears a list, a number or a duration.
-    let (name, default) = (field.name, field.default.unwrap_or(r#""""#));
+    let name = field.name;
+    let default = field.default.unwrap_or(r#""""#);
     let body = format!(r#"{{"{name}":{default}}}"#);
     update_role(request, &Body::read(body.as_bytes())?)?;
     Ok(Reply::default())
@@ -135,7 +138,8 @@ fn run_reset<const N: usize>(request: &mut Request<'_>) -> Result<Reply, Request
 
 /// Updates the role from `body`. Returns false if the role does not exist.
 fn update_role(request: &mut Request<'_>, body: &Body<'_>) -> Result<bool, RequestError> {
-    let (name, found) = (role::name(request), role::find(request)?);
+    let name = role::name(request);
+    let found = role::find(request)?;
     let Some(mut role) = found else {
         return Ok(false);
     };

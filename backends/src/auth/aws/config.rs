@@ -107,7 +107,8 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (mut client, fields) = (ClientConfig::load(request)?, ClientConfig::FIELD);
+    let mut client = ClientConfig::load(request)?;
+    let fields = ClientConfig::FIELD;
     let old_key = client.access_key.clone();
     client.update(request)?;
     let secret = (fields.secret_key, &mut client.secret_key);

@@ -19,9 +19,10 @@ pub(super) fn look_up<'a>(
     client: &ClientConfig,
     principal: &Principal,
 ) -> Result<Option<&'a AwsValues>, RequestError> {
-    let action = match principal.is_role {
-        true => AwsAction::iam("GetRole").with("RoleName", principal.name.clone()),
-        false => AwsAction::iam("GetUser").with("UserName", principal.name.clone()),
+    let action = if principal.is_role {
+        AwsAction::iam("GetRole").with("RoleName", principal.name.clone())
+    } else {
+        AwsAction::iam("GetUser").with("UserName", principal.name.clone())
     };
     let call = AwsCall {
         account: credentials_for(request, client, &principal.account)?,

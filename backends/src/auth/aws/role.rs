@@ -63,17 +63,16 @@ impl Role {
         (principal, arn, id): (&Principal, &str, &str),
     ) -> Result<bool, RequestError> {
         let canonical = principal.canonical();
-        let is_bound_exactly = match self.by_name {
-            true => {
-                let known = self
-                    .principals
-                    .iter()
-                    .filter_map(|arn| Principal::parse(arn));
-                known
-                    .map(|known| known.canonical())
-                    .any(|known| known == canonical)
-            }
-            false => self.ids.iter().any(|known| known == id),
+        let is_bound_exactly = if self.by_name {
+            let known = self
+                .principals
+                .iter()
+                .filter_map(|arn| Principal::parse(arn));
+            known
+                .map(|known| known.canonical())
+                .any(|known| known == canonical)
+        } else {
+            self.ids.iter().any(|known| known == id)
         };
         let patterns = self
             .principals
@@ -122,10 +121,14 @@ impl Role {
             _ => is_allowed,
         };
         // AWS's error is about Tenure's credentials, and is not for the caller to see.
-        is_allowed.map_err(|error| match is_aws_error(&error) {
-            true => UNREACHABLE
-                .with_cause("failed to look up the IAM role; check config/client and config/sts"),
-            false => error,
+        is_allowed.map_err(|error| {
+            if is_aws_error(&error) {
+                UNREACHABLE.with_cause(
+                    "failed to look up the IAM role; check config/client and config/sts",
+                )
+            } else {
+                error
+            }
         })
     }
 

@@ -56,12 +56,13 @@ impl MockAws {
             }
             AwsOperation::Action(action) if action.name == "AssumeRole" => {
                 let external_id = ("ExternalId".to_owned(), "shared".to_owned());
-                match action.parameters.contains(&external_id) {
-                    true => values(vec![
+                if action.parameters.contains(&external_id) {
+                    values(vec![
                         ("AccessKeyId", OTHER_ACCOUNT.to_owned()),
                         ("SecretAccessKey", "s".to_owned()),
-                    ]),
-                    false => rejection("AccessDenied"),
+                    ])
+                } else {
+                    rejection("AccessDenied")
                 }
             }
             AwsOperation::Action(action) => {

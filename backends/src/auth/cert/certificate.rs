@@ -99,7 +99,11 @@ impl<'a> Certificate<'a> {
     /// Returns whether this is a CA whose key usages let it issue client certificates.
     pub fn may_issue_to_clients(&self) -> bool {
         self.is_ca()
-            && (self.fields.extensions.key_usage()).is_none_or(|usage| usage.key_cert_sign())
+            && self
+                .fields
+                .extensions
+                .key_usage()
+                .is_none_or(|usage| usage.key_cert_sign())
             && self.allows_client_auth()
     }
 
@@ -110,11 +114,15 @@ impl<'a> Certificate<'a> {
     }
 
     pub fn has_extended_usage(&self, usage: &ObjectIdentifier) -> bool {
-        (self.extended_usages.iter().flatten()).any(|id| *id == usage.as_bytes())
+        self.extended_usages
+            .iter()
+            .flatten()
+            .any(|id| *id == usage.as_bytes())
     }
 
     pub fn is_valid_at(&self, now: UnixMillis) -> bool {
-        let (start, end) = (self.fields.not_before, self.fields.not_after);
+        let start = self.fields.not_before;
+        let end = self.fields.not_after;
         start.is_some_and(|start| (start..=end).contains(&now.as_seconds()))
     }
 
@@ -125,7 +133,10 @@ impl<'a> Certificate<'a> {
 
     /// Returns the subject's values for one attribute type. A value that is not text is `None`.
     pub fn subject_values(&self, id: ObjectIdentifier) -> Vec<Option<String>> {
-        let found = (self.attributes.iter()).filter(|found| found.id.oid() == Some(id));
+        let found = self
+            .attributes
+            .iter()
+            .filter(|found| found.id.oid() == Some(id));
         found
             .map(|found| name::decode_string(found.value))
             .collect()

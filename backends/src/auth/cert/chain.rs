@@ -42,7 +42,8 @@ pub(crate) fn issuers<'a>(
     };
     // Paths grow downwards from the CA, so made-up certificates, which anyone can send, are never
     // combined with each other.
-    let (mut paths, mut problem) = (vec![vec![ca]], None);
+    let mut paths = vec![vec![ca]];
+    let mut problem = None;
     while let Some(mut path) = paths.pop() {
         let last = *path.last()?;
         if has_issued(last, leaf) {
@@ -56,7 +57,8 @@ pub(crate) fn issuers<'a>(
         }
         for next in intermediates {
             let is_loop = path.iter().any(|used| {
-                let (used, next) = (&used.fields, &next.fields);
+                let used = &used.fields;
+                let next = &next.fields;
                 (used.subject, used.public_key) == (next.subject, next.public_key)
             });
             if !is_loop && has_issued(last, next) {
@@ -69,7 +71,12 @@ pub(crate) fn issuers<'a>(
 
 /// Returns whether a certificate has a critical extension that Tenure does not enforce.
 fn has_unknown_critical_extension(certificate: &Certificate<'_>) -> bool {
-    let mut critical = (certificate.fields.extensions.0.iter()).filter(|one| one.is_critical);
+    let mut critical = certificate
+        .fields
+        .extensions
+        .0
+        .iter()
+        .filter(|one| one.is_critical);
     critical.any(|one| UNDERSTOOD.iter().all(|id| id.as_bytes() != one.id))
 }
 
@@ -86,7 +93,10 @@ pub(crate) fn validate(
     // OpenSSL's defaults produce such leaves, so the simplest chain accepts them.
     let is_irregular = leaf.fields.extensions.0.is_empty() || leaf.is_ca();
     let has_name_constraints = |ca: &Certificate<'_>| {
-        (ca.fields.extensions.get(&rfc5280::ID_CE_NAME_CONSTRAINTS)).is_some()
+        ca.fields
+            .extensions
+            .get(&rfc5280::ID_CE_NAME_CONSTRAINTS)
+            .is_some()
     };
     if is_irregular && !matches!(issuers, [ca] if !has_name_constraints(ca)) {
         return Err(
@@ -102,7 +112,12 @@ pub(crate) fn validate(
             return Err("one of its issuers has expired or is not yet valid");
         }
         let cas_below = (issuers.len() - index - 1) as u64;
-        if (issuer.fields.extensions.path_length()).is_some_and(|max| cas_below > max) {
+        if issuer
+            .fields
+            .extensions
+            .path_length()
+            .is_some_and(|max| cas_below > max)
+        {
             return Err("its chain exceeds the path length that an issuer allows");
         }
         let is_allowed = |below: &&Certificate<'_>| {

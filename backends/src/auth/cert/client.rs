@@ -108,12 +108,11 @@ impl<'a> Client<'a> {
 
     /// Returns the rejection for a client that no role trusts.
     pub fn untrusted(&self) -> Rejection {
-        Rejection::Invalid(match self.leaf.has_supported_signature() {
-            true => {
-                "there is no valid chain to a role's certificate; check the role name, and that \
+        Rejection::Invalid(if self.leaf.has_supported_signature() {
+            "there is no valid chain to a role's certificate; check the role name, and that \
                  the client sends its intermediate CAs"
-            }
-            false => "the certificate is signed with an unsupported algorithm, such as SHA-1",
+        } else {
+            "the certificate is signed with an unsupported algorithm, such as SHA-1"
         })
     }
 
@@ -124,7 +123,8 @@ impl<'a> Client<'a> {
         role: &Role,
         crls: &Crls,
     ) -> Result<Result<Accepted, Rejection>, RequestError> {
-        let (bundle, now) = (role.trusted(), request.context.now);
+        let bundle = role.trusted();
+        let now = request.context.now;
         let trusted = bundle.parse().unwrap_or_default();
         let is_revoked = |one: &Certificate<'_>| self.is_revoked(request, crls, one.serial());
         let mut intermediates = Vec::new();
@@ -158,7 +158,9 @@ impl<'a> Client<'a> {
             let bundle = role.ocsp.trusted();
             let configured = bundle.parse().unwrap_or_default();
             // A role that trusts only the leaf need not list its issuer.
-            let mut known = (issuers.into_iter().chain(&configured))
+            let mut known = issuers
+                .into_iter()
+                .chain(&configured)
                 .chain([&self.leaf])
                 .chain(&self.intermediates);
             let issuer = known.find(|issuer| role.ocsp.enabled && issuer.has_issued(&self.leaf));
@@ -196,7 +198,8 @@ impl<'a> Client<'a> {
         intermediates: &[&'c Certificate<'c>],
         now: UnixMillis,
     ) -> Result<Vec<Vec<&'c Certificate<'c>>>, Rejection> {
-        let (mut chains, mut rejection) = (Vec::new(), self.untrusted());
+        let mut chains = Vec::new();
+        let mut rejection = self.untrusted();
         match trusted.split_first() {
             Some((first, _)) if first.is_ca() => {
                 for ca in trusted {
@@ -212,9 +215,10 @@ impl<'a> Client<'a> {
             }
             _ => {}
         }
-        match chains.is_empty() {
-            true => Err(rejection),
-            false => Ok(chains),
+        if chains.is_empty() {
+            Err(rejection)
+        } else {
+            Ok(chains)
         }
     }
 }

@@ -47,7 +47,8 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (mut config, mut reply) = (Config::load(request)?, Reply::default());
+    let mut config = Config::load(request)?;
+    let mut reply = Reply::default();
     config.update(request)?;
     for field in [Config::FIELD.ocsp_cache_size, Config::FIELD.role_cache_size] {
         if request.number(&field)?.is_some_and(|size| size > 0) {

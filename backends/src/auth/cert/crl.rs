@@ -90,7 +90,8 @@ struct Bucket {
 
 impl Bucket {
     fn new(serials: &[Vec<u8>]) -> Self {
-        let (width, mut padded) = (width(serials), Vec::new());
+        let width = width(serials);
+        let mut padded = Vec::new();
         for serial in serials {
             padded.resize(padded.len() + width - serial.len(), 0);
             padded.extend_from_slice(serial);
@@ -171,12 +172,15 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn find(request: &Request<'_>, name: &str) -> Result<Crl, RequestError> {
-    (request.get(name)?).ok_or_else(|| RequestError::invalid("no such CRL"))
+    request
+        .get(name)?
+        .ok_or_else(|| RequestError::invalid("no such CRL"))
 }
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = name(request);
-    let (crl, mut serials) = (find(request, &name)?, Map::new());
+    let crl = find(request, &name)?;
+    let mut serials = Map::new();
     for index in 0..crl.bucket_count {
         let bucket = bucket(request, &name, index)?;
         serials.extend(bucket.serials().map(|serial| (decimal(serial), json!({}))));
@@ -189,7 +193,9 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut reply = Reply::json(json!({"serials": serials, "cdp": source}).to_string());
     if !crl.refresh_problem.is_empty() {
         let problem = &crl.refresh_problem;
-        (reply.warnings).push(format!("the last refresh of this CRL failed: {problem}"));
+        reply
+            .warnings
+            .push(format!("the last refresh of this CRL failed: {problem}"));
     }
     Ok(reply)
 }
@@ -237,7 +243,8 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 /// Downloads one CRL that is due again. A page is one CRL, because it can fill a transaction.
 pub(super) fn refresh(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (after, now) = (request.page.after, request.context.now);
+    let after = request.page.after;
+    let now = request.context.now;
     let mut all = Crls::load(request)?.0.into_iter();
     let due = all.find(|(name, crl)| name.as_str() > after && crl.is_due_for_refresh(now));
     let Some((name, mut crl)) = due else {
@@ -330,12 +337,13 @@ fn parse(request: &Request<'_>, content: &[u8]) -> Result<Result<ParsedCrl, Stri
 
 fn check_size(parsed: ParsedCrl) -> Result<ParsedCrl, String> {
     let count_max = CERT_CRL_SERIAL_BYTES_MAX / width(&parsed.serials);
-    match parsed.serials.len() <= count_max {
-        true => Ok(parsed),
-        false => Err(format!(
+    if parsed.serials.len() <= count_max {
+        Ok(parsed)
+    } else {
+        Err(format!(
             "the CRL has more than {count_max} serial numbers; use OCSP, or remove expired \
              certificates from the CRL"
-        )),
+        ))
     }
 }
 
@@ -346,7 +354,8 @@ fn store(
     old: Crl,
     parsed: ParsedCrl,
 ) -> Result<(), RequestError> {
-    let (all, now) = (Bucket::new(&parsed.serials), request.context.now);
+    let all = Bucket::new(&parsed.serials);
+    let now = request.context.now;
     let bucket_count = all.padded.len().div_ceil(CERT_CRL_BUCKET_BYTES);
     let crl = Crl {
         bucket_count: u32::try_from(bucket_count).unwrap_or(u32::MAX),

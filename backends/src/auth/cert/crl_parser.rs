@@ -77,7 +77,9 @@ pub(crate) fn parse_file(file: &CrlFile) -> Option<ParsedCrl> {
             crls.map(|block| block.der.as_slice()).collect()
         }
     };
-    let bundles: Vec<_> = (file.trusted.iter())
+    let bundles: Vec<_> = file
+        .trusted
+        .iter()
         .filter_map(|text| Bundle::decode(text))
         .collect();
     let trusted: Vec<_> = bundles.iter().filter_map(Bundle::parse).flatten().collect();
@@ -100,10 +102,14 @@ fn add_crl(der: &[u8], trusted: &[Certificate<'_>], all: &mut ParsedCrl) -> Opti
     all.scope.extend(crl.issuer);
     let critical = crl.extensions.0.iter().filter(|one| one.is_critical);
     all.scope.extend(critical.flat_map(|one| one.der));
-    let signer = (trusted.iter())
+    let signer = trusted
+        .iter()
         .find(|ca| ca.is_ca() && ca.fields.subject == crl.issuer && ca.has_signed(&crl.signed));
     all.is_verified &= signer.is_some();
-    let key = (crl.extensions.authority_key_id()).or(signer.map(|ca| ca.fields.public_key));
+    let key = crl
+        .extensions
+        .authority_key_id()
+        .or(signer.map(|ca| ca.fields.public_key));
     all.signer.extend(key.unwrap_or_default());
     for entry in crl.entries {
         let serial = entry.serial.content;

@@ -145,7 +145,10 @@ fn alias(leaf: &Certificate<'_>) -> Result<String, RequestError> {
     let mut names = names.chain(&leaf.dns_names).chain(&leaf.emails);
     let problem = "the certificate has no common name, URI, DNS name or email address to name its \
                    entity alias";
-    (names.find(|name| !name.is_empty()).cloned()).ok_or_else(|| RequestError::invalid(problem))
+    names
+        .find(|name| !name.is_empty())
+        .cloned()
+        .ok_or_else(|| RequestError::invalid(problem))
 }
 
 fn metadata(role_name: &str, role: &Role, leaf: &Certificate<'_>) -> Result<Meta, RequestError> {
@@ -161,7 +164,7 @@ fn metadata(role_name: &str, role: &Role, leaf: &Certificate<'_>) -> Result<Meta
         ),
     ];
     let standard = standard.map(|(key, value)| (key.to_owned(), value));
-    let extensions = (role.allowed_metadata_extensions.iter()).filter_map(|oid| {
+    let extensions = role.allowed_metadata_extensions.iter().filter_map(|oid| {
         let text = extension_text(leaf.extension(oid)?).unwrap_or_default();
         Some((oid.replace('.', "-"), text))
     });

@@ -128,9 +128,10 @@ impl OcspSettings {
         };
         // OCSPRequest, TBSRequest, the list of requests, and its one Request.
         let body = (0..4).fold(id, |inner, _| sequence(&[&inner]));
-        let urls = match self.servers.is_empty() {
-            true => responder_urls(leaf),
-            false => self.servers.clone(),
+        let urls = if self.servers.is_empty() {
+            responder_urls(leaf)
+        } else {
+            self.servers.clone()
         };
         if urls.is_empty() {
             return Ok(Status::Unverified(
@@ -173,7 +174,10 @@ impl OcspSettings {
 
 /// Returns the HTTP URLs of the responders in a certificate's authority information access.
 fn responder_urls(leaf: &Certificate<'_>) -> Vec<String> {
-    let entries = (leaf.fields.extensions).list(&rfc5280::ID_PE_AUTHORITY_INFO_ACCESS);
+    let entries = leaf
+        .fields
+        .extensions
+        .list(&rfc5280::ID_PE_AUTHORITY_INFO_ACCESS);
     let urls = entries.into_iter().flatten().filter_map(|entry| {
         let [method, location] = entry.children(SEQUENCE)?[..] else {
             return None;

@@ -124,13 +124,17 @@ impl Query<'_> {
             Some(field) => Element::parse(field.content)?.time()?,
             None => u64::MAX,
         };
-        let (now, this_update) = (self.now.as_seconds(), this_update.time()?);
+        let now = self.now.as_seconds();
+        let this_update = this_update.time()?;
         let is_current = this_update <= now + CLOCK_SKEW_SECONDS_MAX
             && now <= next_update
-            && (self.max_age_s).is_none_or(|max| now.saturating_sub(this_update) <= max);
-        Some(match is_current {
-            true => Status::Good,
-            false => Status::Unverified("the response is outdated or from the future"),
+            && self
+                .max_age_s
+                .is_none_or(|max| now.saturating_sub(this_update) <= max);
+        Some(if is_current {
+            Status::Good
+        } else {
+            Status::Unverified("the response is outdated or from the future")
         })
     }
 

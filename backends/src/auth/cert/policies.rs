@@ -71,7 +71,8 @@ pub(super) fn are_satisfied(chain: &[&Certificate<'_>]) -> Option<bool> {
     }
     let mut expected = mapped(&own, &ca.fields.extensions, true)?;
     for (certificate, number) in below.iter().zip(1..) {
-        let (fields, is_leaf) = (&certificate.fields, number == below.len());
+        let fields = &certificate.fields;
+        let is_leaf = number == below.len();
         let is_rollover = !is_leaf && fields.subject == fields.issuer;
         let mut valid = asserted(&fields.extensions)?;
         let asserts_any = valid.remove(ANY_POLICY) && (countdowns.inhibit_any > 0 || is_rollover);
@@ -79,9 +80,10 @@ pub(super) fn are_satisfied(chain: &[&Certificate<'_>]) -> Option<bool> {
         if asserts_any {
             valid.append(&mut expected);
         }
-        expected = match is_leaf {
-            true => valid,
-            false => mapped(&valid, &fields.extensions, countdowns.inhibit_mapping > 0)?,
+        expected = if is_leaf {
+            valid
+        } else {
+            mapped(&valid, &fields.extensions, countdowns.inhibit_mapping > 0)?
         };
         if !is_rollover {
             countdowns.count_certificate();
@@ -103,7 +105,8 @@ fn mapped<'a>(
     extensions: &Extensions<'a>,
     may_map: bool,
 ) -> Option<Policies<'a>> {
-    let (mut unmapped, mut targets) = (valid.clone(), Policies::new());
+    let mut unmapped = valid.clone();
+    let mut targets = Policies::new();
     for mapping in extensions.list(&rfc5280::ID_CE_POLICY_MAPPINGS)? {
         let [from, to] = mapping.children(SEQUENCE)?[..] else {
             return None;

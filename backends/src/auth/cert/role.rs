@@ -68,7 +68,11 @@ impl Role {
 
     fn check(&self, request: &Request<'_>) -> Result<(), RequestError> {
         check_certificates(&Self::FIELD.certificate, &self.certificate)?;
-        if (self.trusted().parse().iter().flatten())
+        if self
+            .trusted()
+            .parse()
+            .iter()
+            .flatten()
             .take(1)
             .any(|first| !first.is_ca() && !first.allows_client_auth())
         {

@@ -48,9 +48,10 @@ record! {
 
 /// Returns the URL without a trailing slash. It is empty for github.com.
 fn check_base_url(field: &Field, url: String) -> Result<String, RequestError> {
-    match url.is_empty() {
-        true => Ok(url),
-        false => https_server::url(field, &url),
+    if url.is_empty() {
+        Ok(url)
+    } else {
+        https_server::url(field, &url)
     }
 }
 
@@ -74,7 +75,8 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = request.get("")?.unwrap_or_else(Config::with_defaults);
-    let (organization, base_url) = (config.organization.clone(), config.base_url.clone());
+    let organization = config.organization.clone();
+    let base_url = config.base_url.clone();
     let old_ca = config.ca_cert.clone();
     config.update(request)?;
     pinning::check(request, &config.ca_cert, &old_ca)?;

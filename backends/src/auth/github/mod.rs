@@ -198,13 +198,17 @@ fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestErro
     let config = config.filter(|config| config.server() == renewal.server);
     let config = config.ok_or_else(not_renewable)?;
     let member = Member::find(request, &config, &token);
-    let member = member.map_err(|error| match error.reason == LOGIN_DENIED.reason {
-        true => not_renewable(),
-        false => error,
+    let member = member.map_err(|error| {
+        if error.reason == LOGIN_DENIED.reason {
+            not_renewable()
+        } else {
+            error
+        }
     })?;
-    match LOGINS.normalize_name(&member.name) == renewal.user {
-        true => login(request, &config, member, &token),
-        false => Err(not_renewable()),
+    if LOGINS.normalize_name(&member.name) == renewal.user {
+        login(request, &config, member, &token)
+    } else {
+        Err(not_renewable())
     }
 }
 

@@ -73,9 +73,10 @@ impl Claims {
 
     /// Returns a claim by name, or by JSON pointer if the selector starts with a slash.
     pub fn select(&self, selector: &str) -> Option<&Value> {
-        let value = match selector.starts_with('/') {
-            true => self.0.pointer(selector),
-            false => self.0.get(selector),
+        let value = if selector.starts_with('/') {
+            self.0.pointer(selector)
+        } else {
+            self.0.get(selector)
         };
         value.filter(|value| !value.is_null())
     }
@@ -133,7 +134,8 @@ impl Claims {
 
     /// A token without a start time is valid for `lead` seconds before it expires.
     fn check_validity(&self, role: &Role, now: UnixMillis, lead: f64) -> Result<(), RequestError> {
-        let (issued, not_before) = (self.time("iat")?, self.time("nbf")?);
+        let issued = self.time("iat")?;
+        let not_before = self.time("nbf")?;
         let start = issued.into_iter().chain(not_before).reduce(f64::max);
         let lifetime = leeway(role.expiration_leeway, JWT_LEEWAY_SECONDS_DEFAULT);
         let end = self.time("exp")?.or(start.map(|start| start + lifetime));
@@ -148,11 +150,12 @@ impl Claims {
                 "invalid not before (nbf) or issued at (iat) claim: token not yet valid",
             ));
         }
-        match now - skew > end {
-            true => Err(invalid_token(
+        if now - skew > end {
+            Err(invalid_token(
                 "invalid expiration time (exp) claim: token is expired",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -173,9 +176,10 @@ impl Claims {
 
     /// Checks the issuer, unless `issuer` is empty.
     pub fn check_issuer(&self, issuer: &str) -> Result<(), RequestError> {
-        match issuer.is_empty() || self.text("iss") == Some(issuer) {
-            true => Ok(()),
-            false => Err(invalid_token("invalid issuer (iss) claim")),
+        if issuer.is_empty() || self.text("iss") == Some(issuer) {
+            Ok(())
+        } else {
+            Err(invalid_token("invalid issuer (iss) claim"))
         }
     }
 
@@ -227,9 +231,10 @@ impl Claims {
     /// Returns the name of the user's entity alias.
     pub fn user(&self, role: &Role) -> Result<&str, RequestError> {
         let name = &role.user_claim;
-        let value = match role.user_claim_json_pointer {
-            true => self.select(name),
-            false => self.0.get(name),
+        let value = if role.user_claim_json_pointer {
+            self.select(name)
+        } else {
+            self.0.get(name)
         };
         match value {
             Some(Value::String(user)) if !user.is_empty() => Ok(user),

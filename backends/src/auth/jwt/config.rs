@@ -346,9 +346,10 @@ fn check_provider(request: &Request<'_>, config: &Config) -> Result<Vec<String>,
     }
     let mut warnings = Vec::new();
     for (index, source) in config.key_set_urls().iter().enumerate() {
-        let field = match config.jwks_pairs.is_empty() {
-            true => KeySetUrl::FIELD.url.name.to_owned(),
-            false => format!("{}: entry {}", Config::FIELD.jwks_pairs.name, index + 1),
+        let field = if config.jwks_pairs.is_empty() {
+            KeySetUrl::FIELD.url.name.to_owned()
+        } else {
+            format!("{}: entry {}", Config::FIELD.jwks_pairs.name, index + 1)
         };
         let set = provider.key_set(source, false)?.map_err(|problem| {
             RequestError::argument(&field, format!("error checking jwks URL: {problem}"))
@@ -380,7 +381,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         pinning::check(request, pem, stored.unwrap_or_default())?;
     }
 
-    (config.public_keys.iter()).try_for_each(|key| rollback::check_bundle(request, key))?;
+    config
+        .public_keys
+        .iter()
+        .try_for_each(|key| rollback::check_bundle(request, key))?;
     let mut warnings = Vec::new();
     for (field, url) in config.urls() {
         let url = HttpUrl::parse(url).map_err(|problem| RequestError::argument(field, problem))?;

@@ -37,11 +37,10 @@ const DISCOVERY: DocumentKind = DocumentKind {
         let expected = url.strip_suffix(DISCOVERY_PATH).unwrap_or(url);
         if discovery.issuer().trim_end_matches('/') != expected {
             let issuer: String = discovery.issuer().chars().take(200).collect();
-            return Err(match issuer.is_empty() {
-                true => "the response is not a discovery document: it has no issuer".to_owned(),
-                false => format!(
-                    "the provider's issuer is {issuer:?}, and oidc_discovery_url must equal it"
-                ),
+            return Err(if issuer.is_empty() {
+                "the response is not a discovery document: it has no issuer".to_owned()
+            } else {
+                format!("the provider's issuer is {issuer:?}, and oidc_discovery_url must equal it")
             });
         }
         discovery.required_url(JWKS_URI).map(drop)
@@ -252,7 +251,8 @@ impl<'r, 'a> Provider<'r, 'a> {
         token: &UnverifiedToken<'_>,
         sources: &[KeySetUrl],
     ) -> Result<Checked<Option<Value>>, RequestError> {
-        let (mut cached, mut unavailable) = (Vec::new(), Vec::new());
+        let mut cached = Vec::new();
+        let mut unavailable = Vec::new();
         for source in sources {
             match self.key_set(source, false)? {
                 Ok(set) => match token.verify_with_jwks(&set.keys) {

@@ -212,12 +212,13 @@ impl Role {
             && self.bound_subject.is_empty()
             && bound_claims.is_empty()
             && self.token.to_params()?.bound_cidrs.is_empty();
-        match self.is_for_jwt && is_unbound {
-            true => Err(RequestError::invalid(
+        if self.is_for_jwt && is_unbound {
+            Err(RequestError::invalid(
                 "a jwt role must have at least one bound constraint: bound_audiences, \
                  bound_subject, bound_claims or token_bound_cidrs",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 }

@@ -54,19 +54,20 @@ impl Claims {
     pub fn read(claims: &Value) -> Option<Self> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let nested = &claims["kubernetes.io"];
-        let account = match nested.is_object() {
-            true => ServiceAccount {
+        let account = if nested.is_object() {
+            ServiceAccount {
                 namespace: text(&nested["namespace"]),
                 name: text(&nested["serviceaccount"]["name"]),
                 uid: text(&nested["serviceaccount"]["uid"]),
                 secret: text(&nested["secret"]["name"]),
-            },
-            false => ServiceAccount {
+            }
+        } else {
+            ServiceAccount {
                 namespace: text(&claims["kubernetes.io/serviceaccount/namespace"]),
                 name: text(&claims["kubernetes.io/serviceaccount/service-account.name"]),
                 uid: text(&claims["kubernetes.io/serviceaccount/service-account.uid"]),
                 secret: text(&claims["kubernetes.io/serviceaccount/secret.name"]),
-            },
+            }
         };
         let is_complete = [&account.namespace, &account.name, &account.uid]
             .iter()
@@ -95,14 +96,17 @@ impl Claims {
             None => true,
             Some(time) => time.is_some_and(|time| to_millis(time) <= now.saturating_add(skew)),
         };
-        let is_unexpired =
-            (self.expires.flatten()).is_some_and(|time| now < to_millis(time).saturating_add(skew));
-        match has_begun && is_unexpired {
-            true => Ok(()),
-            false => Err(LOGIN_DENIED.with_cause(
+        let is_unexpired = self
+            .expires
+            .flatten()
+            .is_some_and(|time| now < to_millis(time).saturating_add(skew));
+        if has_begun && is_unexpired {
+            Ok(())
+        } else {
+            Err(LOGIN_DENIED.with_cause(
                 "the service account token has expired, is not yet valid, or has no \
                          expiry time",
-            )),
+            ))
         }
     }
 }

@@ -81,20 +81,19 @@ impl Config {
             "" => ISSUER_DEFAULT,
             issuer => issuer,
         };
-        match !self.checks_issuer || claims.issuer == issuer {
-            true => Ok(()),
-            false => {
-                Err(LOGIN_DENIED
-                    .with_cause("the token's issuer does not match the configured issuer"))
-            }
+        if !self.checks_issuer || claims.issuer == issuer {
+            Ok(())
+        } else {
+            Err(LOGIN_DENIED.with_cause("the token's issuer does not match the configured issuer"))
         }
     }
 }
 
 fn check_token(field: &Field, token: String) -> Result<String, RequestError> {
-    match token.trim().chars().all(|c| c.is_ascii_graphic()) {
-        true => trimmed(field, token),
-        false => Err(RequestError::argument(field.name, "is not a valid token")),
+    if token.trim().chars().all(|c| c.is_ascii_graphic()) {
+        trimmed(field, token)
+    } else {
+        Err(RequestError::argument(field.name, "is not a valid token"))
     }
 }
 
@@ -128,7 +127,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let previous = request.get::<Config>("")?.unwrap_or_default();
     pinning::check(request, &config.ca_certificates, &previous.ca_certificates)?;
 
-    (config.keys.iter()).try_for_each(|key| rollback::check_pem(request, key))?;
+    config
+        .keys
+        .iter()
+        .try_for_each(|key| rollback::check_pem(request, key))?;
     // Nodes before version 5 skip these keys, and so would deny the logins that others allow.
     let is_new_type = |key: PublicKey| !key.is_for_any(&["RS256", "ES256", "ES384"]);
     let keys = signature::pem_blocks(&config.keys);

@@ -148,18 +148,20 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let jwt = Zeroizing::new(request.text(&JWT)?.unwrap_or_default());
     let jwt = jwt.trim();
     let role = role::normalize_name(&request.text(&ROLE)?.unwrap_or_default());
-    let claims = match config.keys.is_empty() {
-        true => claims::parse_unverified(jwt),
-        false => signature::verify(jwt, &config.keys),
+    let claims = if config.keys.is_empty() {
+        claims::parse_unverified(jwt)
+    } else {
+        signature::verify(jwt, &config.keys)
     };
     let claims = claims.ok_or(LOGIN_DENIED.with_cause(
         "the JWT is not a service account token, or is not signed by any key in pem_keys",
     ))?;
     let found = request.get::<Role>(&role)?;
     let audience = found.as_ref().map_or("", |role| role.audience.as_str());
-    match config.host.is_empty() {
-        true => claims.check_times(request.context.now)?,
-        false => review::check(request, &config, jwt, &claims, audience)?,
+    if config.host.is_empty() {
+        claims.check_times(request.context.now)?;
+    } else {
+        review::check(request, &config, jwt, &claims, audience)?;
     }
     config.check_issuer(&claims)?;
     let found = found.ok_or(LOGIN_DENIED.with_cause("the Kubernetes auth role does not exist"))?;
@@ -215,7 +217,8 @@ fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestErro
 }
 
 fn login(stored: Renewal, role: &Role) -> Result<Login, RequestError> {
-    let (name, account) = (&stored.role, &stored.account);
+    let name = &stored.role;
+    let account = &stored.account;
     let entries = [
         ("service_account_uid", &account.uid),
         ("service_account_name", &account.name),
@@ -232,9 +235,10 @@ fn login(stored: Renewal, role: &Role) -> Result<Login, RequestError> {
     params.alias_meta = meta(entries.to_vec())?;
     params.meta = meta([&entries[..], &[("role".to_owned(), name.clone())]].concat())?;
     Ok(Login {
-        alias: match role.alias_by_name {
-            true => format!("{}/{}", account.namespace, account.name),
-            false => account.uid.clone(),
+        alias: if role.alias_by_name {
+            format!("{}/{}", account.namespace, account.name)
+        } else {
+            account.uid.clone()
         },
         token_params: params,
         renewal: stored.encode_to_vec(),

@@ -54,7 +54,8 @@ pub fn check(
         UNREACHABLE
             .with_cause("Kubernetes returned an invalid response to the TokenReview request"),
     )?;
-    let (review_status, account) = (&body["status"], &claims.account);
+    let review_status = &body["status"];
+    let account = &claims.account;
     let username = format!(
         "system:serviceaccount:{}:{}",
         account.namespace, account.name
@@ -62,11 +63,9 @@ pub fn check(
     let is_authenticated = review_status["authenticated"] == true
         && review_status["user"]["username"] == username.as_str()
         && review_status["user"]["uid"] == account.uid.as_str();
-    match is_authenticated {
-        true => Ok(()),
-        false => {
-            Err(LOGIN_DENIED
-                .with_cause("Kubernetes did not authenticate the service account token"))
-        }
+    if is_authenticated {
+        Ok(())
+    } else {
+        Err(LOGIN_DENIED.with_cause("Kubernetes did not authenticate the service account token"))
     }
 }

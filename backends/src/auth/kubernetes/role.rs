@@ -70,12 +70,10 @@ impl Role {
     }
 
     pub fn check_audience(&self, audiences: &[String]) -> Result<(), RequestError> {
-        match self.audience.is_empty() || audiences.contains(&self.audience) {
-            true => Ok(()),
-            false => {
-                Err(LOGIN_DENIED
-                    .with_cause("the token's audience does not match the role's audience"))
-            }
+        if self.audience.is_empty() || audiences.contains(&self.audience) {
+            Ok(())
+        } else {
+            Err(LOGIN_DENIED.with_cause("the token's audience does not match the role's audience"))
         }
     }
 }

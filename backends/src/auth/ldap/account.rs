@@ -21,7 +21,10 @@ pub(super) fn is_disabled(account: &LdapAccount, now: UnixMillis) -> bool {
     // The unit is 100 ns, and 0 means never.
     let expiry = number(user, "accountExpires").filter(|ticks| *ticks > 0);
     let has_passed = |name| times(user, name).any(|time| time.is_none_or(|time| time <= now));
-    (flags.iter().flatten()).any(|flags| flags & UNUSABLE_FLAGS != 0)
+    flags
+        .iter()
+        .flatten()
+        .any(|flags| flags & UNUSABLE_FLAGS != 0)
         || expiry.is_some_and(|ticks| ticks / 10_000 <= UNIX_EPOCH_MS + now.get())
         || user.spelling("nsAccountLock", "true").is_some()
         || has_passed("pwdEndTime")
@@ -59,7 +62,7 @@ fn has_expired_password(account: &LdapAccount, now: UnixMillis) -> bool {
 /// Returns whether a policy's duration has passed since `start`. In a policy, 0 means forever.
 fn has_elapsed(policy: &LdapEntry, name: &str, start: Option<UnixMillis>, now: UnixMillis) -> bool {
     let seconds = number(policy, name).filter(|seconds| *seconds > 0);
-    (start.zip(seconds)).is_some_and(|(start, seconds)| {
+    start.zip(seconds).is_some_and(|(start, seconds)| {
         start.saturating_add_ms(seconds.saturating_mul(1000)) <= now
     })
 }
@@ -98,9 +101,12 @@ fn generalized_time(text: &str) -> Option<UnixMillis> {
 /// Returns the names of the groups that a search found: the values of `groupattr`, or the entry's
 /// DN if it has none and is not the user's own. A DN is reduced to its first CN.
 pub(super) fn group_names(config: &Config, account: &LdapAccount) -> BTreeSet<String> {
-    let is_common_name = |name: &str| match config.use_pre111_group_cn_behavior {
-        true => name == "CN",
-        false => name.eq_ignore_ascii_case("CN"),
+    let is_common_name = |name: &str| {
+        if config.use_pre111_group_cn_behavior {
+            name == "CN"
+        } else {
+            name.eq_ignore_ascii_case("CN")
+        }
     };
     let group_name = |text: &str| {
         let mut components = dn::components(text).into_iter().flatten();
@@ -111,10 +117,10 @@ pub(super) fn group_names(config: &Config, account: &LdapAccount) -> BTreeSet<St
     for entry in &account.groups {
         // Vault matches the attribute's case. Ignoring it could select other groups.
         let mut attributes = entry.attributes.iter();
-        match attributes.any(|(name, values)| *name == config.groupattr && !values.is_empty()) {
-            true => names.extend(entry.texts(&config.groupattr).map(group_name)),
-            false if entry.dn.eq_ignore_ascii_case(&account.user.dn) => {}
-            false => names.extend([group_name(&entry.dn)]),
+        if attributes.any(|(name, values)| *name == config.groupattr && !values.is_empty()) {
+            names.extend(entry.texts(&config.groupattr).map(group_name));
+        } else if !entry.dn.eq_ignore_ascii_case(&account.user.dn) {
+            names.insert(group_name(&entry.dn));
         }
     }
     names.remove("");

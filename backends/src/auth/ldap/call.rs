@@ -78,14 +78,16 @@ impl Config {
 
     /// Returns the filter for the user's entry, in which only the username is a variable.
     fn login_filter(&self) -> Result<FilterTemplate, RequestError> {
-        let (username, has_domain) = (placeholder(USERNAME), !self.upndomain.is_empty());
+        let username = placeholder(USERNAME);
+        let has_domain = !self.upndomain.is_empty();
         // The attribute and the domain were validated, and need no escaping.
-        let (attribute, name) = match has_domain {
-            true => (
+        let (attribute, name) = if has_domain {
+            (
                 "userPrincipalName",
                 format!("{username}@{}", self.upndomain),
-            ),
-            false => (self.userattr.as_str(), username.clone()),
+            )
+        } else {
+            (self.userattr.as_str(), username.clone())
         };
         let filter = self.user_filter()?.0.replace(&username, &name);
         let filter = filter.replace(&placeholder(USER_ATTRIBUTE), attribute);
@@ -97,9 +99,10 @@ impl Config {
         if self.enable_samaccountname_login {
             by_name = format!("(|{by_name}(sAMAccountName={username}))");
         }
-        Ok(FilterTemplate(match is_default_filter {
-            true => by_name,
-            false => format!("(&{by_name}{filter})"),
+        Ok(FilterTemplate(if is_default_filter {
+            by_name
+        } else {
+            format!("(&{by_name}{filter})")
         }))
     }
 

@@ -156,9 +156,10 @@ fn require(
     text: String,
     problem: &str,
 ) -> Result<String, RequestError> {
-    match is_valid {
-        true => Ok(text),
-        false => Err(RequestError::argument(field.name, problem)),
+    if is_valid {
+        Ok(text)
+    } else {
+        Err(RequestError::argument(field.name, problem))
     }
 }
 
@@ -201,7 +202,9 @@ fn check_attribute(field: &Field, name: String) -> Result<String, RequestError> 
 }
 
 fn check_domain(field: &Field, domain: String) -> Result<String, RequestError> {
-    let is_valid = (domain.chars()).all(|c| c.is_alphanumeric() || "-._".contains(c));
+    let is_valid = domain
+        .chars()
+        .all(|c| c.is_alphanumeric() || "-._".contains(c));
     require(field, is_valid, domain, "must be a domain name")
 }
 
@@ -213,9 +216,10 @@ impl Config {
 
     /// Returns the form of a user or group name under which its mapping is stored.
     pub fn mapping_name(&self, name: &str) -> String {
-        match self.case_sensitive_names {
-            true => name.to_owned(),
-            false => name.to_lowercase(),
+        if self.case_sensitive_names {
+            name.to_owned()
+        } else {
+            name.to_lowercase()
         }
     }
 
@@ -227,9 +231,10 @@ impl Config {
         let invalid = |problem| RequestError::argument(Self::FIELD.userfilter.name, problem);
         let filter = FilterTemplate::parse(&self.userfilter, &[USER_ATTRIBUTE, USERNAME]);
         let filter = filter.map_err(invalid)?;
-        match filter.uses(USERNAME) || !self.searches_first() {
-            true => Ok(filter),
-            false => Err(invalid("must contain {{.Username}}".to_owned())),
+        if filter.uses(USERNAME) || !self.searches_first() {
+            Ok(filter)
+        } else {
+            Err(invalid("must contain {{.Username}}".to_owned()))
         }
     }
 
@@ -250,12 +255,14 @@ impl Config {
             let feature = "a filter with (!a=b) instead of (!(a=b))";
             cluster_version::require(request.context.view, ClusterVersion::V6, feature)?;
         }
-        let (certificate, key) = (&self.client_tls_cert, self.client_tls_key.expose());
+        let certificate = &self.client_tls_cert;
+        let key = self.client_tls_key.expose();
         if certificate.is_empty() != key.is_empty() {
             let message = "both client_tls_cert and client_tls_key must be set";
             return Err(RequestError::invalid(message));
         }
-        let (fields, mut tls_urls) = (Self::FIELD, self.urls());
+        let fields = Self::FIELD;
+        let mut tls_urls = self.urls();
         check_certificates(&fields.client_tls_cert, certificate.clone())?;
         tls_urls.retain(|url| url.is_tls || self.starttls);
         let (field, problem) = if !key.is_empty() && PrivateKeyDer::from_pem_slice(key).is_err() {

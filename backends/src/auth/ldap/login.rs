@@ -64,7 +64,12 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Err(RequestError::argument(PASSWORD.name, "must not be empty"));
     }
     require_same_config(request, &config)?;
-    if !(config.token.to_params()?.bound_cidrs).allows(request.context.remote) {
+    if !config
+        .token
+        .to_params()?
+        .bound_cidrs
+        .allows(request.context.remote)
+    {
         return Err(WRONG_ADDRESS);
     }
 

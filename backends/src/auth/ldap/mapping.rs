@@ -115,7 +115,8 @@ pub(super) fn read<M: Record + Declared>(request: &mut Request<'_>) -> Result<Re
 pub(super) fn write<M: Record + Declared>(
     request: &mut Request<'_>,
 ) -> Result<Reply, RequestError> {
-    let (name, mut mapping) = (request.name("name"), M::with_defaults());
+    let name = request.name("name");
+    let mut mapping = M::with_defaults();
     mapping.update(request)?;
     request.put(name.as_str(), &mapping)?;
     Ok(Reply::default())

@@ -38,7 +38,8 @@ pub(super) fn alias(
     account: &LdapAccount,
 ) -> Result<Alias, RequestError> {
     let names = alias_names(config, username, &account.user, &account.usernames);
-    let (mut existing, mut is_disabled) = (None, false);
+    let mut existing = None;
+    let mut is_disabled = false;
     for name in &names {
         let lookup = EntityLookup::Alias(&request.mount.accessor, name);
         if let Some(entity) = identity::find(request.context, lookup)? {
@@ -87,7 +88,8 @@ fn alias_names(
     let first = first.filter(|(name, _)| name.eq_ignore_ascii_case(&config.userattr));
     let others = usernames.filter(|name| first.is_none() || in_userattr(name));
     let names = [first.as_ref().map_or(username, |(_, value)| value)].into_iter();
-    (names.chain(others))
+    names
+        .chain(others)
         .map(|name| config.mapping_name(name))
         .collect()
 }
@@ -99,11 +101,12 @@ pub(super) fn mappings(
     username: &str,
     account: &LdapAccount,
 ) -> Result<Vec<User>, RequestError> {
-    let own = match config.username_as_alias {
-        true => alias_names(config, username, &account.user, &account.usernames),
-        false => Vec::new(),
+    let own = if config.username_as_alias {
+        alias_names(config, username, &account.user, &account.usernames)
+    } else {
+        Vec::new()
     };
-    let names = (own.iter().chain(&account.usernames)).map(String::as_str);
+    let names = own.iter().chain(&account.usernames).map(String::as_str);
     let names = names.chain([username]);
     let names: BTreeSet<_> = names.map(|name| config.mapping_name(name)).collect();
     for name in &account.ambiguous_usernames {

@@ -181,7 +181,9 @@ fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (name, found, password) = (name(request), find(request)?, password(request)?);
+    let name = name(request);
+    let found = find(request)?;
+    let password = password(request)?;
     if found.is_none() && password.is_none() {
         return Err(no_password());
     }
@@ -196,7 +198,8 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn write_password(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (name, mut user) = (name(request), require_user(request)?);
+    let name = name(request);
+    let mut user = require_user(request)?;
     let password = password(request)?.ok_or_else(no_password)?;
     user.password = Some(PasswordHash::new(request, &password)?);
     request.unlock(&name);
@@ -204,7 +207,8 @@ fn write_password(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn write_policies(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (name, mut user) = (name(request), require_user(request)?);
+    let name = name(request);
+    let mut user = require_user(request)?;
     user.token.update_policies(request)?;
     put(request, &name, &user)
 }
@@ -220,12 +224,15 @@ fn put(request: &mut Request<'_>, name: &str, user: &User) -> Result<Reply, Requ
 }
 
 fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (name, user) = (name(request), find(request)?);
+    let name = name(request);
+    let user = find(request)?;
     let password = password(request)?.ok_or_else(no_password)?;
     // Identify the login for lockout: this fails if the name is locked after failed logins.
     request.begin_login_attempt(&name, &name, user.is_some())?;
     let stored = user.as_ref().and_then(|user| user.password.clone());
-    let is_correct = (stored.unwrap_or_else(PasswordHash::dummy)).verify(request, &password)?;
+    let is_correct = stored
+        .unwrap_or_else(PasswordHash::dummy)
+        .verify(request, &password)?;
     // An unknown user gets the same error, after the same amount of work.
     let user = user.filter(|_| is_correct);
     let user = user.ok_or(TokenError::WrongCredentials)?;

@@ -77,9 +77,10 @@ impl WatchTarget {
     /// Returns the events for a change, one per version, or none if the changed secret is not
     /// watched.
     pub fn events(&self, change: &SecretChange, revision: u64) -> Vec<WatchEvent> {
-        let is_watched = match self.is_prefix {
-            true => self.name.is_empty() || is_below(change.name.as_str(), &self.name),
-            false => change.name.as_str() == self.name,
+        let is_watched = if self.is_prefix {
+            self.name.is_empty() || is_below(change.name.as_str(), &self.name)
+        } else {
+            change.name.as_str() == self.name
         };
         if change.mount != self.mount.id || !is_watched {
             return Vec::new();
@@ -98,9 +99,10 @@ impl WatchTarget {
             at: Some(change.at),
             stored_version: version,
         };
-        match change.versions.is_empty() {
-            true => vec![event(0)],
-            false => change.versions.iter().copied().map(event).collect(),
+        if change.versions.is_empty() {
+            vec![event(0)]
+        } else {
+            change.versions.iter().copied().map(event).collect()
         }
     }
 
@@ -115,9 +117,10 @@ impl WatchTarget {
         page: Page<'_>,
         random: &mut dyn Random,
     ) -> Result<(Vec<WatchEvent>, String), RequestError> {
-        let (names, next_page) = match self.is_prefix {
-            true => self.scan(context, page, random)?,
-            false => (vec![self.name.clone()], String::new()),
+        let (names, next_page) = if self.is_prefix {
+            self.scan(context, page, random)?
+        } else {
+            (vec![self.name.clone()], String::new())
         };
         let mut events = Vec::new();
         for name in names {
@@ -144,7 +147,8 @@ impl WatchTarget {
         page: Page<'_>,
         random: &mut dyn Random,
     ) -> Result<(Vec<String>, String), RequestError> {
-        let (body, calls) = (Body::read(&[])?, ExternalCalls::default());
+        let body = Body::read(&[])?;
+        let calls = ExternalCalls::default();
         let captures = captures(&self.name);
         let reply = (self.support.scan)(&mut Request {
             scope: self.scope(context, &captures),
@@ -202,9 +206,10 @@ impl WatchTarget {
             Err(error) if error.kind == ErrorKind::Storage => return Err(error),
             _ => return Ok(None),
         };
-        let data = match self.support.has_versions {
-            true => data_field(&reply.data),
-            false => Some(reply.data.clone()),
+        let data = if self.support.has_versions {
+            data_field(&reply.data)
+        } else {
+            Some(reply.data.clone())
         };
         let action = permit.action().clone();
         Ok(data.map(|data| WatchedValue {

@@ -57,9 +57,10 @@ impl WatchRequest<'_> {
     }
 
     fn verb(&self) -> Verb {
-        match self.is_prefix {
-            true => Verb::List,
-            false => Verb::Read,
+        if self.is_prefix {
+            Verb::List
+        } else {
+            Verb::Read
         }
     }
 
@@ -109,9 +110,10 @@ impl WatchTarget {
             authorize(context, caller, literal)?;
         }
         let target = target?;
-        let path = match target.is_prefix {
-            true => target.list_path(&target.name),
-            false => target.read_path(&target.name),
+        let path = if target.is_prefix {
+            target.list_path(&target.name)
+        } else {
+            target.read_path(&target.name)
         };
         let (_, permit) = permit(context, caller, &path, request.verb(), &[])?;
         Ok((target, permit.action().clone()))
@@ -189,7 +191,8 @@ impl WatchTarget {
         let below = name.as_str().get(self.name.len()..).unwrap_or_default();
         let mut directory = self.list_path(&self.name);
         for entry in below.trim_start_matches('/').split_inclusive('/') {
-            let is_hidden = (acl.list_rules(context, &directory)?)
+            let is_hidden = acl
+                .list_rules(context, &directory)?
                 .is_some_and(|rules| !rules.is_visible(entry));
             if is_hidden || !is_allowed(&directory, Verb::List)? {
                 return Ok(false);

@@ -5,9 +5,10 @@ pub fn escape(text: &str) -> String {
     let mut escaped = String::new();
     for (index, c) in text.char_indices() {
         let is_outer_space = c == ' ' && (index == 0 || index + 1 == text.len());
-        match is_outer_space || "\"#+,;<=>\\\0".contains(c) {
-            true => escaped.push_str(&format!("\\{:02x}", u32::from(c))),
-            false => escaped.push(c),
+        if is_outer_space || "\"#+,;<=>\\\0".contains(c) {
+            escaped.push_str(&format!("\\{:02x}", u32::from(c)))
+        } else {
+            escaped.push(c)
         }
     }
     escaped
@@ -15,7 +16,8 @@ pub fn escape(text: &str) -> String {
 
 /// Returns the attribute types and unescaped values of a DN, or `None` if `text` is not one.
 pub fn components(text: &str) -> Option<Vec<(&str, String)>> {
-    let (mut components, mut rest) = (Vec::new(), text);
+    let mut components = Vec::new();
+    let mut rest = text;
     while !rest.is_empty() {
         let (name, tail) = rest.split_once('=')?;
         let (value, tail) = value(tail.trim_start_matches(' '))?;
@@ -27,7 +29,8 @@ pub fn components(text: &str) -> Option<Vec<(&str, String)>> {
 
 /// Returns the components of `dn` that precede `base`, if it is `base` or is under it. Ignores case.
 pub fn relative_to<'a>(dn: &'a str, base: &str) -> Option<Vec<(&'a str, String)>> {
-    let (mut own, base) = (components(dn)?, components(base)?);
+    let mut own = components(dn)?;
+    let base = components(base)?;
     let suffix = own.split_off(own.len().checked_sub(base.len())?);
     let mut pairs = suffix.iter().zip(&base);
     let is_under = pairs.all(|(one, other)| {
@@ -39,14 +42,18 @@ pub fn relative_to<'a>(dn: &'a str, base: &str) -> Option<Vec<(&'a str, String)>
 /// Returns whether `text` is an attribute description: a name or an OID, with any options.
 pub fn is_attribute(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && (text.chars()).all(|c| c.is_ascii_alphanumeric() || "-.;".contains(c))
+        && text
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-.;".contains(c))
 }
 
 /// Returns the value at the start of `text`, and the text after its separator.
 fn value(text: &str) -> Option<(String, &str)> {
-    let (bytes, mut index) = (text.as_bytes(), 0);
+    let bytes = text.as_bytes();
+    let mut index = 0;
     // `length` excludes trailing spaces that are not escaped.
-    let (mut value, mut length) = (Vec::new(), 0);
+    let mut value = Vec::new();
+    let mut length = 0;
     while let Some(&byte) = bytes.get(index) {
         index += 1;
         match byte {

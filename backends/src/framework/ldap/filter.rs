@@ -89,9 +89,12 @@ impl FilterTemplate {
 /// Escapes text for use as a value in a filter. Braces are included, so that a value is never taken
 /// for a variable.
 pub fn escape(text: &str) -> String {
-    let escape_char = |c: char| match "()*\\\0{}".contains(c) {
-        true => format!("\\{:02x}", u32::from(c)),
-        false => c.to_string(),
+    let escape_char = |c: char| {
+        if "()*\\\0{}".contains(c) {
+            format!("\\{:02x}", u32::from(c))
+        } else {
+            c.to_string()
+        }
     };
     text.chars().map(escape_char).collect()
 }
@@ -164,7 +167,11 @@ fn is_item(text: &str) -> bool {
     let left = left.replace(&placeholder(USER_ATTRIBUTE), "a");
     let is_left_valid = match left.strip_suffix(':') {
         // An extensible match can omit the attribute.
-        Some(rule) => (rule.strip_prefix(':').unwrap_or(rule).split(':')).all(is_attribute),
+        Some(rule) => rule
+            .strip_prefix(':')
+            .unwrap_or(rule)
+            .split(':')
+            .all(is_attribute),
         None => is_attribute(left.strip_suffix(['<', '>', '~']).unwrap_or(&left)),
     };
     let is_escape = |rest: &str| rest.get(..2).is_some_and(|code| hex::decode(code).is_ok());

@@ -202,7 +202,9 @@ impl LdapEntry {
     /// username. A directory may return those under other names, so this excludes the rest instead.
     fn naming_values(&self) -> impl Iterator<Item = &str> {
         let attributes = self.attributes.iter().filter(|(name, _)| {
-            let mut others = (ACCOUNT_VERSION_ATTRIBUTES.iter()).chain(ACCOUNT_STATE_ATTRIBUTES);
+            let mut others = ACCOUNT_VERSION_ATTRIBUTES
+                .iter()
+                .chain(ACCOUNT_STATE_ATTRIBUTES);
             !others.any(|other| other.eq_ignore_ascii_case(name))
         });
         let values = attributes.flat_map(|(_, values)| values);

@@ -29,7 +29,8 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
     let template = names.into_iter().fold(template, |template, name| {
         template.func(name, move |args| call_bounded_builtin(name, args))
     });
-    let (seconds, millis) = (now.get() / 1_000, now.get());
+    let seconds = now.get() / 1_000;
+    let millis = now.get();
     let map_arg =
         |args: &[Value], change: fn(&str) -> String| checked_text(change(&arg_text(args.first())));
     template
@@ -43,11 +44,13 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
             checked_text(go_time::format(now, &arg_text(args.first())))
         })
         .func("truncate", |args| {
-            let (length, value) = (length_arg(args, 1)?, arg_text(args.get(1)));
+            let length = length_arg(args, 1)?;
+            let value = arg_text(args.get(1));
             Ok(string_value(truncate(&value, length)))
         })
         .func("truncate_sha256", |args| {
-            let (length, value) = (length_arg(args, HASH_CHARS + 1)?, arg_text(args.get(1)));
+            let length = length_arg(args, HASH_CHARS + 1)?;
+            let value = arg_text(args.get(1));
             if value.len() <= length {
                 return Ok(string_value(value));
             }
@@ -73,12 +76,14 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
         })
         .func("glob", |args| {
             check_args_size(args)?;
-            let (pattern, value) = (arg_text(args.first()), arg_text(args.get(1)));
+            let pattern = arg_text(args.first());
+            let value = arg_text(args.get(1));
             Ok(Value::Bool(glob_matches(&pattern, &value)))
         })
         .func("replace", |args| {
             check_args_size(args)?;
-            let (from, to) = (arg_text(args.first()), arg_text(args.get(1)));
+            let from = arg_text(args.first());
+            let to = arg_text(args.get(1));
             checked_text(arg_text(args.get(2)).replace(&from, &to))
         })
 }
@@ -88,7 +93,8 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
 fn random_function(
     random: &mut dyn Random,
 ) -> impl Fn(&[Value]) -> FunctionResult + Send + Sync + use<> {
-    let (mut generated, used) = (String::new(), AtomicUsize::new(0));
+    let mut generated = String::new();
+    let used = AtomicUsize::new(0);
     push_base62(random, TEMPLATE_RANDOM_CHARS_MAX, &mut generated);
     move |args| {
         let count = length_arg(args, 0)?;
@@ -145,9 +151,10 @@ fn checked_text(value: String) -> FunctionResult {
 
 fn check_size(bytes: usize) -> Result<(), TemplateError> {
     let max = TEMPLATE_BYTES_MAX;
-    match bytes <= max {
-        true => Ok(()),
-        false => Err(exec_error(format!("a string exceeds {max} bytes"))),
+    if bytes <= max {
+        Ok(())
+    } else {
+        Err(exec_error(format!("a string exceeds {max} bytes")))
     }
 }
 

@@ -15,12 +15,13 @@ pub(crate) fn check(
     mut name: impl FnMut() -> Result<String, String>,
 ) -> Result<(), RequestError> {
     let mut name = || name().map_err(|problem| RequestError::argument(field, problem));
-    match name()? == name()? {
-        true => Err(RequestError::argument(
+    if name()? == name()? {
+        Err(RequestError::argument(
             field,
             "must produce a unique name each time; use the random function",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

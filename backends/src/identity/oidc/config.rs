@@ -60,13 +60,14 @@ impl Record for Config {
 
 fn check_issuer(field: &Field, issuer: String) -> Result<String, RequestError> {
     let url = HttpUrl::parse(&issuer).and_then(HttpUrl::require_no_path);
-    match issuer.is_empty() || (url.is_ok() && !issuer.ends_with('/')) {
-        true => Ok(issuer),
-        false => Err(RequestError::argument(
+    if issuer.is_empty() || (url.is_ok() && !issuer.ends_with('/')) {
+        Ok(issuer)
+    } else {
+        Err(RequestError::argument(
             field.name,
             "invalid issuer, which must include only a scheme, host, and optional port (e.g. \
              https://example.com:8200)",
-        )),
+        ))
     }
 }
 

@@ -142,7 +142,9 @@ impl Key {
             let name = Self::FIELD.rotation_period.name;
             return Err(RequestError::argument(name, "must be at least one minute"));
         }
-        let longest = (self.rotation_period).saturating_mul(IDENTITY_VERIFICATION_PERIODS_MAX);
+        let longest = self
+            .rotation_period
+            .saturating_mul(IDENTITY_VERIFICATION_PERIODS_MAX);
         if self.verification_ttl > longest {
             let problem = "cannot be longer than 10x rotation_period";
             return Err(RequestError::argument(
@@ -184,7 +186,8 @@ impl Key {
         let now = now(request);
         let expires_at = match retention {
             Some(seconds) => now.saturating_add(seconds),
-            None => (now.saturating_add(self.verification_ttl))
+            None => now
+                .saturating_add(self.verification_ttl)
                 .max(self.tokens_expire_at)
                 .saturating_add(IDENTITY_RETENTION_MARGIN_SECONDS),
         };
@@ -192,7 +195,8 @@ impl Key {
         self.retired.push(RetiredKey { jwk, expires_at });
         self.retired.retain(|key| key.expires_at > now);
         self.versions.remove(0);
-        (self.versions).extend(SigningKey::generate(request, &self.algorithm, 1)?);
+        self.versions
+            .extend(SigningKey::generate(request, &self.algorithm, 1)?);
         self.rotates_at = now.saturating_add(self.rotation_period);
         self.tokens_expire_at = 0;
         Ok(())
@@ -233,7 +237,8 @@ fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     require_version(request)?;
-    let (name, now) = (request.segment("name"), now(request));
+    let name = request.segment("name");
+    let now = now(request);
     let stored = Key::find(request, name)?;
     if stored.is_none() && names(request)?.len() >= IDENTITY_KEYS_MAX {
         return Err(RequestError::invalid(format!(
@@ -241,7 +246,8 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         )));
     }
     let mut key = stored.unwrap_or_else(Key::with_defaults);
-    let (old_algorithm, old_ttl) = (key.algorithm.clone(), key.verification_ttl);
+    let old_algorithm = key.algorithm.clone();
+    let old_ttl = key.verification_ttl;
     // Verifiers can have the current key set for this long.
     let cached_until = now.saturating_add(key.cache_seconds().into());
     key.update(request)?;
@@ -264,7 +270,8 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut reply = Reply::default();
     if !key.initialize(request)? && key.algorithm != old_algorithm {
         key.versions.truncate(1);
-        (key.versions).extend(SigningKey::generate(request, &key.algorithm, 1)?);
+        key.versions
+            .extend(SigningKey::generate(request, &key.algorithm, 1)?);
         key.rotates_at = key.rotates_at.max(cached_until);
         let warning = "the new algorithm is used from the next rotation, so that verifiers can \
                        fetch its key first; rotate the key to use it now";
@@ -316,7 +323,8 @@ fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 /// Rotates the keys that are due. Each page rotates one: see [`SigningKey::generate`].
 pub(in crate::identity) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (after, now) = (request.page.after, now(request));
+    let after = request.page.after;
+    let now = now(request);
     let mut keys = request.all_records::<Key>()?.into_iter();
     let due = keys.find(|(name, key)| name.as_str() > after && key.rotates_at <= now);
     let Some((name, mut key)) = due else {

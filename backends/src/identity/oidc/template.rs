@@ -49,16 +49,19 @@ pub(crate) fn render(
     }
     let mut parts = template.split("{{");
     let mut literal = parts.next().unwrap_or_default();
-    let (mut text, mut is_in_string) = (literal.to_owned(), false);
+    let mut text = literal.to_owned();
+    let mut is_in_string = false;
     for (number, part) in (1_usize..).zip(parts) {
         is_in_string = ends_in_string(literal, is_in_string);
         let problem = |problem: &str| format!("parameter {number} {problem}");
-        let (name, rest) =
-            (part.split_once("}}")).ok_or_else(|| problem("lacks its closing }}"))?;
+        let (name, rest) = part
+            .split_once("}}")
+            .ok_or_else(|| problem("lacks its closing }}"))?;
         let value = parameter(name.trim(), identity, now).ok_or_else(|| problem("is unknown"))?;
-        let is_misplaced = match is_in_string {
-            true => !value.is_number(),
-            false => rest.trim_start().starts_with(':'),
+        let is_misplaced = if is_in_string {
+            !value.is_number()
+        } else {
+            rest.trim_start().starts_with(':')
         };
         if is_misplaced {
             return Err(problem(
@@ -81,11 +84,12 @@ pub(crate) fn render(
 }
 
 fn check_size(text: &str) -> Result<(), String> {
-    match text.len() <= IDENTITY_CLAIMS_BYTES_MAX {
-        true => Ok(()),
-        false => Err(format!(
+    if text.len() <= IDENTITY_CLAIMS_BYTES_MAX {
+        Ok(())
+    } else {
+        Err(format!(
             "yields more than {IDENTITY_CLAIMS_BYTES_MAX} bytes"
-        )),
+        ))
     }
 }
 
@@ -111,7 +115,8 @@ fn parameter(name: &str, identity: &Identity, now: u64) -> Option<Value> {
     }
     let name = name.strip_prefix("identity.entity.")?;
     if let Some(rest) = name.strip_prefix("aliases.") {
-        let ((accessor, name), missing) = (rest.split_once('.')?, Alias::default());
+        let (accessor, name) = rest.split_once('.')?;
+        let missing = Alias::default();
         let alias = identity.aliases.get(accessor).unwrap_or(&missing);
         return match name {
             "id" => Some(json!(alias.id)),

@@ -47,7 +47,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
 fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = role::find(request)?.ok_or_else(|| RequestError::invalid("role not found"))?;
     let key = Key::find(request, &role.key)?.ok_or(MALFORMED)?;
-    if !(key.allowed_client_ids.iter()).any(|id| id == "*" || *id == role.client_id) {
+    if !key
+        .allowed_client_ids
+        .iter()
+        .any(|id| id == "*" || *id == role.client_id)
+    {
         return Err(RequestError::invalid(
             "the role's key does not list the client ID of the role in allowed_client_ids",
         ));

@@ -21,7 +21,8 @@ pub(super) fn read_root(request: &mut Request<'_>) -> Result<Reply, RequestError
 }
 
 pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (mut root, fields) = (RootConfig::load(request)?, RootConfig::FIELD);
+    let mut root = RootConfig::load(request)?;
+    let fields = RootConfig::FIELD;
     let old_key = root.access_key.clone();
     root.update(request)?;
     let secret = (fields.secret_key, &mut root.secret_key);
@@ -59,12 +60,13 @@ fn check_account(request: &Request<'_>, root: &RootConfig) -> Result<(), Request
         account: root.account(),
         operation: AwsOperation::AwaitKeyPropagation,
     })?;
-    match identity.get("Account") == Some(users_account.as_str()) {
-        true => Ok(()),
-        false => Err(RequestError::argument(
+    if identity.get("Account") == Some(users_account.as_str()) {
+        Ok(())
+    } else {
+        Err(RequestError::argument(
             RootConfig::FIELD.access_key.name,
             "IAM users issued in another account still exist; revoke their leases first",
-        )),
+        ))
     }
 }
 

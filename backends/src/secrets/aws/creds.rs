@@ -113,7 +113,8 @@ fn generate_name(
 ) -> Result<String, String> {
     let caller = request.caller;
     let display = caller.map_or("", |caller| caller.entry().record().display_name.as_str());
-    let (display, role) = (sanitize(display), sanitize(role));
+    let display = sanitize(display);
+    let role = sanitize(role);
     let entries = [
         ("Type", kind),
         ("DisplayName", display.as_str()),
@@ -121,11 +122,12 @@ fn generate_name(
     ];
     let name = name_template::render(template, entries, request.context.now, request.random)?;
     let max_len = if kind == STS_NAME_TYPE { 32 } else { 64 };
-    match (2..=max_len).contains(&name.len()) && sanitize(&name) == name {
-        true => Ok(name),
-        false => Err(format!(
+    if (2..=max_len).contains(&name.len()) && sanitize(&name) == name {
+        Ok(name)
+    } else {
+        Err(format!(
             "a name must be 2 to {max_len} characters: letters, digits or any of +=,.@_-"
-        )),
+        ))
     }
 }
 
@@ -375,12 +377,13 @@ fn session_name(
     if let Some(requested) = requested.filter(|_| kind == IAM_USER_NAME_TYPE) {
         // Policies would compare an asterisk, but AWS would get an underscore.
         let name = sanitize_pattern(&requested);
-        return match (2..=64).contains(&name.len()) && !name.contains('*') {
-            true => Ok(name),
-            false => Err(RequestError::argument(
+        return if (2..=64).contains(&name.len()) && !name.contains('*') {
+            Ok(name)
+        } else {
+            Err(RequestError::argument(
                 SESSION_NAME.name,
                 "must be 2 to 64 characters, without *",
-            )),
+            ))
         };
     }
     let name = generate_name(root.template(), kind, role_name, request);

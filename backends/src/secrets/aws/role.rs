@@ -81,13 +81,15 @@ impl Record for Role {
 impl Role {
     /// Rejects invalid combinations of fields.
     fn check(&self) -> Result<(), RequestError> {
-        let (fields, kind) = (Self::FIELD, self.credential_type.as_str());
+        let fields = Self::FIELD;
+        let kind = self.credential_type.as_str();
         let invalid =
             |field: Field, problem: &str| Err(RequestError::argument(field.name, problem));
         if kind.is_empty() {
             return invalid(fields.credential_type, "this field is required");
         }
-        let (default_ttl, max_ttl) = (self.default_sts_ttl, self.max_sts_ttl);
+        let default_ttl = self.default_sts_ttl;
+        let max_ttl = self.max_sts_ttl;
         for (field, seconds) in [
             (fields.default_sts_ttl, default_ttl),
             (fields.max_sts_ttl, max_ttl),
@@ -199,7 +201,8 @@ fn compact(document: &str) -> Result<String, RequestError> {
     if !parsed.is_object() {
         return Err(invalid("must be a JSON object"));
     }
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut in_string = false;
+    let mut is_escaped = false;
     let compacted = document.chars().filter(|c| {
         let keep = in_string || !c.is_ascii_whitespace();
         match (*c, in_string) {

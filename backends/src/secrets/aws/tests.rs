@@ -59,9 +59,12 @@ impl MockIamUser {
         match action.name {
             "ListAccessKeys" => {
                 // Keys that the mock did not create have an old creation date.
-                let date = |key: &String| match key.starts_with('K') && key != "K0" {
-                    true => NOW,
-                    false => "2001-01-01T00:00:00Z",
+                let date = |key: &String| {
+                    if key.starts_with('K') && key != "K0" {
+                        NOW
+                    } else {
+                        "2001-01-01T00:00:00Z"
+                    }
                 };
                 let ids = keys.iter();
                 let ids =
@@ -80,9 +83,10 @@ impl MockIamUser {
                 *self.created_count.borrow_mut() += 1;
                 let id = format!("K{}", self.created_count.borrow());
                 keys.push(id.clone());
-                match self.crashes.replace(false) {
-                    true => AwsOutcome::Unreachable("the node died".to_owned()),
-                    false => success(&[("AccessKeyId", &id), ("SecretAccessKey", "drawn")]),
+                if self.crashes.replace(false) {
+                    AwsOutcome::Unreachable("the node died".to_owned())
+                } else {
+                    success(&[("AccessKeyId", &id), ("SecretAccessKey", "drawn")])
                 }
             }
             "DeleteAccessKey" => {

@@ -113,9 +113,10 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    match exists(request)? {
-        true => write_or_delete(request, None),
-        false => Ok(Reply::default()),
+    if exists(request)? {
+        write_or_delete(request, None)
+    } else {
+        Ok(Reply::default())
     }
 }
 
@@ -126,9 +127,10 @@ fn path(scope: &Scope<'_>) -> String {
 /// Returns the caller who owns the cubbyhole.
 fn caller<'a>(scope: &Scope<'a>) -> Result<&'a CallerToken, RequestError> {
     let caller = scope.caller.ok_or(TokenError::InvalidToken)?;
-    match caller.entry().is_batch() {
-        true => Err(BATCH_TOKEN),
-        false => Ok(caller),
+    if caller.entry().is_batch() {
+        Err(BATCH_TOKEN)
+    } else {
+        Ok(caller)
     }
 }
 
@@ -160,7 +162,10 @@ fn secret_row(
     path: &str,
 ) -> Result<Option<Row<CubbyholeSecrets>>, RequestError> {
     let created = token_entry(scope)?.created_revision();
-    let row = (scope.context.view).get::<CubbyholeSecrets>(&secret_key(scope, path)?)?;
+    let row = scope
+        .context
+        .view
+        .get::<CubbyholeSecrets>(&secret_key(scope, path)?)?;
     Ok(row.filter(|row| row.create_revision >= created))
 }
 
@@ -176,13 +181,15 @@ fn write_or_delete(
     request: &mut Request<'_>,
     data: Option<Secret<Vec<u8>>>,
 ) -> Result<Reply, RequestError> {
-    let (caller, path) = (caller(request)?, path(request));
+    let caller = caller(request)?;
+    let path = path(request);
     // The token's last use deletes the token, so a secret written by this request would never be
     // cleaned up.
     if caller.is_last_use() {
         return Err(LAST_USE);
     }
-    let (barrier, hash) = (request.context.view.barrier(), caller.entry().hash());
+    let barrier = request.context.view.barrier();
+    let hash = caller.entry().hash();
     let stored = load_summary(request)?;
     let mut summary = match &stored {
         Some(row) => row.value.clone(),
@@ -210,10 +217,14 @@ fn write_or_delete(
     }
     match stored {
         _ if summary.rows == 0 => request.txn.delete::<Cubbyholes>(hash),
-        None => (request.txn).insert::<Cubbyholes>(barrier, hash, &summary, request.random)?,
+        None => request
+            .txn
+            .insert::<Cubbyholes>(barrier, hash, &summary, request.random)?,
         Some(mut row) => {
             row.value = summary;
-            (request.txn).update::<Cubbyholes>(barrier, &row, request.random)?;
+            request
+                .txn
+                .update::<Cubbyholes>(barrier, &row, request.random)?;
         }
     }
     Ok(Reply::default())
@@ -226,11 +237,14 @@ fn put(
     path: String,
     data: Secret<Vec<u8>>,
 ) -> Result<(), RequestError> {
-    let (barrier, key) = (request.context.view.barrier(), secret_key(request, &path)?);
+    let barrier = request.context.view.barrier();
+    let key = secret_key(request, &path)?;
     let record = CubbyholeSecretRecord { path, data };
     summary.rows += 1;
     summary.bytes += size(&record);
-    (request.txn).insert::<CubbyholeSecrets>(barrier, &key, &record, request.random)?;
+    request
+        .txn
+        .insert::<CubbyholeSecrets>(barrier, &key, &record, request.random)?;
     Ok(())
 }
 
@@ -240,7 +254,8 @@ fn size(record: &CubbyholeSecretRecord) -> usize {
 
 /// Returns the paths of all secrets, sorted.
 fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, RequestError> {
-    let (view, entry) = (scope.context.view, token_entry(scope)?);
+    let view = scope.context.view;
+    let entry = token_entry(scope)?;
     let mut paths = BTreeSet::new();
     if let Some(row) = load_summary(scope)? {
         paths.extend(row.value.secrets.into_keys());

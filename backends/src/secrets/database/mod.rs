@@ -234,9 +234,10 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         name: username.clone(),
         revocation: role.revocation_statements.clone(),
         renewal: role.renew_statements.clone(),
-        creation: match connection.plugin().has_transactional_ddl {
-            true => Vec::new(),
-            false => templates.clone(),
+        creation: if connection.plugin().has_transactional_ddl {
+            Vec::new()
+        } else {
+            templates.clone()
         },
     };
     let mount = request.mount;

@@ -32,7 +32,8 @@ pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, RequestErr
     let mut connection = connection.ok_or_else(|| RequestError::invalid("unknown connection"))?;
     connection.check_root_rotatable()?;
     check_database_login(request, &connection.server(request, name))?;
-    let (now, mut change) = (request.context.now, connection.password_change.take());
+    let now = request.context.now;
+    let mut change = connection.password_change.take();
     let generate = || connection.new_password(&request.scope, "", request.random);
     let new_password = PasswordChange::begin(&mut change, now, generate)?;
     connection.password_change = change;
@@ -98,7 +99,10 @@ pub(super) fn read_record_page(
     if let Some(after) = after {
         start = successor(&key_of::<BackendRows>(&after));
     }
-    let rows = (scope.context.view).peek::<BackendRows>((start, end), PAGE_ROWS_MAX)?;
+    let rows = scope
+        .context
+        .view
+        .peek::<BackendRows>((start, end), PAGE_ROWS_MAX)?;
     Ok(rows)
 }
 
@@ -107,7 +111,8 @@ pub(super) fn find_due_rotations(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
 ) -> Result<ScanPage<DuePasswords>, RequestError> {
-    let (now, rows) = (scope.context.now, read_record_page(scope, after)?);
+    let now = scope.context.now;
+    let rows = read_record_page(scope, after)?;
     let mut due: BTreeMap<String, DuePasswords> = BTreeMap::new();
     for row in &rows {
         let (connection, is_root) = match row.key.kind {
@@ -155,7 +160,8 @@ pub(super) fn begin_due_rotation(
     target: &RotationTarget,
     random: &mut dyn Random,
 ) -> Result<Option<(Txn, Rotation)>, RequestError> {
-    let (now, name) = (scope.context.now, target.name.as_str());
+    let now = scope.context.now;
+    let name = target.name.as_str();
     let mut txn = Txn::default();
     let record_id = (scope.mount.id, name.into());
     if target.is_root {
@@ -195,7 +201,8 @@ pub(super) fn finish_attempt(
     outcome: RotationOutcome,
     random: &mut dyn Random,
 ) -> Result<Option<Txn>, RequestError> {
-    let (context, name) = (scope.context, target.name.as_str());
+    let context = scope.context;
+    let name = target.name.as_str();
     let mut txn = Txn::default();
     let record_id = (scope.mount.id, name.into());
     let is_current = |change: &PasswordChange| change.is_current_attempt(started_at, context.now);
@@ -206,7 +213,8 @@ pub(super) fn finish_attempt(
         let Some(mut connection) = connection else {
             return Ok(None);
         };
-        let (change, password) = (&mut connection.password_change, &mut connection.password);
+        let change = &mut connection.password_change;
+        let password = &mut connection.password;
         PasswordChange::record_outcome(change, password, outcome, context.now);
         records::write(context, record_id, &connection, &mut txn, random)?;
         return Ok(Some(txn));
@@ -218,13 +226,12 @@ pub(super) fn finish_attempt(
     if outcome == RotationOutcome::Changed {
         super::watch::record_rotation(scope, &mut txn, name)?;
     }
-    match role.finish(outcome, context.now) {
-        true => records::write(context, record_id, &role, &mut txn, random)?,
-        false => {
-            let barrier = context.view.barrier();
-            let key = BackendKey::new(barrier, scope.mount.id, StaticRole::KIND, name);
-            txn.delete::<BackendRows>(&key);
-        }
+    if role.finish(outcome, context.now) {
+        records::write(context, record_id, &role, &mut txn, random)?;
+    } else {
+        let barrier = context.view.barrier();
+        let key = BackendKey::new(barrier, scope.mount.id, StaticRole::KIND, name);
+        txn.delete::<BackendRows>(&key);
     }
     Ok(Some(txn))
 }

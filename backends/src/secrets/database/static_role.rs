@@ -190,7 +190,8 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let found = request.get::<StaticRole>(name)?;
     let is_new = found.is_none();
     let mut role = found.unwrap_or_else(StaticRole::with_defaults);
-    let (old_connection, old_user) = (role.db_name.clone(), role.username.clone());
+    let old_connection = role.db_name.clone();
+    let old_user = role.username.clone();
     role.update(request)?;
     for (field, old, new) in [
         (StaticRole::FIELD.db_name, old_connection, &role.db_name),
@@ -211,9 +212,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         ));
     }
     let mut reply = Reply::default();
-    match is_new {
-        true => reply = change_password(request, name, role)?,
-        false => request.put(name, &role)?,
+    if is_new {
+        reply = change_password(request, name, role)?;
+    } else {
+        request.put(name, &role)?;
     }
     let config = StaticRole::FIELD.password_policy;
     reply
@@ -224,7 +226,8 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
-    let (role, now) = (request.get::<StaticRole>(name)?, request.context.now);
+    let role = request.get::<StaticRole>(name)?;
+    let now = request.context.now;
     let has_password = role.as_ref().is_some_and(|role| role.last_rotation_ms > 0);
     let change = role.and_then(|role| role.change);
     // An attempt in flight may still change the user's password. Deleting the role now would lose

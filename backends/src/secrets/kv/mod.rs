@@ -39,7 +39,8 @@ fn record_change(
     versions: &[u64],
     latest_version: u64,
 ) -> Result<(), RequestError> {
-    let (scope, name) = (request.scope, request.segments("path").join("/"));
+    let scope = request.scope;
+    let name = request.segments("path").join("/");
     scope.record_change(&mut request.txn, &name, operation, versions, latest_version)
 }
 
@@ -67,7 +68,8 @@ fn list_page(scope: &Scope<'_>, page: Page<'_>) -> Result<Reply, RequestError> {
 fn scan(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let after = request.page.start(NameChain::from_slice)?;
     let prefix = secret_path(request);
-    let (view, limit) = (request.context.view, request.page.limit);
+    let view = request.context.view;
+    let limit = request.page.limit;
     let page = prefix.walk(view, &after.unwrap_or_default(), limit)?;
     Ok(Reply {
         keys: page.paths,

@@ -101,7 +101,10 @@ fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
 }
 
 fn latest(scope: &Scope<'_>) -> Result<Option<LatestVersion>, RequestError> {
-    let written = (scope.context.view).peek_revision::<Secrets>(&secret_path(scope).key())?;
+    let written = scope
+        .context
+        .view
+        .peek_revision::<Secrets>(&secret_path(scope).key())?;
     Ok(written.map(|since_revision| LatestVersion {
         since_revision,
         ..LatestVersion::default()
@@ -109,14 +112,17 @@ fn latest(scope: &Scope<'_>) -> Result<Option<LatestVersion>, RequestError> {
 }
 
 fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (context, path) = (request.context, secret_path(request));
+    let context = request.context;
+    let path = secret_path(request);
     let record = SecretRecord {
         data: Secret::new(request.body().to_vec()),
         written: context.now,
     };
     path.add(context.view, &mut request.txn, request.random)?;
     let barrier = context.view.barrier();
-    (request.txn).insert::<Secrets>(barrier, &path.key(), &record, request.random)?;
+    request
+        .txn
+        .insert::<Secrets>(barrier, &path.key(), &record, request.random)?;
     record_change(request, SecretOperation::Write, &[], 0)?;
     Ok(Reply::default())
 }

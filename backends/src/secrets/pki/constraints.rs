@@ -103,10 +103,8 @@ fn domain(tag: u8, text: &str) -> Option<Vec<u8>> {
 
 fn address_and_mask(block: &str) -> Option<Vec<u8>> {
     let (address, length) = block.split_once('/')?;
-    let (address, length) = (
-        ip_bytes(address.parse().ok()?),
-        length.parse::<usize>().ok()?,
-    );
+    let address = ip_bytes(address.parse().ok()?);
+    let length = length.parse::<usize>().ok()?;
     let mask_byte =
         |index| !0xff_u8.unbounded_shr(length.saturating_sub(index * 8).try_into().unwrap_or(8));
     let mask: Vec<u8> = (0..address.len()).map(mask_byte).collect();
@@ -127,12 +125,13 @@ pub(super) fn check(scope: &Scope<'_>, issuer: &Issuer, der: &[u8]) -> Result<()
     {
         names.push((DNS, name.as_bytes()));
     }
-    match has_allowing_path(scope, issuer, names.as_deref())? {
-        true => Ok(()),
-        false => Err(RequestError::invalid(
+    if has_allowing_path(scope, issuer, names.as_deref())? {
+        Ok(())
+    } else {
+        Err(RequestError::invalid(
             "a name is outside the name constraints of the issuer or of a CA above it, or cannot \
              be checked against them",
-        )),
+        ))
     }
 }
 
@@ -148,7 +147,8 @@ fn has_allowing_path(
     issuer: &Issuer,
     names: Option<&[GeneralName<'_>]>,
 ) -> Result<bool, RequestError> {
-    let (mut pending, mut seen) = (vec![issuer.clone()], vec![issuer.id.clone()]);
+    let mut pending = vec![issuer.clone()];
+    let mut seen = vec![issuer.id.clone()];
     let mut is_forbidden = false;
     while let Some(ca) = pending.pop() {
         let certificate = ca.parse()?;

@@ -97,7 +97,10 @@ impl Csr<'_> {
         let is_valid = |name: &Element<'_>| {
             name.tag != URI || str::from_utf8(name.content).is_ok_and(uri::is_valid)
         };
-        let own = (self.extensions.alt_names()).filter(|own| own.iter().all(is_valid));
+        let own = self
+            .extensions
+            .alt_names()
+            .filter(|own| own.iter().all(is_valid));
         let own = own.ok_or_else(|| invalid("its subject alternative names are malformed"))?;
         let mut names: Vec<_> = OtherName::read(request)?
             .iter()

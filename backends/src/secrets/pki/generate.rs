@@ -156,12 +156,13 @@ fn existing_key(
     let kind = key.public_key()?.kind;
     let differs = |field: &Field, actual: &str| {
         let given = request.text(field)?.unwrap_or_default();
-        match given.is_empty() || given == "0" || given == actual {
-            true => Ok(()),
-            false => Err(RequestError::argument(
+        if given.is_empty() || given == "0" || given == actual {
+            Ok(())
+        } else {
+            Err(RequestError::argument(
                 field.name,
                 "differs from that of the existing key",
-            )),
+            ))
         }
     };
     differs(&KEY_TYPE, kind.name())?;
@@ -174,7 +175,8 @@ fn existing_key(
 }
 
 fn generate_root(request: &mut Request<'_>, default_name: &str) -> Result<Reply, RequestError> {
-    let (mut set, mut warnings) = (IssuerSet::load(request)?, Vec::new());
+    let mut set = IssuerSet::load(request)?;
+    let mut warnings = Vec::new();
     let mut name = request.text(&ISSUER_NAME)?.unwrap_or_default();
     if name.is_empty() && set.config.issuer_id(default_name).is_none() {
         default_name.clone_into(&mut name);
@@ -243,7 +245,8 @@ fn generate_root(request: &mut Request<'_>, default_name: &str) -> Result<Reply,
 }
 
 fn generate_csr(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (mut set, mut warnings) = (IssuerSet::load(request)?, Vec::new());
+    let mut set = IssuerSet::load(request)?;
+    let mut warnings = Vec::new();
     let mut extensions = ExtensionList::default();
     let subject = ca_request::subject(request, Names::read(request)?, &mut extensions)?;
     if request.boolean(&ADD_BASIC_CONSTRAINTS)?.unwrap_or(false) {
@@ -275,7 +278,8 @@ fn generate_csr(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         .sign_structure(request, options.algorithm(&key.pair)?, &body)?;
     set.save(request)?;
 
-    let (output, mut data) = (Output::read(request)?, json!({"key_id": key.id}));
+    let output = Output::read(request)?;
+    let mut data = json!({"key_id": key.id});
     output.insert(
         &mut data,
         ("csr", output.encode(csr::LABEL, &der)),

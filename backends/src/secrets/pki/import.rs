@@ -189,7 +189,8 @@ fn import_certificates(request: &mut Request<'_>, field: &Field) -> Result<Reply
 
 fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestError> {
     let parsed_keys = bundle.parse_keys(request)?;
-    let (mut set, mut warnings) = (IssuerSet::load(request)?, Vec::new());
+    let mut set = IssuerSet::load(request)?;
+    let mut warnings = Vec::new();
     let keys = parsed_keys.iter().map(|key| set.add_key(request, key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     let issuers = bundle
@@ -247,7 +248,8 @@ fn import_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "must contain one private key and nothing else",
         ));
     };
-    let (mut set, mut warnings) = (IssuerSet::load(request)?, Vec::new());
+    let mut set = IssuerSet::load(request)?;
+    let mut warnings = Vec::new();
     let Added { id, is_new } = set.add_key(request, key)?;
     if is_new {
         let name = keys::new_name(request, &set.config)?;

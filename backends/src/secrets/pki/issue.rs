@@ -288,9 +288,10 @@ impl<'a> Leaf<'a> {
         let role = self.role;
         if role.key_type == "any" {
             let problem = "is required, because the role's key_type is any";
-            return match key_type.is_empty() {
-                true => Err(RequestError::argument(KEY_TYPE.name, problem)),
-                false => key_kind(&key_type, bits),
+            return if key_type.is_empty() {
+                Err(RequestError::argument(KEY_TYPE.name, problem))
+            } else {
+                key_kind(&key_type, bits)
             };
         }
         if !key_type.is_empty() && key_type != role.key_type || bits != 0 && bits != role.key_bits {
@@ -317,7 +318,8 @@ impl<'a> Leaf<'a> {
 
     /// Replaces the request's names with those of the CSR, as far as the role uses them.
     fn take_from_csr(&mut self, names: &mut Names, csr: &Csr<'_>) -> Result<(), RequestError> {
-        let (role, subject) = (self.role, csr.subject_names()?);
+        let role = self.role;
+        let subject = csr.subject_names()?;
         if role.use_csr_common_name && !subject.common_name.is_empty() {
             if !names.common_name.is_empty() && names.common_name != subject.common_name {
                 self.warn("common_name was ignored, because the role sets use_csr_common_name");
@@ -395,7 +397,8 @@ impl<'a> Leaf<'a> {
         options: SignatureOptions,
         key: Option<&KeyPair>,
     ) -> Result<Reply, RequestError> {
-        let (issuer, output) = (self.signer.issuer, Output::read(request)?);
+        let issuer = self.signer.issuer;
+        let output = Output::read(request)?;
         let der = self.signer.sign(request, &mut template, options)?;
         if !self.role.no_store {
             template.store(request, &issuer.id, &der)?;

@@ -200,9 +200,10 @@ impl IssuerSet {
         for id in stored_keys.keys().filter(|id| !self.keys.contains_key(*id)) {
             request.delete::<KeyPair>(id);
         }
-        match self.config == self.stored_config {
-            true => Ok(()),
-            false => self.config.save(request),
+        if self.config == self.stored_config {
+            Ok(())
+        } else {
+            self.config.save(request)
         }
     }
 }

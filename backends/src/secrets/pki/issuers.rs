@@ -212,7 +212,8 @@ fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> {
     let mut set = IssuerSet::load(request)?;
     let mut issuer = issuer_in_path(request, &set.config)?;
-    let (id, mut warnings) = (issuer.id.clone(), Vec::new());
+    let id = issuer.id.clone();
+    let mut warnings = Vec::new();
     let changes = |field: &Field| verb == Verb::Write || request.is_given(field);
     if verb == Verb::Write {
         issuer.reset();
@@ -245,7 +246,8 @@ fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> 
 
 /// Returns the IDs of the issuers that `manual_chain` refers to.
 fn resolve_manual_chain(issuer: &Issuer, config: &Config) -> Result<Vec<String>, RequestError> {
-    let (id, field) = (issuer.id.as_str(), Issuer::FIELD.manual_chain.name);
+    let id = issuer.id.as_str();
+    let field = Issuer::FIELD.manual_chain.name;
     let resolve = |reference: &str| match reference {
         "self" => Some(id.to_owned()),
         _ => config.issuer_id(reference).map(str::to_owned),
@@ -259,7 +261,8 @@ fn resolve_manual_chain(issuer: &Issuer, config: &Config) -> Result<Vec<String>,
 }
 
 fn set_usage(request: &Request<'_>, issuer: &mut Issuer) -> Result<(), RequestError> {
-    let (may_sign_crls, may_issue) = (issuer.parse()?.may_sign_crls(), issuer.revoked_at_ms == 0);
+    let may_sign_crls = issuer.parse()?.may_sign_crls();
+    let may_issue = issuer.revoked_at_ms == 0;
     let [signs_crls, issues, signs_ocsp, _] = match request.string_list(&USAGE)? {
         None => [may_sign_crls, may_issue, true, true],
         Some(names) => {
@@ -326,7 +329,8 @@ pub(super) fn delete_issuers(
 }
 
 fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (config, mut reply) = (Config::load(request)?, Reply::default());
+    let config = Config::load(request)?;
+    let mut reply = Reply::default();
     if let Some(id) = config.issuer_id(request.segment("issuer_ref")) {
         delete_issuers(request, &[id.to_owned()])?;
         if id == config.default_issuer {
@@ -381,7 +385,8 @@ fn set_default(
     reference: Option<&str>,
     follows_latest: Option<bool>,
 ) -> Result<Reply, RequestError> {
-    let (mut config, mut warnings) = (Config::load(request)?, Vec::new());
+    let mut config = Config::load(request)?;
+    let mut warnings = Vec::new();
     if let Some(reference) = reference {
         let id = config.issuer_id(reference);
         let id = id.ok_or_else(|| RequestError::argument(DEFAULT, NO_SUCH_ISSUER.message))?;

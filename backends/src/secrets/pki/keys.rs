@@ -151,7 +151,8 @@ fn key_in_path(scope: &Scope<'_>, config: &Config) -> Result<(String, KeyPair), 
 }
 
 fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (config, mut reply) = (Config::load(request)?, Reply::default());
+    let config = Config::load(request)?;
+    let mut reply = Reply::default();
     for (id, name) in config.keys {
         let info = json!({"key_name": name, "is_default": id == config.default_key});
         reply.key_info.insert(id.clone(), info.to_string());
@@ -201,7 +202,8 @@ fn rename(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (mut set, mut reply) = (IssuerSet::load(request)?, Reply::default());
+    let mut set = IssuerSet::load(request)?;
+    let mut reply = Reply::default();
     let Some(id) = set
         .config
         .key_id(request.segment("key_ref"))

@@ -49,7 +49,8 @@ impl<'a> NameRules<'a> {
             }
             identity?.fill(entry, accept).map(Cow::from)
         };
-        let (domains, uris) = (role.allowed_domains.iter(), role.allowed_uri_sans.iter());
+        let domains = role.allowed_domains.iter();
+        let uris = role.allowed_uri_sans.iter();
         let domains = domains.filter_map(|entry| fill(entry, role.allowed_domains_template));
         let uris = uris.filter_map(|entry| fill(entry, role.allowed_uri_sans_template));
         Self {
@@ -61,7 +62,8 @@ impl<'a> NameRules<'a> {
 
     /// Rejects the names unless the role allows every one.
     pub fn check(&self, names: &Names) -> Result<(), RequestError> {
-        let (role, alt) = (self.role, &names.alt);
+        let role = self.role;
+        let alt = &names.alt;
         if names.common_name.is_empty() && role.require_cn {
             let problem = "is required, unless the role sets require_cn to false";
             return Err(RequestError::argument("common_name", problem));
@@ -101,7 +103,8 @@ impl<'a> NameRules<'a> {
 
     /// Returns whether the role allows a host name or e-mail address.
     fn allows_name(&self, name: &str) -> bool {
-        let (role, name) = (self.role, comparable(name));
+        let role = self.role;
+        let name = comparable(name);
         let (is_email, host) = match name.split_once('@') {
             Some((_, host)) => (true, host),
             None => (false, name.as_str()),

@@ -157,7 +157,8 @@ impl AltNames {
     /// Decodes the SAN extension. Also returns whether it has names of other types, which are left
     /// out. Returns `None` if a name is malformed.
     pub fn decode(extensions: &Extensions<'_>) -> Option<(Self, bool)> {
-        let (mut names, mut has_unsupported) = (Self::default(), false);
+        let mut names = Self::default();
+        let mut has_unsupported = false;
         for name in extensions.alt_names()? {
             let text = |is_valid: fn(&str) -> bool| {
                 let text = std::str::from_utf8(name.content).ok();
@@ -309,9 +310,10 @@ impl Names {
         if !request.boolean(&EXCLUDE_CN)?.unwrap_or(false)
             && let Some(name) = host_or_email(&self.common_name)
         {
-            match name.contains('@') {
-                true => alt.emails.insert(0, name),
-                false => alt.dns.insert(0, name),
+            if name.contains('@') {
+                alt.emails.insert(0, name)
+            } else {
+                alt.dns.insert(0, name)
             }
         }
         Ok(())
@@ -347,9 +349,10 @@ fn attribute_set(id: &ObjectIdentifier, values: &[String]) -> Option<Vec<u8>> {
         .filter(|value| !value.is_empty())
         .map(|value| {
             let is_printable = |c: char| c.is_ascii_alphanumeric() || " '()+,-./:=?".contains(c);
-            let tag = match value.chars().all(is_printable) {
-                true => PRINTABLE_STRING,
-                false => UTF8_STRING,
+            let tag = if value.chars().all(is_printable) {
+                PRINTABLE_STRING
+            } else {
+                UTF8_STRING
             };
             sequence(&[&asn1::oid(id), &element(tag, &[value])])
         });

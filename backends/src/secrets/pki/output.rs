@@ -47,9 +47,10 @@ impl Output {
     }
 
     pub fn encode(&self, label: &str, der: &[u8]) -> String {
-        match self.is_der {
-            true => STANDARD.encode(der),
-            false => pem::encode(label, der),
+        if self.is_der {
+            STANDARD.encode(der)
+        } else {
+            pem::encode(label, der)
         }
     }
 
@@ -75,16 +76,15 @@ impl Output {
         chain: &[String],
     ) -> Result<(), RequestError> {
         let private_key = key.map(|key| self.private_key(key)).transpose()?;
-        data[field] = match self.is_bundle {
-            true => {
-                let parts = private_key.iter().chain([&encoded]).chain(chain);
-                parts
-                    .map(String::as_str)
-                    .collect::<Vec<_>>()
-                    .join("\n")
-                    .into()
-            }
-            false => encoded.into(),
+        data[field] = if self.is_bundle {
+            let parts = private_key.iter().chain([&encoded]).chain(chain);
+            parts
+                .map(String::as_str)
+                .collect::<Vec<_>>()
+                .join("\n")
+                .into()
+        } else {
+            encoded.into()
         };
         if let Some((key, text)) = key.zip(private_key) {
             data["private_key"] = text.into();

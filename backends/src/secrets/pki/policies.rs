@@ -89,9 +89,10 @@ fn encode_entry(entry: &str) -> Option<Vec<u8>> {
         let notice = sequence(&[&element(UTF8_STRING, &[notice])]);
         qualifiers.push(sequence(&[&asn1::oid(&rfc5280::ID_QT_UNOTICE), &notice]));
     }
-    let qualifiers = match qualifiers.is_empty() {
-        true => Vec::new(),
-        false => element(SEQUENCE, &qualifiers),
+    let qualifiers = if qualifiers.is_empty() {
+        Vec::new()
+    } else {
+        element(SEQUENCE, &qualifiers)
     };
     Some(sequence(&[
         &asn1::parse_oid(policy["oid"].as_str()?)?,

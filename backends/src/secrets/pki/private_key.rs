@@ -179,7 +179,8 @@ impl KeyPair {
         algorithm: Algorithm,
         message: &[u8],
     ) -> Option<Vec<u8>> {
-        let (key, random) = (self.private.expose(), SystemRandom::new());
+        let key = self.private.expose();
+        let random = SystemRandom::new();
         let padding = match algorithm {
             Algorithm::RsaPkcs1(Hash::Sha256) => &lc::RSA_PKCS1_SHA256,
             Algorithm::RsaPkcs1(Hash::Sha384) => &lc::RSA_PKCS1_SHA384,

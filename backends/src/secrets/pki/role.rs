@@ -302,7 +302,8 @@ impl Role {
         Cidrs::parse(self.allowed_ip_sans_cidr.iter().map(String::as_str))
             .map_err(|error| RequestError::argument("allowed_ip_sans_cidr", error))?;
         if self.allowed_other_sans != ["*"] {
-            let (field, expected) = ("allowed_other_sans", "of the form OID;UTF8:pattern");
+            let field = "allowed_other_sans";
+            let expected = "of the form OID;UTF8:pattern";
             parse_entries(field, &self.allowed_other_sans, expected, OtherName::parse)?;
         }
         if self.cn_validations.is_empty() {

@@ -117,7 +117,8 @@ fn remaining_path_length(signer: &Signer<'_>) -> Result<Option<u64>, RequestErro
 }
 
 fn sign_intermediate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (config, mut warnings) = (Config::load(request)?, Vec::new());
+    let config = Config::load(request)?;
+    let mut warnings = Vec::new();
     let issuer = config.issuer(request, &requested_reference(request)?)?;
     let signer = Signer::new(request, &config, &issuer)?;
     let der = csr::read(request)?;
@@ -130,7 +131,8 @@ fn sign_intermediate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         csr.copy_extensions(request, &mut extensions)?;
         csr.subject.to_vec()
     } else {
-        let (mut names, from_csr) = (Names::read(request)?, csr.subject_names()?);
+        let mut names = Names::read(request)?;
+        let from_csr = csr.subject_names()?;
         if names.common_name.is_empty() {
             names.common_name = from_csr.common_name;
         }
@@ -211,7 +213,8 @@ fn sign_self_issued(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         subject: original.subject,
         public_key: original.public_key,
         validity: Validity {
-            not_before: (original.not_before)
+            not_before: original
+                .not_before
                 .ok_or_else(|| invalid("has a malformed start time"))?,
             not_after: original.not_after,
         },

@@ -77,9 +77,10 @@ record! {
 }
 
 fn url_or_empty(field: &Field, text: String) -> Result<String, RequestError> {
-    match text.is_empty() || syntax::is_url(&text) {
-        true => Ok(text),
-        false => Err(RequestError::argument(field.name, "must be a valid URL")),
+    if text.is_empty() || syntax::is_url(&text) {
+        Ok(text)
+    } else {
+        Err(RequestError::argument(field.name, "must be a valid URL"))
     }
 }
 

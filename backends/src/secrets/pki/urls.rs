@@ -95,9 +95,10 @@ impl Urls {
         self.enable_templating = request
             .boolean(templating)?
             .unwrap_or(self.enable_templating);
-        let (sample, expected) = match self.enable_templating {
-            true => (["id", SAMPLE_URL, SAMPLE_URL], "a valid URL template"),
-            false => ([""; 3], "a valid URL, and templating is not enabled"),
+        let (sample, expected) = if self.enable_templating {
+            (["id", SAMPLE_URL, SAMPLE_URL], "a valid URL template")
+        } else {
+            ([""; 3], "a valid URL, and templating is not enabled")
         };
         for (field, list) in Self::FIELDS.iter().zip(self.lists()) {
             parse_entries(field.name, list, expected, |url| fill(url, sample))?;

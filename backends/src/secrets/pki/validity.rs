@@ -140,7 +140,8 @@ impl Validity {
         let backdate = request
             .duration(&NOT_BEFORE_DURATION)?
             .map_or(0, Ttl::as_seconds);
-        let (default, max) = (requested.mount_ttl, requested.mount_max_ttl);
+        let default = requested.mount_ttl;
+        let max = requested.mount_max_ttl;
         let validity = Self {
             not_before: requested
                 .not_before

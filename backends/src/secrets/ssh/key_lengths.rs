@@ -25,9 +25,10 @@ pub(super) fn parse(request: &Request<'_>, field: &Field) -> Parsed<String> {
         };
         lengths.insert(name, Some(sizes).filter(|sizes| !sizes.is_empty()));
     }
-    Ok(Some(match lengths.is_empty() {
-        true => String::new(),
-        false => json!(lengths).to_string(),
+    Ok(Some(if lengths.is_empty() {
+        String::new()
+    } else {
+        json!(lengths).to_string()
     }))
 }
 
@@ -94,10 +95,11 @@ pub(super) fn check(stored: &str, key: KeyShape) -> Result<(), RequestError> {
         KeyShape::Ed25519 => has_name("ed25519") || has_name("ssh-ed25519"),
         KeyShape::Other => false,
     };
-    match stored.is_empty() || is_listed {
-        true => Ok(()),
-        false => Err(RequestError::invalid(
+    if stored.is_empty() || is_listed {
+        Ok(())
+    } else {
+        Err(RequestError::invalid(
             "the key's type or size is not in the role's allowed_user_key_lengths",
-        )),
+        ))
     }
 }

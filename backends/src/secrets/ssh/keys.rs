@@ -112,8 +112,12 @@ pub(super) fn public_data(pair: &KeyPair) -> Result<KeyData, RequestError> {
     };
     let data = match key.kind {
         KeyKind::Rsa(_) => rsa().map(KeyData::from),
-        KeyKind::Ed25519 => (Ed25519PublicKey::try_from(key.bytes).ok()).map(KeyData::from),
-        _ => (EcdsaPublicKey::from_sec1_bytes(key.bytes).ok()).map(KeyData::from),
+        KeyKind::Ed25519 => Ed25519PublicKey::try_from(key.bytes)
+            .ok()
+            .map(KeyData::from),
+        _ => EcdsaPublicKey::from_sec1_bytes(key.bytes)
+            .ok()
+            .map(KeyData::from),
     };
     data.ok_or(NOT_ENCODED)
 }
@@ -169,7 +173,8 @@ fn from_openssh(key: &KeypairData) -> Option<KeyPair> {
                 EcdsaCurve::NistP384 => &lc::ECDSA_P384_SHA384_ASN1_SIGNING,
                 EcdsaCurve::NistP521 => &lc::ECDSA_P521_SHA512_ASN1_SIGNING,
             };
-            let (private, public) = (key.private_key_bytes(), key.public_key_bytes());
+            let private = key.private_key_bytes();
+            let public = key.public_key_bytes();
             EcdsaKeyPair::from_private_key_and_public_key(curve, private, public)
                 .ok()?
                 .to_pkcs8v1()
@@ -181,12 +186,14 @@ fn from_openssh(key: &KeypairData) -> Option<KeyPair> {
 
 /// Encodes an RSA key in PKCS #1, which also has two exponents that OpenSSH omits.
 fn to_pkcs1(key: &RsaKeypair) -> Option<Zeroizing<Vec<u8>>> {
-    let (public, private) = (key.public(), key.private());
+    let public = key.public();
+    let private = key.private();
     let exponent = |prime: &Mpint| {
         let [d, prime] = [private.d(), prime].map(|one| BigUint::from_bytes_be(one.as_bytes()));
         (prime.bits() > 1).then(|| Zeroizing::new((d % (prime - 1_u8)).to_bytes_be()))
     };
-    let (dp, dq) = (exponent(private.p())?, exponent(private.q())?);
+    let dp = exponent(private.p())?;
+    let dq = exponent(private.q())?;
     let numbers: [&[u8]; 9] = [
         &[0],
         public.n().as_bytes(),

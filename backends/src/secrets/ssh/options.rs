@@ -89,7 +89,9 @@ fn problem(is_critical: bool, name: &str, value: &str) -> Option<String> {
         "force-command" => {
             let mut pieces = value.split([',', ';']).skip(1);
             pieces.any(|piece| piece.split_whitespace().next().is_some_and(is_option))
-                || (parts(value).skip(1)).any(|part| part.contains(['=', ':']) && is_option(part))
+                || parts(value)
+                    .skip(1)
+                    .any(|part| part.contains(['=', ':']) && is_option(part))
         }
         _ => parts(value).skip(1).any(is_option),
     };
@@ -199,7 +201,9 @@ fn check_stored_extensions(
     let Err(error) = check(&Role::FIELD.default_extensions, options) else {
         return Ok(());
     };
-    let all = (options.iter()).flat_map(|(name, value)| parts(name).chain(parts(value)));
+    let all = options
+        .iter()
+        .flat_map(|(name, value)| parts(name).chain(parts(value)));
     if all
         .filter_map(known)
         .any(|name| KNOWN_CRITICAL.contains(&name))
@@ -220,9 +224,10 @@ pub(super) fn extensions(
     let mut options = parse(request, &EXTENSIONS)?.unwrap_or_default();
     if !options.is_empty() {
         let allowed = &role.allowed_extensions;
-        return match allowed == "*" || options.keys().all(|name| is_listed(allowed, name)) {
-            true => Ok(options),
-            false => Err(not_allowed(&EXTENSIONS)),
+        return if allowed == "*" || options.keys().all(|name| is_listed(allowed, name)) {
+            Ok(options)
+        } else {
+            Err(not_allowed(&EXTENSIONS))
         };
     }
     check_stored_extensions(&role.default_extensions, warnings)?;

@@ -39,13 +39,13 @@ pub(super) fn choose(
     requested: String,
     identity: Option<&Identity>,
 ) -> Result<BTreeSet<String>, RequestError> {
-    let list = match requested.is_empty() && cert_type == CertType::User {
-        true if role.default_user_template && role.default_user.contains("{{") => {
-            let identity = identity.ok_or_else(|| unfilled("default_user"))?;
-            fill(role, "default_user", &role.default_user, identity)?
-        }
-        true => role.default_user.clone(),
-        false => requested,
+    let list = if !requested.is_empty() || cert_type != CertType::User {
+        requested
+    } else if role.default_user_template && role.default_user.contains("{{") {
+        let identity = identity.ok_or_else(|| unfilled("default_user"))?;
+        fill(role, "default_user", &role.default_user, identity)?
+    } else {
+        role.default_user.clone()
     };
     let principals: BTreeSet<_> = entries(&list).map(str::to_owned).collect();
     match principals.len() {
@@ -59,7 +59,10 @@ pub(super) fn choose(
         1..=SSH_PRINCIPALS_MAX => {}
         _ => return Err(invalid(format!("has more than {SSH_PRINCIPALS_MAX} names"))),
     }
-    if (principals.iter()).any(|name| name.contains(char::is_control)) {
+    if principals
+        .iter()
+        .any(|name| name.contains(char::is_control))
+    {
         return Err(invalid("must not contain control characters"));
     }
     check(role, cert_type, &principals, identity)?;
@@ -103,11 +106,12 @@ fn check(
                     && parents.any(|(index, _)| allowed.contains(&name[index + 1..])))
         }
     };
-    match principals.iter().all(|name| is_allowed(name)) {
-        true => Ok(()),
-        false => Err(invalid(format!(
+    if principals.iter().all(|name| is_allowed(name)) {
+        Ok(())
+    } else {
+        Err(invalid(format!(
             "has a name that the role's {setting} does not allow"
-        ))),
+        )))
     }
 }
 

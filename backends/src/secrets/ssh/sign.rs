@@ -119,7 +119,8 @@ struct Draft {
 impl Draft {
     /// Validates the request. This comes before any slow work.
     fn new(request: &Request<'_>, key: KeyShape) -> Result<Self, RequestError> {
-        let role: Role = (request.get(request.segment("role"))?)
+        let role: Role = request
+            .get(request.segment("role"))?
             .ok_or_else(|| RequestError::invalid("unknown role"))?;
         key_lengths::check(&role.allowed_user_key_lengths, key)?;
         let cert_type = match request.value_or_default::<String>(&CERT_TYPE)?.as_str() {
@@ -140,7 +141,8 @@ impl Draft {
             return Err(RequestError::argument(KEY_ID.name, problem));
         }
         let identity = request.caller.and_then(|caller| caller.entry().identity());
-        let (identity, mut warnings) = (identity.as_ref(), Vec::new());
+        let identity = identity.as_ref();
+        let mut warnings = Vec::new();
         let requested = request.text(&principals::FIELD)?.unwrap_or_default();
         let ca = Ca::load(request)?;
         Ok(Self {

@@ -52,7 +52,8 @@ pub(super) fn code(key: &Key, time_step: u64) -> Result<String, RequestError> {
 }
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (key, now) = (require_key(request)?, request.context.now.as_seconds());
+    let key = require_key(request)?;
+    let now = request.context.now.as_seconds();
     let time_step = now / key.period_s.max(1);
     let data = json!({
         "code": code(&key, time_step)?,

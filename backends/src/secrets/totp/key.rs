@@ -150,39 +150,37 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
                 .filter(|text| !text.expose().is_empty()),
         )
     };
-    let (secret, link) = (
-        secret_field(&Key::FIELD.key)?,
-        secret_field(&Key::FIELD.url)?,
-    );
+    let secret = secret_field(&Key::FIELD.key)?;
+    let link = secret_field(&Key::FIELD.url)?;
     let should_generate = request.boolean(&Key::FIELD.generate)?.unwrap_or(false);
-    let reply = match should_generate {
-        true if secret.is_some() || link.is_some() => {
-            let field = if secret.is_some() {
-                Key::FIELD.key
-            } else {
-                Key::FIELD.url
-            };
-            let problem = "must not be set when generate is true";
-            return Err(RequestError::argument(field.name, problem));
-        }
-        true => generate(request, &mut key)?,
-        false => {
-            let secret = match &link {
-                Some(link) => Some(
-                    url::read(link, &mut key)
-                        .map_err(|problem| RequestError::argument(Key::FIELD.url.name, problem))?,
-                ),
-                None => secret,
-            };
-            let field = if link.is_some() {
-                Key::FIELD.url
-            } else {
-                Key::FIELD.key
-            };
-            key.secret = decode(secret, &field)?;
-            key.check()?;
-            Reply::default()
-        }
+    if should_generate && (secret.is_some() || link.is_some()) {
+        let field = if secret.is_some() {
+            Key::FIELD.key
+        } else {
+            Key::FIELD.url
+        };
+        let problem = "must not be set when generate is true";
+        return Err(RequestError::argument(field.name, problem));
+    }
+
+    let reply = if should_generate {
+        generate(request, &mut key)?
+    } else {
+        let secret = match &link {
+            Some(link) => Some(
+                url::read(link, &mut key)
+                    .map_err(|problem| RequestError::argument(Key::FIELD.url.name, problem))?,
+            ),
+            None => secret,
+        };
+        let field = if link.is_some() {
+            Key::FIELD.url
+        } else {
+            Key::FIELD.key
+        };
+        key.secret = decode(secret, &field)?;
+        key.check()?;
+        Reply::default()
     };
     // Rewriting the same key must not make used codes valid again.
     let existing = find(request)?.filter(|existing| existing.has_same_codes(&key));

@@ -63,7 +63,8 @@ pub(super) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         entries.push_str(&format!("\"{number}\":"));
         entries.push_str(&format_version(key_type, key.convergent, version)?);
     }
-    let (kdf, convergent_version) = (u8::from(key.derived), if key.convergent { -1 } else { 0 });
+    let kdf = u8::from(key.derived);
+    let convergent_version = if key.convergent { -1 } else { 0 };
     let nanoseconds = key.auto_rotate_s.saturating_mul(1_000_000_000);
     let out = format!(
         "{{\"policy\":{{\"name\":{name},\"key_size\":{key_size},\"keys\":{{{entries}}},\"derived\":{derived},\
@@ -132,7 +133,8 @@ fn format_version(
             )
         }
         _ => {
-            let (private, public) = (STANDARD.encode(private), STANDARD.encode(&material.public));
+            let private = STANDARD.encode(private);
+            let public = STANDARD.encode(&material.public);
             format!("\"key\":\"{private}\",\"public_key\":\"{public}\"")
         }
     };
@@ -289,7 +291,9 @@ fn parse_pem_key(key_type: KeyType, text: &str) -> Option<SecretBytes> {
 
 fn parse_ecdsa_key(curve: &Curve, entry: &Object<'_>) -> Option<SecretBytes> {
     let number = |name| decimal::parse(entry.get(name)?, curve.bytes);
-    let (d, x, y) = (number("ec_d")?, number("ec_x")?, number("ec_y")?);
+    let d = number("ec_d")?;
+    let x = number("ec_x")?;
+    let y = number("ec_y")?;
     let point = [&[4], x.as_slice(), y.as_slice()].concat();
     let pair = EcdsaKeyPair::from_private_key_and_public_key(curve.sign_asn1, &d, &point);
     Some(SecretBytes::new(

@@ -36,12 +36,11 @@ pub(super) fn encrypt(job: &Job) -> Option<SecretBytes> {
     let nonce_bytes = nonce_bytes(job);
     let mut out = Vec::with_capacity(nonce_bytes + plaintext.len() + algorithm.tag_len());
     out.resize(nonce_bytes, 0);
-    match job.convergent {
-        true => {
-            let tag = convergent_nonce(&nonce_key, plaintext, &job.associated_data);
-            out.copy_from_slice(tag.as_ref().get(..nonce_bytes)?);
-        }
-        false => rand::fill(&mut out).ok()?,
+    if job.convergent {
+        let tag = convergent_nonce(&nonce_key, plaintext, &job.associated_data);
+        out.copy_from_slice(tag.as_ref().get(..nonce_bytes)?);
+    } else {
+        rand::fill(&mut out).ok()?;
     }
     let (key, nonce) = aead_inputs(algorithm, &key, &out)?;
     out.extend_from_slice(plaintext);
@@ -75,15 +74,12 @@ fn decrypt_rsa(job: &Job, keys: &PrivateKeyCache) -> Option<SecretBytes> {
     let key = PrivateDecryptingKey::clone(&key);
 
     let mut out = SecretBytes::new(vec![0; key.key_size_bytes()]);
-    let plaintext = match job.scheme.pkcs1 {
-        true => {
-            let key = Pkcs1PrivateDecryptingKey::new(key).ok()?;
-            key.decrypt(ciphertext, out.expose_mut())
-        }
-        false => {
-            let key = OaepPrivateDecryptingKey::new(key).ok()?;
-            key.decrypt(&OAEP_SHA256_MGF1SHA256, ciphertext, out.expose_mut(), None)
-        }
+    let plaintext = if job.scheme.pkcs1 {
+        let key = Pkcs1PrivateDecryptingKey::new(key).ok()?;
+        key.decrypt(ciphertext, out.expose_mut())
+    } else {
+        let key = OaepPrivateDecryptingKey::new(key).ok()?;
+        key.decrypt(&OAEP_SHA256_MGF1SHA256, ciphertext, out.expose_mut(), None)
     };
     let length = plaintext.ok()?.len();
     out.truncate(length);

@@ -98,7 +98,8 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
     }
     let with_context = batch.items.iter().filter(|item| item.has(&CONTEXT));
     let with_context = with_context.count();
-    let (derived, convergent) = (with_context > 0, request.boolean(&NEW_CONVERGENT)?);
+    let derived = with_context > 0;
+    let convergent = request.boolean(&NEW_CONVERGENT)?;
     let convergent = convergent.unwrap_or(false);
     if derived && with_context < batch.items.len() || convergent && !derived {
         let problem = "to create a key, either all items or none must have a context, and convergent \
@@ -256,11 +257,9 @@ fn build_job(
     version: u32,
     input: SecretBytes,
 ) -> Result<Job, RequestError> {
-    let (key_type, derived, convergent) = (
-        loaded.key.checked_type()?,
-        loaded.key.derived,
-        loaded.key.convergent,
-    );
+    let key_type = loaded.key.checked_type()?;
+    let derived = loaded.key.derived;
+    let convergent = loaded.key.convergent;
     if !key_type.encrypts() {
         let message = format!("key type {} does not support encryption", key_type.name());
         return Err(RequestError::invalid(message));

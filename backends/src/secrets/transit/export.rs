@@ -62,7 +62,8 @@ struct Versions {
 /// Converts encoded [`Versions`] to a JSON list of strings.
 fn format_keys(versions: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let versions = Versions::decode(versions).ok()?;
-    let (key_type, part) = (versions.key_type(), versions.part());
+    let key_type = versions.key_type();
+    let part = versions.part();
     let texts = versions
         .versions
         .iter()
@@ -103,7 +104,8 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     };
     let mut loaded = LoadedKey::find(request)?.ok_or(NOT_FOUND)?;
-    let (key, key_type) = (loaded.key.clone(), loaded.key.checked_type()?);
+    let key = loaded.key.clone();
+    let key_type = loaded.key.checked_type()?;
     if !key.exportable && part != ExportType::Public {
         return Err(RequestError::invalid(
             "private key material is not exportable",

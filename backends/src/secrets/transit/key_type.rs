@@ -49,7 +49,8 @@ const NAMES: [(KeyType, &str); 12] = [
 
 /// All type names, for the `type` field.
 pub(super) const TYPES: [&str; NAMES.len()] = {
-    let (mut names, mut index) = ([""; NAMES.len()], 0);
+    let mut names = [""; NAMES.len()];
+    let mut index = 0;
     while index < NAMES.len() {
         names[index] = NAMES[index].1;
         index += 1;

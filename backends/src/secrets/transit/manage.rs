@@ -119,7 +119,8 @@ pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, RequestErro
 
 pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut loaded = LoadedKey::require(request)?;
-    let (old, key) = (loaded.key.clone(), &mut loaded.key);
+    let old = loaded.key.clone();
+    let key = &mut loaded.key;
     key.update_only(request, CONFIGURE_FIELDS)?;
     key.exportable |= old.exportable;
     key.allow_plaintext_backup |= old.allow_plaintext_backup;
@@ -131,7 +132,8 @@ pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, RequestError
 
 fn check_min_versions(key: &Key) -> Result<(), RequestError> {
     const TOO_HIGH: &str = "is higher than the latest key version";
-    let (decryption, encryption) = (Key::FIELD.min_decryption, Key::FIELD.min_encryption);
+    let decryption = Key::FIELD.min_decryption;
+    let encryption = Key::FIELD.min_encryption;
     let (field, problem) = if key.min_decryption > key.latest {
         (decryption, TOO_HIGH)
     } else if key.min_encryption > key.latest {
@@ -194,7 +196,8 @@ fn key_reply_with_context(
     mut loaded: LoadedKey,
     context: &[u8],
 ) -> Result<Reply, RequestError> {
-    let (key, key_type) = (loaded.key.clone(), loaded.key.checked_type()?);
+    let key = loaded.key.clone();
+    let key_type = loaded.key.checked_type()?;
     let mut out = json!({
         "name": loaded.name,
         "type": key_type.name(),
@@ -228,14 +231,15 @@ fn key_reply_with_context(
             (None, None) => STANDARD.encode(public),
             _ => pem::encode_file("PUBLIC KEY", public),
         };
-        let entry = match key_type.signs() {
-            true => json!({
+        let entry = if key_type.signs() {
+            json!({
                 "name": key_type.curve().map_or(key_type.name(), |curve| curve.name),
                 "creation_time": time(created),
                 "public_key": public,
                 "certificate_chain": "",
-            }),
-            false => created.as_seconds().into(),
+            })
+        } else {
+            created.as_seconds().into()
         };
         versions.insert(number.to_string(), entry);
     }

@@ -29,11 +29,13 @@ pub(super) const SOURCE: Field = Field::new(
 );
 
 pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (first, second) = (request.segment("source"), request.segment("bytes"));
+    let first = request.segment("source");
+    let second = request.segment("bytes");
     // The source segment is optional.
-    let (source, bytes) = match second.is_empty() && !SOURCES.contains(&first) {
-        true => ("", first),
-        false => (first, second),
+    let (source, bytes) = if second.is_empty() && !SOURCES.contains(&first) {
+        ("", first)
+    } else {
+        (first, second)
     };
     if !source.is_empty() && !SOURCES.contains(&source) {
         return Err(RequestError::argument(

@@ -112,9 +112,10 @@ impl SignatureOptions {
         let pkcs1 = field_equals(&SIGNATURE_ALGORITHM, "pkcs1v15")?;
         let prehashed = request.boolean(&PREHASHED)?.unwrap_or(false);
         let is_raw_rsa = key_type.rsa().is_some() && task == Task::Verify && pkcs1 && prehashed;
-        let allowed = match key_type == KeyType::Ed25519 || is_raw_rsa {
-            true => SIGNED_HASHES,
-            false => HMAC_HASHES,
+        let allowed = if key_type == KeyType::Ed25519 || is_raw_rsa {
+            SIGNED_HASHES
+        } else {
+            HMAC_HASHES
         };
         let hash = Hash::from_request(request, &hash_fields, allowed)?;
         let salt_length = canonical_salt_length(&request.text(&SALT_LENGTH)?.unwrap_or_default());
@@ -158,14 +159,16 @@ impl SignatureOptions {
         item: &Item<'_>,
     ) -> Result<Job, RequestError> {
         let input = required(item.bytes(&INPUT)?, &INPUT)?;
-        let context = match loaded.key.derived {
-            true => required_context(item.bytes(&CONTEXT)?)?,
-            false => Vec::new(),
+        let context = if loaded.key.derived {
+            required_context(item.bytes(&CONTEXT)?)?
+        } else {
+            Vec::new()
         };
         let material = &loaded.version(request, version)?.material;
-        let key = match task == Task::Verify && context.is_empty() {
-            true => SecretBytes::new(material.public.clone()),
-            false => material.private.clone(),
+        let key = if task == Task::Verify && context.is_empty() {
+            SecretBytes::new(material.public.clone())
+        } else {
+            material.private.clone()
         };
         Ok(Job {
             task: task.into(),
@@ -180,17 +183,19 @@ impl SignatureOptions {
     }
 
     fn encode_signature(&self, signature: &[u8]) -> String {
-        match self.scheme.jws_encoding {
-            true => URL_SAFE_NO_PAD.encode(signature),
-            false => STANDARD.encode(signature),
+        if self.scheme.jws_encoding {
+            URL_SAFE_NO_PAD.encode(signature)
+        } else {
+            STANDARD.encode(signature)
         }
     }
 
     fn decode_signature(&self, signature: &str) -> Result<Vec<u8>, RequestError> {
         let signature = text::join_lines(signature);
-        let bytes = match self.scheme.jws_encoding {
-            true => URL_SAFE_NO_PAD.decode(signature.as_bytes()),
-            false => STANDARD.decode(signature.as_bytes()),
+        let bytes = if self.scheme.jws_encoding {
+            URL_SAFE_NO_PAD.decode(signature.as_bytes())
+        } else {
+            STANDARD.decode(signature.as_bytes())
         };
         bytes.map_err(|_| RequestError::invalid("invalid base64 signature value"))
     }

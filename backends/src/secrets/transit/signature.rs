@@ -30,16 +30,18 @@ const SEED_BYTES: usize = 32;
 
 /// Returns the bytes to sign: the input or its digest.
 fn message(job: &Job) -> SecretBytes {
-    match job.key_type() == KeyType::Ed25519 || job.scheme.prehashed {
-        true => job.input.clone(),
-        false => SecretBytes::new(job.scheme.hash().digest(job.input.expose())),
+    if job.key_type() == KeyType::Ed25519 || job.scheme.prehashed {
+        job.input.clone()
+    } else {
+        SecretBytes::new(job.scheme.hash().digest(job.input.expose()))
     }
 }
 
 fn ed25519_key_pair(job: &Job) -> Option<Ed25519KeyPair> {
-    match job.context.is_empty() {
-        true => Ed25519KeyPair::from_seed_unchecked(job.key.expose().get(..SEED_BYTES)?).ok(),
-        false => Ed25519KeyPair::from_seed_unchecked(derive(job, SEED_BYTES)?.expose()).ok(),
+    if job.context.is_empty() {
+        Ed25519KeyPair::from_seed_unchecked(job.key.expose().get(..SEED_BYTES)?).ok()
+    } else {
+        Ed25519KeyPair::from_seed_unchecked(derive(job, SEED_BYTES)?.expose()).ok()
     }
 }
 
@@ -60,7 +62,9 @@ pub(super) fn sign(
     keys: &PrivateKeyCache,
     public_key: &mut Vec<u8>,
 ) -> Option<SecretBytes> {
-    let (key, message, scheme) = (job.key.expose(), message(job), &job.scheme);
+    let key = job.key.expose();
+    let message = message(job);
+    let scheme = &job.scheme;
     let input = message.expose();
     let signature = match (job.key_type().curve(), job.key_type().rsa()) {
         (Some(curve), _) => {
@@ -96,13 +100,17 @@ pub(super) fn sign(
 
 /// Verifies the job's signature. Returns `None` if the key type does not support the digest.
 pub(super) fn verify(job: &Job) -> Option<bool> {
-    let (key, message, scheme) = (job.key.expose(), message(job), &job.scheme);
-    let (input, signature) = (message.expose(), job.signature.as_slice());
+    let key = job.key.expose();
+    let message = message(job);
+    let scheme = &job.scheme;
+    let input = message.expose();
+    let signature = job.signature.as_slice();
     Some(match (job.key_type().curve(), job.key_type().rsa()) {
         (Some(curve), _) => {
-            let algorithm = match scheme.jws_encoding {
-                true => curve.verify_fixed,
-                false => curve.verify_asn1,
+            let algorithm = if scheme.jws_encoding {
+                curve.verify_fixed
+            } else {
+                curve.verify_asn1
             };
             let key = UnparsedPublicKey::new(algorithm, key);
             key.verify_digest(&fit_digest_to_curve(input, curve)?, signature)
@@ -125,9 +133,10 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
             is_valid || !scheme.pkcs1 && fallback()
         }
         _ => {
-            let key = match job.context.is_empty() {
-                true => key.to_vec(),
-                false => ed25519_key_pair(job)?.public_key().as_ref().to_vec(),
+            let key = if job.context.is_empty() {
+                key.to_vec()
+            } else {
+                ed25519_key_pair(job)?.public_key().as_ref().to_vec()
             };
             let key = UnparsedPublicKey::new(&ED25519, key);
             key.verify(input, signature).is_ok()

@@ -138,9 +138,10 @@ async fn measure_throughput(
         (arguments.clients.get(), true, &mut results.hits),
         (arguments.clients.get(), false, &mut results.proxied),
     ] {
-        let (method, path, body) = match is_hit {
-            true => (Method::POST, LEASED_PATH, lease_request_body()),
-            false => (Method::GET, UNCACHED_PATH, Bytes::new()),
+        let (method, path, body) = if is_hit {
+            (Method::POST, LEASED_PATH, lease_request_body())
+        } else {
+            (Method::GET, UNCACHED_PATH, Bytes::new())
         };
         let mut workers = Vec::new();
         for _ in 0..clients {
@@ -185,9 +186,11 @@ async fn request_leases(
     count: usize,
     path: impl Fn(usize) -> String + 'static,
 ) -> Outcome<()> {
-    let (path, mut clients) = (Rc::new(path), JoinSet::new());
+    let path = Rc::new(path);
+    let mut clients = JoinSet::new();
     for first in 0..FILL_CLIENTS {
-        let (mut http, path) = (agent.connect().await?, Rc::clone(&path));
+        let mut http = agent.connect().await?;
+        let path = Rc::clone(&path);
         clients.spawn_local(async move {
             for number in (first..count).step_by(FILL_CLIENTS) {
                 let path = path(number);
@@ -237,7 +240,8 @@ async fn measure_write_to_file(
     for change in 0..=changes {
         // Spread the writes over the poll interval.
         sleep(Duration::from_millis(100 + change * 379 % 900)).await;
-        let (value, started) = (format!("{kind:?}-{change}"), Instant::now());
+        let value = format!("{kind:?}-{change}");
+        let started = Instant::now();
         let body = json!({ "data": { "value": value } });
         upstream
             .root_request(Method::POST, RENDERED_SECRET, &body)

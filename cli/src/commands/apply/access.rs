@@ -126,11 +126,12 @@ fn table(review: &AccessReview) -> String {
         "Through",
         "Conditions",
     ];
-    let mut text = match review.access.is_empty() {
-        true => "Found no access.".to_owned(),
-        false => columns(&header, &Vec::from_iter(review.access.iter().map(row)))
+    let mut text = if review.access.is_empty() {
+        "Found no access.".to_owned()
+    } else {
+        columns(&header, &Vec::from_iter(review.access.iter().map(row)))
             .trim_end()
-            .to_owned(),
+            .to_owned()
     };
     if !review.incomplete.is_empty() {
         text += &format!(

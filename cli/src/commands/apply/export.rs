@@ -25,7 +25,8 @@ pub(crate) struct ExportArgs {
 }
 
 pub(crate) async fn export(args: ExportArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let (directory, name) = (&args.directory, args.directory.display());
+    let directory = &args.directory;
+    let name = args.directory.display();
     let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
     if entries.any(|entry| !entry.file_name().to_string_lossy().starts_with('.')) {
         return Err(Failure::local(format!("Error: {name} is not empty")));

@@ -101,7 +101,8 @@ impl HttpCluster {
         } else {
             Delivery::AtMostOnce
         };
-        let (target, started) = (request.target(), Instant::now());
+        let target = request.target();
+        let started = Instant::now();
         loop {
             let index = self.current.load(Ordering::Relaxed);
             let (base, client) = self.nodes.get(index).ok_or("no server address")?;

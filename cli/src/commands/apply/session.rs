@@ -50,7 +50,8 @@ pub(super) struct Session {
 
 impl Session {
     pub async fn open(args: &SessionArgs, context: &mut Context<'_>) -> Result<Self, Failure> {
-        let (started, mut reported) = (Instant::now(), String::new());
+        let started = Instant::now();
+        let mut reported = String::new();
         let mut cluster = HttpCluster::new(&args.connection, context.env)?;
         let token = loop {
             let failure = match token(args, &cluster, context).await {

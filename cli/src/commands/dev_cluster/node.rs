@@ -101,7 +101,8 @@ impl Node {
         members: &[Addresses],
     ) -> io::Result<Self> {
         let data = directory.join(name);
-        let (config_path, log) = (data.with_extension("json"), data.with_extension("log"));
+        let config_path = data.with_extension("json");
+        let log = data.with_extension("log");
         fs::write(
             &config_path,
             node_config_json(name, &data, addresses, members)?,

@@ -80,7 +80,8 @@ pub(crate) struct DryRun<'a> {
 impl<'a> DryRun<'a> {
     /// Returns the dry run that the arguments request, if any.
     pub(crate) fn from_matches(root: &clap::Command, matches: &'a ArgMatches) -> Option<Self> {
-        let (mut definition, mut matches) = (root, matches);
+        let mut definition = root;
+        let mut matches = matches;
         let mut name = root.get_name().to_owned();
         while let Some((word, nested)) = matches.subcommand() {
             (definition, matches) = (definition.find_subcommand(word)?, nested);

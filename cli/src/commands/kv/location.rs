@@ -84,12 +84,13 @@ impl SecretLocation {
 
     /// Fails unless the engine is version 2.
     pub(super) fn require_versioned(&self) -> Result<(), Failure> {
-        match self.versioned {
-            true => Ok(()),
-            false => Err(Failure::local(
+        if self.versioned {
+            Ok(())
+        } else {
+            Err(Failure::local(
                 "Error: this operation requires version 2 of the kv engine, and the mount \
                  is not versioned",
-            )),
+            ))
         }
     }
 

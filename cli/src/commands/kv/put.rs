@@ -39,9 +39,10 @@ impl PutArgs {
         if self.cas.is_some() {
             location.require_versioned()?;
         }
-        let body = match location.versioned {
-            true => version_body(&fields, self.cas),
-            false => fields,
+        let body = if location.versioned {
+            version_body(&fields, self.cas)
+        } else {
+            fields
         };
         Ok((location, body))
     }

@@ -126,10 +126,10 @@ async fn locate(args: &WatchArgs, client: &Client) -> Result<(String, String), F
 /// Converts the error that stopped a watch, adding recovery steps if changes were missed.
 fn watch_failure(error: &Error) -> Failure {
     let failure = Failure::call("watching secrets", error);
-    match error.is_compacted() {
-        true => failure
-            .with_note("Run the command again, without -since, to start from the current state."),
-        false => failure,
+    if error.is_compacted() {
+        failure.with_note("Run the command again, without -since, to start from the current state.")
+    } else {
+        failure
     }
 }
 

@@ -84,7 +84,8 @@ async fn print_events(
     format: Format,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let (started, mut has_response) = (Instant::now(), false);
+    let started = Instant::now();
+    let mut has_response = false;
     while !remaining.is_empty() {
         let (target, renewal) = renewer.next().await;
         match &renewal {

@@ -36,17 +36,17 @@ pub(crate) struct ListArgs {
 
 pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let (mut leases, mut page_token) = (Vec::new(), String::new());
+    let mut leases = Vec::new();
+    let mut page_token = String::new();
     let mut warnings = Vec::new();
     let progress = Progress::start("Listing leases", Unit::Rows);
     let is_truncated = loop {
         let prefix = trim_slashes(&args.prefix);
-        let page = match args.readable {
-            false => client.list_leases(prefix, PAGE_ROWS, &page_token).await,
-            true => {
-                let page = client.list_readable_leases(prefix, PAGE_ROWS, &page_token);
-                page.await
-            }
+        let page = if args.readable {
+            let page = client.list_readable_leases(prefix, PAGE_ROWS, &page_token);
+            page.await
+        } else {
+            client.list_leases(prefix, PAGE_ROWS, &page_token).await
         };
         let page = page.map_err(|error| Failure::call("listing leases", &error))?;
         if page_token.is_empty() {

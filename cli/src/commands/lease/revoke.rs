@@ -49,9 +49,10 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
         }
         revoked.map_err(|error| {
             let failure = Failure::call("revoking lease", &error);
-            match error.message().contains("invalid lease ID") {
-                true => failure.with_note("To revoke all leases under a path, add -prefix."),
-                false => failure,
+            if error.message().contains("invalid lease ID") {
+                failure.with_note("To revoke all leases under a path, add -prefix.")
+            } else {
+                failure
             }
         })?;
         context.console.line("Success! Revoked lease")?;
@@ -74,24 +75,24 @@ pub(crate) async fn revoke_prefix(
     force: bool,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let response = match force {
+    let response = if force {
         // A forced revocation requires sudo, so it always covers the leases of all tokens.
-        true => progress::wait("Revoking leases", client.revoke_force(target))
+        progress::wait("Revoking leases", client.revoke_force(target))
             .await
-            .map(|()| RevokePrefixResponse::default()),
-        false => {
-            progress::wait(
-                "Revoking leases",
-                client.revoke_prefix_with_response(target),
-            )
-            .await
-        }
+            .map(|()| RevokePrefixResponse::default())
+    } else {
+        progress::wait(
+            "Revoking leases",
+            client.revoke_prefix_with_response(target),
+        )
+        .await
     };
     let response = response.map_err(|error| Failure::call("revoking leases", &error))?;
     print_warnings(&response.warnings, context.console);
-    context.console.line(match response.own_leases_only {
-        true => "Revoked only your own leases under the prefix (if any existed). Leases of other tokens were not revoked.",
-        false => "Success! Revoked the leases under the prefix (if any existed)",
-    })?;
+    context.console.line(if response.own_leases_only {
+"Revoked only your own leases under the prefix (if any existed). Leases of other tokens were not revoked."
+} else {
+"Success! Revoked the leases under the prefix (if any existed)"
+})?;
     Ok(code::OK)
 }

@@ -87,13 +87,14 @@ impl CallbackListener {
                 Err(error) => failure = error,
             }
         }
-        match tasks.is_empty() {
-            true => Err(failure),
-            false => Ok(Self {
+        if tasks.is_empty() {
+            Err(failure)
+        } else {
+            Ok(Self {
                 port,
                 callbacks,
                 _tasks: tasks,
-            }),
+            })
         }
     }
 
@@ -124,7 +125,8 @@ async fn accept(listener: TcpListener, callbacks: mpsc::Sender<Callback>) {
 async fn serve(stream: TcpStream, callbacks: mpsc::Sender<Callback>) {
     let (connection, _is_open) = mpsc::channel(1);
     let service = service_fn(move |request| {
-        let (callbacks, connection) = (callbacks.clone(), connection.clone());
+        let callbacks = callbacks.clone();
+        let connection = connection.clone();
         async move {
             let (page, reply) = oneshot::channel();
             if let Some(parameters) = read_parameters(request).await {

@@ -59,9 +59,10 @@ pub(crate) struct LoginArgs {
 
 pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let (auth, request_id) = log_in(&args, context).await?;
-    let stored = match args.no_store || args.token_only {
-        true => None,
-        false => Some(store(&auth, context)?),
+    let stored = if args.no_store || args.token_only {
+        None
+    } else {
+        Some(store(&auth, context)?)
     };
     if args.no_print {
         return Ok(code::OK);
@@ -163,9 +164,10 @@ async fn log_in(
 fn login_client(args: &LoginArgs, context: &mut Context<'_>) -> Result<Client, Failure> {
     let client = context.anonymous_client(&args.common)?;
     // Wrap only if the token is not stored: a stored token must be directly usable.
-    match args.no_store || args.token_only {
-        true => context.with_requested_wrapping(client, &args.common),
-        false => Ok(client),
+    if args.no_store || args.token_only {
+        context.with_requested_wrapping(client, &args.common)
+    } else {
+        Ok(client)
     }
 }
 

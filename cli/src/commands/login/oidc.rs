@@ -84,7 +84,8 @@ impl OidcLogin<'_> {
             |name: &str, default: &'static str| provided.get(name).copied().unwrap_or(default);
         let skip_browser = boolean(&provided, "skip_browser")?;
         let abort_on_error = boolean(&provided, "abort_on_error")?;
-        let (role, client_nonce) = (text("role", ""), random_nonce()?);
+        let role = text("role", "");
+        let client_nonce = random_nonce()?;
         match text("callbackmode", "") {
             "" | "client" => {}
             "device" => {
@@ -129,9 +130,10 @@ impl OidcLogin<'_> {
         ));
         if !skip_browser && let Err(problem) = open_browser(url).await {
             let message = format!("Error opening a browser: {problem}");
-            match abort_on_error {
-                true => return Err(Failure::local(message)),
-                false => console.error(&format!("{message}. Open the URL yourself.")),
+            if abort_on_error {
+                return Err(Failure::local(message));
+            } else {
+                console.error(&format!("{message}. Open the URL yourself."))
             }
         }
         console.error("Waiting for the login to complete...");
@@ -211,7 +213,8 @@ impl OidcLogin<'_> {
             form["id_token"] = json!(id_token);
             self.write("callback", &form).await?;
         }
-        let (client, data) = (self.login_client, data.to_string());
+        let client = self.login_client;
+        let data = data.to_string();
         match client
             .login_oidc_callback(self.mount, data.as_bytes())
             .await

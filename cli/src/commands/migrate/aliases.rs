@@ -93,13 +93,11 @@ async fn copy_alias(
         .get(old_accessor)
         .ok_or_else(Error::source_changed)?;
     // In a dry run, the auth method may not exist yet.
-    let found = match migration.options.dry_run && accessor == old_accessor {
-        true => None,
-        false => {
-            let criteria =
-                json!({ "alias_name": alias.get("name"), "alias_mount_accessor": accessor });
-            migration.target.lookup(owner, criteria).await?
-        }
+    let found = if migration.options.dry_run && accessor == old_accessor {
+        None
+    } else {
+        let criteria = json!({ "alias_name": alias.get("name"), "alias_mount_accessor": accessor });
+        migration.target.lookup(owner, criteria).await?
     };
     let found = found.unwrap_or_default();
     let found = aliases(&found).find(|alias| text(alias, "mount_accessor") == accessor);

@@ -32,15 +32,17 @@ struct Contents<'a> {
 
 pub(super) async fn copy(migration: &Migration, mount: &Mount) {
     let contents = Contents { migration, mount };
-    match mount.is_auth() {
-        true => contents.copy_auth_method().await,
-        false => contents.copy_engine().await,
+    if mount.is_auth() {
+        contents.copy_auth_method().await
+    } else {
+        contents.copy_engine().await
     }
 }
 
 impl Contents<'_> {
     async fn copy_engine(&self) {
-        let (migration, mount) = (self.migration, self.mount);
+        let migration = self.migration;
+        let mount = self.mount;
         match mount.backend.as_str() {
             "kv" => {
                 if mount.is_versioned {
@@ -88,7 +90,8 @@ impl Contents<'_> {
     /// Copies the settings of a kv version 2 mount. Their path is also the name of the secret
     /// `config`, so they get another name.
     async fn copy_kv_config(&self) {
-        let (migration, path) = (self.migration, format!("{}config", self.mount.path));
+        let migration = self.migration;
+        let path = format!("{}config", self.mount.path);
         let name = format!("{}/config", self.mount.api_path());
         let copy = async {
             // Earlier releases recorded the settings under their path.
@@ -188,7 +191,8 @@ impl Contents<'_> {
     /// Copies a `config` without which nobody can log in. If that fails and Tenure has another
     /// one, the roles are withheld.
     async fn login_settings(&self, adapt: Adapter) {
-        let (migration, path) = (self.migration, format!("{}config", self.mount.path));
+        let migration = self.migration;
+        let path = format!("{}config", self.mount.path);
         self.settings("config", None, adapt).await;
         if migration.failure(&path).is_some()
             && !matches!(migration.target.read(&path).await, Ok(None))
@@ -206,7 +210,8 @@ impl Contents<'_> {
 
     /// The configuration admits the whole directory, so it depends on every mapping.
     async fn copy_ldap(&self) {
-        let (migration, path) = (self.migration, format!("{}config", self.mount.path));
+        let migration = self.migration;
+        let path = format!("{}config", self.mount.path);
         migration.step(&path, ldap::prepare(migration, &path)).await;
         self.require("config");
         self.roles("groups/", fields::unchanged).await;
@@ -217,8 +222,10 @@ impl Contents<'_> {
 
     /// Copies a `config` that admits users, unless a mapping in one of `directories` has failed.
     async fn settings_after(&self, directories: &[&str], adapt: Adapter) {
-        let (migration, mount) = (self.migration, self.mount);
-        let mapping = (directories.iter())
+        let migration = self.migration;
+        let mount = self.mount;
+        let mapping = directories
+            .iter()
             .find_map(|directory| migration.failure_under(&format!("{}{directory}", mount.path)));
         let blocker = mapping.and_then(|name| dependencies::on(migration, &name));
         dependencies::block_mount(migration, mount, blocker);
@@ -266,9 +273,10 @@ impl Contents<'_> {
             let present = self.migration.target.list(&directory).await?;
             missing.retain(|name| !present.contains(name));
         }
-        match missing.is_empty() {
-            true => Ok(()),
-            false => Err(Error::rejection(
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::rejection(
                 format!(
                     "The roles are not copied, because they would accept certificates that these \
                      CRLs revoke: {}. A CRL cannot be read back.",
@@ -277,17 +285,16 @@ impl Contents<'_> {
                 format!(
                     "Write each CRL to {directory}NAME in Tenure, and run the migration again."
                 ),
-            )),
+            ))
         }
     }
 
     async fn copy_approles(&self) {
-        let (migration, directory) = (self.migration, format!("{}role/", self.mount.path));
+        let migration = self.migration;
+        let directory = format!("{}role/", self.mount.path);
         let copy_one = async |name: &String| {
-            let (path, id_path) = (
-                format!("{directory}{name}"),
-                format!("{directory}{name}/role-id"),
-            );
+            let path = format!("{directory}{name}");
+            let id_path = format!("{directory}{name}/role-id");
             let role = async {
                 let mut record = Record::at(&path, migration.source.fields(&path).await?);
                 fields::approle(migration, &mut record)?;
@@ -317,16 +324,18 @@ impl Contents<'_> {
 
     /// Copies the settings at a path, if the source has them. `defaults` are those of [`Record`].
     async fn settings(&self, path: &str, defaults: Option<Value>, adapt: Adapter) {
-        let (migration, path) = (self.migration, format!("{}{path}", self.mount.path));
+        let migration = self.migration;
+        let path = format!("{}{path}", self.mount.path);
         let Some(Some(data)) = migration.step(&path, migration.source.read(&path)).await else {
             return;
         };
         let copy = async {
             let mut record = Record::at(&path, data.parse()?);
             record.defaults = defaults;
-            match adapt(migration, &mut record)? {
-                true => Ok(record.copy(migration).await?.0),
-                false => Ok(Outcome::Unchanged),
+            if adapt(migration, &mut record)? {
+                Ok(record.copy(migration).await?.0)
+            } else {
+                Ok(Outcome::Unchanged)
             }
         };
         migration.copy(Kind::Settings, &path, copy).await;
@@ -338,7 +347,8 @@ impl Contents<'_> {
 
     /// Copies each object in a directory.
     async fn each(&self, kind: Kind, directory: &str, adapt: Adapter) {
-        let (migration, directory) = (self.migration, format!("{}{directory}", self.mount.path));
+        let migration = self.migration;
+        let directory = format!("{}{directory}", self.mount.path);
         let copy_one = async |name: &String| {
             let path = format!("{directory}{name}");
             let copy = async {

@@ -102,7 +102,8 @@ pub(super) fn without_html_escapes(json: &str) -> Zeroizing<String> {
         (r"\u2028", "\u{2028}"),
         (r"\u2029", "\u{2029}"),
     ];
-    let (mut out, mut rest) = (Zeroizing::new(String::with_capacity(json.len())), json);
+    let mut out = Zeroizing::new(String::with_capacity(json.len()));
+    let mut rest = json;
     while let Some((before, escape)) = rest.find('\\').map(|at| rest.split_at(at)) {
         let known = ESCAPES
             .into_iter()

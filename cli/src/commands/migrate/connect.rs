@@ -79,7 +79,10 @@ pub(super) async fn connect(
     let target_env = context.env.with_prefixes(&["TENURE_"]);
     target_env.require_root_namespace(&["TENURE_NAMESPACE"])?;
 
-    let address = (args.source_address.clone()).or_else(|| source_env.setting("ADDR"));
+    let address = args
+        .source_address
+        .clone()
+        .or_else(|| source_env.setting("ADDR"));
     let address =
         address.ok_or_else(|| missing("source address", "VAULT_ADDR or -source-address"))?;
     let token = match &args.source_token {
@@ -92,12 +95,18 @@ pub(super) async fn connect(
     };
     let token =
         token.ok_or_else(|| missing("token for the source", "VAULT_TOKEN or -source-token"))?;
-    let namespace = (args.source_namespace.clone()).or_else(|| source_env.setting("NAMESPACE"));
+    let namespace = args
+        .source_namespace
+        .clone()
+        .or_else(|| source_env.setting("NAMESPACE"));
     let namespace = namespace.as_deref().unwrap_or_default().trim_matches('/');
     let tls = args.tls(&source_env);
     let source = client("The source", &address, &tls, &token, namespace)?;
 
-    let address = (connection.address.clone()).or_else(|| target_env.setting("ADDR"));
+    let address = connection
+        .address
+        .clone()
+        .or_else(|| target_env.setting("ADDR"));
     let address = address.as_deref().unwrap_or(DEFAULT_ADDRESS);
     let token = token_file::find_in(&target_env, &[TENURE_TOKEN_FILE], context.console)?;
     let token = token.ok_or_else(|| missing("token for Tenure", "TENURE_TOKEN"))?;
@@ -197,12 +206,13 @@ async fn check_cluster_version(target: &Target) -> Result<(), Failure> {
         Failure::not_found(format!("Error reading Tenure's cluster version: {problem}"))
     })?;
     let required = ClusterVersion::V5;
-    match status.unwrap_or_default()["cluster_version"].as_u64() >= Some(required.get().into()) {
-        true => Ok(()),
-        false => Err(Failure::local(format!(
+    if status.unwrap_or_default()["cluster_version"].as_u64() >= Some(required.get().into()) {
+        Ok(())
+    } else {
+        Err(Failure::local(format!(
             "Error: a migration requires cluster version {required}: upgrade every node, then run \
              `{RAISE_COMMAND}`"
-        ))),
+        )))
     }
 }
 

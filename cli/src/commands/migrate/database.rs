@@ -59,9 +59,10 @@ pub(super) fn connection(migration: &Migration, record: &mut Record) -> Result<b
          not lock out the other.",
     );
     let url = text(&record.fields, "connection_url");
-    let tls_settings: &[&str] = match is_postgres {
-        true => &["sslmode=disable", "sslmode=verify-"],
-        false => &["tls="],
+    let tls_settings: &[&str] = if is_postgres {
+        &["sslmode=disable", "sslmode=verify-"]
+    } else {
+        &["tls="]
     };
     if !tls_settings.iter().any(|setting| url.contains(setting)) {
         migration.differs(
@@ -104,9 +105,10 @@ impl Address {
     /// Converts the source's `connection_url`. Errors do not quote it, since it can hold a password.
     fn convert(returned: &str, is_postgres: bool) -> Result<Self> {
         let url = decode(returned);
-        let converted = match is_postgres {
-            true => Self::postgres(&url),
-            false => Some(Self::mysql(&url)),
+        let converted = if is_postgres {
+            Self::postgres(&url)
+        } else {
+            Some(Self::mysql(&url))
         };
         // Tenure, as a source, hides a literal password together with other parts.
         let is_complete =
@@ -158,7 +160,8 @@ impl Address {
         if !wanted.iter().any(is_literal) {
             return Some(Self::unchanged(url));
         }
-        let (mut template, mut user) = (String::new(), None);
+        let mut template = String::new();
+        let mut user = None;
         for (name, value) in &mut wanted {
             if name == "password" {
                 PASSWORD.clone_into(value);
@@ -172,14 +175,14 @@ impl Address {
             Some(format!("{scheme}://{template}:{PASSWORD}@{address}"))
         });
         let pairs = wanted.iter().map(|(name, value)| {
-            match value.is_empty()
-                || value.contains(|c: char| c.is_whitespace() || "'\\".contains(c))
+            if value.is_empty() || value.contains(|c: char| c.is_whitespace() || "'\\".contains(c))
             {
-                true => format!(
+                format!(
                     "{name}='{}'",
                     value.replace('\\', r"\\").replace('\'', r"\'")
-                ),
-                false => format!("{name}={value}"),
+                )
+            } else {
+                format!("{name}={value}")
             }
         });
         let mut candidates = as_url
@@ -192,9 +195,10 @@ impl Address {
 
 /// Returns the user for a connection string, and the literal name that it stands for.
 fn split_user(user: &str) -> (String, Option<String>) {
-    match user.contains(USERNAME) {
-        true => (user.to_owned(), None),
-        false => (USERNAME.to_owned(), Some(user.to_owned())),
+    if user.contains(USERNAME) {
+        (user.to_owned(), None)
+    } else {
+        (USERNAME.to_owned(), Some(user.to_owned()))
     }
 }
 

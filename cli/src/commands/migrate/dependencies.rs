@@ -57,9 +57,10 @@ pub(super) fn block_mount(migration: &Migration, mount: &Mount, error: Option<Er
 /// Returns the error for a role whose mount is blocked, or one of whose policies has failed.
 pub(super) fn for_role(migration: &Migration, mount: &Mount, role: &Fields) -> Option<Error> {
     let blocked = migration.blocked_mounts.borrow().get(&mount.path).cloned();
-    let policies = match mount.is_auth() {
-        true => role_policies(role),
-        false => BTreeSet::new(),
+    let policies = if mount.is_auth() {
+        role_policies(role)
+    } else {
+        BTreeSet::new()
     };
     let policy = on_policies(migration, policies.iter().map(String::as_str));
     worst(blocked.into_iter().chain(policy))

@@ -153,7 +153,8 @@ impl Http {
     ) -> Result<Response> {
         check_path(path.strip_suffix('/').unwrap_or(path))?;
         let path = utf8_percent_encode(path, ESCAPED_IN_PATHS).to_string();
-        let (mut first_failure, mut delay) = (None, RETRY_DELAY_MIN);
+        let mut first_failure = None;
+        let mut delay = RETRY_DELAY_MIN;
         loop {
             let index = self.current.get();
             let (base, client) = self.nodes.get(index).ok_or_else(Error::malformed)?;
@@ -216,9 +217,10 @@ impl Http {
             || matches!(status, 502..=504) && (errors.is_empty() || message.contains("sealed"));
         Err(Error {
             status: Some(status),
-            ..match is_fatal {
-                true => Error::fatal(problem),
-                false => Error::new(problem, remedy),
+            ..if is_fatal {
+                Error::fatal(problem)
+            } else {
+                Error::new(problem, remedy)
             }
         })
     }
@@ -241,12 +243,13 @@ fn request(
 
 /// Rejects a path that a server would normalize, because it would then name another object.
 pub(super) fn check_path(path: &str) -> Result<()> {
-    match path.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        false => Ok(()),
-        true => Err(Error::new(
+    if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
+        Err(Error::new(
             "Its path has an empty, `.` or `..` segment.",
             "Rename it on the source, or skip it with -exclude.",
-        )),
+        ))
+    } else {
+        Ok(())
     }
 }
 

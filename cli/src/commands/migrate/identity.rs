@@ -138,9 +138,10 @@ impl Identities {
         for entity in &self.entities {
             let has_copy = migration.ids.borrow().get(text(entity, "id")).is_some();
             for alias in aliases(entity) {
-                let step = match has_copy {
-                    true => alias_name("entity", alias),
-                    false => name_of("entity", entity),
+                let step = if has_copy {
+                    alias_name("entity", alias)
+                } else {
+                    name_of("entity", entity)
                 };
                 block(alias, dependencies::on(migration, &step));
             }
@@ -188,7 +189,9 @@ pub(super) fn with_ancestors<'a>(
     groups: &'a HashMap<String, Fields>,
     ids: impl IntoIterator<Item = &'a str>,
 ) -> Vec<&'a Fields> {
-    let (mut found, mut seen, mut pending) = (Vec::new(), HashSet::new(), Vec::from_iter(ids));
+    let mut found = Vec::new();
+    let mut seen = HashSet::new();
+    let mut pending = Vec::from_iter(ids);
     while let Some(id) = pending.pop() {
         if let Some(group) = groups.get(id).filter(|_| seen.insert(id)) {
             pending.extend(strings(group, "parent_group_ids"));
@@ -307,7 +310,10 @@ async fn copy_owner(migration: &Migration, owner: &str, object: &Fields, blocker
         };
         // In a dry run, the old ID stands in for the one that Tenure would assign.
         let is_planned = !matches!(result, Ok(Outcome::Skipped))
-            && (migration.rehearsal.as_ref()).is_some_and(|run| run.state.get(&id_entry).is_some());
+            && migration
+                .rehearsal
+                .as_ref()
+                .is_some_and(|run| run.state.get(&id_entry).is_some());
         let new_id = id.as_deref().or(is_planned.then_some(old_id));
         migration.ids.borrow_mut().insert(old_id, new_id);
         match id {

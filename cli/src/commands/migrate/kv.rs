@@ -31,7 +31,8 @@ const SETTINGS: [&str; 5] = [
 ];
 
 pub(super) async fn copy(migration: &Migration, mount: &Mount) {
-    let (mut directory, mut mount_limit) = (mount.path.clone(), 0);
+    let mut directory = mount.path.clone();
+    let mut mount_limit = 0;
     if mount.is_versioned {
         directory.push_str("metadata/");
         let read = read_version_limit(migration, mount);
@@ -51,9 +52,10 @@ pub(super) async fn copy(migration: &Migration, mount: &Mount) {
             mount_limit,
         };
         let copy = async {
-            match mount.is_versioned {
-                true => secret.copy().await,
-                false => copy_unversioned(migration, &name).await,
+            if mount.is_versioned {
+                secret.copy().await
+            } else {
+                copy_unversioned(migration, &name).await
             }
         };
         migration.copy(Kind::Secrets, &name, copy).await;
@@ -80,9 +82,10 @@ pub(super) fn report_ids_in_path(migration: &Migration, name: &str) {
         let Some(new) = migration.ids.borrow().get(segment) else {
             continue;
         };
-        let remedy = match new == segment {
-            true => "Move it to a path with the new ID, which the real run reports.".to_owned(),
-            false => format!("Move it to a path with {new} instead of {segment}."),
+        let remedy = if new == segment {
+            "Move it to a path with the new ID, which the real run reports.".to_owned()
+        } else {
+            format!("Move it to a path with {new} instead of {segment}.")
         };
         let problem = "Its path contains an entity, alias or group ID, and templated policies use the new ID.";
         migration.differs(name, problem, &remedy);
@@ -140,7 +143,9 @@ impl VersionedSecret<'_> {
     }
 
     async fn copy(&self) -> Result<Outcome> {
-        let (migration, name, path) = (self.migration, self.name, self.endpoint("metadata"));
+        let migration = self.migration;
+        let name = self.name;
+        let path = self.endpoint("metadata");
         let metadata = migration
             .source
             .read(&path)
@@ -195,12 +200,13 @@ impl VersionedSecret<'_> {
             },
         };
         let paths = Some((path.clone(), path));
-        let decided = match can_resume {
-            true => migration
+        let decided = if can_resume {
+            migration
                 .options
                 .dry_run
-                .then_some(Outcome::written(found.is_some())),
-            false => migration.resolve(name, &observed, paths.clone())?,
+                .then_some(Outcome::written(found.is_some()))
+        } else {
+            migration.resolve(name, &observed, paths.clone())?
         };
         if let Some(outcome) = decided {
             return Ok(outcome);
@@ -244,7 +250,8 @@ impl VersionedSecret<'_> {
 
     async fn load_target(&self, metadata: Option<&Data>) -> Result<History> {
         let mut history = metadata.map(parse_history).transpose()?.unwrap_or_default();
-        let (target, path) = (&self.migration.target, self.endpoint("data"));
+        let target = &self.migration.target;
+        let path = self.endpoint("data");
         load_data(&mut history, async |number| {
             target.read_version(&path, number).await
         })
@@ -286,7 +293,8 @@ impl VersionedSecret<'_> {
         mut existing: Option<&History>,
         plan: &Plan,
     ) -> Result<Data> {
-        let (target, metadata_path) = (&self.migration.target, self.endpoint("metadata"));
+        let target = &self.migration.target;
+        let metadata_path = self.endpoint("metadata");
         if plan.rebuild {
             target.delete(&metadata_path).await?;
             existing = None;
@@ -310,7 +318,8 @@ impl VersionedSecret<'_> {
             self.write_settings(settings, existing).await?;
         }
         for number in plan.append.clone() {
-            let (data, cas) = (source.data(number).unwrap_or(PLACEHOLDER), number - 1);
+            let data = source.data(number).unwrap_or(PLACEHOLDER);
+            let cas = number - 1;
             let data = without_html_escapes(data);
             let data = data.as_str();
             let body = Zeroizing::new(format!(r#"{{"options":{{"cas":{cas}}},"data":{data}}}"#));
@@ -348,12 +357,11 @@ impl VersionedSecret<'_> {
                 .write(&self.endpoint(endpoint), &body)
                 .await?;
         }
-        match plan.write_settings {
-            true => {
-                self.write_settings(source.settings.clone(), Some(copy))
-                    .await
-            }
-            false => Ok(()),
+        if plan.write_settings {
+            self.write_settings(source.settings.clone(), Some(copy))
+                .await
+        } else {
+            Ok(())
         }
     }
 

@@ -157,7 +157,9 @@ pub(super) async fn prepare(migration: &Migration, path: &str) -> Result<()> {
 
 pub(super) fn config(migration: &Migration, record: &mut Record) -> Result<bool> {
     fields::drop_root_rotation(migration, record);
-    let (defaults, name, config) = (defaults(), &record.name, &mut record.fields);
+    let defaults = defaults();
+    let name = &record.name;
+    let config = &mut record.fields;
     // These only affect the rotation of bindpass.
     for unused in [
         "disable_automated_rotation",
@@ -208,7 +210,8 @@ pub(super) fn config(migration: &Migration, record: &mut Record) -> Result<bool>
             "Write the directory's CA to certificate, unless the system trusts it.",
         );
     }
-    let has_user_filter = (config.get("userfilter"))
+    let has_user_filter = config
+        .get("userfilter")
         .is_some_and(|filter| !is_equivalent(filter, &json!(USER_FILTER)));
     if has_user_filter && !is_set(config, "binddn") && !is_set(config, "discoverdn") {
         migration.differs(

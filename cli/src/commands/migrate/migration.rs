@@ -156,7 +156,10 @@ impl Migration {
 
     /// Fails if this is a dry run, and the object failed in its rehearsal.
     pub fn check_rehearsal(&self, name: &str) -> Result<()> {
-        let failure = (self.rehearsal.as_ref()).and_then(|rehearsal| rehearsal.failure(name));
+        let failure = self
+            .rehearsal
+            .as_ref()
+            .and_then(|rehearsal| rehearsal.failure(name));
         failure.map_or(Ok(()), Err)
     }
 
@@ -228,9 +231,10 @@ impl Migration {
                 );
                     Some(Outcome::Skipped)
                 }
-                Decision::Write => {
-                    (self.options.dry_run).then(|| Outcome::written(!observed.target.is_empty()))
-                }
+                Decision::Write => self
+                    .options
+                    .dry_run
+                    .then(|| Outcome::written(!observed.target.is_empty())),
             },
         )
     }
@@ -290,7 +294,8 @@ impl Migration {
         };
         let steps = stream::iter(items).map(|item| step(item));
         let mut steps = steps.buffer_unordered(self.options.parallel.into());
-        let (mut done, mut printed) = (0, Instant::now());
+        let mut done = 0;
+        let mut printed = Instant::now();
         while steps.next().await.is_some() && !self.is_stopped.get() {
             done += 1;
             if done == items.len() || printed.elapsed() >= PROGRESS_INTERVAL {
@@ -303,20 +308,23 @@ impl Migration {
     /// Returns the source's objects under `path` at any depth, relative to it. The report calls
     /// that directory `name`. Both end in a slash.
     pub async fn walk(&self, name: &str, path: &str) -> Vec<String> {
-        let (mut objects, mut directories) = (Vec::new(), vec![String::new()]);
+        let mut objects = Vec::new();
+        let mut directories = vec![String::new()];
         let mut printed = Instant::now();
         while !directories.is_empty() {
             let listings =
                 stream::iter(std::mem::take(&mut directories)).map(|directory| async move {
-                    let (name, path) = (format!("{name}{directory}"), format!("{path}{directory}"));
+                    let name = format!("{name}{directory}");
+                    let path = format!("{path}{directory}");
                     (self.step(&name, self.source.list(&path)).await, directory)
                 });
             let mut listings = listings.buffer_unordered(self.options.parallel.into());
             while let Some((children, directory)) = listings.next().await {
                 for child in children.into_iter().flatten() {
-                    match child.ends_with('/') {
-                        true => directories.push(format!("{directory}{child}")),
-                        false => objects.push(format!("{directory}{child}")),
+                    if child.ends_with('/') {
+                        directories.push(format!("{directory}{child}"))
+                    } else {
+                        objects.push(format!("{directory}{child}"))
                     }
                 }
                 if printed.elapsed() >= PROGRESS_INTERVAL {

@@ -96,7 +96,11 @@ pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<
     }
 
     let servers = connect::connect(&args.source, &args.connection, dry_run, context).await?;
-    let default_path = || (context.env).home_file(&format!(".tenure-migrate/{}", servers.pair));
+    let default_path = || {
+        context
+            .env
+            .home_file(&format!(".tenure-migrate/{}", servers.pair))
+    };
     let path = args.state.or_else(default_path);
     let path = path.ok_or_else(|| Failure::local("Error: HOME is not set; use -state"))?;
     let state = State::open(&path, &servers.pair, &servers.state_key, dry_run)
@@ -129,9 +133,10 @@ pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<
     let summary = migration.finish();
     args.output
         .show(&summary.report()?, context.env, context.console)?;
-    Ok(match summary.has_failures() {
-        true => code::REJECTED,
-        false => code::OK,
+    Ok(if summary.has_failures() {
+        code::REJECTED
+    } else {
+        code::OK
     })
 }
 

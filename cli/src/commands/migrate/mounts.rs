@@ -106,7 +106,8 @@ impl Mount {
 
 /// Copies the mounts, and returns all of the source's. Returns `None` if they cannot be listed.
 pub(super) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
-    let (mut mounts, mut existing) = (Vec::new(), BTreeMap::new());
+    let mut mounts = Vec::new();
+    let mut existing = BTreeMap::new();
     for (table, prefix) in [("sys/mounts", ""), ("sys/auth", "auth/")] {
         let read = async {
             let tables = [
@@ -336,9 +337,11 @@ async fn compare_system_ttls(migration: &Migration) -> Result<()> {
     ) else {
         return Ok(());
     };
-    let (source, target): (Value, Value) = (source.parse()?, target.parse()?);
+    let source: Value = source.parse()?;
+    let target: Value = target.parse()?;
     for name in ["default_lease_ttl", "max_lease_ttl"] {
-        let (wanted, found) = (&source[name], &target[name]);
+        let wanted = &source[name];
+        let found = &target[name];
         if !is_equivalent(wanted, found) {
             migration.differs(
                 "Server configuration",

@@ -160,7 +160,8 @@ fn is_unmodified_default(text: &str) -> bool {
         let compact: String = lines.flat_map(str::split_whitespace).collect();
         compact.split("path\"").map(str::to_owned).collect()
     };
-    let (found, built_in) = (rules(text), rules(DEFAULT_POLICY_TEXT));
+    let found = rules(text);
+    let built_in = rules(DEFAULT_POLICY_TEXT);
     let mut differences = found.symmetric_difference(&built_in);
     text.contains("\"sys/leases/lookup\"")
         && differences.all(|rule| SERVER_SPECIFIC_RULES.contains(&rule.as_str()))

@@ -146,7 +146,11 @@ impl Record {
         if let Some(error) = self.blocker.take() {
             return Err(error);
         }
-        if (self.secret_marker.zip(current)).is_some_and(|(name, current)| is_set(current, name)) {
+        if self
+            .secret_marker
+            .zip(current)
+            .is_some_and(|(name, current)| is_set(current, name))
+        {
             return Err(Error::new(
                 "Conflict: replacing it would erase the secret that was written to it in Tenure.",
                 "Write the source's settings to Tenure, together with that secret.",
@@ -191,7 +195,9 @@ impl Record {
     fn differences<'a>(&'a self, current: &Fields) -> Vec<&'a str> {
         let fields = self.fields.iter();
         let fields = fields.filter(|(name, wanted)| {
-            (current.get(*name)).is_some_and(|found| !is_equivalent(wanted, found))
+            current
+                .get(*name)
+                .is_some_and(|found| !is_equivalent(wanted, found))
         });
         fields.map(|(name, _)| name.as_str()).collect()
     }
@@ -299,9 +305,10 @@ impl Record {
             ..Entry::default()
         };
         migration.state.set(&self.name, Some(entry))?;
-        match differences.is_empty() {
-            true => Ok(written),
-            false => Err(Error::not_verified(&differences)),
+        if differences.is_empty() {
+            Ok(written)
+        } else {
+            Err(Error::not_verified(&differences))
         }
     }
 }

@@ -78,7 +78,8 @@ impl TemporaryServer {
             .spawn()?;
         // The banner has the address and the token, and is printed when the server is ready.
         let banner = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let (mut lines, mut address) = (BufReader::new(banner).lines(), String::new());
+        let mut lines = BufReader::new(banner).lines();
+        let mut address = String::new();
         while let Some(line) = lines.next_line().await? {
             if let Some((_, quoted)) = line.split_once("TENURE_ADDR=") {
                 quoted.trim_matches('\'').clone_into(&mut address);

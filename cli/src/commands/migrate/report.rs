@@ -36,9 +36,10 @@ pub(super) enum Outcome {
 
 impl Outcome {
     pub fn written(existed: bool) -> Self {
-        match existed {
-            true => Self::Updated,
-            false => Self::Created,
+        if existed {
+            Self::Updated
+        } else {
+            Self::Created
         }
     }
 
@@ -173,9 +174,10 @@ impl Summary {
             let numbers = [created, updated, unchanged, skipped, failed].map(u64::to_string);
             [format!("{kind:?}")].into_iter().chain(numbers).collect()
         });
-        let (create, update, prune) = match self.dry_run {
-            true => ("To Create", "To Update", "To prune"),
-            false => ("Created", "Updated", "Pruned"),
+        let (create, update, prune) = if self.dry_run {
+            ("To Create", "To Update", "To prune")
+        } else {
+            ("Created", "Updated", "Pruned")
         };
         let header = ["Kind", create, update, "Unchanged", "Skipped", "Failed"];
         let table = columns(&header, &rows.collect::<Vec<_>>());

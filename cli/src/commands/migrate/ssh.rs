@@ -17,7 +17,8 @@ const ALLOW_COMMAS: &str = "allow_commas_in_identity_templates";
 const NO_CA_ERRORS: [&str; 2] = [NO_CA, "no default issuer currently configured"];
 
 pub(super) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
-    let (name, fields) = (&record.name, &mut record.fields);
+    let name = &record.name;
+    let fields = &mut record.fields;
     if text(fields, "key_type") != "ca" {
         migration.not_copied(
             name,

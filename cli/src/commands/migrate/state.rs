@@ -50,12 +50,13 @@ impl State {
             return Err(io::Error::other("it is not a regular file"));
         }
 
-        let mut file = match dry_run {
-            true => match File::open(path) {
+        let mut file = if dry_run {
+            match File::open(path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => None,
                 file => Some(file?),
-            },
-            false => Some(open_locked(path)?),
+            }
+        } else {
+            Some(open_locked(path)?)
         };
         let mut bytes = Vec::new();
         if let Some(file) = &mut file {

@@ -127,15 +127,14 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
     // used otherwise.
     let needs_backup =
         source.has_disabled_versions() && is_set(&source.info, "allow_plaintext_backup");
-    let backup = match needs_backup && !migration.is_rehearsal {
-        true => {
-            let response = migration
-                .source
-                .fields(&format!("{mount}backup/{key}"))
-                .await?;
-            Zeroizing::new(text(&response, "backup").to_owned())
-        }
-        false => source.backup(key),
+    let backup = if needs_backup && !migration.is_rehearsal {
+        let response = migration
+            .source
+            .fields(&format!("{mount}backup/{key}"))
+            .await?;
+        Zeroizing::new(text(&response, "backup").to_owned())
+    } else {
+        source.backup(key)
     };
     let body = json!({ "backup": *backup, "force": target.is_some() });
     migration
@@ -293,9 +292,10 @@ impl Key {
             .number("auto_rotate_period")
             .saturating_mul(1_000_000_000)
             .into();
-        policy["min_available_version"] = match self.has_disabled_versions() {
-            true => self.number("min_decryption_version").into(),
-            false => self.number("min_available_version").into(),
+        policy["min_available_version"] = if self.has_disabled_versions() {
+            self.number("min_decryption_version").into()
+        } else {
+            self.number("min_available_version").into()
         };
         let text = Zeroizing::new(json!({ "policy": policy }).to_string());
         Zeroizing::new(STANDARD.encode(text.as_bytes()))

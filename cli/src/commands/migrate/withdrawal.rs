@@ -21,7 +21,10 @@ impl Record {
     /// Deletes or disables the copy, unless it was changed in Tenure.
     pub async fn withdraw(&mut self, migration: &Migration) -> Result<()> {
         let (target, current) = self.read(migration).await?;
-        let is_copy = (migration.state.get(&self.name)).is_some_and(|last| last.target == target);
+        let is_copy = migration
+            .state
+            .get(&self.name)
+            .is_some_and(|last| last.target == target);
         let body = match (self.withdrawal.clone(), current.is_some()) {
             (Withdrawal::CreateDisabled(body), false) => Some(body),
             (Withdrawal::Disable(body) | Withdrawal::CreateDisabled(body), true) if is_copy => {

@@ -42,9 +42,10 @@ pub(crate) fn translate(kind: Kind, command: MountsCommand) -> Result<HttpReques
 /// Returns the API path that manages the mount at `path`.
 fn endpoint(kind: Kind, path: &str) -> String {
     let path = kind.path(trim_slashes(path));
-    match path.starts_with(AUTH_PREFIX) {
-        true => format!("sys/{path}"),
-        false => format!("sys/mounts/{path}"),
+    if path.starts_with(AUTH_PREFIX) {
+        format!("sys/{path}")
+    } else {
+        format!("sys/mounts/{path}")
     }
 }
 

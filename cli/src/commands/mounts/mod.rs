@@ -87,7 +87,8 @@ pub(crate) async fn run(
 
 async fn disable(kind: Kind, args: DisableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let (path, name) = (trim_slashes(&args.path), kind.name());
+    let path = trim_slashes(&args.path);
+    let name = kind.name();
     let unmounted = progress::wait("Disabling mount", client.unmount(&kind.path(path)))
         .await
         .map_err(|error| Failure::call(&format!("disabling {name}"), &error))?;
@@ -121,11 +122,9 @@ async fn list(kind: Kind, args: ListArgs, context: &mut Context<'_>) -> Result<u
 
 async fn remount(kind: Kind, args: MoveArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let (from, to, name) = (
-        trim_slashes(&args.from),
-        trim_slashes(&args.to),
-        kind.name(),
-    );
+    let from = trim_slashes(&args.from);
+    let to = trim_slashes(&args.to);
+    let name = kind.name();
     progress::wait(
         "Moving mount",
         client.remount(&kind.path(from), &kind.path(to)),

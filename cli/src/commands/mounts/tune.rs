@@ -100,7 +100,8 @@ pub(super) async fn run(
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let (path, name) = (trim_slashes(&args.path), kind.name());
+    let path = trim_slashes(&args.path);
+    let name = kind.name();
     let request = TuneMountRequest {
         path: kind.path(path),
         description: args.description,
@@ -121,9 +122,10 @@ pub(super) async fn run(
             .map(|values| Texts { values }),
         allowed_response_headers: args.allowed_response_headers.map(|values| Texts { values }),
     };
-    let tuned = match request.path == TOKEN_MOUNT_PATH {
-        true => client.tune_tokens(token_tune_request(request)?).await,
-        false => client.tune_mount(request).await.map(drop),
+    let tuned = if request.path == TOKEN_MOUNT_PATH {
+        client.tune_tokens(token_tune_request(request)?).await
+    } else {
+        client.tune_mount(request).await.map(drop)
     };
     tuned.map_err(|error| Failure::call(&format!("tuning {name}"), &error))?;
     let message = format!("Success! Tuned the {name} at: {path}/");
@@ -150,10 +152,11 @@ fn token_tune_request(request: TuneMountRequest) -> Result<TuneTokensRequest, Fa
         path: TOKEN_MOUNT_PATH.to_owned(),
         ..TuneMountRequest::default()
     };
-    match other_settings == empty {
-        true => Ok(ttls),
-        false => Err(Failure::local(
+    if other_settings == empty {
+        Ok(ttls)
+    } else {
+        Err(Failure::local(
             "Error: token/ supports only -default-lease-ttl and -max-lease-ttl",
-        )),
+        ))
     }
 }

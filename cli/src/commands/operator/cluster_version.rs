@@ -78,10 +78,12 @@ fn status_report(status: GetClusterStatusResponse) -> Result<Report<StatusBody>,
 async fn raise(args: &CommonArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let raised = context.client(args)?.raise_cluster_version().await;
     let raised = raised.map_err(|error| Failure::call("raising the cluster version", &error))?;
-    let (previous, current) = (raised.previous_version, raised.cluster_version);
-    let table = match previous == current {
-        true => format!("The cluster is already at version {current}.\n"),
-        false => format!("Success! Raised the cluster version from {previous} to {current}.\n"),
+    let previous = raised.previous_version;
+    let current = raised.cluster_version;
+    let table = if previous == current {
+        format!("The cluster is already at version {current}.\n")
+    } else {
+        format!("Success! Raised the cluster version from {previous} to {current}.\n")
     };
     let body = RaiseBody {
         previous_version: previous,

@@ -138,7 +138,8 @@ async fn status(client: &tenure_client::Client, context: &mut Context<'_>) -> Re
 fn report(keys: &InitKeys, threshold: u32) -> Result<Report<InitBody>, Failure> {
     let count = |keys: &[_]| u32::try_from(keys.len()).unwrap_or(u32::MAX);
     let threshold_for = |shares| if shares == 0 { 0 } else { threshold };
-    let (unseal, recovery) = (count(&keys.shares), count(&keys.recovery_shares));
+    let unseal = count(&keys.shares);
+    let recovery = count(&keys.recovery_shares);
     let base64 =
         |keys: &[Zeroizing<Vec<u8>>]| keys.iter().map(|key| STANDARD.encode(key)).collect();
     let hex = |keys: &[Zeroizing<Vec<u8>>]| keys.iter().map(hex::encode).collect();

@@ -149,9 +149,10 @@ async fn join(args: JoinArgs, context: &mut Context<'_>) -> Result<(), Failure> 
     };
     let client = args.connection.anonymous(context.env)?;
     let join = async {
-        match args.non_voter {
-            true => client.join_as_non_voter(&args.peers, token.as_ref()).await,
-            false => client.join(&args.peers, token.as_ref()).await,
+        if args.non_voter {
+            client.join_as_non_voter(&args.peers, token.as_ref()).await
+        } else {
+            client.join(&args.peers, token.as_ref()).await
         }
     };
     let node_id = progress::wait("Joining cluster", join)

@@ -77,7 +77,9 @@ pub(crate) async fn run(
     let client = context.client(common)?;
     let status = match &command {
         Status(_) => status(&client).await?,
-        Enable(_) => (client.start_recovery_unseal_setup().await)
+        Enable(_) => client
+            .start_recovery_unseal_setup()
+            .await
             .map_err(|error| Failure::call("enabling recovery unseal", &error))?,
         Approve(args) => approve(args, &client, context).await?,
         Cancel(_) => {
@@ -96,7 +98,9 @@ pub(crate) async fn run(
             return Ok(code::OK);
         }
     };
-    (common.output).show(&report(status)?, context.env, context.console)?;
+    common
+        .output
+        .show(&report(status)?, context.env, context.console)?;
     Ok(code::OK)
 }
 

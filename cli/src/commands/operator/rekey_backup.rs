@@ -38,7 +38,8 @@ pub(super) async fn retrieve(
     };
     let mut text = format!("Nonce: {}\n", body.nonce);
     for share in backup.shares {
-        let (fingerprint, base64) = (share.pgp_fingerprint, STANDARD.encode(&share.message));
+        let fingerprint = share.pgp_fingerprint;
+        let base64 = STANDARD.encode(&share.message);
         // Writing to a `String` cannot fail.
         let _ = writeln!(text, "\nFingerprint: {fingerprint}\nKey: {base64}");
         let hex = body.keys.entry(fingerprint.clone()).or_default();

@@ -23,7 +23,8 @@ impl KeyFiles {
         // A shell does not expand the tilde in `-flag=~/file`.
         let expand = |path: &PathBuf| {
             let rest = path.strip_prefix("~").ok().and_then(Path::to_str);
-            (rest.and_then(|rest| env.home_file(rest))).unwrap_or_else(|| path.clone())
+            rest.and_then(|rest| env.home_file(rest))
+                .unwrap_or_else(|| path.clone())
         };
         let private = args.private_key_path.as_ref().map(expand);
         if let Some(public) = args.public_key_path.as_ref().map(expand) {

@@ -109,7 +109,9 @@ pub(crate) struct SshArgs {
 pub(super) async fn run(args: SshArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let env = context.env;
     let setting = |flag: &Option<String>, name| {
-        (flag.clone().filter(|value| !value.is_empty())).or_else(|| env.setting(name))
+        flag.clone()
+            .filter(|value| !value.is_empty())
+            .or_else(|| env.setting(name))
     };
     let keys = KeyFiles::find(&args, env)?;
     let program = setting(&args.ssh_executable, "SSH_EXECUTABLE");

@@ -56,7 +56,8 @@ impl<'a> Session<'a> {
     }
 
     pub fn set_option(&mut self, name: &str, value: &str) {
-        (self.options).extend(["-o".into(), format!("{name}={value}").into()]);
+        self.options
+            .extend(["-o".into(), format!("{name}={value}").into()]);
     }
 
     /// Sets an option to the path of a temporary file with this content.
@@ -103,7 +104,9 @@ impl<'a> Session<'a> {
         };
         let status = status.await.map_err(|error| self.failure(&error))?;
         let status = status.code().or(status.signal().map(|number| 128 + number));
-        Ok((status.and_then(|status| u8::try_from(status).ok())).unwrap_or(code::LOCAL))
+        Ok(status
+            .and_then(|status| u8::try_from(status).ok())
+            .unwrap_or(code::LOCAL))
     }
 
     fn failure(&self, error: &io::Error) -> Failure {

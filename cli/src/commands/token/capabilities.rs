@@ -57,15 +57,17 @@ pub(crate) async fn run(
     };
     let client = context.client(&args.common)?;
     let paths: Vec<&str> = args.paths.iter().map(String::as_str).collect();
-    let capabilities = match args.explain {
-        true => client.explain_capabilities(subject, &paths).await,
-        false => client.capabilities(subject, &paths).await,
+    let capabilities = if args.explain {
+        client.explain_capabilities(subject, &paths).await
+    } else {
+        client.capabilities(subject, &paths).await
     };
     let capabilities =
         capabilities.map_err(|error| Failure::call("listing capabilities", &error))?;
-    let report = match args.explain {
-        true => explained_report(&capabilities),
-        false => capabilities_report(&capabilities),
+    let report = if args.explain {
+        explained_report(&capabilities)
+    } else {
+        capabilities_report(&capabilities)
     };
     args.common
         .output

@@ -79,9 +79,10 @@ impl RevokeArgs {
 
 fn parse_delay(text: &str) -> Result<Duration, String> {
     let delay = duration::parse(text)?;
-    match delay <= DELAY_MAX {
-        true => Ok(delay),
-        false => Err("must be at most 1h".to_owned()),
+    if delay <= DELAY_MAX {
+        Ok(delay)
+    } else {
+        Err("must be at most 1h".to_owned())
     }
 }
 

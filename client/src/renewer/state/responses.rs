@@ -133,7 +133,9 @@ impl State {
         let Renewable::Lease(id) = key else {
             return false;
         };
-        (self.leases.get(id)).is_some_and(|lease| lease.owner.is_none())
+        self.leases
+            .get(id)
+            .is_some_and(|lease| lease.owner.is_none())
     }
 
     fn apply_token_result(

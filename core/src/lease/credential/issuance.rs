@@ -227,7 +227,8 @@ pub fn confirm(
     key: &NameChain,
     random: &mut dyn Random,
 ) -> Result<Plan<bool>, LeaseError> {
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     let row = view.get::<Leases>(key)?;
     let row = row.filter(|row| row.value.is_issuing());
     let valid = match row {
@@ -293,7 +294,8 @@ pub fn abandon(
     outcome: ChangeOutcome,
     random: &mut dyn Random,
 ) -> Result<Txn, LeaseError> {
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     let mut txn = Txn::default();
     if let Some(lease) = view.get::<Leases>(key)? {
         let termination = Termination::new(EventKind::Revoked, context.now);

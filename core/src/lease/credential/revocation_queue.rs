@@ -144,7 +144,8 @@ pub fn record_results(
     results: &[(QueuedCredential, RevocationResult)],
     random: &mut dyn Random,
 ) -> Result<Txn, LeaseError> {
-    let (view, barrier) = (context.view, context.view.barrier());
+    let view = context.view;
+    let barrier = context.view.barrier();
     let mut txn = Txn::default();
     for (queued, result) in results {
         txn.delete::<CredentialQueue>(queued);
@@ -165,9 +166,10 @@ pub fn record_results(
                 let record = &mut row.value;
                 record.failures = record.failures.saturating_add(1);
                 record.last_failure = Some((truncate_message(problem), context.now));
-                let stage = match record.failures < CREDENTIAL_REVOKE_FAILURES_MAX {
-                    true => RevocationStage::Expired,
-                    false => RevocationStage::Irrevocable,
+                let stage = if record.failures < CREDENTIAL_REVOKE_FAILURES_MAX {
+                    RevocationStage::Expired
+                } else {
+                    RevocationStage::Irrevocable
                 };
                 let at = context.now.saturating_add_ms(backoff_ms(record.failures));
                 requeue(view, &mut txn, &mut row, (stage, at));

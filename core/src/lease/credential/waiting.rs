@@ -133,7 +133,8 @@ pub fn retry_now(
     target: &RevocationTarget,
     random: &mut dyn Random,
 ) -> Result<Txn, LeaseError> {
-    let (view, mut txn) = (context.view, Txn::default());
+    let view = context.view;
+    let mut txn = Txn::default();
     let keys: Vec<NameChain> = match target {
         RevocationTarget::Prefix(prefix, _) => {
             let range = range_of::<Credentials>(prefix.as_bytes());
@@ -177,7 +178,8 @@ pub fn force_delete(
     prefix: &NameChain,
     limit: usize,
 ) -> Result<Txn, LeaseError> {
-    let (view, mut txn) = (context.view, Txn::default());
+    let view = context.view;
+    let mut txn = Txn::default();
     let (mut start, end) = range_of::<Credentials>(prefix.as_bytes());
     let mut deleted = 0;
     while deleted < limit {

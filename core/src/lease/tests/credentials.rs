@@ -281,9 +281,10 @@ fn an_expired_token_can_be_revoked_while_expiration_is_held() {
             .lookup(&root, TokenTarget::Id(owner.clone()))
             .unwrap();
         cluster.issue_and_confirm(&owner, &mount);
-        let target = match by_accessor {
-            true => TokenTarget::Accessor(info.accessor.unwrap()),
-            false => TokenTarget::Id(owner),
+        let target = if by_accessor {
+            TokenTarget::Accessor(info.accessor.unwrap())
+        } else {
+            TokenTarget::Id(owner)
         };
         cluster.wait("1000h");
         assert!(!cluster.revoke(&root, target.clone()).unwrap().found);

@@ -81,14 +81,15 @@ fn precedence(a: &str, b: &str) -> Ordering {
 pub(super) fn granted(models: &[Model], path: &str, list: bool) -> Option<Vec<Capability>> {
     let without_slash = path.strip_suffix('/').unwrap_or(path);
     let with_slash = format!("{without_slash}/");
-    let lookups = match list {
-        true => vec![
+    let lookups = if list {
+        vec![
             (true, &*with_slash),
             (true, without_slash),
             (false, &*with_slash),
             (false, without_slash),
-        ],
-        false => vec![(true, path), (false, path)],
+        ]
+    } else {
+        vec![(true, path), (false, path)]
     };
     let rules = || {
         models
@@ -108,8 +109,9 @@ pub(super) fn granted(models: &[Model], path: &str, list: bool) -> Option<Vec<Ca
         .filter(|(pattern, _)| *pattern == winner)
         .flat_map(|(_, capabilities)| capabilities.clone())
         .collect();
-    Some(match granted.contains(&Capability::Deny) {
-        true => vec![Capability::Deny],
-        false => granted,
+    Some(if granted.contains(&Capability::Deny) {
+        vec![Capability::Deny]
+    } else {
+        granted
     })
 }

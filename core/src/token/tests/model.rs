@@ -450,9 +450,10 @@ impl Model {
             token_type: Some(TokenType::Batch),
             ..CreateRequest::default()
         };
-        let path = match orphan {
-            true => CreatePath::Orphan,
-            false => CreatePath::Child,
+        let path = if orphan {
+            CreatePath::Orphan
+        } else {
+            CreatePath::Child
         };
         let before = self.cluster.counts();
         let created = self.cluster.create_at(&caller, path, request);

@@ -220,10 +220,7 @@ fn root_protected_paths_require_sudo_and_the_capability() {
     for (cases, needs_sudo) in [(protected(), true), (unprotected(), false)] {
         assert!(cases.len() >= 9);
         for (path, capability, check) in cases {
-            let without_sudo = match needs_sudo {
-                true => "SUDO_REQUIRED",
-                false => "OK",
-            };
+            let without_sudo = if needs_sudo { "SUDO_REQUIRED" } else { "OK" };
             for (capabilities, expected) in [
                 (format!("\"{capability}\""), without_sudo),
                 ("\"sudo\"".to_owned(), "PERMISSION_DENIED"),

@@ -104,7 +104,8 @@ fn by_flags(names: &str) -> Option<Filter<'static>> {
 /// Matches a name against a minimal regular expression: literal text with optional anchors and `.`
 /// wildcards.
 fn matches_name(pattern: &str, name: &str) -> bool {
-    let (text, name) = (strip_anchors(pattern).as_bytes(), name.as_bytes());
+    let text = strip_anchors(pattern).as_bytes();
+    let name = name.as_bytes();
     let Some(last) = name.len().checked_sub(text.len()) else {
         return false;
     };

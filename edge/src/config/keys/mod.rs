@@ -81,7 +81,8 @@ impl KeyTable {
 
 /// Formats a duration in configuration syntax.
 pub fn format_duration(duration: Duration) -> String {
-    let (seconds, millis) = (duration.as_secs(), duration.subsec_millis());
+    let seconds = duration.as_secs();
+    let millis = duration.subsec_millis();
     match seconds {
         _ if millis != 0 => format!("{}ms", duration.as_millis()),
         0 => "0s".to_owned(),
@@ -108,9 +109,10 @@ pub const fn concat_slices<T: Copy, const N: usize>(first: &[T], second: &[T]) -
     let mut all = [first[0]; N];
     let mut index = 0;
     while index < N {
-        all[index] = match index < first.len() {
-            true => first[index],
-            false => second[index - first.len()],
+        all[index] = if index < first.len() {
+            first[index]
+        } else {
+            second[index - first.len()]
         };
         index += 1;
     }

@@ -73,9 +73,10 @@ impl Section {
             }
             let unlabelled = item.labels.is_empty();
             let empty = matches!(&item.node.kind, NodeKind::Object(items, _) if items.is_empty());
-            let problem = match labelled {
-                true => format!("requires a type, such as {key} \"…\" {{ … }}"),
-                false => "must be a stanza: { … }".to_owned(),
+            let problem = if labelled {
+                format!("requires a type, such as {key} \"…\" {{ … }}")
+            } else {
+                "must be a stanza: { … }".to_owned()
             };
             let origin = self.origin_at(Some(item.key.at));
             if labelled && unlabelled && empty {
@@ -97,9 +98,10 @@ impl Section {
 
     /// Consumes the label after the stanza's type, such as `name` in `audit "file" "name" { }`.
     pub fn label(&mut self) -> Option<String> {
-        match self.labels.is_empty() {
-            true => None,
-            false => Some(self.labels.remove(0).text),
+        if self.labels.is_empty() {
+            None
+        } else {
+            Some(self.labels.remove(0).text)
         }
     }
 

@@ -141,7 +141,8 @@ impl MessageReader {
         let mut message = Vec::new();
         self.read_until(&mut message, PREFIX_BYTES).await?;
         let mut prefix = message.as_slice();
-        let (flag, length) = (prefix.get_u8(), prefix.get_u32() as usize);
+        let flag = prefix.get_u8();
+        let length = prefix.get_u32() as usize;
         if flag > u8::from(self.gzip) {
             return Err(self.malformed("the compressed flag does not match grpc-encoding"));
         }
@@ -202,22 +203,24 @@ impl MessageReader {
     }
 
     fn check_size(&self, length: usize) -> Result<(), Status> {
-        match length > self.message_bytes_max {
-            true => Err(too_large(
+        if length > self.message_bytes_max {
+            Err(too_large(
                 self.message_bytes_max,
                 applied_after(self.delivered),
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
     fn charge(&self, bytes: usize) -> Result<(), Status> {
-        match self.body_charge.set_bytes(bytes) {
-            true => Ok(()),
-            false => Err(budget_exhausted(
+        if self.body_charge.set_bytes(bytes) {
+            Ok(())
+        } else {
+            Err(budget_exhausted(
                 &self.metrics,
                 applied_after(self.delivered),
-            )),
+            ))
         }
     }
 

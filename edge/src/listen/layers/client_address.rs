@@ -34,7 +34,8 @@ impl Middleware for ResolveClient {
                 }
                 Ok(_) => {}
                 Err(message) => {
-                    let (code, reason) = (Code::InvalidArgument, "INVALID_ARGUMENT");
+                    let code = Code::InvalidArgument;
+                    let reason = "INVALID_ARGUMENT";
                     return error_status(code, reason, message, Applied::No).into_http();
                 }
             }

@@ -53,9 +53,10 @@ impl Middleware for EnforceDeadline {
         if requested == Some(Duration::ZERO) {
             return expired(Applied::No).into_http();
         }
-        let limit = match is_upload(&request) {
-            true => Duration::from_millis(RESTORE_MS_MAX),
-            false => self.duration_max,
+        let limit = if is_upload(&request) {
+            Duration::from_millis(RESTORE_MS_MAX)
+        } else {
+            self.duration_max
         };
         let head_deadline = now + requested.unwrap_or(Duration::MAX).min(limit);
         request.extensions_mut().insert(Deadline(head_deadline));

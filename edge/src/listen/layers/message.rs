@@ -134,9 +134,10 @@ impl UnarySize {
         self.received = self.received.saturating_add(data.len());
         let [_flag, length @ ..] = self.prefix;
         let announced = u32::from_be_bytes(length) as usize;
-        match announced.max(self.received.saturating_sub(PREFIX_BYTES)) > self.message_bytes_max {
-            true => Err(too_large(self.message_bytes_max, Applied::No)),
-            false => Ok(()),
+        if announced.max(self.received.saturating_sub(PREFIX_BYTES)) > self.message_bytes_max {
+            Err(too_large(self.message_bytes_max, Applied::No))
+        } else {
+            Ok(())
         }
     }
 }
@@ -227,9 +228,10 @@ struct LimitedGrpcBody {
 impl LimitedGrpcBody {
     fn account(&mut self, data: &[u8]) -> Result<(), Status> {
         self.size.add(data)?;
-        match self.body_charge.set_bytes(self.size.received) {
-            true => Ok(()),
-            false => Err(budget_exhausted(&self.metrics, Applied::No)),
+        if self.body_charge.set_bytes(self.size.received) {
+            Ok(())
+        } else {
+            Err(budget_exhausted(&self.metrics, Applied::No))
         }
     }
 }

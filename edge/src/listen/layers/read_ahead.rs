@@ -32,7 +32,8 @@ pub(super) fn read_ahead(body: Body, body_charge: BodyCharge, metrics: Arc<Metri
     // large.
     let (sender, mut queue) = mpsc::unbounded_channel();
     let backlog = watch::Sender::new(0);
-    let (task_backlog, task_charge) = (backlog.clone(), body_charge.clone());
+    let task_backlog = backlog.clone();
+    let task_charge = body_charge.clone();
     tokio::spawn(async move {
         if let Err(status) = pump(body, &sender, &task_backlog, &task_charge, &metrics).await {
             let _ = sender.send(Err(status));

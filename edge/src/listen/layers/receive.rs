@@ -86,7 +86,8 @@ impl ReceiveBody {
             if deadline <= Instant::now() {
                 self.metrics.shed(ShedReason::Slow);
                 let message = "timed out waiting for the request body";
-                let (code, reason) = (Code::DeadlineExceeded, "DEADLINE_EXCEEDED");
+                let code = Code::DeadlineExceeded;
+                let reason = "DEADLINE_EXCEEDED";
                 return Err(error_status(code, reason, message, Applied::No));
             }
             tokio::select! {
@@ -115,7 +116,8 @@ async fn collect(mut body: Body, arrived: &AtomicUsize) -> Result<Bytes, Status>
             Err(status) if !status.details().is_empty() => return Err(status),
             Err(_) => {
                 let message = "failed to read the request body";
-                let (code, reason) = (Code::InvalidArgument, "INVALID_ARGUMENT");
+                let code = Code::InvalidArgument;
+                let reason = "INVALID_ARGUMENT";
                 return Err(error_status(code, reason, message, Applied::No));
             }
         };

@@ -212,7 +212,10 @@ impl http_body::Body for MeteredBody {
         if !self.has_length {
             return SizeHint::default();
         }
-        let remaining = (self.inner.as_ref()).map_or(Some(0), |inner| inner.size_hint().exact());
+        let remaining = self
+            .inner
+            .as_ref()
+            .map_or(Some(0), |inner| inner.size_hint().exact());
         let frames = self.prefetched.iter();
         let prefetched = frames.map(|frame| Some(frame.as_ref().ok()?.data_ref()?.len() as u64));
         let total: Option<u64> = prefetched.chain([remaining]).sum();

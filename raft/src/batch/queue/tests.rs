@@ -112,9 +112,10 @@ fn a_hidden_write_holds_back_only_the_transactions_that_read_it() {
     for is_range_delete in [false, true] {
         let mut queue = Queue::new(0, APPLIED);
         let mut hidden = increment(&queue, COUNTER);
-        match is_range_delete {
-            true => (hidden.txn.ops).push(Op::DeleteRange("\x02x".into(), "\x02y".into())),
-            false => hidden.visibility = Visibility::AfterCommit,
+        if is_range_delete {
+            (hidden.txn.ops).push(Op::DeleteRange("\x02x".into(), "\x02y".into()));
+        } else {
+            hidden.visibility = Visibility::AfterCommit;
         }
         push(&mut queue, hidden).unwrap();
         assert!(queue.uncommitted().unwrap().get(COUNTER).is_none());

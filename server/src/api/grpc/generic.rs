@@ -117,9 +117,10 @@ generic! {
 fn reject_request_id(request_id: &str) -> Result<(), Error> {
     let message = "request_id: not supported for paths under sys/ and auth/; use the dedicated \
          service instead";
-    match request_id.is_empty() {
-        true => Ok(()),
-        false => Err(Error::invalid_argument(message)),
+    if request_id.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::invalid_argument(message))
     }
 }
 
@@ -191,12 +192,13 @@ async fn serve_as<C: Generic>(
         };
         info.warnings.clone_from(&result.warnings);
         let wrapped = super::attach_wrap_info(Response::new(CallResponse::wrapped(info)));
-        match wrap_requested {
-            true => wrapped,
+        if wrap_requested {
+            wrapped
+        } else {
             // The caller did not request wrapping, so this is a rewrap. The caller has no reason to
             // check the metadata, and its old token is spent, so the new token must be in the
             // message.
-            false => wrapped.map(|_| CallResponse::new(C::answer(result))),
+            wrapped.map(|_| CallResponse::new(C::answer(result)))
         }
     }))
 }

@@ -134,7 +134,8 @@ impl UnaryService<Bytes> for UnaryHandler {
     type Future = BoxFuture<'static, Result<tonic::Response<Bytes>, Status>>;
 
     fn call(&mut self, request: tonic::Request<Bytes>) -> Self::Future {
-        let (services, method) = (Arc::clone(&self.services), self.method);
+        let services = Arc::clone(&self.services);
+        let method = self.method;
         let path = std::mem::take(&mut self.path);
         Box::pin(async move {
             entries::check(&path, request.get_ref())?;

@@ -116,11 +116,13 @@ pub async fn read(body: Body) -> Result<Bytes, Status> {
 /// Fails if a form is malformed or exceeds a limit.
 pub fn json_text(content_type: Option<&HeaderValue>, bytes: &Bytes) -> Result<Bytes, Error> {
     let trimmed = bytes.trim_ascii();
-    Ok(match is_form(content_type, trimmed) {
-        true => form_to_json(trimmed)?.into(),
-        false if trimmed == b"null" => Bytes::new(),
-        false => bytes.slice_ref(trimmed),
-    })
+    if is_form(content_type, trimmed) {
+        Ok(form_to_json(trimmed)?.into())
+    } else if trimmed == b"null" {
+        Ok(Bytes::new())
+    } else {
+        Ok(bytes.slice_ref(trimmed))
+    }
 }
 
 /// Returns whether a body is a form. The content type is not enough, because `curl -d` labels JSON

@@ -177,7 +177,8 @@ impl HttpCall for v1::ListVersionsRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        let (mut names, mut key_info) = (Vec::new(), Map::new());
+        let mut names = Vec::new();
+        let mut key_info = Map::new();
         for entry_version in response.versions {
             let entry = json!({
                 "previous_version": names.last(),

@@ -98,9 +98,10 @@ impl Envelope {
     /// Serializes the envelope.
     pub(super) fn into_json(self, request_id: String) -> Vec<u8> {
         let (lease_id, renewable, seconds) = self.lease.unwrap_or_default();
-        let warnings = match self.warnings.is_empty() {
-            true => Value::Null,
-            false => self.warnings.into(),
+        let warnings = if self.warnings.is_empty() {
+            Value::Null
+        } else {
+            self.warnings.into()
         };
         let wrap_info = self.wrap_info.as_ref().map_or(Value::Null, wrap_info);
         let fields = [

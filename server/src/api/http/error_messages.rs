@@ -307,9 +307,10 @@ pub fn vault_message<'m>(
         return message.into();
     };
     // Routes under `sys/auth` name a mount without its `auth/` prefix.
-    let mount = match pattern.starts_with(AUTH_ROUTES) {
-        true => mount.strip_prefix("auth/").unwrap_or(mount),
-        false => mount,
+    let mount = if pattern.starts_with(AUTH_ROUTES) {
+        mount.strip_prefix("auth/").unwrap_or(mount)
+    } else {
+        mount
     };
     let phrase = phrase.replace(MOUNT, mount);
     match suffix {

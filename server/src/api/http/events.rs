@@ -45,7 +45,9 @@ pub fn subscribe(services: Arc<Services>, caller: HttpCaller, input: Input) -> R
             Err(error) => return reject(&services, &caller, Refused::from_error(&error)).await,
         };
         let request = caller.into_request(SubscribeRequest { pattern });
-        let events = (services.streams).subscribe_to_events(&services.pipeline, request);
+        let events = services
+            .streams
+            .subscribe_to_events(&services.pipeline, request);
         Ok(handshake.accept(events.await?))
     })
 }

@@ -151,7 +151,8 @@ fn response_from_reply(reply: Reply, path: &str) -> Result<GenericResponse, Erro
     let mut response = match content {
         Content::Empty => GenericResponse::default(),
         Content::Enveloped(mut envelope) if is_found => {
-            let (has_more, wrap_info) = (envelope.has_more, envelope.wrap_info.take());
+            let has_more = envelope.has_more;
+            let wrap_info = envelope.wrap_info.take();
             let (data, lease, auth, warnings) = envelope.into_parts();
             GenericResponse {
                 data,
@@ -227,9 +228,10 @@ fn parse_auth(auth: &Value) -> Option<v1::Auth> {
             None | Some(0) => None,
             Some(uses) => Some(u32::try_from(uses).unwrap_or(0)),
         },
-        r#type: match auth["token_type"] == "batch" {
-            true => v1::TokenType::Batch.into(),
-            false => v1::TokenType::Service.into(),
+        r#type: if auth["token_type"] == "batch" {
+            v1::TokenType::Batch.into()
+        } else {
+            v1::TokenType::Service.into()
         },
         warnings: Vec::new(),
         entity_id: text("entity_id"),

@@ -93,9 +93,10 @@ pub fn pgp_keys(fields: &Fields, field: &Field) -> Result<Vec<Vec<u8>>, Error> {
 /// Returns one OpenPGP public key, which is empty if the field is absent.
 pub fn pgp_key(fields: &Fields, field: &Field) -> Result<Vec<u8>, Error> {
     let key = fields.text(field)?;
-    match key.is_empty() {
-        true => Ok(Vec::new()),
-        false => decode_pgp_key(&key, field),
+    if key.is_empty() {
+        Ok(Vec::new())
+    } else {
+        decode_pgp_key(&key, field)
     }
 }
 

@@ -264,7 +264,8 @@ impl HttpCall for v1::GetRekeyBackupRequest {
 
     /// Groups the shares by fingerprint, because one person may hold several.
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        let (mut hex, mut base64) = (Map::new(), Map::new());
+        let mut hex = Map::new();
+        let mut base64 = Map::new();
         let add = |to: &mut Map<String, Value>, fingerprint: &str, text: String| {
             let shares = to.entry(fingerprint).or_insert_with(|| json!([]));
             if let Value::Array(shares) = shares {

@@ -245,9 +245,10 @@ impl HttpCall for v1::RevokePrefixRequest {
 
 /// Returns 202 if the client asked not to wait, and otherwise 204.
 fn revocation_reply(input: &Input) -> Reply {
-    match input.is_async {
-        true => Reply::accepted(Vec::new()),
-        false => Reply::no_content(),
+    if input.is_async {
+        Reply::accepted(Vec::new())
+    } else {
+        Reply::no_content()
     }
 }
 

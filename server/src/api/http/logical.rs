@@ -36,14 +36,16 @@ pub fn mount_type(state: &State, path: &str) -> String {
     let find = || {
         let path = Path::parse_logical(path.trim_end_matches('/')).ok()?;
         let (pinned, keys) = state.try_pin_local()?;
-        let (view, ttl) = (View::new(&pinned.state, &keys.barrier), state.ttl.load());
+        let view = View::new(&pinned.state, &keys.barrier);
+        let ttl = state.ttl.load();
         let mount = mount_for_path(pinned.context(&view, &keys, &ttl, &(), None), &path).ok()??;
         Some(mount.backend.clone())
     };
     // Mount listings show the backends under `sys/` as one mount.
-    match path.starts_with("sys/") {
-        true => "system".to_owned(),
-        false => find().unwrap_or_default(),
+    if path.starts_with("sys/") {
+        "system".to_owned()
+    } else {
+        find().unwrap_or_default()
     }
 }
 
@@ -77,9 +79,10 @@ impl HttpCall for v1::ReadRequest {
         let lease = std::mem::take(&mut response.lease_id);
         let reply = Reply::json_data(data, ttl_seconds, std::mem::take(&mut response.warnings));
         let reply = reply.with_lease(lease, response.renewable);
-        match response.deleted {
-            true => reply.not_found(),
-            false => reply,
+        if response.deleted {
+            reply.not_found()
+        } else {
+            reply
         }
     }
 }
@@ -121,19 +124,21 @@ impl HttpCall for v1::ScanRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        match response.keys.is_empty() {
+        if response.keys.is_empty() {
             // As in Vault and OpenBao, an empty scan is a 200, although an empty list is a 404.
-            true => Reply::data(json!({})),
-            false => Reply::list(response.keys, &input.window, response.warnings),
+            Reply::data(json!({}))
+        } else {
+            Reply::list(response.keys, &input.window, response.warnings)
         }
     }
 }
 
 /// Returns the reply to a write, which has no body unless there are data or warnings.
 fn write_reply(data: Vec<u8>, warnings: Vec<String>) -> Reply {
-    match data.is_empty() {
-        true => Reply::no_content_or_warnings(warnings),
-        false => Reply::json_data(data, 0, warnings),
+    if data.is_empty() {
+        Reply::no_content_or_warnings(warnings)
+    } else {
+        Reply::json_data(data, 0, warnings)
     }
 }
 
@@ -142,7 +147,8 @@ impl HttpCall for v1::WriteRequest {
     const TAKES_BYTES: bool = true;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let (path, content_type) = (path(input), input.content_type.as_ref());
+        let path = path(input);
+        let content_type = input.content_type.as_ref();
         let data = match ocsp::post_data(&path, content_type, &input.bytes) {
             Some(data) => data,
             None => json_text(content_type, &input.bytes)?.to_vec(),

@@ -40,12 +40,13 @@ impl HttpCall for v1::GetMetricsRequest {
             None => accept.is_some_and(prefers_open_metrics),
             Some(format) => format == "prometheus",
         };
-        match is_text {
-            true => Reply::plain(response.text, OPEN_METRICS),
-            false => Reply::bare(
+        if is_text {
+            Reply::plain(response.text, OPEN_METRICS)
+        } else {
+            Reply::bare(
                 http::StatusCode::OK,
                 summary(&response.text, SystemTime::now()),
-            ),
+            )
         }
     }
 }

@@ -184,10 +184,12 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         return Ok(Reply::redirect(location));
     }
     if !route::is_api_path(uri.path()) {
-        let (status, code) = (StatusCode::NOT_FOUND, Code::NotFound);
-        let message = match uri.path().starts_with(super::console::ROOT) {
-            true => "the web console is disabled: set ui = true in the server's configuration",
-            false => "unknown path: the API is served under /v1",
+        let status = StatusCode::NOT_FOUND;
+        let code = Code::NotFound;
+        let message = if uri.path().starts_with(super::console::ROOT) {
+            "the web console is disabled: set ui = true in the server's configuration"
+        } else {
+            "unknown path: the API is served under /v1"
         };
         return Ok(Reply::error(status, code, message));
     }

@@ -205,8 +205,9 @@ pub const TUNING: &[Field] = &[
 
 /// Returns a mount's default or maximum TTL. As in Vault and OpenBao, `system` means 0.
 pub fn lease_ttl(fields: &Fields, field: &Field) -> Result<Option<prost_types::Duration>, Error> {
-    match fields.text(field).is_ok_and(|text| text == SYSTEM_TTL) {
-        true => Ok(Some(prost_types::Duration::default())),
-        false => fields.duration(field),
+    if fields.text(field).is_ok_and(|text| text == SYSTEM_TTL) {
+        Ok(Some(prost_types::Duration::default()))
+    } else {
+        fields.duration(field)
     }
 }

@@ -88,8 +88,9 @@ fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static st
     let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
     let visibility = Some(&mount.listing_visibility).filter(|text| !text.is_empty());
     let visibility = visibility.map(|text| (field::LISTING_VISIBILITY, json!(text)));
-    let alias_case =
-        (mount.case_insensitive_aliases).then_some((field::CASE_INSENSITIVE_ALIASES, json!(true)));
+    let alias_case = mount
+        .case_insensitive_aliases
+        .then_some((field::CASE_INSENSITIVE_ALIASES, json!(true)));
     lists
         .map(|(list, names)| (list, json!(names)))
         .chain(visibility)
@@ -165,7 +166,8 @@ impl HttpCall for v1::TuneMountRequest {
     const UNSUPPORTED: &'static [Unsupported] = unsupported::TUNE;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let (path, fields) = (path(input), &input.fields);
+        let path = path(input);
+        let fields = &input.fields;
         let token_type = match fields.optional_text(&field::TOKEN_TYPE)?.as_deref() {
             Some("") if is_auth(&path) => v1::RoleTokenType::DefaultService,
             text => role_token_type(text.unwrap_or_default()),
@@ -234,7 +236,8 @@ impl HttpCall for v1::ListMountsRequest {
     }
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
-        let (mut secret, mut auth) = (Map::new(), Map::new());
+        let mut secret = Map::new();
+        let mut auth = Map::new();
         for mount in response.mounts {
             let name = mount.path.clone();
             // A listing without a token has only a few fields.

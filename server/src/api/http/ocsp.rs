@@ -48,10 +48,8 @@ pub fn rewrite_get(method: &Method, uri: &Uri) -> Option<Uri> {
         if Path::parse(rest).is_ok() || !is_der_sequence(&STANDARD.decode(request).ok()?) {
             return None;
         }
-        let (responder, request) = (
-            percent_encode(responder, b"/"),
-            percent_encode(request, b""),
-        );
+        let responder = percent_encode(responder, b"/");
+        let request = percent_encode(request, b"");
         format!("{responder}?request={request}").parse().ok()
     })
 }

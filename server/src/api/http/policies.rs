@@ -115,9 +115,10 @@ impl HttpCall for v1::ReadPolicyRequest {
                 data[field.name] = true.into();
             }
         }
-        match is_legacy {
-            true => object_reply(data),
-            false => Reply::data(data),
+        if is_legacy {
+            object_reply(data)
+        } else {
+            Reply::data(data)
         }
     }
 }
@@ -218,7 +219,8 @@ impl HttpCall for v1::GetEffectiveRulesRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        let (mut exact_paths, mut glob_paths) = (Map::new(), Map::new());
+        let mut exact_paths = Map::new();
+        let mut glob_paths = Map::new();
         for rule in &response.rules {
             let has_plus = rule.path.split('/').any(|segment| segment == "+");
             // Vault omits the trailing `*`, unless the path also has a `+`.

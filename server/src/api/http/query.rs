@@ -93,12 +93,14 @@ impl QueryParams {
 
     /// Returns the name and JSON text of each parameter that is not declared or is repeated.
     pub fn undeclared(&self, declared: &[Field]) -> Vec<(&str, String)> {
-        let (mut used, mut ignored) = (Vec::new(), Vec::new());
+        let mut used = Vec::new();
+        let mut ignored = Vec::new();
         for (name, value) in self.arguments() {
             let is_declared = declared.iter().any(|field| field.name == name);
-            match is_declared && !self.is_disabled && !used.contains(&name) {
-                true => used.push(name),
-                false => ignored.push((name.as_str(), Value::from(value.as_str()).to_string())),
+            if is_declared && !self.is_disabled && !used.contains(&name) {
+                used.push(name)
+            } else {
+                ignored.push((name.as_str(), Value::from(value.as_str()).to_string()))
             }
         }
         ignored

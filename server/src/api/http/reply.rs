@@ -98,9 +98,10 @@ impl Reply {
     /// Creates a 200 response from JSON text, which is empty if there is no data. `seconds` is the
     /// `lease_duration`.
     pub fn json_data(data: Vec<u8>, seconds: i64, warnings: Vec<String>) -> Self {
-        let data = match data.is_empty() {
-            true => Data::default(),
-            false => Data::Text(Zeroizing::new(data)),
+        let data = if data.is_empty() {
+            Data::default()
+        } else {
+            Data::Text(Zeroizing::new(data))
         };
         Self::enveloped(Envelope {
             lease: Some((String::new(), false, seconds)),

@@ -78,8 +78,11 @@ impl HttpCall for v1::GetRotationConfigRequest {
         let interval = response.interval.map_or_else(
             || Value::from(0),
             |interval| {
-                let (total, minute, hour) = (interval.seconds, 60, 3_600);
-                let (minutes, seconds) = (total % hour / minute, total % minute);
+                let total = interval.seconds;
+                let minute = 60;
+                let hour = 3_600;
+                let minutes = total % hour / minute;
+                let seconds = total % minute;
                 format!("{}h{minutes}m{seconds}s", total / hour).into()
             },
         );

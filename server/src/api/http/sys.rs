@@ -152,11 +152,10 @@ impl NodeHealth {
             let code = code.filter(|code: &u16| (200..1000).contains(code));
             code.ok_or_else(|| invalid(field, "must be an HTTP status code from 200 to 999"))
         };
-        let (active, standby) = (status(&parameter::ACTIVE)?, status(&parameter::STANDBY)?);
-        let (sealed, uninitialized) = (
-            status(&parameter::SEALED)?,
-            status(&parameter::UNINITIALIZED)?,
-        );
+        let active = status(&parameter::ACTIVE)?;
+        let standby = status(&parameter::STANDBY)?;
+        let sealed = status(&parameter::SEALED)?;
+        let uninitialized = status(&parameter::UNINITIALIZED)?;
         let removed = status(&parameter::REMOVED)?;
         let code = match self {
             Self::Uninitialized => uninitialized,
@@ -334,10 +333,12 @@ async fn init(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
 }
 
 pub(super) fn unseal_request(fields: &Fields) -> Result<v1::UnsealRequest, Error> {
-    let (reset, migrate) = (fields.flag(&unseal::RESET)?, fields.flag(&unseal::MIGRATE)?);
-    let share = match reset {
-        true => fields.text(&KEY).map(|_| Vec::new())?,
-        false => key_fields::share(fields)?,
+    let reset = fields.flag(&unseal::RESET)?;
+    let migrate = fields.flag(&unseal::MIGRATE)?;
+    let share = if reset {
+        fields.text(&KEY).map(|_| Vec::new())?
+    } else {
+        key_fields::share(fields)?
     };
     Ok(v1::UnsealRequest {
         share,

@@ -105,7 +105,8 @@ async fn relay<IO: AsyncRead + AsyncWrite + Unpin>(
     mut events: EventStream,
 ) -> CloseFrame {
     let ping_interval = Duration::from_millis(WEBSOCKET_PING_MS);
-    let (mut ping_timer, mut awaits_pong) = (pin!(sleep(ping_interval)), false);
+    let mut ping_timer = pin!(sleep(ping_interval));
+    let mut awaits_pong = false;
     loop {
         let messages: Vec<Message> = tokio::select! {
             batch = events.next() => match batch {

@@ -125,13 +125,22 @@ impl RenderedAuth {
             client_token: Some(hasher.key.hash(&self.client_token)),
             accessor: Some(hasher.hash_accessor(&self.accessor)),
             policies: self.policies.iter().map(String::as_str).collect(),
-            token_policies: (self.token_policies.iter().flatten())
+            token_policies: self
+                .token_policies
+                .iter()
+                .flatten()
                 .map(String::as_str)
                 .collect(),
-            identity_policies: (self.identity_policies.iter().flatten())
+            identity_policies: self
+                .identity_policies
+                .iter()
+                .flatten()
                 .map(String::as_str)
                 .collect(),
-            metadata: (self.metadata.iter().flatten())
+            metadata: self
+                .metadata
+                .iter()
+                .flatten()
                 .map(|(name, value)| (name.as_str(), value.as_str()))
                 .collect(),
             entity_id: self.entity_id.clone().unwrap_or_default(),
@@ -161,7 +170,8 @@ pub(super) fn auth<'a>(
             ..Auth::unauthenticated()
         };
     };
-    let (entry, record) = (caller.entry(), caller.entry().record());
+    let entry = caller.entry();
+    let record = caller.entry().record();
     let own_policies = policy_names(record.policies.iter());
     let identity_policies = policy_names(entry.entity_policies());
     let mut policies = [&own_policies[..], &identity_policies[..]].concat();
@@ -170,7 +180,9 @@ pub(super) fn auth<'a>(
     policies.dedup();
     Auth {
         client_token: token,
-        accessor: (record.accessor.as_ref())
+        accessor: record
+            .accessor
+            .as_ref()
             .map(|accessor| hasher.hash_accessor(accessor.as_str())),
         display_name: record.display_name.as_str(),
         policies,

@@ -16,9 +16,10 @@ pub(super) struct DeviceHasher {
 
 impl DeviceHasher {
     pub(super) fn hash_accessor(&self, accessor: &str) -> String {
-        match self.hmac_accessor && !accessor.is_empty() {
-            true => self.key.hash(accessor),
-            false => accessor.to_owned(),
+        if self.hmac_accessor && !accessor.is_empty() {
+            self.key.hash(accessor)
+        } else {
+            accessor.to_owned()
         }
     }
 

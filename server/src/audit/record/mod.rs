@@ -76,7 +76,9 @@ pub fn format_records(
     let request_part = serialized(&request_part);
     let auth = serialized(&auth);
 
-    let error = (outcome.error).map(|error| DeviceHasher::redact_tokens(hasher, error));
+    let error = outcome
+        .error
+        .map(|error| DeviceHasher::redact_tokens(hasher, error));
     let time = prost_types::Timestamp::from(SystemTime::now()).to_string();
     let mut lines = Vec::with_capacity(4 << 10);
     let mut push = |kind, auth: &RawValue, response, error| {

@@ -33,7 +33,8 @@ impl Destination for Directory {
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, String> {
-        let (dir, prefix) = (self.0.clone(), prefix.to_owned());
+        let dir = self.0.clone();
+        let prefix = prefix.to_owned();
         blocking(move || match list(&dir, &prefix) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
             listed => listed.map_err(failed("list", &dir)),
@@ -42,7 +43,8 @@ impl Destination for Directory {
     }
 
     async fn store(&self, name: &str, content: Content) -> Result<u64, String> {
-        let (dir, path) = (self.0.clone(), self.0.join(name));
+        let dir = self.0.clone();
+        let path = self.0.join(name);
         let partial = self.0.join(format!("{name}{PARTIAL_SUFFIX}"));
         // If this future is dropped, the thread sees the end of the content and cleans up.
         let abandoned = CancellationToken::new();
@@ -108,7 +110,8 @@ fn list(dir: &Path, prefix: &str) -> io::Result<Vec<(String, u64)>> {
 }
 
 fn write(mut file: File, mut content: Content) -> io::Result<u64> {
-    let (runtime, mut size) = (Handle::current(), 0);
+    let runtime = Handle::current();
+    let mut size = 0;
     while let Some(chunk) = runtime.block_on(content.next()) {
         let chunk = chunk.map_err(io::Error::other)?;
         check_free_space(&file)?;
@@ -125,18 +128,20 @@ fn check_free_space(file: &File) -> io::Result<()> {
     let volume = fstatvfs(file)?;
     let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
     let free = bytes(volume.f_bavail);
-    match free < RESERVED_BYTES.min(bytes(volume.f_blocks) / 10) {
-        true => Err(io::Error::other(format!(
+    if free < RESERVED_BYTES.min(bytes(volume.f_blocks) / 10) {
+        Err(io::Error::other(format!(
             "only {} MiB are free; enlarge the volume, or delete snapshots and lower retain",
             free >> 20
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 
 fn verify(path: &Path, size: u64) -> Result<(), VerifyError> {
     let mut file = File::open(path).map_err(failed("open", path))?;
-    let (mut verifier, mut buffer) = (Verifier::default(), vec![0; READ_BYTES]);
+    let mut verifier = Verifier::default();
+    let mut buffer = vec![0; READ_BYTES];
     loop {
         match file.read(&mut buffer).map_err(failed("read", path))? {
             0 => return verifier.finish(size),

@@ -43,7 +43,9 @@ impl History {
     }
 
     fn unverified(&self) -> MutexGuard<'_, Unverified> {
-        (self.unverified.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.unverified
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn list(&self) -> Result<Vec<(String, u64)>, String> {
@@ -94,7 +96,8 @@ impl History {
         let Some(leftover) = snapshots.find(|found| Some(&found.name) == name.as_ref()) else {
             return Ok(None);
         };
-        let (file, verified) = (self.locate(&leftover), self.verify(&leftover).await);
+        let file = self.locate(&leftover);
+        let verified = self.verify(&leftover).await;
         match &verified {
             Ok(()) => {}
             Err(VerifyError::Damaged(_)) => {
@@ -129,7 +132,9 @@ impl History {
         older.retain(|snapshot| snapshot.time < verified.time);
         // Only older files are deleted, so the verified snapshot survives even if two nodes overlap
         // or a clock was wrong.
-        let (mut kept, mut obsolete, mut result) = (1, Vec::new(), Ok(()));
+        let mut kept = 1;
+        let mut obsolete = Vec::new();
+        let mut result = Ok(());
         for snapshot in older.into_iter().rev() {
             if kept >= retain {
                 obsolete.push(snapshot);

@@ -51,7 +51,8 @@ impl Scheduler {
         let Some(cluster_id) = self.node.cluster_id() else {
             return;
         };
-        let (node, reporter) = (self.node.clone(), self.reporter.clone());
+        let node = self.node.clone();
+        let reporter = self.reporter.clone();
         let runner = |schedule: &SnapshotSchedule| {
             let failures = reporter.failures(schedule);
             Runner::new(self.node.clone(), cluster_id, schedule.clone(), failures)

@@ -39,7 +39,9 @@ impl Names {
     /// Returns the name of a snapshot taken at `time`, or `None` if that is after the year 9999.
     pub fn format(&self, time: u64) -> Option<String> {
         let at = UtcDateTime::from_unix_timestamp(time.try_into().ok()?).ok()?;
-        let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
+        let year = at.year();
+        let month = u8::from(at.month());
+        let day = at.day();
         let (hour, minute, second) = at.as_hms();
         let Self { prefix, suffix } = self;
         Some(format!(

@@ -87,15 +87,18 @@ impl Reporter {
     pub async fn follow(&self, node: &Node, runners: &[Runner]) {
         let activated = Instant::now();
         loop {
-            let (mut overdue, mut missing) = (Vec::new(), node.snapshot_schedules_of_peers());
+            let mut overdue = Vec::new();
+            let mut missing = node.snapshot_schedules_of_peers();
             for runner in runners {
-                let (schedule, progress) = (&runner.schedule, runner.progress().clone());
+                let schedule = &runner.schedule;
+                let progress = runner.progress().clone();
                 missing.remove(&schedule.name);
                 self.set_gauges(schedule, &progress);
                 if is_overdue(schedule.interval, &progress, activated.elapsed(), now()) {
-                    let cause = match progress.has_failed {
-                        true => "the last attempt failed; see the server's log",
-                        false => "it has not finished",
+                    let cause = if progress.has_failed {
+                        "the last attempt failed; see the server's log"
+                    } else {
+                        "it has not finished"
                     };
                     overdue.push(format!("snapshot {:?} is overdue: {cause}", schedule.name));
                 }
@@ -107,9 +110,10 @@ impl Reporter {
                      schedules"
                 )
             }));
-            match overdue.is_empty() {
-                true => self.problems.clear(OVERDUE),
-                false => self.problems.set(OVERDUE, overdue.join("; ")),
+            if overdue.is_empty() {
+                self.problems.clear(OVERDUE);
+            } else {
+                self.problems.set(OVERDUE, overdue.join("; "));
             }
             sleep(TICK).await;
         }

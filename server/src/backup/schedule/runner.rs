@@ -149,7 +149,9 @@ impl Runner {
             return Ok(snapshot);
         }
         let time = now();
-        let read = (self.node).read(Consistency::Lease, Instant::now() + READ_TIMEOUT);
+        let read = self
+            .node
+            .read(Consistency::Lease, Instant::now() + READ_TIMEOUT);
         let (view, _) = read.await.map_err(unreadable)?;
         let revision = view.revision();
         // The idle timeout is as long as the whole attempt, so that a slow destination does not
@@ -157,7 +159,8 @@ impl Runner {
         let content = save_with_idle_timeout(ATTEMPT_TIMEOUT, view, self.cluster_id, ());
         let content = content.map_err(unreadable).boxed();
         let snapshot = self.history.store(time, content).await?;
-        let (file, size) = (self.history.locate(&snapshot), snapshot.size);
+        let file = self.history.locate(&snapshot);
+        let size = snapshot.size;
         tracing::info!(
             file,
             size,

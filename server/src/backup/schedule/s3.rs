@@ -70,10 +70,15 @@ impl S3 {
             },
             None => self.credential_chain.find().await?,
         };
-        let (region, url) = (self.config.region.clone(), self.config.endpoint.clone());
-        let service = (self.credential_chain.endpoint(AwsService::S3, region, url)).await;
+        let region = self.config.region.clone();
+        let url = self.config.endpoint.clone();
+        let service = self
+            .credential_chain
+            .endpoint(AwsService::S3, region, url)
+            .await;
         let ca_certs = match &self.config.ca_file {
-            Some(path) => (tokio::fs::read_to_string(path).await)
+            Some(path) => tokio::fs::read_to_string(path)
+                .await
                 .map_err(|error| format!("failed to read {}: {error}", path.display()))?,
             None => self.credential_chain.ca_certs().await?,
         };
@@ -86,7 +91,8 @@ impl S3 {
 
     /// Uploads all parts, and returns their total size.
     async fn upload_parts(&self, upload: &mut Upload, mut content: Content) -> Result<u64, String> {
-        let (mut buffer, mut size) = (BytesMut::new(), 0);
+        let mut buffer = BytesMut::new();
+        let mut size = 0;
         while let Some(chunk) = content.next().await.transpose()? {
             size += chunk.len() as u64;
             buffer.extend_from_slice(&chunk);
@@ -135,7 +141,8 @@ impl Destination for S3 {
     }
 
     async fn verify(&self, name: &str, size: u64) -> Result<(), VerifyError> {
-        let (key, mut verifier) = (self.key(name), Verifier::default());
+        let key = self.key(name);
+        let mut verifier = Verifier::default();
         for start in (0..size).step_by(S3_RESPONSE_BYTES_MAX) {
             let end = size.min(start.saturating_add(S3_RESPONSE_BYTES_MAX as u64));
             let chunk = self.bucket().await?.read(&key, start..end).await?;
@@ -157,7 +164,9 @@ impl Destination for S3 {
 /// can be resolved and matches a wildcard certificate.
 fn bucket_endpoint(config: &S3Storage, mut endpoint: AwsEndpoint) -> AwsEndpoint {
     let bucket = &config.bucket;
-    let is_label = (bucket.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
+    let is_label = bucket
+        .chars()
+        .all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
     endpoint.url = match HttpUrl::parse(&endpoint.url).and_then(HttpUrl::require_no_path) {
         Ok(url) if !config.force_path_style && url.ip().is_none() && is_label => {
             format!("{}://{bucket}.{}/", url.scheme(), url.authority())

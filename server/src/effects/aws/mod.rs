@@ -106,7 +106,11 @@ impl AwsDriver {
             keys,
             iam: AwsEndpoint::iam(&region, &account.iam_endpoint),
             sts: AwsEndpoint::sts(sts_region, &account.sts_endpoint),
-            ca_certs: (self.credential_chain.ca_certs().await).map_err(AwsError::NotSent)?,
+            ca_certs: self
+                .credential_chain
+                .ca_certs()
+                .await
+                .map_err(AwsError::NotSent)?,
             retries_max: account.retries_max,
         })
     }

@@ -37,7 +37,8 @@ pub(super) async fn send_action(
     action: &AwsAction,
     deadline: Instant,
 ) -> Result<AwsValues, AwsError> {
-    let (mut values, mut marker) = (AwsValues::default(), String::new());
+    let mut values = AwsValues::default();
+    let mut marker = String::new();
     for _ in 0..AWS_LIST_PAGES_MAX {
         let action = action.clone().with("Marker", marker);
         let (request, delivery) = sign(session, &action)?;
@@ -143,8 +144,9 @@ fn sign(session: &AwsSession, action: &AwsAction) -> Result<(HttpsRequest, Deliv
         .parameters
         .iter()
         .any(|(name, _)| name == "TokenCode");
-    match action.name.starts_with("Create") || has_mfa_code {
-        true => Ok((request, Delivery::AtMostOnce)),
-        false => Ok((request, Delivery::Repeatable)),
+    if action.name.starts_with("Create") || has_mfa_code {
+        Ok((request, Delivery::AtMostOnce))
+    } else {
+        Ok((request, Delivery::Repeatable))
     }
 }

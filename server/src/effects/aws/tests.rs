@@ -79,9 +79,12 @@ fn user_to_delete(url: &str, account_id: &str) -> AwsUserRevocation {
 /// Without the account ID comparison, the second user would wrongly count as deleted.
 #[tokio::test]
 async fn missing_user_counts_as_deleted_only_in_its_own_account() {
-    let (url, _) = mock_server(|request| match request.contains("getcalleridentity") {
-        true => "<R><Account>1</Account></R>",
-        false => "<R><Error><Code>NoSuchEntity</Code></Error></R>",
+    let (url, _) = mock_server(|request| {
+        if request.contains("getcalleridentity") {
+            "<R><Account>1</Account></R>"
+        } else {
+            "<R><Error><Code>NoSuchEntity</Code></Error></R>"
+        }
     })
     .await;
     let users = [user_to_delete(&url, "1"), user_to_delete(&url, "2")];

@@ -94,7 +94,8 @@ impl AwsDriver {
             Ok(session) => session,
             Err(error) => return (error.into(), ChangeOutcome::NoEffect),
         };
-        let (mut created, mut last_response) = (ChangeOutcome::NoEffect, None::<AwsValues>);
+        let mut created = ChangeOutcome::NoEffect;
+        let mut last_response = None::<AwsValues>;
         for action in &spec.actions {
             if !is_in_time() {
                 let problem = "timed out creating the credential".to_owned();
@@ -255,9 +256,10 @@ async fn remove_attachments(
 
 impl From<AwsError> for CreationResult {
     fn from(error: AwsError) -> Self {
-        match error.is_transient() {
-            true => Self::Unreachable(error.into_message()),
-            false => Self::Rejected(error.into_message()),
+        if error.is_transient() {
+            Self::Unreachable(error.into_message())
+        } else {
+            Self::Rejected(error.into_message())
         }
     }
 }

@@ -155,7 +155,9 @@ fn due_connections(
     busy_connections: &[ConnectionKey],
     outages: &Outages,
 ) -> Result<(Vec<ConnectionKey>, Option<Duration>), Error> {
-    let (mut due, mut next_due_in, mut previous_connection) = (Vec::new(), None::<Duration>, None);
+    let mut due = Vec::new();
+    let mut next_due_in = None::<Duration>;
+    let mut previous_connection = None;
     let mut retries = Vec::new();
     while busy_connections.len() + due.len() < CREDENTIAL_CONNECTIONS_MAX {
         let Some(connection) = credential::next_connection(view, previous_connection.as_ref())?
@@ -290,7 +292,8 @@ impl RevocationDeps {
                 );
             }
         }
-        let (results, local) = (batch.results, batch.local);
+        let results = batch.results;
+        let local = batch.local;
         let record_results: TxnPlanner<'_> = &|context, random| {
             let mut txn = credential::record_results(context, &results, random)?;
             txn.append(revoke_local_credentials(context, &local, random)?);

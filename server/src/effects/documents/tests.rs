@@ -46,9 +46,10 @@ impl Fixture {
             let (is_down, delay_ms) = (is_down.load(Relaxed), delay_ms.load(Relaxed));
             let response = async move {
                 sleep(Duration::from_millis(delay_ms)).await;
-                match is_down {
-                    true => Err(HttpError::outage("down")),
-                    false => Ok(HttpResponse::new(200, number.to_string().into_bytes())),
+                if is_down {
+                    Err(HttpError::outage("down"))
+                } else {
+                    Ok(HttpResponse::new(200, number.to_string().into_bytes()))
                 }
             };
             response.boxed()

@@ -72,7 +72,10 @@ pub(super) async fn password_policies(
     user: &LdapEntry,
 ) -> Result<Vec<LdapEntry>, Failure> {
     let depends_on_policy = ["pwdAccountLockedTime", "pwdChangedTime"];
-    if (depends_on_policy.iter()).all(|name| user.values(name).is_empty()) {
+    if depends_on_policy
+        .iter()
+        .all(|name| user.values(name).is_empty())
+    {
         return Ok(Vec::new());
     }
     let search = match user.texts("pwdPolicySubentry").next() {
@@ -92,7 +95,8 @@ pub(super) async fn password_policies(
             }
         }
     };
-    let (attributes, count) = (PASSWORD_POLICY_ATTRIBUTES, LDAP_PASSWORD_POLICIES_MAX);
+    let attributes = PASSWORD_POLICY_ATTRIBUTES;
+    let count = LDAP_PASSWORD_POLICIES_MAX;
     let (policies, result) = connection.search(&search, attributes, 0, count).await?;
     // An incomplete list may lack the user's policy.
     Ok(if result.rc == 0 { policies } else { Vec::new() })

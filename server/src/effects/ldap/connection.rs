@@ -136,9 +136,10 @@ impl<'a> Connection<'a> {
         if page_size > 0 {
             adapters.push(Box::new(PagedResults::new(page_size)));
         }
-        let scope = match search.is_subtree {
-            true => Scope::Subtree,
-            false => Scope::Base,
+        let scope = if search.is_subtree {
+            Scope::Subtree
+        } else {
+            Scope::Base
         };
         let mut ldap = self.ldap.clone();
         ldap.with_search_options(SearchOptions::new().deref(
@@ -150,9 +151,11 @@ impl<'a> Connection<'a> {
             },
         ));
         let read = async {
-            let (base, filter) = (&search.base, &search.filter);
+            let base = &search.base;
+            let filter = &search.filter;
             let stream = ldap.streaming_search_with(adapters, base, scope, filter, attributes);
-            let (mut stream, mut entries) = (stream.await?, Vec::new());
+            let mut stream = stream.await?;
+            let mut entries = Vec::new();
             while entries.len() <= entries_max
                 && let Some(found) = stream.next().await?
             {

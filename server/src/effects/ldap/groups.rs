@@ -54,11 +54,12 @@ fn check_complete(entries: &[LdapEntry], attribute: &str) -> Result<(), Failure>
         return Err(Failure::permanent(problem));
     }
     let mut attributes = entries.iter().flat_map(|entry| &entry.attributes);
-    match attributes.any(|(name, _)| name.contains(";range=")) {
-        true => Err(Failure::permanent(
+    if attributes.any(|(name, _)| name.contains(";range=")) {
+        Err(Failure::permanent(
             "the directory returned only part of groupattr; search for group entries instead",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -99,7 +100,9 @@ async fn resolve(connection: &Connection<'_>, sid: &[u8]) -> Result<Option<LdapE
 /// Converts a binary security identifier to its text form (MS-DTYP, section 2.4.2).
 fn sid_text(sid: &[u8]) -> Option<String> {
     let ([revision, count, authority @ ..], rest) = sid.split_first_chunk::<8>()?;
-    let authority = (authority.iter()).fold(0u64, |sum, byte| (sum << 8) | u64::from(*byte));
+    let authority = authority
+        .iter()
+        .fold(0u64, |sum, byte| (sum << 8) | u64::from(*byte));
     let (parts, _) = rest.as_chunks::<4>();
     let parts = parts.iter().map(|part| u32::from_le_bytes(*part));
     let parts: Vec<_> = parts.map(|part| format!("-{part}")).collect();

@@ -105,7 +105,7 @@ fn header(bytes: &[u8]) -> Option<(u8, usize, &[u8])> {
     let length = match first {
         ..LONG_LENGTH => usize::from(first),
         LONG_LENGTH => return None,
-        _ => (digits.iter()).try_fold(0usize, |sum, digit| {
+        _ => digits.iter().try_fold(0usize, |sum, digit| {
             sum.checked_mul(256)?.checked_add(usize::from(*digit))
         })?,
     };

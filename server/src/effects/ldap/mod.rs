@@ -56,7 +56,8 @@ impl LdapDriver {
         let mut urls: Vec<_> = call.server.urls.iter().collect();
         urls.sort_by_cached_key(|url| self.recent_outages().get(&url.to_string()).copied());
         for (index, url) in urls.iter().enumerate() {
-            let (attempt, started) = (Attempt::new(call), Instant::now());
+            let attempt = Attempt::new(call);
+            let started = Instant::now();
             // `ldap3` panics on some malformed responses.
             let run = AssertUnwindSafe(attempt.run(url, urls.len() - index, deadline));
             let mut run = pin!(run.catch_unwind());
@@ -140,7 +141,8 @@ impl<'a> Attempt<'a> {
         replicas: usize,
         deadline: Instant,
     ) -> Result<LdapOutcome, Failure> {
-        let (call, now) = (self.call, Instant::now());
+        let call = self.call;
+        let now = Instant::now();
         let share = deadline.saturating_duration_since(now) / u32::try_from(replicas).unwrap_or(1);
         let connect = async {
             let mut connection = Connection::open(&call.server, url).await?;
@@ -229,7 +231,8 @@ impl<'a> Attempt<'a> {
         let result = connection.bind(name, password).await?;
         self.is_bind_pending.store(false, Ordering::Relaxed);
         if USER_REJECTED.contains(&result.rc) {
-            let (code, message) = (result.rc, result.text);
+            let code = result.rc;
+            let message = result.text;
             tracing::debug!(
                 code,
                 detail = message,
@@ -242,7 +245,8 @@ impl<'a> Attempt<'a> {
 
     /// Returns the only entry that matches the user search.
     async fn find_user(&self, connection: &Connection<'_>) -> Result<Option<LdapEntry>, Failure> {
-        let (call, search) = (self.call, &self.call.user_search);
+        let call = self.call;
+        let search = &self.call.user_search;
         let attributes = call.user_attributes();
         let (mut entries, result) = connection.search(search, &attributes, 0, 1).await?;
         let is_missing = result.rc == NO_SUCH_OBJECT && !search.is_subtree;

@@ -79,7 +79,8 @@ async fn relay(mut local: UnixStream, remote: impl AsyncRead + AsyncWrite) -> io
         to_remote.shutdown().await
     };
     let responses = async {
-        let (mut reader, mut stream) = (MessageReader::default(), BufReader::new(from_remote));
+        let mut reader = MessageReader::default();
+        let mut stream = BufReader::new(from_remote);
         loop {
             let message = reader.read(&mut stream).await?;
             to_local.write_all(&message).await?;

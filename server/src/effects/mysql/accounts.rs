@@ -145,11 +145,14 @@ pub(super) async fn remove(
 
 /// Adds the remedy to MySQL's error for dropping an account that has defined a stored object.
 pub(super) fn with_definer_hint(error: SessionError) -> SessionError {
-    error.map_message(|problem| match problem.contains("as a definer account") {
-        true => format!(
-            "{problem} Drop the user's views and stored programs, or grant \
+    error.map_message(|problem| {
+        if problem.contains("as a definer account") {
+            format!(
+                "{problem} Drop the user's views and stored programs, or grant \
              ALLOW_NONEXISTENT_DEFINER (MySQL 8.0: SET_USER_ID) to the admin"
-        ),
-        false => problem,
+            )
+        } else {
+            problem
+        }
     })
 }

@@ -19,13 +19,14 @@ pub(super) async fn check_name_is_free(
     hosts: &CreatedHosts,
     deadline: Instant,
 ) -> Result<(), SessionError> {
-    match hosts
+    if hosts
         .find_accounts(session, name, deadline)
         .await?
         .is_empty()
     {
-        true => Ok(()),
-        false => Err("a user with this name already exists".to_owned().into()),
+        Ok(())
+    } else {
+        Err("a user with this name already exists".to_owned().into())
     }
 }
 

@@ -76,7 +76,8 @@ impl<'a> Dsn<'a> {
             return Err(format!("the URL must not have a scheme; {FORMAT}"));
         }
         // The password and a socket's path may contain `/`, and the password also `@`.
-        let (server, rest) = (url.rsplit_once('/'))
+        let (server, rest) = url
+            .rsplit_once('/')
             .ok_or_else(|| format!("the URL has no / after the address; {FORMAT}"))?;
         let (credentials, address) = server.rsplit_once('@').unwrap_or(("", server));
         let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
@@ -183,7 +184,10 @@ fn decode(text: &str) -> Result<String, String> {
 }
 
 fn is_identifier(name: &str) -> bool {
-    !name.is_empty() && (name.chars()).all(|c| c.is_ascii_alphanumeric() || "_.".contains(c))
+    !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "_.".contains(c))
 }
 
 fn parse_bool(value: &str) -> Result<bool, String> {

@@ -54,12 +54,13 @@ pub(super) async fn add(
 ) -> Result<(), SessionError> {
     for host in hosts {
         let marker = prefix(cluster, connection) + &account_part(name, host);
-        let sql = match session.is_mariadb {
-            true => format!("CREATE ROLE IF NOT EXISTS `{marker}`"),
-            false => format!(
+        let sql = if session.is_mariadb {
+            format!("CREATE ROLE IF NOT EXISTS `{marker}`")
+        } else {
+            format!(
                 r#"ALTER USER {} ATTRIBUTE '{{"tenure": "{marker}"}}'"#,
                 accounts::quote(name, host)
-            ),
+            )
         };
         match session.run(&sql, deadline).await {
             Err(SessionError::Rejected(Some(code::SYNTAX_ERROR), _)) => {}
@@ -123,9 +124,10 @@ pub(super) async fn list(
     (cluster, connection): (Option<ClusterId>, &ConnectionKey),
     deadline: Instant,
 ) -> Result<Vec<(String, String)>, SessionError> {
-    let markers = match session.is_mariadb {
-        true => "IF(is_role = 'Y', User, '')",
-        false => "JSON_UNQUOTE(JSON_EXTRACT(User_attributes, '$.metadata.tenure'))",
+    let markers = if session.is_mariadb {
+        "IF(is_role = 'Y', User, '')"
+    } else {
+        "JSON_UNQUOTE(JSON_EXTRACT(User_attributes, '$.metadata.tenure'))"
     };
     let query = format!("SELECT User, Host, {markers} FROM mysql.user");
     match session.run(&query, deadline).await {

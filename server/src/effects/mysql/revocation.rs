@@ -55,21 +55,23 @@ pub(super) async fn revoke(
         .is_ok();
     let revoked = async {
         close_sessions(session, name, &hosts, deadline).await?;
-        let kept = match user.templates.is_empty() {
-            true => {
-                accounts::remove(session, name, &hosts, deadline).await?;
-                Vec::new()
-            }
-            false => run_statements(session, user, (&created, &hosts), deadline).await?,
+        let kept = if user.templates.is_empty() {
+            accounts::remove(session, name, &hosts, deadline).await?;
+            Vec::new()
+        } else {
+            run_statements(session, user, (&created, &hosts), deadline).await?
         };
         // Close sessions again: a login that was in progress when the account was locked may have
         // completed since.
         close_sessions(session, name, &[], deadline).await?;
         marker::remove(session, &server.connection, (name, &kept), deadline).await
     };
-    revoked.await.map_err(|error| match is_locked {
-        true => error,
-        false => error.map_message(|problem| format!("the user can still log in: {problem}")),
+    revoked.await.map_err(|error| {
+        if is_locked {
+            error
+        } else {
+            error.map_message(|problem| format!("the user can still log in: {problem}"))
+        }
     })
 }
 
@@ -100,7 +102,10 @@ async fn run_statements(
     let mut remaining = created.find_accounts(session, &user.name, deadline).await?;
     remaining.retain(|host| hosts.contains(host));
     // Statements that drop the user may name the wrong host, or only one of several.
-    if (statements.iter()).any(|statement| statement.starts_with(&["drop user"])) {
+    if statements
+        .iter()
+        .any(|statement| statement.starts_with(&["drop user"]))
+    {
         accounts::remove(session, &user.name, &remaining, deadline).await?;
         return Ok(Vec::new());
     }

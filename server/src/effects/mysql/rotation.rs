@@ -85,7 +85,8 @@ async fn run(
         let problem = "the rotation statements do not contain {{password}}".to_owned();
         return (DatabaseOutcome::Refused(problem), ChangeOutcome::NoEffect);
     }
-    let (mut is_set, mut may_be_set) = (false, false);
+    let mut is_set = false;
+    let mut may_be_set = false;
     let result = async {
         for (index, statement) in statements.iter().enumerate() {
             // If a statement fails for one of several accounts, MariaDB still changes the others.

@@ -35,10 +35,12 @@ fn token_length(sql: &str, has_backslash_escapes: bool) -> usize {
             let mut index = 1;
             while let Some(byte) = bytes.get(index) {
                 let is_escape = *byte == b'\\' && has_backslash_escapes && *quote != b'`';
-                match byte == quote {
-                    true if bytes.get(index + 1) == Some(quote) => index += 2,
-                    true => return index + 1,
-                    false => index += 1 + usize::from(is_escape),
+                if byte != quote {
+                    index += 1 + usize::from(is_escape);
+                } else if bytes.get(index + 1) == Some(quote) {
+                    index += 2;
+                } else {
+                    return index + 1;
                 }
             }
             sql.len()
@@ -60,7 +62,8 @@ fn is_comment(token: &str) -> bool {
 pub(super) fn split(templates: &[String], has_backslash_escapes: bool) -> Vec<Statement<'_>> {
     let mut statements = Vec::new();
     for template in templates {
-        let (mut rest, mut tokens) = (template.as_str(), Vec::new());
+        let mut rest = template.as_str();
+        let mut tokens = Vec::new();
         while !rest.is_empty() {
             let (token, after) = rest.split_at(token_length(rest, has_backslash_escapes));
             tokens.push(token);

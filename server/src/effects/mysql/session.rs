@@ -253,11 +253,12 @@ impl Session {
             }
             is_locked = self.value(&get_lock, deadline).await? == "1";
         }
-        match is_locked {
-            true => Ok(()),
-            false => Err(SessionError::ConnectionLost(
+        if is_locked {
+            Ok(())
+        } else {
+            Err(SessionError::ConnectionLost(
                 "timed out waiting for an earlier change to the user".to_owned(),
-            )),
+            ))
         }
     }
 

@@ -170,7 +170,8 @@ impl Address {
         };
         address.config.user(username);
         address.config.application_name("tenure");
-        let (mut lists, mut options) = (HostLists::default(), Vec::new());
+        let mut lists = HostLists::default();
+        let mut options = Vec::new();
         // The last value of a parameter applies, and an empty value selects the default.
         let mut parameters = BTreeMap::new();
         for (key, value) in postgres_url::parse(url)? {
@@ -332,9 +333,10 @@ impl HostLists {
             let ip = ip.map_err(|_| "hostaddr must be an IP address")?;
             let name = self.names.get(index).filter(|name| !name.is_empty());
             let name = name.or(ip_text).cloned().ok_or("a host is empty")?;
-            Ok(match ip.is_none() && name.starts_with('/') {
-                true => Host::Unix(PathBuf::from(name).join(format!(".s.PGSQL.{port}"))),
-                false => Host::Tcp { name, ip, port },
+            Ok(if ip.is_none() && name.starts_with('/') {
+                Host::Unix(PathBuf::from(name).join(format!(".s.PGSQL.{port}")))
+            } else {
+                Host::Tcp { name, ip, port }
             })
         };
         (0..count).map(host).collect()

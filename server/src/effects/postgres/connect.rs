@@ -108,9 +108,10 @@ pub(super) async fn open(
 ) -> Result<Session, LoginError> {
     let address = Address::parse(server)?;
     let uses_tcp = |host: &Host| matches!(host, Host::Tcp { .. });
-    let tls = match address.tls != TlsMode::Disable && address.hosts.iter().any(uses_tcp) {
-        true => Some(tls::client_config(server, &address).await?),
-        false => None,
+    let tls = if address.tls != TlsMode::Disable && address.hosts.iter().any(uses_tcp) {
+        Some(tls::client_config(server, &address).await?)
+    } else {
+        None
     };
     let connector = Connector {
         server,
@@ -191,11 +192,12 @@ impl Connector<'_> {
         let endpoints: Vec<_> = allowed
             .map(|addresses| Endpoint::Tcp(addresses, name))
             .collect();
-        match endpoints.is_empty() {
-            true => Err("link-local and cloud metadata addresses are blocked"
+        if endpoints.is_empty() {
+            Err("link-local and cloud metadata addresses are blocked"
                 .to_owned()
-                .into()),
-            false => Ok(endpoints),
+                .into())
+        } else {
+            Ok(endpoints)
         }
     }
 

@@ -101,9 +101,10 @@ impl Revocation<'_> {
         let pids = self
             .session_pids(&format!("usename = ANY ({names})"))
             .await?;
-        match pids.is_empty() {
-            true => Ok(()),
-            false => self.run(&terminate_sessions_sql(&pids)).await,
+        if pids.is_empty() {
+            Ok(())
+        } else {
+            self.run(&terminate_sessions_sql(&pids)).await
         }
     }
 
@@ -173,9 +174,10 @@ impl Revocation<'_> {
         let pids = self
             .session_pids("usesysid IS NOT NULL AND usename IS NULL")
             .await?;
-        match pids.is_empty() {
-            true => Ok(()),
-            false => Err(sessions_remain_error(&pids, "their user was dropped")),
+        if pids.is_empty() {
+            Ok(())
+        } else {
+            Err(sessions_remain_error(&pids, "their user was dropped"))
         }
     }
 

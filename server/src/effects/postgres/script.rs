@@ -37,7 +37,8 @@ pub(super) fn do_block(variables: &[String], script: &str) -> String {
     let lines: Vec<_> = lines
         .filter(|line| !line.is_empty() && !line.starts_with("--"))
         .collect();
-    let (script, variables) = (lines.join("\n"), variables.concat());
+    let script = lines.join("\n");
+    let variables = variables.concat();
     let body = format!(
         "DECLARE original_path pg_catalog.text := pg_catalog.current_setting('search_path');
 BEGIN SET LOCAL search_path = pg_catalog, pg_temp;

@@ -186,11 +186,12 @@ impl Session {
         let time = self
             .query_value(&statements::commit_deadline_query(), deadline)
             .await?;
-        match is_in_time() {
-            true => Ok(time),
-            false => Err(SessionError::Rejected(
+        if is_in_time() {
+            Ok(time)
+        } else {
+            Err(SessionError::Rejected(
                 "timed out before the statements could run".to_owned(),
-            )),
+            ))
         }
     }
 

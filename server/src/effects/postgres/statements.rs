@@ -133,7 +133,8 @@ pub(super) fn user_marker(
 /// Returns a query for a page of the users whose marker starts with `marker_prefix`, each with the
 /// rest of its marker.
 pub(super) fn marked_users_query(marker_prefix: &str, after: &str) -> String {
-    let (marker_prefix, after) = (escape_literal(marker_prefix), escape_literal(after));
+    let marker_prefix = escape_literal(marker_prefix);
+    let after = escape_literal(after);
     format!(
         "SELECT u.rolname, split_part(split_part(d.description, {marker_prefix}, 2), ' ', 1)
 FROM pg_catalog.pg_shdescription d JOIN pg_catalog.pg_roles u ON u.oid = d.objoid
@@ -207,10 +208,13 @@ pub(super) fn fill_user_name(statement: &str, name: &str) -> String {
 fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
     let mut sql = Zeroizing::new(String::new());
     let password = statements.password.as_ref();
-    let password = password.map(|password| match statements.sends_plaintext_password {
-        // The placeholder is inside single quotes.
-        true => Zeroizing::new(password.expose().replace('\'', "''")),
-        false => Zeroizing::new(scram_sha_256(password.expose().as_bytes())),
+    let password = password.map(|password| {
+        if statements.sends_plaintext_password {
+            // The placeholder is inside single quotes.
+            Zeroizing::new(password.expose().replace('\'', "''"))
+        } else {
+            Zeroizing::new(scram_sha_256(password.expose().as_bytes()))
+        }
     });
     let expiry = statements.ttl.map(expiry_by_local_clock);
     let mut uses_expiry = false;

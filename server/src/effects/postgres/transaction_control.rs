@@ -80,7 +80,8 @@ fn token_length(text: &str) -> usize {
 
 /// Block comments nest.
 fn block_comment_length(bytes: &[u8]) -> usize {
-    let (mut at, mut depth) = (2, 1_usize);
+    let mut at = 2;
+    let mut depth = 1_usize;
     while depth > 0 {
         match bytes.get(at..at + 2) {
             Some(b"/*") => (at, depth) = (at + 2, depth + 1),

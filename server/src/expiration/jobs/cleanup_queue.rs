@@ -31,7 +31,8 @@ impl QueuedTasks {
     /// Returns the next task that is not waiting in the retry queue, wrapping around at the end of
     /// the cleanup queue.
     fn next_task(&self, view: &View<'_>, shared: &Shared) -> Result<Option<CleanupTask>, Error> {
-        let (mut after, mut wrapped) = (self.last_task.clone(), false);
+        let mut after = self.last_task.clone();
+        let mut wrapped = false;
         loop {
             match token::next_cleanup_task(view, after.as_ref())? {
                 Some(task) if is_deferred(&task, shared) => after = Some(task),
@@ -53,7 +54,9 @@ impl QueuedTasks {
 
 /// Returns whether a task is waiting in the retry queue.
 fn is_deferred(task: &CleanupTask, shared: &Shared) -> bool {
-    (shared.retry_queue).contains_row(|| key_of::<CleanupQueue>(task))
+    shared
+        .retry_queue
+        .contains_row(|| key_of::<CleanupQueue>(task))
 }
 
 impl Job for QueuedTasks {

@@ -19,7 +19,8 @@ struct Events(EventTidy);
 
 impl Default for Events {
     fn default() -> Self {
-        let (bytes_max, segment_bytes) = (limit!(EVENT_BYTES_MAX), limit!(EVENT_SEGMENT_BYTES));
+        let bytes_max = limit!(EVENT_BYTES_MAX);
+        let segment_bytes = limit!(EVENT_SEGMENT_BYTES);
         Self(EventTidy::with_limits(bytes_max, segment_bytes))
     }
 }

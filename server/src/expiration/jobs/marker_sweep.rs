@@ -51,7 +51,9 @@ impl Job for MarkerSweep {
         shared: &Shared,
         rows: usize,
     ) -> Result<Option<Step<'_>>, Error> {
-        let (mut txn, mut first, mut idle_markers) = (Txn::default(), None, 0);
+        let mut txn = Txn::default();
+        let mut first = None;
+        let mut idle_markers = 0;
         while idle_markers < IDLE_MARKERS_PER_STEP && txn.ops().len() < rows {
             let next = self.next_marker(context.revocations, &shared.retry_queue);
             let Some(marker) = next.filter(|marker| first != Some(*marker)) else {

@@ -147,13 +147,15 @@ where
                 details: status.details().to_vec().into(),
             }),
         });
-        (self.short_results).push_back(ForwardBatchResult { id, outcome });
+        self.short_results
+            .push_back(ForwardBatchResult { id, outcome });
     }
 
     /// Takes the oldest short results and one part of a long response, so that neither kind can
     /// hold up the other.
     fn take_results(&mut self) -> Vec<ForwardBatchResult> {
-        let (mut results, mut bytes) = (Vec::new(), 0);
+        let mut results = Vec::new();
+        let mut bytes = 0;
         while bytes < limit!(FORWARD_BATCH_BYTES)
             && let Some(result) = self.short_results.pop_front()
         {

@@ -206,7 +206,9 @@ impl BatchSender {
 impl Queue {
     /// Takes the cancellations, and the oldest unsent calls.
     fn take_message(&mut self) -> ForwardBatchRequest {
-        let (mut calls, mut bytes, now) = (Vec::new(), 0, Instant::now());
+        let mut calls = Vec::new();
+        let mut bytes = 0;
+        let now = Instant::now();
         let unsent = (Bound::Excluded(self.sent_to), Bound::Unbounded);
         self.sent_to = self.last_id;
         for (&id, call) in self.calls.range_mut(unsent) {

@@ -237,7 +237,8 @@ impl Attempts {
                 encoded: None,
             });
         };
-        let (attempts, attempt_nonce) = (self.clone(), nonce.to_owned());
+        let attempts = self.clone();
+        let attempt_nonce = nonce.to_owned();
         let generated = tokio::spawn(async move {
             let generated = attempts.create_root_token(&shares, &protection).await;
             let mut slots = attempts.lock_slots();

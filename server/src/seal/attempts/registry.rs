@@ -53,7 +53,9 @@ impl Attempts {
         slots
             .token
             .take_if(|attempt| attempt.collector.is_expired());
-        (slots.recovery_unseal).take_if(|collector| collector.is_expired());
+        slots
+            .recovery_unseal
+            .take_if(|collector| collector.is_expired());
         slots.completed.take_if(|completed| completed.is_expired());
         slots
     }

@@ -120,7 +120,8 @@ impl Attempts {
         if is_taken(slot) {
             return Err(attempt_in_progress());
         }
-        let (shares, threshold) = (plan.shares, plan.threshold);
+        let shares = plan.shares;
+        let threshold = plan.threshold;
         let attempt = slot.insert(RekeyAttempt {
             plan,
             collector: ShareCollector::started_by(requester),
@@ -243,7 +244,8 @@ impl Attempts {
         // rekey is aborted. Once the commit is submitted, the rekey runs to completion. A
         // disconnect drops this `Arc`, which the task detects through its weak reference.
         let caller = Arc::new(());
-        let (attempts, weak_caller) = (self.clone(), Arc::downgrade(&caller));
+        let attempts = self.clone();
+        let weak_caller = Arc::downgrade(&caller);
         let attempt = nonce.to_owned();
         let task = tokio::spawn(async move {
             let result = attempts.complete_rekey(kind, &submitted, &attempt, status, &weak_caller);

@@ -53,7 +53,9 @@ async fn ask_for_leader(api: &ApiUrl) -> Option<HostPort> {
     }
     let mut request = Request::new(v1::GetSealStatusRequest {});
     // The listener may have `require_request_header`.
-    (request.metadata_mut()).insert("x-vault-request", MetadataValue::from_static("true"));
+    request
+        .metadata_mut()
+        .insert("x-vault-request", MetadataValue::from_static("true"));
     let mut client = SealServiceClient::new(endpoint.connect().await.ok()?);
     let status = client.get_seal_status(request).await.ok()?.into_inner();
     HostPort::parse(&status.status?.ha?.leader_cluster_address, None).ok()

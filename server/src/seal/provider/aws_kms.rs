@@ -123,7 +123,9 @@ impl AwsKms {
     async fn endpoint(&self) -> AwsEndpoint {
         let url = self.config.endpoint.clone().or_else(endpoint_from_env);
         let chain = &self.credential_chain;
-        (chain.endpoint(AwsService::Kms, self.config.region.clone(), url)).await
+        chain
+            .endpoint(AwsService::Kms, self.config.region.clone(), url)
+            .await
     }
 
     async fn call<Q: Serialize, A: for<'a> Deserialize<'a>>(
@@ -133,10 +135,8 @@ impl AwsKms {
     ) -> Result<A, ProviderError> {
         let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
         serde_json::to_writer(&mut *body, input).map_err(provider_error)?;
-        let (keys, endpoint) = (
-            self.keys().await.map_err(provider_error)?,
-            self.endpoint().await,
-        );
+        let keys = self.keys().await.map_err(provider_error)?;
+        let endpoint = self.endpoint().await;
         // The configuration warns about its own endpoint.
         if self.config.endpoint.is_none() && endpoint.url.starts_with("http://") {
             self.plain_text_warning.call_once(|| {
@@ -297,9 +297,12 @@ mod tests {
     /// The stored key ID must be the key's ARN, because the alias can later point to another key.
     #[tokio::test]
     async fn root_key_still_decrypts_after_alias_moves() {
-        let first_key = |request: &str| match request.contains("trentservice.encrypt") {
-            true => r#"{"KeyId":"arn:first","CiphertextBlob":"c2VhbGVk"}"#,
-            false => r#"{"__type":"unexpected"}"#,
+        let first_key = |request: &str| {
+            if request.contains("trentservice.encrypt") {
+                r#"{"KeyId":"arn:first","CiphertextBlob":"c2VhbGVk"}"#
+            } else {
+                r#"{"__type":"unexpected"}"#
+            }
         };
         // Only the KMS key that encrypted the root key can decrypt it. The plaintext is 32 bytes of
         // 7.

@@ -60,7 +60,8 @@ pub async fn send(
         ("x-vault-token", Some(token.expose().as_str())),
         ("x-vault-namespace", config.namespace.as_deref()),
     ];
-    let headers = (headers.into_iter())
+    let headers = headers
+        .into_iter()
         .filter_map(|(name, value)| Some((name.to_owned(), Zeroizing::new(value?.to_owned()))));
     let request = HttpsRequest {
         method,

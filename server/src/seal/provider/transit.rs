@@ -121,7 +121,8 @@ impl Transit {
         request: &impl Serialize,
         secret: &str,
     ) -> Result<T, ProviderError> {
-        let (mount, key) = (&self.config.mount_path, &self.config.key_name);
+        let mount = &self.config.mount_path;
+        let key = &self.config.key_name;
         let path = format!("{mount}/{operation}/{key}");
         let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
         serde_json::to_writer(&mut *body, request).map_err(provider_error)?;

@@ -54,7 +54,8 @@ pub(super) async fn append(path: PathBuf, version: String, claim: &Claim) -> Res
 /// earlier cluster stay, because its snapshots need them.
 fn erase_old_shares(path: &Path, content: &[u8], claim: &Claim) -> io::Result<()> {
     const KEY: &[u8] = br#""share_base64":""#;
-    let (mut erased, mut offset) = (Vec::new(), 0);
+    let mut erased = Vec::new();
+    let mut offset = 0;
     for line in content.split_inclusive(|byte| *byte == b'\n') {
         let old = serde_json::from_slice::<Claim>(line);
         let is_foreign = old.is_ok_and(|old| old.cluster_id != claim.cluster_id);

@@ -53,7 +53,8 @@ impl RecentEvents {
     pub(super) fn push(&mut self, revision: u64, events: Vec<Event>) {
         self.count += events.len();
         let events = events.into();
-        (self.revisions).push_back(RevisionEvents { revision, events });
+        self.revisions
+            .push_back(RevisionEvents { revision, events });
         while self.count > limit!(WATCH_EVENTS_SHARED_MAX)
             && let Some(oldest) = self.revisions.pop_front()
         {
@@ -66,13 +67,16 @@ impl RecentEvents {
     fn prepend(&mut self, older: &[RevisionEvents], (after, last): (u64, u64)) {
         let count = self.count + older.iter().map(|row| row.events.len()).sum::<usize>();
         if last == self.from && count <= limit!(WATCH_EVENTS_SHARED_MAX) {
-            (older.iter().rev()).for_each(|row| self.revisions.push_front(row.clone()));
+            older
+                .iter()
+                .rev()
+                .for_each(|row| self.revisions.push_front(row.clone()));
             (self.from, self.count) = (after, count);
         }
     }
 
     fn page(&self, (after, last): (u64, u64)) -> EventPage {
-        let first = (self.revisions).partition_point(|row| row.revision <= after);
+        let first = self.revisions.partition_point(|row| row.revision <= after);
         let rows = self.revisions.range(first..);
         let rows = rows.take_while(|row| row.revision <= last);
         let rows: Vec<RevisionEvents> = rows.take(limit!(EVENT_ROWS_READ_MAX)).cloned().collect();

@@ -58,7 +58,8 @@ impl Streams {
         let (revision, slot) = open_audited(pipeline, &context, &request, open).await?;
 
         let subscription = self.watch_index.subscribe([Topic::AnySecret]);
-        let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
+        let streams = self.clone();
+        let pipeline = Arc::clone(pipeline);
         tokio::spawn(async move {
             let task = SubscriptionTask {
                 streams: &streams,

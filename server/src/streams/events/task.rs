@@ -67,9 +67,11 @@ impl SubscriptionTask<'_> {
         self.sender.wait_for_capacity().await?;
         let state = pin_confirmed(self.pipeline).await?;
         let range = (cursor.delivered_to, cursor.read_to);
-        let (batch, revision) = (self.pipeline).with_scope(&state, self.context, &(), |scope| {
-            read_events(scope, &self.authorize(scope, subscription)?, range)
-        })?;
+        let (batch, revision) = self
+            .pipeline
+            .with_scope(&state, self.context, &(), |scope| {
+                read_events(scope, &self.authorize(scope, subscription)?, range)
+            })?;
         drop(state);
         if !batch.events.is_empty() {
             self.sender.send(batch).await?;
@@ -104,7 +106,9 @@ fn read_events(
     if after < floor {
         return Err(missed_changes(floor + 1));
     }
-    let (mut batch, mut bytes, mut complete_to) = (EventBatch::default(), 0, last);
+    let mut batch = EventBatch::default();
+    let mut bytes = 0;
+    let mut complete_to = last;
     for (revision, events) in event::secret_page(view, (after, last), EVENT_ROWS_READ_MAX)? {
         for (index, event) in events.iter().enumerate() {
             if subscriber.is_interrupted_by(event) {

@@ -146,9 +146,10 @@ async fn renew_named_token(
         Ok(renewed) => response.results = renewed.results,
         Err(error) => {
             let failed = failed_renewal(&error, ids);
-            match failed.reason == reason::INVALID_TOKEN {
-                true => response = failed,
-                false => response.results = failed.results,
+            if failed.reason == reason::INVALID_TOKEN {
+                response = failed;
+            } else {
+                response.results = failed.results;
             }
         }
     }
@@ -192,7 +193,8 @@ fn reason(error: &Status) -> String {
 
 /// Returns a result that reports an error for a token and each of its leases.
 fn failed_renewal(error: &Status, leases: Vec<String>) -> v1::TokenRenewed {
-    let (reason, message) = (reason(error), error.message().to_owned());
+    let reason = reason(error);
+    let message = error.message().to_owned();
     let failed_lease = |lease_id| v1::LeaseRenewed {
         lease_id,
         reason: reason.clone(),

@@ -34,7 +34,8 @@ impl Batch {
         target: &WatchTarget,
         events: &[WatchEvent],
     ) -> Result<(), Error> {
-        let (context, caller) = (scope.context, scope.caller);
+        let context = scope.context;
+        let caller = scope.caller;
         match events.first() {
             Some(first) if target.is_visible(context, caller, &first.name)? => {}
             _ => return Ok(()),
@@ -57,12 +58,8 @@ impl Batch {
                     });
                     let context = task.context.for_delivery();
                     let access = Ok(value.action.required_access());
-                    (task.pipeline).collect_audit_details(
-                        &context,
-                        scope,
-                        read.path.clone(),
-                        access,
-                    );
+                    task.pipeline
+                        .collect_audit_details(&context, scope, read.path.clone(), access);
                     self.reads.push((read, context, response));
                 }
             }

@@ -57,7 +57,8 @@ impl Streams {
             name: target.name(),
             is_prefix: request.prefix,
         }]);
-        let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
+        let streams = self.clone();
+        let pipeline = Arc::clone(pipeline);
         tokio::spawn(async move {
             let task = WatchTask {
                 streams: &streams,
@@ -90,7 +91,9 @@ impl Streams {
         let access = authorized
             .as_ref()
             .map(|(_, action)| action.required_access());
-        let path = (access.as_ref()).map_or_else(|_| request.path(), |one| one.path.to_string());
+        let path = access
+            .as_ref()
+            .map_or_else(|_| request.path(), |one| one.path.to_string());
         pipeline.collect_audit_details(context, scope, path, access);
         let (target, _) = authorized?;
         if context.wrap.is_some() {

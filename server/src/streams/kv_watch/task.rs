@@ -99,11 +99,13 @@ impl WatchTask<'_> {
     /// Sends the state at one revision, in as many messages as it takes, and returns that revision.
     async fn send_state(&self, subscription: &mut Subscription) -> Result<u64, Status> {
         let snapshot = pin_confirmed(self.pipeline).await?;
-        let (started, mut sent_at) = (Instant::now(), Instant::now());
+        let started = Instant::now();
+        let mut sent_at = Instant::now();
         // All names and versions come from the snapshot. Each message after the first is
         // authorized, and its values are read, on the state that is current when the message is
         // built.
-        let (mut unsent, mut newer) = (UnsentState::default(), None);
+        let mut unsent = UnsentState::default();
+        let mut newer = None;
         loop {
             let state = newer.as_ref().unwrap_or(&snapshot);
             let batch = self.with_target(state, subscription, |scope, target| {
@@ -145,10 +147,8 @@ impl WatchTask<'_> {
         unsent: &mut UnsentState,
     ) -> Result<(), Error> {
         let state = &self.pipeline.state;
-        let (keys, ttl) = (
-            state.keys.get().ok_or_else(Error::sealed)?,
-            state.ttl.load(),
-        );
+        let keys = state.keys.get().ok_or_else(Error::sealed)?;
+        let ttl = state.ttl.load();
         let view = View::new(&snapshot.state, &keys.barrier);
         let page = Page {
             after: &unsent.next_page,
@@ -200,7 +200,8 @@ impl WatchTask<'_> {
         if after < floor {
             return Err(compacted(floor + 1));
         }
-        let (mut batch, mut complete_to) = (Batch::default(), last);
+        let mut batch = Batch::default();
+        let mut complete_to = last;
         for (revision, events) in event::secret_page(view, (after, last), EVENT_ROWS_READ_MAX)? {
             for event in &events {
                 if target.is_interrupted_by(event) {
@@ -233,7 +234,7 @@ impl WatchTask<'_> {
         subscription: &mut Subscription,
         read: impl FnOnce(&Scope<'_>, &WatchTarget) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        (self.pipeline).with_scope(state, self.context, &(), |scope| {
+        self.pipeline.with_scope(state, self.context, &(), |scope| {
             read(scope, &self.authorize(scope, subscription)?)
         })
     }

@@ -32,9 +32,10 @@ pub enum AwsError {
 
 impl From<SendError> for AwsError {
     fn from(error: SendError) -> Self {
-        match error.was_sent {
-            true => Self::OutcomeUnknown(error.problem),
-            false => Self::NotSent(error.problem),
+        if error.was_sent {
+            Self::OutcomeUnknown(error.problem)
+        } else {
+            Self::NotSent(error.problem)
         }
     }
 }
@@ -112,9 +113,10 @@ pub fn encode_form<'p>(parameters: impl Iterator<Item = (&'p str, &'p str)>) -> 
 /// Appends `value`, percent-encoding every byte that is not unreserved.
 pub(super) fn push_encoded(text: &mut String, value: &str) {
     for byte in value.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            true => text.push(char::from(byte)),
-            false => text.push_str(&format!("%{byte:02X}")),
+        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+            text.push(char::from(byte))
+        } else {
+            text.push_str(&format!("%{byte:02X}"))
         }
     }
 }

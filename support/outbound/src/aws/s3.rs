@@ -69,7 +69,8 @@ struct Call<'a> {
 impl Bucket {
     /// Returns the key and size of each object whose key starts with `prefix`.
     pub async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, String> {
-        let (mut objects, mut token) = (Vec::new(), None::<String>);
+        let mut objects = Vec::new();
+        let mut token = None::<String>;
         loop {
             let mut query = vec![("list-type", "2"), ("prefix", prefix)];
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
@@ -228,7 +229,9 @@ impl Bucket {
         };
         let client = HttpClient::shared(&endpoint.url, &self.ca_certs, EgressPolicy::AllowHttp);
         let client = client.map_err(AwsError::NotSent)?;
-        let mut headers: Vec<_> = (call.headers.iter())
+        let mut headers: Vec<_> = call
+            .headers
+            .iter()
             .map(|&(name, value)| (name.to_owned(), Zeroizing::new(value.to_owned())))
             .collect();
         let signed = sign_request(
@@ -243,11 +246,14 @@ impl Bucket {
         let mut request = request.map_err(AwsError::NotSent)?;
         // Some servers require a length even for an empty body.
         if matches!(call.method, "POST" | "PUT") {
-            (request.headers_mut()).insert(header::CONTENT_LENGTH, call.body.len().into());
+            request
+                .headers_mut()
+                .insert(header::CONTENT_LENGTH, call.body.len().into());
         }
-        let time_limit = Duration::from_millis(match call.is_transfer {
-            true => S3_TRANSFER_MS_MAX,
-            false => OUTBOUND_REQUEST_MS_MAX,
+        let time_limit = Duration::from_millis(if call.is_transfer {
+            S3_TRANSFER_MS_MAX
+        } else {
+            OUTBOUND_REQUEST_MS_MAX
         });
         let response = client.send(
             request,

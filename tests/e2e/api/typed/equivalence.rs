@@ -61,10 +61,7 @@ impl Case {
             (R::METHOD, request.encode_to_vec())
         }
         let path = self.path;
-        let data = match self.parameters().is_empty() {
-            true => String::new(),
-            false => self.data.to_string(),
-        };
+        let data = if self.parameters().is_empty() { String::new() } else { self.data.to_string() };
         match self.verb {
             Verb::Read => encode(request!(ReadRequest { path: path, data: data })),
             Verb::Write => encode(request!(WriteRequest { path: path, data: data })),
@@ -144,10 +141,7 @@ impl Checker<'_> {
     }
 
     async fn reset(&self, case: &Case) -> TestResult {
-        match case.method.contains("KvService") {
-            true => reset_secrets(&self.root).await,
-            false => Ok(()),
-        }
+        if case.method.contains("KvService") { reset_secrets(&self.root).await } else { Ok(()) }
     }
 
     /// Checks that the same policies deny the typed and the generic call. Then writes a policy that

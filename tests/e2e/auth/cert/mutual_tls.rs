@@ -146,9 +146,10 @@ fn two_services_keep_talking_across_renewals() {
             };
             let called = calls.await;
             let has_renewed = |service: &Service| service.seen.lock().unwrap().len() > 1;
-            match called.is_err() || services.iter().all(has_renewed) {
-                true => Ok(called),
-                false => Err("a service still uses its first certificate"),
+            if called.is_err() || services.iter().all(has_renewed) {
+                Ok(called)
+            } else {
+                Err("a service still uses its first certificate")
             }
         });
         renewed.await??;

@@ -88,9 +88,10 @@ impl Fixture {
     pub fn run_as(&self, (name, password): (&str, &str), statements: &str) -> TestResult<String> {
         let mut client = self.database.as_user(name, password, statements);
         let output = client.output()?;
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-            false => Err(String::from_utf8_lossy(&output.stderr).into()),
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into())
         }
     }
 

@@ -48,9 +48,10 @@ fn user_exists_as_long_as_its_lease() {
         http.request("POST", "auth/token/revoke", &revoke).await?.must_be(204)?;
         let revoked = Instant::now();
         wait_until("the database rejects the user", DB_TIMEOUT, async || {
-            match database.can_log_in(&user.name, &user.password) {
-                true => Err("the user can still log in"),
-                false => Ok(()),
+            if database.can_log_in(&user.name, &user.password) {
+                Err("the user can still log in")
+            } else {
+                Ok(())
             }
         })
         .await?;

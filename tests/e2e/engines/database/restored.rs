@@ -58,9 +58,10 @@ fn revocations_drop_users_while_expiration_is_held() {
             // A child token forces the revocation to go through background cleanup.
             create(http.with_token(&token)).await?;
             User::from_response(&http.request("GET", "db/creds/app", "").await?)?;
-            let body = match revoke.starts_with("auth") {
-                true => json!({ "token": token }).to_string(),
-                false => String::new(),
+            let body = if revoke.starts_with("auth") {
+                json!({ "token": token }).to_string()
+            } else {
+                String::new()
             };
             let revoked = http.with_token(root.expose()).request("POST", revoke, &body).await?;
             revoked.must_be(204)?;

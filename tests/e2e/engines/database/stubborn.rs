@@ -50,9 +50,10 @@ fn unusual_statements_leave_no_user() {
         // the admin cannot become a member of such a user's role until that membership is
         // revoked. From PostgreSQL 16 on, the admin is a member of the users it creates, so
         // they cannot also be members of the admin role.
-        let member = match database.needs_admin_option()? {
-            true => CREATION.to_owned(),
-            false => format!("{CREATION}; GRANT admin TO \"{{{{name}}}}\""),
+        let member = if database.needs_admin_option()? {
+            CREATION.to_owned()
+        } else {
+            format!("{CREATION}; GRANT admin TO \"{{{{name}}}}\"")
         };
         let member = json!({"creation_statements": member});
         write_role(&mut http, "member", member).await?;

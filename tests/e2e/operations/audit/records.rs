@@ -71,9 +71,10 @@ fn every_call_is_recorded_once_where_it_executes() {
         let record_counts = wait_until("the closed watch is recorded", WAIT_TIMEOUT, async || {
             let record_counts = count_records(&cluster)?;
             let watched = ("sys/leases/watch/audited".to_owned(), "read response".to_owned());
-            match record_counts.get(&watched).is_some_and(|nodes| nodes[standby] == 2) {
-                false => Err(failure!("{record_counts:?}")),
-                true => Ok(record_counts),
+            if record_counts.get(&watched).is_some_and(|nodes| nodes[standby] == 2) {
+                Ok(record_counts)
+            } else {
+                Err(failure!("{record_counts:?}"))
             }
         })
         .await?;

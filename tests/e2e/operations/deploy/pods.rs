@@ -68,13 +68,14 @@ impl Pods {
             (0..manifests.replicas()?).map(|i| manifests.pod(i)).collect();
         let security = &manifests.template()["spec"]["securityContext"];
         let id = |key: &str| TestResult::Ok(number_at(security, key)? as u32);
-        let user = match rustix::process::geteuid().is_root() {
-            true => Some(User {
+        let user = if rustix::process::geteuid().is_root() {
+            Some(User {
                 uid: id("/runAsUser")?,
                 gid: id("/runAsGroup")?,
                 fs_group: id("/fsGroup")?,
-            }),
-            false => None,
+            })
+        } else {
+            None
         };
         let dir = scenario.dir().to_owned();
         // The pods' user must be able to reach the volumes and the binary.
@@ -269,9 +270,10 @@ impl Pods {
             let service = string_at(grpc_probe, "/service")?;
             let url = format!("http://{}:{}", pod_ip(index), number_at(grpc_probe, "/port")?);
             let client = Client::builder().address(url).build()?;
-            let expected = match probe == "readinessProbe" && !ready {
-                true => Health::NotServing,
-                false => Health::Serving,
+            let expected = if probe == "readinessProbe" && !ready {
+                Health::NotServing
+            } else {
+                Health::Serving
             };
             let label = format!("{}: {probe} gets {expected:?}", self.pods[index].name);
             wait_until(&label, WAIT_TIMEOUT, async || match client.health(service).await {

@@ -82,9 +82,10 @@ fn accept_header_selects_the_metrics_format() {
             let headers = format!("authorization: Bearer {token}\r\naccept: {accept}\r\n");
             let target = format!("/v1/sys/metrics{query}");
             let response = http.send("GET", &target, &headers, "").await?;
-            let is_expected = match is_text {
-                true => response.head.contains("openmetrics") && response.body.ends_with("# EOF\n"),
-                false => response.json()["Gauges"].is_array(),
+            let is_expected = if is_text {
+                response.head.contains("openmetrics") && response.body.ends_with("# EOF\n")
+            } else {
+                response.json()["Gauges"].is_array()
             };
             ensure!(is_expected, "{query} {accept}: {response:?}");
         }

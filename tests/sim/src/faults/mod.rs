@@ -50,10 +50,11 @@ impl Injector {
             sleep(gap().min(length * 2 / 3)).await;
             loop {
                 let longest_ms = random().pick(&[300, 1_500, 4_000, 4_000]);
-                let duration = match fault.is_pause() && random().chance(60) {
+                let duration = if fault.is_pause() && random().chance(60) {
                     // Long enough for another leader to be elected and to commit writes.
-                    true => random().millis(2_000..=4_000),
-                    false => random().millis(50..=longest_ms),
+                    random().millis(2_000..=4_000)
+                } else {
+                    random().millis(50..=longest_ms)
                 };
                 self.start(fault, duration, heal);
                 fault = *random().pick(&repeatable);
@@ -74,9 +75,10 @@ impl Injector {
         duration: Duration,
         heal: &CancellationToken,
     ) -> Option<usize> {
-        let node = match random().chance(50) {
-            true => world().last_active.get(),
-            false => world().any_node(),
+        let node = if random().chance(50) {
+            world().last_active.get()
+        } else {
+            world().any_node()
         };
         self.start_at(node, fault, duration, heal)
     }
@@ -393,9 +395,10 @@ async fn stall(links: &[(usize, usize)], wait: impl Future<Output = ()>) {
 }
 
 async fn lose_responses(links: &[(usize, usize)]) {
-    let links = match random().chance(50) {
-        true => vec![random().pick(links)],
-        false => links.to_vec(),
+    let links = if random().chance(50) {
+        vec![random().pick(links)]
+    } else {
+        links.to_vec()
     };
     stall(&links, async {
         sleep(random().millis(20..=600)).await;

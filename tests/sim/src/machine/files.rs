@@ -43,9 +43,10 @@ pub fn copy_surviving(from: &Path, to: &Path, unsynced_percent: u64) -> io::Resu
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (from, to) = (entry.path(), to.join(entry.file_name()));
-        let copied = match from.is_dir() {
-            true => copy_surviving(&from, &to, unsynced_percent),
-            false => copy_file(&from, &to, unsynced_percent),
+        let copied = if from.is_dir() {
+            copy_surviving(&from, &to, unsynced_percent)
+        } else {
+            copy_file(&from, &to, unsynced_percent)
         };
         match copied {
             // RocksDB deletes obsolete files in the background.

@@ -56,9 +56,10 @@ impl PausePoint {
         if name.contains(WOKEN) && ms_max > 0 {
             return Self::always(ms_max);
         }
-        let percent = match random.chance(world().plan.pause_points_percent) {
-            true => random.pick(&[10, 50, 100, 100]),
-            false => 0,
+        let percent = if random.chance(world().plan.pause_points_percent) {
+            random.pick(&[10, 50, 100, 100])
+        } else {
+            0
         };
         let ms_max = random.pick(&[0, 10, 100, 200]);
         Self { percent, ms_max }
@@ -101,9 +102,10 @@ fn machine() -> &'static Machine {
 
 /// Suspends the task for `delay`, or lets other tasks run if it is zero.
 async fn suspend_for(delay: Duration) {
-    match delay.is_zero() {
-        true => yield_now().await,
-        false => sleep(delay).await,
+    if delay.is_zero() {
+        yield_now().await
+    } else {
+        sleep(delay).await
     }
 }
 
@@ -161,9 +163,10 @@ impl Simulation for Platform {
             return None;
         }
         world.count("pause", name);
-        let ms_max = match world.is_repairing.get() {
-            true => point.ms_max.min(HEALTHY_PAUSE_MS_MAX),
-            false => point.ms_max,
+        let ms_max = if world.is_repairing.get() {
+            point.ms_max.min(HEALTHY_PAUSE_MS_MAX)
+        } else {
+            point.ms_max
         };
         let delay = random.millis(0..=ms_max);
         if world.options.trace && world.options.log.is_some() {

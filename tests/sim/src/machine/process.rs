@@ -227,9 +227,10 @@ fn config(node: usize, data: &Path) -> Result<Config, Box<dyn Error>> {
     let is_non_voter = plan.non_voter_nodes().contains(&node);
     let requests_max = plan.limits.get("INFLIGHT_REQUESTS_MAX");
     let requests_max = requests_max.unwrap_or(INFLIGHT_REQUESTS_MAX as u64);
-    let read_confirmation = match plan.confirms_reads_by_quorum {
-        true => "quorum",
-        false => "lease",
+    let read_confirmation = if plan.confirms_reads_by_quorum {
+        "quorum"
+    } else {
+        "lease"
     };
     let mut text = format!(
         r#"

@@ -75,9 +75,10 @@ impl Lifetimes {
 
     pub fn saw(&mut self, subject: Subject, span: Span, is_valid: bool) {
         let lifetime = &mut self.subjects[subject.0];
-        match is_valid {
-            true => lifetime.valid.push(span),
-            false => lifetime.invalid.push(span),
+        if is_valid {
+            lifetime.valid.push(span)
+        } else {
+            lifetime.invalid.push(span)
         }
     }
 

@@ -73,9 +73,10 @@ impl Quota {
                 ));
             }
         }
-        match leases.len() > self.limit {
-            true => Err(format!("a quota of {} has {leases:?}", self.limit)),
-            false => Ok(()),
+        if leases.len() > self.limit {
+            Err(format!("a quota of {} has {leases:?}", self.limit))
+        } else {
+            Ok(())
         }
     }
 

@@ -92,9 +92,10 @@ pub(super) async fn create_token(load: &Load, name: &str) -> Option<v1::Auth> {
 async fn grant_and_withdraw(load: &Load) -> Option<()> {
     let (name, by_group) = (format!("a{}", world().unique()), random().chance(50));
     let auth = create_token(load, &name).await?;
-    let (span, effect) = match by_group {
-        true => as_root(load, &write_group(&name, &format!("{:?}", auth.entity_id))).await,
-        false => change_policy(load, &read_policy(&name, GATE_PATH)).await,
+    let (span, effect) = if by_group {
+        as_root(load, &write_group(&name, &format!("{:?}", auth.entity_id))).await
+    } else {
+        change_policy(load, &read_policy(&name, GATE_PATH)).await
     };
     if effect == Effect::NotApplied {
         load.stop.cancelled().await;

@@ -35,9 +35,10 @@ impl Load {
             reply
         };
         for attempt in 0..ATTEMPTS_MAX {
-            let reply = match has_request_id && random().chance(RACES_PERCENT) {
-                true => race::<R>(&send).await,
-                false => send().await,
+            let reply = if has_request_id && random().chance(RACES_PERCENT) {
+                race::<R>(&send).await
+            } else {
+                send().await
             };
             match reply.result {
                 Ok(response) => {

@@ -98,12 +98,14 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`sprig_randInt 1 7`: returns a random integer from 1 to 6.",
         |_, args| {
-            let (min, end) = (args.number(0)?, args.number(1)?);
-            match min < end {
-                true => integer(
+            let min = args.number(0)?;
+            let end = args.number(1)?;
+            if min < end {
+                integer(
                     i128::from(min) + i128::from(u64::from_le_bytes(random()?) % end.abs_diff(min)),
-                ),
-                false => Err("argument 2 must be greater than argument 1".to_owned()),
+                )
+            } else {
+                Err("argument 2 must be greater than argument 1".to_owned())
             }
         },
     ),

@@ -99,7 +99,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "Like `sprig_typeIs`, but also accepts a pointer to the type.",
         |_, args| {
-            let (wanted, actual) = (args.text(0)?, args.value(1).type_name());
+            let wanted = args.text(0)?;
+            let actual = args.value(1).type_name();
             Ok(Value::Bool(
                 wanted == actual || actual.strip_prefix('*') == Some(&*wanted),
             ))

@@ -63,7 +63,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`sprig_unset $map \"a\"`: removes a key from the map, and returns the map.",
         |pass, args| {
-            let (target, key) = (args.map(0)?, args.text(1)?);
+            let target = args.map(0)?;
+            let key = args.text(1)?;
             pass.modify(&target, |entries| drop(entries.remove(&*key)));
             Ok(Value::Map(target))
         },
@@ -152,7 +153,8 @@ fn maps_from(args: Args<'_>, first: usize) -> Result<Vec<Map>, String> {
 }
 
 fn select_keys(args: Args<'_>, include: bool) -> FunctionResult {
-    let (entries, keys) = (args.map(0)?.entries(), to_strings(args.from(1)));
+    let entries = args.map(0)?.entries();
+    let keys = to_strings(args.from(1));
     let wanted = |key: &str| keys.iter().any(|item| item == key) == include;
     let selected = entries.iter().filter(|(key, _)| wanted(key));
     map(selected.map(|(key, value)| (key.clone(), value.clone())))

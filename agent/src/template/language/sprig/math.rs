@@ -329,7 +329,8 @@ impl Decimal {
             ..self
         };
         let common = scaled.exponent.min(other.exponent);
-        let (dividend, divisor) = (scaled.digits_at(common)?, other.digits_at(common)?);
+        let dividend = scaled.digits_at(common)?;
+        let divisor = other.digits_at(common)?;
         // Round half away from zero.
         let doubled = dividend.checked_mul(2)?.checked_div(divisor)?;
         Some(Self {

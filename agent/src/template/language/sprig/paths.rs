@@ -89,7 +89,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
 
 /// Returns the shortest equivalent path, like Go's `path.Clean`.
 pub fn clean_path(path: &str) -> String {
-    let (root, mut segments) = (if path.starts_with('/') { "/" } else { "" }, Vec::new());
+    let root = if path.starts_with('/') { "/" } else { "" };
+    let mut segments = Vec::new();
     for segment in path.split('/') {
         match segment {
             "" | "." => {}
@@ -106,9 +107,10 @@ pub fn clean_path(path: &str) -> String {
 
 fn decode(text: &str) -> Result<String, String> {
     let starts_with_hex = |rest: &str| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2;
-    match text.split('%').skip(1).all(starts_with_hex) {
-        true => Ok(to_text(&percent_decode_str(text).collect::<Vec<_>>())),
-        false => Err("the URL has an invalid % escape".to_owned()),
+    if text.split('%').skip(1).all(starts_with_hex) {
+        Ok(to_text(&percent_decode_str(text).collect::<Vec<_>>()))
+    } else {
+        Err("the URL has an invalid % escape".to_owned())
     }
 }
 
@@ -177,11 +179,9 @@ fn join_url(parts: &Map) -> FunctionResult {
         "" => String::new(),
         _ => format!("{prefix}{text}{suffix}"),
     };
-    let (scheme, opaque, path) = (
-        part("scheme")?,
-        part("opaque")?,
-        encode(&part("path")?, PATH),
-    );
+    let scheme = part("scheme")?;
+    let opaque = part("opaque")?;
+    let path = encode(&part("path")?, PATH);
     let authority = around("", &normalize_userinfo(&part("userinfo")?)?, "@") + &part("host")?;
     let location = match (authority.as_str(), path.as_str()) {
         _ if !opaque.is_empty() => opaque,
@@ -189,10 +189,8 @@ fn join_url(parts: &Map) -> FunctionResult {
         ("", _) | (_, "") => format!("//{authority}{path}"),
         _ => format!("//{authority}/{}", path.strip_prefix('/').unwrap_or(&path)),
     };
-    let (query, fragment) = (
-        around("?", &part("query")?, ""),
-        around("#", &encode(&part("fragment")?, FRAGMENT), ""),
-    );
+    let query = around("?", &part("query")?, "");
+    let fragment = around("#", &encode(&part("fragment")?, FRAGMENT), "");
     text(format!(
         "{}{location}{query}{fragment}",
         around("", &scheme, ":")

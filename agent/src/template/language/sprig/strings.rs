@@ -82,13 +82,15 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`. | sprig_trunc 5`: keeps the first bytes, or the last if the count is negative.",
         |_, args| {
-            let (count, value) = (args.number(0)?, args.bytes(1)?);
+            let count = args.number(0)?;
+            let value = args.bytes(1)?;
             let size = usize::try_from(count.unsigned_abs())
                 .unwrap_or(usize::MAX)
                 .min(value.len());
-            text(to_text(match count < 0 {
-                true => value.split_at(value.len() - size).1,
-                false => value.split_at(size).0,
+            text(to_text(if count < 0 {
+                value.split_at(value.len() - size).1
+            } else {
+                value.split_at(size).0
             }))
         },
     ),
@@ -97,10 +99,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (3, 3),
         "`. | sprig_substr 1 3`: returns a range of bytes. A negative bound means the start or the end.",
         |_, args| {
-            let (start, value) = (
-                usize::try_from(args.number(0)?).unwrap_or_default(),
-                args.bytes(2)?,
-            );
+            let start = usize::try_from(args.number(0)?).unwrap_or_default();
+            let value = args.bytes(2)?;
             let part = value.get(start..args.limit(1)?.min(value.len()));
             text(to_text(part.ok_or("the start is after the end")?))
         },

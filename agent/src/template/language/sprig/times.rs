@@ -77,7 +77,8 @@ fn parse_duration(text: &str) -> Option<Duration> {
 
 /// Formats a duration as Go does, such as `1h0m5s`.
 fn format_seconds(seconds: i64) -> String {
-    let (sign, total) = (if seconds < 0 { "-" } else { "" }, seconds.unsigned_abs());
+    let sign = if seconds < 0 { "-" } else { "" };
+    let total = seconds.unsigned_abs();
     match (total / 3_600, total / 60 % 60, total % 60) {
         (0, 0, seconds) => format!("{sign}{seconds}s"),
         (0, minutes, seconds) => format!("{sign}{minutes}m{seconds}s"),

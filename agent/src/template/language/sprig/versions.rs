@@ -44,7 +44,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         (2, 2),
         "`. | sprig_semverCompare \">=1.2, <2\"`: returns whether a version satisfies a constraint.",
         |_, args| {
-            let (constraint, version) = (args.text(0)?, parse_version(args.value(1))?);
+            let constraint = args.text(0)?;
+            let version = parse_version(args.value(1))?;
             let results: Option<Vec<_>> = constraint
                 .split("||")
                 .map(|all| satisfies_all(&version, all))
@@ -93,7 +94,8 @@ fn satisfies_all(version: &Version, comparisons: &str) -> Option<bool> {
         .filter(|word| !word.is_empty())
         .peekable();
     words.peek()?;
-    let (mut is_satisfied, mut allows_prerelease) = (true, false);
+    let mut is_satisfied = true;
+    let mut allows_prerelease = false;
     while let Some(word) = words.next() {
         let bound = word.trim_start_matches(|c| "=!<>~^-".contains(c));
         let operator = match word.strip_suffix(bound)? {

@@ -101,10 +101,12 @@ fn classify(c: char) -> Class {
 /// Splits a string into runs of one class. An uppercase letter before a lowercase one starts a run
 /// that includes the lowercase letters.
 fn runs(value: &str) -> Vec<(Class, String)> {
-    let (mut runs, mut previous) = (Vec::<(Class, String)>::new(), None);
+    let mut runs = Vec::<(Class, String)>::new();
+    let mut previous = None;
     let mut characters = value.chars().peekable();
     while let Some(c) = characters.next() {
-        let (class, next) = (classify(c), characters.peek().copied().map(classify));
+        let class = classify(c);
+        let next = characters.peek().copied().map(classify);
         let continues = match (previous, class) {
             (Some(Class::Upper), Class::Upper) => next != Some(Class::Lower),
             (Some(Class::Upper), Class::Lower) => true,
@@ -151,7 +153,8 @@ fn separated(value: &str, connector: char) -> String {
 /// of uppercase letters becomes lowercase.
 fn pascal_case(value: &str) -> String {
     let is_connector = |c: char| classify(c) == Class::Connector;
-    let (mut output, mut has_word) = (String::new(), false);
+    let mut output = String::new();
+    let mut has_word = false;
     for piece in value.split_inclusive(is_connector) {
         let mut characters = piece.chars();
         let Some(first) = characters.next().filter(|first| !is_connector(*first)) else {

@@ -38,12 +38,13 @@ fn log_in_with(extensions: [Vec<CustomExtension>; 3]) -> Result<CreatedToken, Re
     let [for_root, for_ca, for_leaf] = extensions;
     let ca = |name, issuer, extensions: Vec<CustomExtension>| {
         Identity::new(name, issuer, |params| {
-            match extensions
+            if extensions
                 .iter()
                 .any(|one| one.oid_components().eq([2, 5, 29, 19]))
             {
-                true => params.is_ca = IsCa::NoCa,
-                false => make_ca(params),
+                params.is_ca = IsCa::NoCa;
+            } else {
+                make_ca(params);
             }
             params.custom_extensions = extensions;
         })
@@ -96,9 +97,10 @@ fn certificate_policies_are_processed() {
         (no_mapping, mapped(), Some(SILVER), false),
     ] {
         let result = log_in_with([root, ca, Vec::from_iter(leaf.map(policy))]);
-        match is_accepted {
-            true => drop(result.unwrap()),
-            false => assert_fails(result, "lacks a certificate policy"),
+        if is_accepted {
+            drop(result.unwrap())
+        } else {
+            assert_fails(result, "lacks a certificate policy")
         }
     }
 }
@@ -141,9 +143,10 @@ fn name_constraints_apply_to_uris_and_email_addresses() {
         let constraints = critical(30, sequence(&[&element(constructed(0), &[subtree])]));
         let names = critical(17, element(SEQUENCE, &[element(tag, &[name])]));
         let result = log_in_with([vec![constraints], vec![], vec![names]]);
-        match is_accepted {
-            true => drop(result.unwrap()),
-            false => assert_fails(result, "name constraints"),
+        if is_accepted {
+            drop(result.unwrap())
+        } else {
+            assert_fails(result, "name constraints")
         }
     }
 }

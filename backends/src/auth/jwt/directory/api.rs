@@ -158,9 +158,10 @@ impl<'r, 'a> Api<'r, 'a> {
 
     /// Returns the link or token of the next page, unless this is the last one.
     pub fn next_page<'v>(&self, value: &'v Value) -> Result<Option<&'v str>, RequestError> {
-        match value.is_null() || value == "" {
-            true => Ok(None),
-            false => self.text(value).map(Some),
+        if value.is_null() || value == "" {
+            Ok(None)
+        } else {
+            self.text(value).map(Some)
         }
     }
 }

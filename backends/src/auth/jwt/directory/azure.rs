@@ -114,9 +114,10 @@ impl Graph<'_, '_> {
         let url = format!("{}/v1.0/me?$select=id", self.endpoint);
         let me = self.api.send(self.query(url, None))?;
         let owner = me.body["id"].as_str().filter(|_| me.status == 200);
-        match owner.is_some_and(|owner| owner.eq_ignore_ascii_case(id)) {
-            true => Ok("me".to_owned()),
-            false => Ok(format!("users/{id}")),
+        if owner.is_some_and(|owner| owner.eq_ignore_ascii_case(id)) {
+            Ok("me".to_owned())
+        } else {
+            Ok(format!("users/{id}"))
         }
     }
 

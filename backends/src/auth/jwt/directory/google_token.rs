@@ -133,10 +133,12 @@ fn obtain_as_node(
     request: &Request<'_>,
     settings: &Gsuite,
 ) -> Result<DirectoryAccess, RequestError> {
-    let (principal, admin) = (&settings.principal, &settings.admin);
-    let scopes = match principal.is_empty() {
-        true => SCOPES,
-        false => &[PLATFORM_SCOPE],
+    let principal = &settings.principal;
+    let admin = &settings.admin;
+    let scopes = if principal.is_empty() {
+        SCOPES
+    } else {
+        &[PLATFORM_SCOPE]
     };
     let identity = request.call_external(ExternalCall::GoogleIdentity(scopes))?;
     let ExternalResult::GoogleIdentity(Some(identity)) = identity else {
@@ -147,7 +149,8 @@ fn obtain_as_node(
     let origin = identity.api_endpoint.as_deref();
     let mut iam = Api::new(request, "Google's IAM Credentials API", IAM_ADVICE);
     let mut call_iam = |method: &str, body: Value, result: &str| {
-        let (origin, account) = (origin.unwrap_or(IAM_ENDPOINT), escape(principal));
+        let origin = origin.unwrap_or(IAM_ENDPOINT);
+        let account = escape(principal);
         let url = format!("{origin}/v1/projects/-/serviceAccounts/{account}:{method}");
         let response = iam.fetch(query(url, &identity.token, Some(&body)))?;
         let text = iam.text(&response[result]);

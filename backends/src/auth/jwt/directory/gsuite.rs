@@ -78,7 +78,8 @@ impl Directory<'_, '_> {
     fn query(&self, path: &str, parameters: &[(&str, &str)]) -> HttpsRequest {
         let mut parameters = parameters.to_vec();
         parameters.retain(|(_, value)| !value.is_empty());
-        let (endpoint, parameters) = (&self.access.endpoint, encode_parameters(&parameters));
+        let endpoint = &self.access.endpoint;
+        let parameters = encode_parameters(&parameters);
         let url = format!("{endpoint}/admin/directory/v1/{path}?{parameters}");
         query(url, &self.access.token, None)
     }
@@ -105,7 +106,8 @@ impl Directory<'_, '_> {
     /// Returns the addresses of the user's groups. It lists a whole level of nesting before the
     /// next, so each group counts at its smallest depth.
     fn groups(&mut self, user: String) -> Result<Groups, RequestError> {
-        let (mut groups, mut members) = (Groups::default(), vec![user]);
+        let mut groups = Groups::default();
+        let mut members = vec![user];
         for _ in 0..=self.settings.depth_max {
             members = self.add_direct_groups(members, &mut groups)?;
             if members.is_empty() {

@@ -37,11 +37,12 @@ impl Groups {
     /// Adds a group, and returns whether it is new.
     fn insert(&mut self, name: &str) -> Result<bool, RequestError> {
         let is_new = self.0.insert(name.to_owned());
-        match self.0.len() > JWT_FETCHED_GROUPS_MAX {
-            true => Err(external_rejection(&format!(
+        if self.0.len() > JWT_FETCHED_GROUPS_MAX {
+            Err(external_rejection(&format!(
                 "the user is in more than {JWT_FETCHED_GROUPS_MAX} groups"
-            ))),
-            false => Ok(is_new),
+            )))
+        } else {
+            Ok(is_new)
         }
     }
 }

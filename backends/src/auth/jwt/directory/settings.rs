@@ -62,9 +62,10 @@ fn invalid(name: &str, problem: &str) -> RequestError {
 /// Parses a URL that will receive credentials.
 pub(super) fn secure_url(text: &str) -> Result<HttpUrl, &'static str> {
     let url = HttpUrl::parse(text)?;
-    match url.is_tls() || url.is_loopback() {
-        true => Ok(url),
-        false => Err("must use https"),
+    if url.is_tls() || url.is_loopback() {
+        Ok(url)
+    } else {
+        Err("must use https")
     }
 }
 
@@ -144,9 +145,10 @@ impl ProviderConfig {
     }
 
     pub(super) fn directory(&self) -> Result<Option<Directory>, RequestError> {
-        match self.json.is_empty() {
-            true => Ok(None),
-            false => Directory::parse(self.members()?).map(Some),
+        if self.json.is_empty() {
+            Ok(None)
+        } else {
+            Directory::parse(self.members()?).map(Some)
         }
     }
 
@@ -174,7 +176,8 @@ impl ProviderConfig {
             );
             return Err(invalid("directory_endpoint", &problem));
         }
-        let (has_key, has_principal) = (!key.is_empty(), !gsuite.principal.is_empty());
+        let has_key = !key.is_empty();
+        let has_principal = !gsuite.principal.is_empty();
         let warnings = [
             (
                 has_key && has_principal,

@@ -105,7 +105,8 @@ pub(super) fn start(
         RequestError::invalid("missing client_nonce, which the role's device flow requires")
     })?;
     let endpoint = Provider::cached(request, config).endpoint(DEVICE_ENDPOINT)?;
-    let (scope, max_age) = (scope(role), role.max_age.to_string());
+    let scope = scope(role);
+    let max_age = role.max_age.to_string();
     let mut parameters = vec![("scope", scope.as_str())];
     parameters.extend((role.max_age > 0).then_some(("max_age", max_age.as_str())));
     let form = encode_parameters(&parameters);
@@ -129,7 +130,9 @@ pub(super) fn start(
     };
     // Google writes `url` for `uri`.
     let names = ["uri_complete", "url_complete", "uri", "url"];
-    let url = (names.iter()).find_map(|name| text(&format!("verification_{name}")));
+    let url = names
+        .iter()
+        .find_map(|name| text(&format!("verification_{name}")));
     let url = url.filter(|url| {
         url.starts_with("https://")
             || (url.starts_with("http://") && endpoint.starts_with("http://"))
@@ -164,7 +167,8 @@ pub(super) fn start(
 /// Asks the provider whether the user has approved the login, and if so completes it.
 pub(crate) fn poll(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let login = Callback::load(request, load_config(request)?, true)?;
-    let (config, state) = (&login.config, &login.state);
+    let config = &login.config;
+    let state = &login.state;
     login.check_client_nonce(request)?;
     let (Some(grant), None) = (state.device_grant(config), state.record(request)?) else {
         return Err(invalid_state());

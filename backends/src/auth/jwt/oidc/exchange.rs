@@ -60,7 +60,9 @@ fn send<'a>(
         request: outgoing,
         mode: HttpMode::AtMostOnce,
     })?;
-    Ok((response.ok()).map(|response| (response.status, response.body.as_slice())))
+    Ok(response
+        .ok()
+        .map(|response| (response.status, response.body.as_slice())))
 }
 
 /// Posts a form once, with the client's credentials. Returns the status and the JSON body, or `None`

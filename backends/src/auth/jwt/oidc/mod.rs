@@ -105,12 +105,13 @@ const FORM_POST_PAGE: &str = "<!DOCTYPE html>\n<html lang=\"en\"><title>Tenure</
 
 fn load_config(request: &Request<'_>) -> Result<Config, RequestError> {
     let config = Config::load(request)?;
-    match config.client_id.is_empty() {
-        true => Err(RequestError::invalid(
+    if config.client_id.is_empty() {
+        Err(RequestError::invalid(
             "OIDC login is not configured for this mount; set oidc_discovery_url, oidc_client_id \
              and oidc_client_secret",
-        )),
-        false => Ok(config),
+        ))
+    } else {
+        Ok(config)
     }
 }
 
@@ -172,7 +173,8 @@ fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> Stri
     let scope = scope(role);
     let challenge = digest(&SHA256, state.code_verifier(config).as_bytes());
     let challenge = URL_SAFE_NO_PAD.encode(challenge);
-    let (nonce, parameter) = (state.nonce(config), state.to_parameter(config));
+    let nonce = state.nonce(config);
+    let parameter = state.to_parameter(config);
     let max_age = role.max_age.to_string();
     let mut parameters = vec![
         ("client_id", config.client_id.as_str()),
@@ -181,13 +183,14 @@ fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> Stri
         ("state", parameter.as_str()),
         ("nonce", nonce.as_str()),
     ];
-    match config.uses_implicit_flow() {
-        true => parameters.push(("response_type", "id_token")),
-        false => parameters.extend([
+    if config.uses_implicit_flow() {
+        parameters.push(("response_type", "id_token"));
+    } else {
+        parameters.extend([
             ("response_type", "code"),
             ("code_challenge", challenge.as_str()),
             ("code_challenge_method", "S256"),
-        ]),
+        ]);
     }
     if config.uses_form_post() {
         parameters.push(("response_mode", "form_post"));
@@ -224,11 +227,12 @@ impl Callback {
 
     fn check_client_nonce(&self, request: &Request<'_>) -> Result<(), RequestError> {
         let client_nonce = request.text(&CLIENT_NONCE)?.unwrap_or_default();
-        match self.state.accepts_client_nonce(&self.config, &client_nonce) {
-            true => Ok(()),
-            false => Err(RequestError::invalid(
+        if self.state.accepts_client_nonce(&self.config, &client_nonce) {
+            Ok(())
+        } else {
+            Err(RequestError::invalid(
                 "invalid client_nonce: it differs from the one that started the login",
-            )),
+            ))
         }
     }
 
@@ -307,7 +311,8 @@ impl Callback {
     /// Checks that an ID token was issued to this client for this login (OpenID Connect Core,
     /// section 3.1.3.7).
     fn check_id_token(&self, request: &Request<'_>, claims: &Claims) -> Result<(), RequestError> {
-        let (config, now) = (&self.config, request.context.now);
+        let config = &self.config;
+        let now = request.context.now;
         claims.check_issuer(&config.bound_issuer)?;
         let is_for_other_party = claims.text("azp").is_some_and(|id| id != config.client_id);
         if !claims.has_audience(&config.client_id) || is_for_other_party {

@@ -48,9 +48,10 @@ fn google(request: &HttpsRequest) -> (u16, Value) {
             let claims = assertion.verify(keys.unwrap().into_iter()).unwrap();
             assert_eq!(claims["aud"], request.url);
             assert_eq!(claims["iss"], "tenure@project.test");
-            match claims["sub"] == "admin@acme.test" {
-                true => (200, json!({"access_token": "directory"})),
-                false => (401, json!({"error": "unauthorized_client"})),
+            if claims["sub"] == "admin@acme.test" {
+                (200, json!({"access_token": "directory"}))
+            } else {
+                (401, json!({"error": "unauthorized_client"}))
             }
         }
         (":signJwt", "Bearer node") => {

@@ -68,13 +68,14 @@ fn mock_api_server(cluster: &mut TestCluster, status: u16, known: &str) -> Recor
     cluster.https_mock = Box::new(move |request| {
         recorded.borrow_mut().push(request.clone());
         let review: Value = serde_json::from_slice(&request.body).unwrap();
-        let review_status = match review["spec"]["token"] == known.as_str() {
-            true => json!({
+        let review_status = if review["spec"]["token"] == known.as_str() {
+            json!({
                 "authenticated": true,
                 "user": { "username": "system:serviceaccount:shop:orders", "uid": "orders-uid" },
                 "audiences": review["spec"]["audiences"],
-            }),
-            false => json!({ "error": "[invalid bearer token, unknown]" }),
+            })
+        } else {
+            json!({ "error": "[invalid bearer token, unknown]" })
         };
         Some((
             status,

@@ -56,7 +56,8 @@ fn check_rollback(
 ) -> Result<(), RequestError> {
     let require =
         |feature| cluster_version::require(request.context.view, ClusterVersion::V5, feature);
-    let (fields, plugin) = (Connection::FIELD, connection.plugin());
+    let fields = Connection::FIELD;
+    let plugin = connection.plugin();
     let mut parameters = connection.url.split(['?', '&', ' ']);
     let is_new_syntax = parameters.any(|parameter| parameter.starts_with("database="))
         || (plugin.url_warning)(&connection.url).is_some();
@@ -80,7 +81,8 @@ fn check_rollback(
 }
 
 pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (name, fields) = (request.segment("name"), Connection::FIELD);
+    let name = request.segment("name");
+    let fields = Connection::FIELD;
     let found = request.get::<Connection>(name)?;
     if found.is_none() && request.text(&fields.plugin_name)?.is_none() {
         return Err(RequestError::argument(
@@ -91,10 +93,12 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut connection = found.unwrap_or_else(Connection::with_defaults);
     let old_url = connection.url.clone();
     let old_ca = connection.tls_ca.clone();
-    let (old_target, old_user) = (connection.target(), connection.username.clone());
+    let old_target = connection.target();
+    let old_user = connection.username.clone();
     connection.update_plugin(request)?;
-    let (used_fields, ignored_fields): (Vec<Field>, Vec<Field>) =
-        (FIELDS.iter()).partition(|field| connection.plugin().supports(field.name));
+    let (used_fields, ignored_fields): (Vec<Field>, Vec<Field>) = FIELDS
+        .iter()
+        .partition(|field| connection.plugin().supports(field.name));
     unsupported::reject(request, &used_fields)?;
     connection.update(request)?;
     connection.check_template(request)?;
@@ -106,7 +110,9 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         || old_user != connection.username
         || old_target != connection.target();
     if changes_login
-        && (change.as_ref()).is_some_and(|change| change.is_in_flight(request.context.now))
+        && change
+            .as_ref()
+            .is_some_and(|change| change.is_in_flight(request.context.now))
     {
         return Err(rotation_pending_error());
     }
@@ -150,7 +156,8 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         .iter()
         .filter(|field| request.is_given(field))
     {
-        let (field, plugin) = (field.name, connection.plugin().name);
+        let field = field.name;
+        let plugin = connection.plugin().name;
         warnings.push(format!(
             "{field} was ignored: it does not apply to {plugin}"
         ));
@@ -196,9 +203,10 @@ fn check_admin(
         DatabaseOutcome::Unreachable(problem) => {
             let problem =
                 format!("failed to check that the admin can revoke the existing users: {problem}");
-            match verify_connection {
-                true => Err(RequestError::argument(Connection::FIELD.url.name, problem)),
-                false => Ok(Some(problem)),
+            if verify_connection {
+                Err(RequestError::argument(Connection::FIELD.url.name, problem))
+            } else {
+                Ok(Some(problem))
             }
         }
     }
@@ -230,7 +238,8 @@ impl Connection {
     /// Applies `plugin_name` ahead of the other fields, which depend on it. The driver cannot change
     /// while a password rotation is unfinished or issued users exist.
     fn update_plugin(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
-        let (view, old_driver) = (request.context.view, self.plugin().driver);
+        let view = request.context.view;
+        let old_driver = self.plugin().driver;
         if let Some(name) = parse_plugin(request, &Self::FIELD.plugin_name)? {
             self.plugin_name = name;
         }

@@ -32,17 +32,18 @@ impl Connection {
 
     /// Rejects a role that is not in `allowed_roles`.
     pub fn check_role(&self, role: &str) -> Result<(), RequestError> {
-        match self
+        if self
             .allowed_roles
             .iter()
             .any(|pattern| glob_matches(pattern, role))
         {
-            true => Ok(()),
-            false => Err(RequestError::new(
+            Ok(())
+        } else {
+            Err(RequestError::new(
                 ErrorKind::FailedPrecondition,
                 "ROLE_NOT_ALLOWED",
                 "the role is not in the connection's allowed_roles",
-            )),
+            ))
         }
     }
 
@@ -115,13 +116,14 @@ impl Connection {
                 return Err(RequestError::argument(field.name, problem));
             }
         }
-        match (self.plugin().has_literal_credentials)(&self.url) {
-            false => Ok(()),
-            true => Err(RequestError::argument(
+        if (self.plugin().has_literal_credentials)(&self.url) {
+            Err(RequestError::argument(
                 Self::FIELD.url.name,
                 "contains literal credentials; replace them with {{username}} and \
                  {{password}} first",
-            )),
+            ))
+        } else {
+            Ok(())
         }
     }
 }

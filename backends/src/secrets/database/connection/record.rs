@@ -146,7 +146,8 @@ impl Connection {
 
     /// Applies the TLS fields that depend on the plugin or on each other, and requires a URL.
     fn complete(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
-        let (fields, plugin) = (Self::FIELD, self.plugin());
+        let fields = Self::FIELD;
+        let plugin = self.plugin();
         if !plugin.supports(fields.tls_server_name.name) {
             self.tls_server_name.clear();
         }
@@ -165,19 +166,22 @@ impl Connection {
             }
             self.tls_certificate = format!("{}\n{key}", self.tls_certificate);
         }
-        match self.url.is_empty() {
-            true => Err(RequestError::argument(
+        if self.url.is_empty() {
+            Err(RequestError::argument(
                 fields.url.name,
                 "this field is required",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
     /// Redacts the URL, and gives the response Vault's layout: most settings are nested in
     /// `connection_details`.
     fn arrange_response(&self, data: &mut Value) {
-        let (fields, plugin, mut details) = (Self::FIELD, self.plugin(), data.take());
+        let fields = Self::FIELD;
+        let plugin = self.plugin();
+        let mut details = data.take();
         details[fields.url.name] = (plugin.redact_url)(&self.url).into();
         details[fields.max_open_connections.name] = match self.requested_connections_max {
             0 => json!(self.connections_max),

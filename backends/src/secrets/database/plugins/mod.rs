@@ -15,7 +15,8 @@ const PLUGINS: &[Plugin] = &[
 
 /// The valid values of `plugin_name`.
 pub(super) const NAMES: [&str; PLUGINS.len()] = {
-    let (mut names, mut index) = ([""; PLUGINS.len()], 0);
+    let mut names = [""; PLUGINS.len()];
+    let mut index = 0;
     while index < names.len() {
         names[index] = PLUGINS[index].name;
         index += 1;
@@ -67,7 +68,10 @@ impl Plugin {
     pub fn named(name: &str) -> &'static Self {
         match name {
             "" => DEFAULT,
-            _ => (PLUGINS.iter().find(|plugin| plugin.name == name)).unwrap_or(UNKNOWN),
+            _ => PLUGINS
+                .iter()
+                .find(|plugin| plugin.name == name)
+                .unwrap_or(UNKNOWN),
         }
     }
 
@@ -79,7 +83,8 @@ impl Plugin {
 
     /// Rejects a user name that is not safe to substitute into SQL statements.
     pub fn check_username(&self, name: &str) -> Result<(), String> {
-        let (bytes_max, characters) = (self.username_bytes_max, self.unsafe_characters);
+        let bytes_max = self.username_bytes_max;
+        let characters = self.unsafe_characters;
         let is_unsafe = |c: char| c.is_control() || characters.contains(c);
         if name.is_empty() || name.len() > bytes_max || name.contains(is_unsafe) {
             let characters: String = characters.chars().flat_map(|c| [' ', c]).collect();

@@ -59,7 +59,10 @@ fn has_literal_credentials(url: &str) -> bool {
 fn url_warning(url: &str) -> Option<&'static str> {
     let (_, parameters) = url.trim().rsplit_once('/')?.1.split_once('?')?;
     let lacks_value = |parameter: &str| !parameter.is_empty() && !parameter.contains('=');
-    (parameters.split('&').any(lacks_value)).then_some("a parameter without `=` is ignored")
+    parameters
+        .split('&')
+        .any(lacks_value)
+        .then_some("a parameter without `=` is ignored")
 }
 
 /// Returns the address. Accounts belong to the server, so the database name does not matter.

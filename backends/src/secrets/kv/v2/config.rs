@@ -13,12 +13,15 @@ const DELETION_DISABLED: &str = "-1s";
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = stored_config(request)?;
+    let delete_after = if config.keeps_versions {
+        DELETION_DISABLED.to_owned()
+    } else {
+        go_duration(config.delete_after)
+    };
+
     let data = json!({
         "cas_required": config.cas_required,
-        "delete_version_after": match config.keeps_versions {
-            true => DELETION_DISABLED.to_owned(),
-            false => go_duration(config.delete_after),
-        },
+        "delete_version_after": delete_after,
         "max_versions": config.max_versions.unwrap_or(0),
         "metadata_cas_required": config.metadata_cas_required,
     });
@@ -42,7 +45,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         config.delete_after = Some(after).filter(|after| !after.is_zero());
         config.keeps_versions = false;
     }
-    let (barrier, id) = (request.context.view.barrier(), request.mount.id);
-    (request.txn).insert::<KvConfigs>(barrier, &id, &config, request.random)?;
+    let barrier = request.context.view.barrier();
+    let id = request.mount.id;
+    request
+        .txn
+        .insert::<KvConfigs>(barrier, &id, &config, request.random)?;
     Ok(Reply::default())
 }

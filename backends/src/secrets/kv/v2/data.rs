@@ -66,9 +66,10 @@ fn read_version(
     let secret = VersionedSecret::load(scope)?.ok_or(NOT_FOUND)?;
     let info = secret.version(version).ok_or(NOT_FOUND)?;
     let metadata = secret.version_json(info);
-    let data = match info.is_readable(context.now) {
-        false => None,
-        true => secret.data(context.view, info.version)?,
+    let data = if info.is_readable(context.now) {
+        secret.data(context.view, info.version)?
+    } else {
+        None
     };
     let Some(data) = data else {
         return Ok(Reply {
@@ -98,15 +99,17 @@ pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let context = request.context;
     let secret = VersionedSecret::load(request)?.ok_or(NOT_FOUND)?;
     let latest = secret.version(0).ok_or(NOT_FOUND)?;
-    let old = match latest.is_readable(context.now) {
-        true => secret.data(context.view, latest.version)?,
-        false => None,
+    let old = if latest.is_readable(context.now) {
+        secret.data(context.view, latest.version)?
+    } else {
+        None
     };
     let changes = request.object(&DATA)?.unwrap_or_default();
     let merged = json::merge(text(&old.ok_or(NOT_FOUND)?)?, changes)?;
-    match merged.len() > SECRET_DATA_BYTES_MAX {
-        true => Err(too_large(SECRET_DATA_BYTES_MAX)),
-        false => add_version(request, secret, &merged),
+    if merged.len() > SECRET_DATA_BYTES_MAX {
+        Err(too_large(SECRET_DATA_BYTES_MAX))
+    } else {
+        add_version(request, secret, &merged)
     }
 }
 
@@ -115,7 +118,8 @@ fn add_version(
     mut secret: VersionedSecret,
     data: &str,
 ) -> Result<Reply, RequestError> {
-    let (view, now) = (request.context.view, request.context.now);
+    let view = request.context.view;
+    let now = request.context.now;
     let config = stored_config(request)?;
     match cas(request)? {
         Some(cas) if cas != secret.record.current => return Err(CAS_MISMATCH_ERROR),
@@ -138,7 +142,8 @@ fn add_version(
     };
     record.versions.push(info);
     let pruned = prune(&mut secret, &config);
-    let (key, response) = (secret.key, secret.version_json(&info));
+    let key = secret.key;
+    let response = secret.version_json(&info);
     secret.store(request, SecretOperation::Write, &[info.version])?;
     if let Some(&newest) = pruned.last() {
         record_change(request, SecretOperation::Prune, &[newest], info.version)?;
@@ -147,8 +152,11 @@ fn add_version(
         request.txn.delete::<KvVersions>(&(key, version));
     }
     let data = Secret::new(data.as_bytes().to_vec());
-    let (barrier, key) = (view.barrier(), (key, info.version));
-    (request.txn).insert::<KvVersions>(barrier, &key, &data, request.random)?;
+    let barrier = view.barrier();
+    let key = (key, info.version);
+    request
+        .txn
+        .insert::<KvVersions>(barrier, &key, &data, request.random)?;
     let options = request.object(&OPTIONS)?.and_then(json::inner_object);
     let ignored = options.into_iter().flat_map(|options| options.into_keys());
     let ignored: Vec<_> = ignored.filter(|name| name != CAS.name).collect();

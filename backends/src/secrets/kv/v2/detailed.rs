@@ -22,10 +22,8 @@ use crate::{
 /// the caller cannot read, are an empty object. The page is filled in small steps, so that large
 /// metadata ends it early.
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let (context, caller) = (
-        request.context,
-        request.caller.ok_or(TokenError::InvalidToken)?,
-    );
+    let context = request.context;
+    let caller = request.caller.ok_or(TokenError::InvalidToken)?;
     let directory = [
         &[request.mount.path.as_str(), "metadata"],
         request.segments("path"),
@@ -54,7 +52,8 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         next_page: request.page.after.to_owned(),
         ..Reply::default()
     };
-    let (mut rows_left, mut bytes) = (request.page.limit, 0);
+    let mut rows_left = request.page.limit;
+    let mut bytes = 0;
     loop {
         let step = Page {
             after: &reply.next_page,

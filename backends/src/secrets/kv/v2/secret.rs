@@ -47,7 +47,8 @@ impl VersionedSecret {
 
     /// Returns whether the secret at the request's path exists, without decrypting it.
     pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, ReadError> {
-        let (view, key) = (scope.context.view, secret_path(scope).key());
+        let view = scope.context.view;
+        let key = secret_path(scope).key();
         Ok(view.get_stored::<KvMetadatas>(&key)?.is_some()
             || view.get_stored::<Secrets>(&key)?.is_some())
     }
@@ -158,10 +159,8 @@ impl VersionedSecret {
         versions: &[u64],
     ) -> Result<(), RequestError> {
         let context = request.context;
-        let (before, after) = (
-            &self.scheduled,
-            &scheduled_deletions(&self.record.versions, context.now),
-        );
+        let before = &self.scheduled;
+        let after = &scheduled_deletions(&self.record.versions, context.now);
         if before != after {
             let path = secret_path(request);
             reschedule_deletions(context.view, &mut request.txn, &path, before, after);
@@ -205,7 +204,8 @@ impl VersionedSecret {
 
     /// Deletes the secret and all of its versions.
     pub(super) fn delete(&self, request: &mut Request<'_>) -> Result<(), RequestError> {
-        let (view, path) = (request.context.view, secret_path(request));
+        let view = request.context.view;
+        let path = secret_path(request);
         let txn = &mut request.txn;
         reschedule_deletions(view, txn, &path, &self.scheduled, &[]);
         txn.delete::<Secrets>(&self.key);
@@ -218,13 +218,12 @@ impl VersionedSecret {
 
     /// Returns the custom metadata as it appears in responses.
     pub(super) fn custom_metadata_json(&self) -> Value {
-        match self.record.custom.is_empty() {
-            true => Value::Null,
-            false => {
-                let entries = self.record.custom.iter();
-                let entries = entries.map(|(key, value)| (key.to_owned(), value.into()));
-                Value::Object(entries.collect::<Map<_, _>>())
-            }
+        if self.record.custom.is_empty() {
+            Value::Null
+        } else {
+            let entries = self.record.custom.iter();
+            let entries = entries.map(|(key, value)| (key.to_owned(), value.into()));
+            Value::Object(entries.collect::<Map<_, _>>())
         }
     }
 

@@ -44,7 +44,8 @@ fn update_versions(
     let Some(mut secret) = VersionedSecret::load(request)? else {
         return Ok(Reply::default());
     };
-    let (mut changed, mut destroyed) = (Vec::new(), Vec::new());
+    let mut changed = Vec::new();
+    let mut destroyed = Vec::new();
     for number in numbers.into_iter().filter(|number| *number > 0) {
         let version = secret.version_mut(number);
         let Some(version) = version.filter(|version| !version.destroyed) else {

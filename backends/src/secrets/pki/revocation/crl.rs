@@ -115,7 +115,8 @@ pub(super) struct CrlHeader {
 
 impl CrlSigner {
     pub fn new(scope: &Scope<'_>, issuer: &Issuer) -> Result<Self, RequestError> {
-        let (key, certificate) = (issuer.key(scope)?, issuer.parse()?);
+        let key = issuer.key(scope)?;
+        let certificate = issuer.parse()?;
         if !issuer.signs_crls {
             let message = "the issuer has no CRL, because its usage does not include crl-signing";
             return Err(RequestError::invalid(message));
@@ -183,7 +184,9 @@ pub(super) fn signing_issuer<'a>(
     authority: &Authority,
 ) -> Option<&'a Issuer> {
     let can_sign = issuers.iter().filter(|issuer| {
-        let is_same = (issuer.parse()).is_ok_and(|one| Authority::of(&one) == *authority);
+        let is_same = issuer
+            .parse()
+            .is_ok_and(|one| Authority::of(&one) == *authority);
         is_same && issuer.signs_crls && !issuer.key_id.is_empty()
     });
     can_sign.min_by_key(|issuer| issuer.id != config.default_issuer)
@@ -213,9 +216,10 @@ impl<'a> Builder<'a> {
         signer: &Issuer,
     ) -> Result<Self, RequestError> {
         let authority = Authority::of(&signer.parse()?);
-        let entries = match settings.disable {
-            true => Vec::new(),
-            false => entries::load(request, &authority)?,
+        let entries = if settings.disable {
+            Vec::new()
+        } else {
+            entries::load(request, &authority)?
         };
         let revision = entries.last().map_or(0, |entry| entry.revision);
         // A URL template that cannot be filled yet must not keep revocations from being published.
@@ -243,7 +247,10 @@ impl<'a> Builder<'a> {
 
     /// Returns the entries that were revoked after one revision, up to another.
     fn entries_between(&self, after: u64, up_to: u64) -> &[Entry] {
-        let index = |revision| (self.entries).partition_point(|entry| entry.revision <= revision);
+        let index = |revision| {
+            self.entries
+                .partition_point(|entry| entry.revision <= revision)
+        };
         self.entries.get(index(after)..index(up_to)).unwrap_or(&[])
     }
 
@@ -270,10 +277,12 @@ impl<'a> Builder<'a> {
             CrlKind::Complete => &self.signatures.complete,
             CrlKind::Delta => &self.signatures.delta,
         };
-        let (settings, lifetime) = (self.settings, self.settings.expiry.seconds);
-        let margin = match settings.auto_rebuild {
-            true => settings.grace_period.seconds,
-            false => lifetime / 2,
+        let settings = self.settings;
+        let lifetime = self.settings.expiry.seconds;
+        let margin = if settings.auto_rebuild {
+            settings.grace_period.seconds
+        } else {
+            lifetime / 2
         };
         let may_lag = settings.auto_rebuild && kind == CrlKind::Complete;
         let missing = self.entries_between(crl.revision, self.required_revision);
@@ -345,7 +354,8 @@ pub(in crate::secrets::pki) fn fetch(
     issuer: &Issuer,
     kind: CrlKind,
 ) -> Result<Vec<u8>, RequestError> {
-    let (settings, issuers) = (CrlConfig::load(request)?, config.all_issuers(request)?);
+    let settings = CrlConfig::load(request)?;
+    let issuers = config.all_issuers(request)?;
     let signer = signing_issuer(config, &issuers, &Authority::of(&issuer.parse()?));
     // Without a signer, the builder reports why this issuer cannot sign.
     let mut builder = Builder::new(request, (config, &settings), signer.unwrap_or(issuer))?;
@@ -411,11 +421,14 @@ fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 fn rotate_delta(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let settings = CrlConfig::load(request)?;
     let mut reply = Reply::json(json!({ "success": true }).to_string());
-    match settings.enable_delta {
-        true => for_each_authority(request, &settings, |builder, request| {
+    if settings.enable_delta {
+        for_each_authority(request, &settings, |builder, request| {
             builder.fetch(request, CrlKind::Delta)
-        })?,
-        false => (reply.warnings).push("nothing was rebuilt, because enable_delta is off".into()),
+        })?;
+    } else {
+        reply
+            .warnings
+            .push("nothing was rebuilt, because enable_delta is off".into());
     }
     Ok(reply)
 }

@@ -98,7 +98,8 @@ pub(super) fn load(
     request: &Request<'_>,
     authority: &Authority,
 ) -> Result<Vec<Entry>, RequestError> {
-    let (names, mut entries) = (authority.names(), Vec::new());
+    let names = authority.names();
+    let mut entries = Vec::new();
     // Anyone can fetch a CRL, so a large one must not be built on a thread that serves requests.
     if is_large(request, names)? {
         request.begin_slow_plan()?;
@@ -168,9 +169,10 @@ pub(super) fn remove_expired(
         // Read the chunk again, to conflict with a step that adds to it.
         let mut chunk: Chunk = request.get(name)?.ok_or(MALFORMED)?;
         chunk.entries.retain(|entry| entry.not_after >= cutoff);
-        match chunk.entries.is_empty() {
-            true => request.delete::<Chunk>(name),
-            false => request.put(name, &chunk)?,
+        if chunk.entries.is_empty() {
+            request.delete::<Chunk>(name)
+        } else {
+            request.put(name, &chunk)?
         }
     }
     Ok(next)

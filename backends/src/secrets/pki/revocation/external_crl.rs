@@ -162,7 +162,8 @@ fn scalar(object: &Object<'_>, name: &str) -> Option<String> {
 
 /// Encodes and concatenates extensions. Returns `None` if one is malformed, reserved or repeated.
 fn encode_extensions(objects: &[&str]) -> Option<Vec<u8>> {
-    let (mut seen, mut der) = (RESERVED.to_vec(), Vec::new());
+    let mut seen = RESERVED.to_vec();
+    let mut der = Vec::new();
     for object in objects {
         let object = text::inner_object(object)?;
         let id = ObjectIdentifier::new(&scalar(&object, "id")?).ok();
@@ -203,7 +204,8 @@ fn encode_entry(object: &str) -> Result<(Serial, Vec<u8>), &'static str> {
 
 fn sign_list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let issuer = issuer(request)?;
-    let (mut serials, mut entries) = (BTreeSet::new(), Vec::new());
+    let mut serials = BTreeSet::new();
+    let mut entries = Vec::new();
     for object in request.objects(&REVOKED_CERTS)?.unwrap_or_default() {
         let number = entries.len() + 1;
         let invalid = |problem: &str| {

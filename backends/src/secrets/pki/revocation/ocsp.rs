@@ -130,9 +130,10 @@ fn responder(
         let first = query.certificates.first().zip(issuer.parse().ok());
         first.is_some_and(|(id, certificate)| id.names(&certificate))
     };
-    match issuers.iter().any(is_named) {
-        true => issuers.retain(is_named),
-        false => issuers.retain(|issuer| issuer.id == config.default_issuer),
+    if issuers.iter().any(is_named) {
+        issuers.retain(is_named);
+    } else {
+        issuers.retain(|issuer| issuer.id == config.default_issuer);
     }
     Ok(issuers.into_iter().find(|issuer| issuer.signs_ocsp))
 }
@@ -144,14 +145,18 @@ fn status(
     id: &CertId<'_>,
     issuer: &Certificate<'_>,
 ) -> Result<Vec<u8>, RequestError> {
-    let (good, unknown) = (vec![primitive(0), 0], vec![primitive(2), 0]);
+    let good = vec![primitive(0), 0];
+    let unknown = vec![primitive(2), 0];
     if !id.names(issuer) {
         return Ok(unknown);
     }
     let Some(revocation) = Revocation::load(request, &id.serial)? else {
         return Ok(good);
     };
-    if !(Authority::of(issuer).names()).contains(&revocation.authority.as_str()) {
+    if !Authority::of(issuer)
+        .names()
+        .contains(&revocation.authority.as_str())
+    {
         return Ok(unknown);
     }
     let revoked_at = generalized_time(revocation.revoked_at_ms / 1_000)?;
@@ -164,7 +169,8 @@ fn respond(
     query: &OcspRequest<'_>,
     issuer: &Issuer,
 ) -> Result<Reply, RequestError> {
-    let (certificate, key) = (issuer.parse()?, issuer.key(request)?);
+    let certificate = issuer.parse()?;
+    let key = issuer.key(request)?;
     let seconds = request.stable_now().as_seconds();
     let now = generalized_time(seconds)?;
     let next_update = match settings.ocsp_expiry.seconds {

@@ -283,12 +283,15 @@ fn revoke_requested(
 
 fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let issuers = Issuers::load(request)?;
-    let mut issuer = (issuers.config).issuer(request, request.segment("issuer_ref"))?;
+    let mut issuer = issuers
+        .config
+        .issuer(request, request.segment("issuer_ref"))?;
     let mut warnings = Vec::new();
     if issuer.revoked_at_ms == 0 {
         request.txn.mark_urgent(Urgency::Revocation);
         let certificate = issuer.parse()?;
-        let (serial, is_root) = (&certificate.serial, certificate.is_root());
+        let serial = &certificate.serial;
+        let is_root = certificate.is_root();
         let new = Revocation::new(request, &certificate, issuers.issuer_of(&certificate, ""))?;
         let earlier = Revocation::load(request, serial)?;
         if earlier.is_none() {

@@ -72,9 +72,10 @@ fn start(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "no tidy was started, because one is already in progress",
         ));
     }
-    let reply = match settings.has_operation() {
-        true => warning("tidy has started; read tidy-status for its progress"),
-        false => warning(format!("there is nothing to tidy: {NO_OPERATION}")),
+    let reply = if settings.has_operation() {
+        warning("tidy has started; read tidy-status for its progress")
+    } else {
+        warning(format!("there is nothing to tidy: {NO_OPERATION}"))
     };
     TidyRun::new(request, settings).save(request)?;
     request.follow_up(FollowUp::StartPeriodic(request.mount.id));

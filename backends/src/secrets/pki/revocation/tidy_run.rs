@@ -117,9 +117,10 @@ impl TidyRun {
     }
 
     fn tidy_crls(&mut self, request: &mut Request<'_>) -> Result<Option<Vec<u8>>, RequestError> {
-        match self.settings.is_on(&REVOKED_CERTS) {
-            true => entries::remove_expired(request, &self.cursor, self.cutoff(&REVOKED_BUFFER)),
-            false => Ok(None),
+        if self.settings.is_on(&REVOKED_CERTS) {
+            entries::remove_expired(request, &self.cursor, self.cutoff(&REVOKED_BUFFER))
+        } else {
+            Ok(None)
         }
     }
 
@@ -132,7 +133,8 @@ impl TidyRun {
         if !deletes && !counts {
             return Ok(None);
         }
-        let (config, mut next) = (Config::load(request)?, None);
+        let config = Config::load(request)?;
+        let mut next = None;
         for row in self.page::<Revocation>(request)? {
             if counts && !config.issuers.contains_key(&row.record.issuer_id) {
                 self.missing_issuers += 1;
@@ -160,7 +162,8 @@ impl TidyRun {
             return Ok(None);
         }
         let mut next = None;
-        let (cutoff, revoked_cutoff) = (self.cutoff(&SAFETY_BUFFER), self.cutoff(&REVOKED_BUFFER));
+        let cutoff = self.cutoff(&SAFETY_BUFFER);
+        let revoked_cutoff = self.cutoff(&REVOKED_BUFFER);
         for row in self.page::<StoredCertificate>(request)? {
             next = Some(row.cursor);
             if row.record.not_after >= cutoff.max(revoked_cutoff) {
@@ -179,7 +182,8 @@ impl TidyRun {
         if !self.settings.is_on(&EXPIRED_ISSUERS) {
             return Ok(None);
         }
-        let (config, mut expired) = (Config::load(request)?, Vec::new());
+        let config = Config::load(request)?;
+        let mut expired = Vec::new();
         for issuer in config.all_issuers(request)? {
             let is_expired = issuer.parse()?.not_after < self.cutoff(&ISSUER_BUFFER);
             if is_expired && issuer.id != config.default_issuer {

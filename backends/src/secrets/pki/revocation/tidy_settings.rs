@@ -180,9 +180,12 @@ impl TidySettings {
 
     /// Returns a field's value or its default.
     pub fn get(&self, field: &Field) -> u64 {
-        let default = || match field.name == REVOKED_BUFFER.name {
-            true => self.get(&SAFETY_BUFFER),
-            false => field.default.and_then(u64::from_default).unwrap_or(0),
+        let default = || {
+            if field.name == REVOKED_BUFFER.name {
+                self.get(&SAFETY_BUFFER)
+            } else {
+                field.default.and_then(u64::from_default).unwrap_or(0)
+            }
         };
         self.values.get(field.name).copied().unwrap_or_else(default)
     }
@@ -201,11 +204,11 @@ impl TidySettings {
             let Some(value) = read(request, field)? else {
                 continue;
             };
-            match field.name == REVOCATION_LIST.name {
-                true if value == 0 => None,
-                true => self.values.insert(REVOKED_CERTS.name.to_owned(), value),
-                false => self.values.insert(field.name.to_owned(), value),
-            };
+            if field.name != REVOCATION_LIST.name {
+                self.values.insert(field.name.to_owned(), value);
+            } else if value != 0 {
+                self.values.insert(REVOKED_CERTS.name.to_owned(), value);
+            }
         }
         Ok(())
     }

@@ -75,13 +75,14 @@ impl Comparer<'_> {
             .iter()
             .filter_map(|name| self.obstacle(name))
             .collect();
-        let differences = match causes.is_empty() || !obstacles.is_empty() {
-            true => obstacles,
-            false => differences(
+        let differences = if causes.is_empty() || !obstacles.is_empty() {
+            obstacles
+        } else {
+            differences(
                 &[0, 1].map(|side| self.compile(side, &names[side])),
                 self.ids,
                 self.names,
-            ),
+            )
         };
         if !differences.is_empty() {
             self.findings.differences.extend(differences);

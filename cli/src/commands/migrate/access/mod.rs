@@ -33,7 +33,8 @@ pub(super) async fn compare(migration: &Migration, mounts: &[Mount]) {
     if migration.fatal_error().is_some() {
         return;
     }
-    let (mut ids, mut has_changes) = (IdPairs::default(), false);
+    let mut ids = IdPairs::default();
+    let mut has_changes = false;
     migration.visit_seen(|name, kind, outcome| match kind {
         Kind::Secrets | Kind::Keys => ids.in_use.extend(uuids(name).map(str::to_owned)),
         _ => has_changes |= outcome.is_some_and(Outcome::is_write),
@@ -93,7 +94,8 @@ impl<'a> Comparison<'a> {
         target: &'a Snapshot,
         ids: IdPairs,
     ) -> Self {
-        let (logins, roles) = (HashMap::new(), HashMap::new());
+        let logins = HashMap::new();
+        let roles = HashMap::new();
         let mut this = Self {
             migration,
             mounts,
@@ -127,7 +129,8 @@ impl<'a> Comparison<'a> {
 
     /// Pairs auth methods by path, entities and groups by name, and aliases as a login does.
     fn pair_ids(&mut self) {
-        let (source, target) = (self.source, self.target);
+        let source = self.source;
+        let target = self.target;
         for (path, method) in &source.methods {
             if let Some(copy) = target.methods.get(path) {
                 self.ids.insert(&method.accessor, &copy.accessor);
@@ -157,14 +160,15 @@ impl<'a> Comparison<'a> {
 
     /// Returns the key under which Tenure's auth method finds an alias.
     fn login_key(&self, method: &'a str, name: &str) -> (&'a str, String) {
-        match self
+        if self
             .target
             .methods
             .get(method)
             .is_some_and(|method| method.ignores_case)
         {
-            true => (method, name.to_lowercase()),
-            false => (method, name.to_owned()),
+            (method, name.to_lowercase())
+        } else {
+            (method, name.to_owned())
         }
     }
 
@@ -245,7 +249,8 @@ impl<'a> Comparison<'a> {
 
     /// Compares each login of an entity. Returns whether there was anything to compare.
     fn compare_entity(&self, name: &str, entity: &'a Fields) -> bool {
-        let (source, target) = (self.source, self.target);
+        let source = self.source;
+        let target = self.target;
         let old = || source.subject(entity, strings(entity, "direct_group_ids"));
         let default = BTreeSet::from(["default".to_owned()]);
         if aliases(entity).next().is_none() {
@@ -296,7 +301,8 @@ impl<'a> Comparison<'a> {
     /// Returns Tenure's entity and subject after a login with one of the source's aliases. The auth
     /// method is assumed to report the same metadata and groups as it last did to the source.
     fn log_in(&self, method: &'a str, entity: &Fields, alias: &Fields) -> (Fields, Subject) {
-        let (source, target) = (self.source, self.target);
+        let source = self.source;
+        let target = self.target;
         let key = self.source_login_key(method, alias);
         let found = key.and_then(|key| self.logins.get(&key));
         let copy = found.map(|(copy, _)| (*copy).clone()).unwrap_or_default();

@@ -26,9 +26,10 @@ impl IdPairs {
 
     /// Returns the path in Tenure that corresponds to a path on the source.
     pub fn target_path(&self, path: &str) -> String {
-        match !names_identity(path) && uuids(path).any(|id| self.in_use.contains(id)) {
-            true => path.to_owned(),
-            false => replace(path, &self.to_target),
+        if !names_identity(path) && uuids(path).any(|id| self.in_use.contains(id)) {
+            path.to_owned()
+        } else {
+            replace(path, &self.to_target)
         }
     }
 

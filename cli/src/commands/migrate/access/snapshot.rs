@@ -102,7 +102,8 @@ impl Server<'_> {
             Err(_) if migration.skips(directory) => Vec::new(),
             names => names?,
         };
-        let (objects, failure) = (RefCell::new(HashMap::new()), RefCell::new(None));
+        let objects = RefCell::new(HashMap::new());
+        let failure = RefCell::new(None);
         let read = async |name: &String| {
             let path = format!("{directory}{name}");
             if failure.borrow().is_some() {
@@ -252,7 +253,8 @@ impl Snapshot {
 
 impl StoredPolicy {
     fn new(fields: &Fields, is_tenure: bool) -> Self {
-        let (source, options) = (text(fields, "policy"), template_options(fields, is_tenure));
+        let source = text(fields, "policy");
+        let options = template_options(fields, is_tenure);
         let directives = source
             .split("{{")
             .skip(1)

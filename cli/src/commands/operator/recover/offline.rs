@@ -35,7 +35,8 @@ fn describe(survivor: &SurvivingNode) -> String {
     let last_write = survivor.last_write_ms().map_or_else(
         || "none".to_owned(),
         |ms| {
-            let (seconds, subsec_millis) = (ms / 1_000, ms % 1_000);
+            let seconds = ms / 1_000;
+            let subsec_millis = ms % 1_000;
             time(&tenure_client::proto::Timestamp {
                 seconds: i64::try_from(seconds).unwrap_or(i64::MAX),
                 nanos: i32::try_from(subsec_millis * 1_000_000).unwrap_or(0),
@@ -50,7 +51,8 @@ fn describe(survivor: &SurvivingNode) -> String {
         ("This server".to_owned(), survivor.name().to_owned()),
         ("Last write".to_owned(), last_write),
         ("Last log entry".to_owned(), {
-            let (term, index) = (survivor.last_term(), survivor.last_index());
+            let term = survivor.last_term();
+            let index = survivor.last_index();
             format!("term {term}, index {index}")
         }),
         ("Members to remove".to_owned(), others.join(", ")),

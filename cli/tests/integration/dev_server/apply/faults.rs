@@ -58,9 +58,10 @@ impl Cluster for Connection<'_> {
         let is_write = matches!(request.method, Method::Post | Method::Delete);
         let step = format!("{:?} {}", request.method, request.path);
         let crashes = self.crashes.filter(|_| is_write);
-        let result = match crashes.is_some_and(|crashes| crashes.lock().unwrap().insert(step)) {
-            true => Err("crashed".to_owned()),
-            false => Ok(response),
+        let result = if crashes.is_some_and(|crashes| crashes.lock().unwrap().insert(step)) {
+            Err("crashed".to_owned())
+        } else {
+            Ok(response)
         };
         Box::pin(async { result })
     }

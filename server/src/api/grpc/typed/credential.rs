@@ -81,7 +81,8 @@ impl TypedCall for v1::IssueAwsCredentialRequest {
     default_mount!(AWS);
 
     fn translate(&self, _: Version) -> Result<GenericCall, Error> {
-        let (mount, role) = (self.mount(), segment("role", &self.role)?);
+        let mount = self.mount();
+        let role = segment("role", &self.role)?;
         let ttl = ttl("ttl", self.ttl.as_ref())?.requested();
         let data = RequestData::default()
             .optional("ttl", ttl.map_or(0, |ttl| ttl.as_seconds()))

@@ -24,9 +24,10 @@ impl RequestData {
 
     /// Adds a field, unless it has its type's default value.
     pub fn optional<T: Into<Value> + Default + PartialEq>(self, name: &str, value: T) -> Self {
-        match value == T::default() {
-            true => self,
-            false => self.with(name, value),
+        if value == T::default() {
+            self
+        } else {
+            self.with(name, value)
         }
     }
 
@@ -42,9 +43,10 @@ impl RequestData {
 
     /// Returns the text of the JSON object, or nothing if it has no fields.
     pub fn encode(self) -> Vec<u8> {
-        match self.0.is_empty() {
-            true => Vec::new(),
-            false => Value::from(self).to_string().into_bytes(),
+        if self.0.is_empty() {
+            Vec::new()
+        } else {
+            Value::from(self).to_string().into_bytes()
         }
     }
 }

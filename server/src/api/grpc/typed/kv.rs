@@ -199,9 +199,10 @@ fn versioned_write(secret: &str, cas: Option<u64>) -> Vec<u8> {
 
 /// Returns the warnings of a call that was a `Delete` or a `Write`.
 fn removal_warnings(response: CallResponse, is_delete: bool) -> Result<Vec<String>, Error> {
-    Ok(match is_delete {
-        true => response.into_message::<v1::DeleteResponse>()?.warnings,
-        false => response.into_message::<v1::WriteResponse>()?.warnings,
+    Ok(if is_delete {
+        response.into_message::<v1::DeleteResponse>()?.warnings
+    } else {
+        response.into_message::<v1::WriteResponse>()?.warnings
     })
 }
 
@@ -311,18 +312,20 @@ impl TypedCall for v1::ListSecretsRequest {
     fn translate(&self, kv_version: Version) -> Result<GenericCall, Error> {
         let location = Location::directory(self.mount(), &self.path, kv_version);
         let path = location.path("metadata");
-        let (page_size, page_token) = (self.page_size, self.page_token.clone());
-        Ok(match self.recursive {
-            true => location.call(v1::ScanRequest {
+        let page_size = self.page_size;
+        let page_token = self.page_token.clone();
+        Ok(if self.recursive {
+            location.call(v1::ScanRequest {
                 path,
                 page_size,
                 page_token,
-            }),
-            false => location.call(v1::ListRequest {
+            })
+        } else {
+            location.call(v1::ListRequest {
                 path,
                 page_size,
                 page_token,
-            }),
+            })
         })
     }
 
@@ -355,9 +358,10 @@ impl TypedCall for v1::DeleteSecretRequest {
     fn translate(&self, kv_version: Version) -> Result<GenericCall, Error> {
         let kv_version = kv_version.or_two_if(!self.versions.is_empty());
         let location = Location::secret(self.mount(), &self.path, kv_version)?;
-        Ok(match self.versions.is_empty() {
-            true => location.delete("data", &self.request_id),
-            false => location.write_versions("delete", &self.versions, &self.request_id),
+        Ok(if self.versions.is_empty() {
+            location.delete("data", &self.request_id)
+        } else {
+            location.write_versions("delete", &self.versions, &self.request_id)
         })
     }
 

@@ -54,7 +54,8 @@ fn details(routes: &[&EndpointDescription]) -> String {
 
 /// Lists paths with their operations. `routes` is sorted by path.
 fn index(routes: &[&EndpointDescription]) -> String {
-    let (mut out, mut previous) = (String::from("## PATHS\n"), "");
+    let mut out = String::from("## PATHS\n");
+    let mut previous = "";
     for route in routes {
         if route.path != previous {
             let _ = write!(out, "\n    {}\n", route.path);

@@ -46,9 +46,10 @@ impl From<&Endpoint> for EndpointDescription {
             },
             path: endpoint.path,
             summary: endpoint.help.to_owned(),
-            fields: match endpoint.verb.is_list() {
-                true => LIST_WINDOW,
-                false => endpoint.fields,
+            fields: if endpoint.verb.is_list() {
+                LIST_WINDOW
+            } else {
+                endpoint.fields
             },
             requires_token: endpoint.caller != EndpointAuth::Unauthenticated,
             requires_sudo: endpoint.caller == EndpointAuth::Sudo,

@@ -36,12 +36,13 @@ pub fn openapi_document(
 ) -> Result<String, Error> {
     let mut prefixes: Vec<_> = mounts
         .iter()
-        .map(
-            |&(path, backend)| match generic_mount_paths && !backend.built_in {
-                true => (generic_prefix(backend), backend),
-                false => (percent_encode(path, b"/"), backend),
-            },
-        )
+        .map(|&(path, backend)| {
+            if generic_mount_paths && !backend.built_in {
+                (generic_prefix(backend), backend)
+            } else {
+                (percent_encode(path, b"/"), backend)
+            }
+        })
         .collect();
     prefixes.sort_by(|(one, _), (other, _)| one.cmp(other));
     prefixes.dedup_by(|(one, _), (previous, _)| one == previous);
@@ -141,7 +142,8 @@ impl Document {
                         other.operation == Operation::Scan && other.path == endpoint.path
                     });
                     // In a backend's list, a final `{x...}` may be empty.
-                    let root = (pattern.rsplit_once('/'))
+                    let root = pattern
+                        .rsplit_once('/')
                         .filter(|(_, last)| !prefix.is_empty() && last.ends_with("...}"));
                     for pattern in root.map(|(root, _)| root).into_iter().chain([&*pattern]) {
                         let path = format!("{pattern}/");
@@ -196,7 +198,8 @@ impl Document {
     /// Returns a new operation ID, such as `read-secret-data-path`.
     fn unique_id(&mut self, operation: Operation, pattern: &str) -> String {
         let base = identifier(&[operation_name(operation), pattern]);
-        let (mut id, mut count) = (base.clone(), 1);
+        let mut id = base.clone();
+        let mut count = 1;
         // Mounts such as `a/b` and `a-b` have the same identifier.
         while !self.operation_ids.insert(id.clone()) {
             count += 1;
@@ -314,9 +317,10 @@ fn file_content() -> Value {
 }
 
 fn responses(endpoint: &EndpointDescription) -> Value {
-    let success = match is_snapshot(endpoint) && endpoint.operation == Operation::Read {
-        true => json!({ "description": "The snapshot file.", "content": file_content() }),
-        false => reference("responses", "success"),
+    let success = if is_snapshot(endpoint) && endpoint.operation == Operation::Read {
+        json!({ "description": "The snapshot file.", "content": file_content() })
+    } else {
+        reference("responses", "success")
     };
     json!({ "2XX": success, "default": reference("responses", "error") })
 }
@@ -338,9 +342,10 @@ fn path_item(pattern: &str) -> Value {
         parameter
     });
     let parameters: Vec<_> = parameters.collect();
-    match parameters.is_empty() {
-        true => json!({}),
-        false => json!({ "parameters": parameters }),
+    if parameters.is_empty() {
+        json!({})
+    } else {
+        json!({ "parameters": parameters })
     }
 }
 
@@ -348,11 +353,12 @@ fn path_item(pattern: &str) -> Value {
 fn list_parameters(can_scan: bool) -> Vec<Value> {
     let flag = |name, help| Field::new(name, FieldKind::Choice(&["true"]), help);
     let list = flag("list", "List one level.");
-    match can_scan {
-        true => query_parameters(&[
+    if can_scan {
+        query_parameters(&[
             list,
             flag("scan", "List recursively. Set either this or list."),
-        ]),
-        false => query_parameters(&[list.required()]),
+        ])
+    } else {
+        query_parameters(&[list.required()])
     }
 }

@@ -36,7 +36,8 @@ fn page() -> String {
     // Routes that differ only in their path share a section.
     let mut sections: Vec<(String, Vec<String>)> = Vec::new();
     for route in routes::all() {
-        let (text, title) = (section(route), format!("{} {}", method(route), route.path));
+        let text = section(route);
+        let title = format!("{} {}", method(route), route.path);
         match sections.iter_mut().find(|(other, _)| *other == text) {
             Some((_, titles)) => titles.push(title),
             None => sections.push((text, vec![title])),
@@ -77,7 +78,8 @@ fn section(route: &EndpointDescription) -> String {
     }
     for (name, field) in route.flat_fields() {
         let default = default_value(field).map(|value| format!("`{value}`").replace('"', ""));
-        let (kind, default) = (kind(field), default.unwrap_or_default());
+        let kind = kind(field);
+        let default = default.unwrap_or_default();
         writeln!(text, "| `{name}` | {kind} | {default} | {} |", help(field)).unwrap();
     }
     let entry = route_table::table().iter().find(|entry| {
@@ -92,7 +94,8 @@ fn section(route: &EndpointDescription) -> String {
         let default = field
             .default
             .map(|value| format!(" (`{value}` is accepted)"));
-        let (names, default) = (field.names.join("`, `"), default.unwrap_or_default());
+        let names = field.names.join("`, `");
+        let default = default.unwrap_or_default();
         writeln!(text, "{heading}- `{names}`{default}: {reason}.").unwrap();
         heading = "";
     }

@@ -108,9 +108,12 @@ async fn profiles_yield_the_same_identity_as_in_the_aws_tools_or_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let (config, token) = (dir.path().join("config"), dir.path().join("token"));
     std::fs::write(&token, "jwt").unwrap();
-    let (url, _) = mock_server(|request| match request.starts_with("post") {
-        true => "<R><AccessKeyId>W</AccessKeyId><SecretAccessKey/><SessionToken/></R>",
-        false => CREDENTIALS_RESPONSE,
+    let (url, _) = mock_server(|request| {
+        if request.starts_with("post") {
+            "<R><AccessKeyId>W</AccessKeyId><SecretAccessKey/><SessionToken/></R>"
+        } else {
+            CREDENTIALS_RESPONSE
+        }
     })
     .await;
     let static_keys = "AWS_ACCESS_KEY_ID = F\nAWS_SECRET_ACCESS_KEY = G";
@@ -150,9 +153,12 @@ async fn profiles_yield_the_same_identity_as_in_the_aws_tools_or_an_error() {
 
 #[tokio::test]
 async fn the_login_region_auto_is_resolved() {
-    let (url, _) = mock_server(|request| match request.contains("/placement/region") {
-        true => "ap-south-1",
-        false => "session",
+    let (url, _) = mock_server(|request| {
+        if request.contains("/placement/region") {
+            "ap-south-1"
+        } else {
+            "session"
+        }
     })
     .await;
     let imds = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", url.as_str());

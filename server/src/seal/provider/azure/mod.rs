@@ -62,7 +62,8 @@ fn provider_error(problem: impl std::fmt::Display) -> ProviderError {
 /// Returns the version in an ID that ends with `KEY_NAME/VERSION`. It is safe to use in a path.
 fn version_of<'a>(key_id: &'a str, key_name: &str) -> Option<&'a str> {
     let mut segments = key_id.rsplit('/');
-    let (version, name) = (segments.next()?, segments.next()?);
+    let version = segments.next()?;
+    let name = segments.next()?;
     let is_version = (1..=VERSION_CHARS_MAX).contains(&version.len())
         && version.bytes().all(|byte| byte.is_ascii_alphanumeric());
     (is_version && name.eq_ignore_ascii_case(key_name)).then_some(version)
@@ -80,14 +81,18 @@ impl AzureKeyVault {
     }
 
     async fn call(&self, operation: &str, value: &[u8]) -> Result<KeyResponse, ProviderError> {
-        let (endpoint, key) = (&self.endpoint, &self.key_name);
+        let endpoint = &self.endpoint;
+        let key = &self.key_name;
         let url = format!("{endpoint}/keys/{key}/{operation}?api-version={API_VERSION}");
         let value = Zeroizing::new(URL_SAFE_NO_PAD.encode(value));
         let request = KeyRequest {
             alg: ALGORITHM,
             value: &value,
         };
-        (self.service.call(&url, &request, &value).await).map_err(provider_error)
+        self.service
+            .call(&url, &request, &value)
+            .await
+            .map_err(provider_error)
     }
 
     async fn wrap(&self, plaintext: &[u8]) -> Result<StoredRootKey, ProviderError> {

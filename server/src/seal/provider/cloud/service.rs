@@ -122,7 +122,9 @@ impl Request {
             "/error/code",
             "/error/message",
         ];
-        let parts = (fields.iter()).filter_map(|field| body.pointer(field)?.as_str());
+        let parts = fields
+            .iter()
+            .filter_map(|field| body.pointer(field)?.as_str());
         let message = parts.collect::<Vec<_>>().join(": ");
         if message.is_empty() {
             return "no error message".to_owned();
@@ -139,7 +141,8 @@ impl Request {
         // No pooled connection may keep the root key in a buffer.
         let client = HttpClient::new(&url, self.policy, tls, None)?;
         let time_limit = deadline.saturating_duration_since(Instant::now());
-        let (delivery, body_max) = (Delivery::AtMostOnce, OUTBOUND_RESPONSE_BYTES_MAX);
+        let delivery = Delivery::AtMostOnce;
+        let body_max = OUTBOUND_RESPONSE_BYTES_MAX;
         let response = client.request_with_headers(&self.http, delivery, body_max, time_limit);
         response.await.map_err(|error| error.problem)
     }
@@ -243,7 +246,9 @@ impl Service {
     }
 
     fn not_before(&self) -> MutexGuard<'_, Option<Instant>> {
-        (self.not_before.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.not_before
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -94,7 +94,11 @@ impl Credentials for GoogleCredentials {
         let file = serde_json::from_str::<CredentialsFile>(source.text()?.expose())
             .map(Zeroizing::new)
             .map_err(|_| format!("{source:?} is not a Google Cloud credentials file"))?;
-        if (file.universe_domain.as_deref()).is_some_and(|domain| domain != "googleapis.com") {
+        if file
+            .universe_domain
+            .as_deref()
+            .is_some_and(|domain| domain != "googleapis.com")
+        {
             return Err(format!(
                 "{source:?}: universe_domain must be googleapis.com"
             ));
@@ -133,7 +137,9 @@ impl Credentials for GoogleCredentials {
                     ("refresh_token", file.refresh_token.as_str()),
                 ];
                 let request = Request::form(token_uri, &fields);
-                (request.secret(&file.client_secret)).secret(&file.refresh_token)
+                request
+                    .secret(&file.client_secret)
+                    .secret(&file.refresh_token)
             }
             _ => {
                 return Err(format!(
@@ -243,7 +249,9 @@ fn sign_assertion(
     audience: &str,
     scopes: &[&str],
 ) -> Result<Zeroizing<String>, String> {
-    let now = (SystemTime::now().duration_since(UNIX_EPOCH)).unwrap_or_default();
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     let claims = json!({
         "iss": file.client_email,
         "scope": scopes.join(" "),

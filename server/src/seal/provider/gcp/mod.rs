@@ -127,7 +127,8 @@ impl GcpKms {
             .filter(|(key, _)| without_project(key) == without_project(&self.key_name))
             .and_then(|(_, version)| version.parse::<u64>().ok())
             .ok_or_else(|| provider_error("the response names no version of the configured key"))?;
-        let (ciphertext, checksum) = (&response.ciphertext, &response.ciphertext_crc32c);
+        let ciphertext = &response.ciphertext;
+        let checksum = &response.ciphertext_crc32c;
         Ok(StoredRootKey {
             provider: KIND.to_owned(),
             key_id: format!("{}{VERSIONS}{version}", self.key_name),

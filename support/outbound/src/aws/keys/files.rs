@@ -72,7 +72,11 @@ impl Profile {
     pub fn keys(&self) -> Result<Option<ResolvedKeys>, String> {
         self.reject("sso_role_name")?;
         // A process takes precedence over the `config` file, but not over the `credentials` file.
-        if !(self.credentials.iter()).any(|section| section.contains_key("aws_access_key_id")) {
+        if !self
+            .credentials
+            .iter()
+            .any(|section| section.contains_key("aws_access_key_id"))
+        {
             self.reject("credential_process")?;
         }
         let token = self
@@ -105,11 +109,13 @@ impl Profile {
 
 /// Returns the non-empty settings of an INI section, or `None` if there is no such section.
 fn section(text: &str, name: &str) -> Option<Section> {
-    let (mut found, mut in_section) = (None::<Section>, false);
+    let mut found = None::<Section>;
+    let mut in_section = false;
     // Lines that are indented further than the previous setting belong to its value.
     let mut setting_indent = usize::MAX;
     for line in text.trim_start_matches('\u{feff}').lines() {
-        let (indent, line) = (line.len() - line.trim_start().len(), line.trim());
+        let indent = line.len() - line.trim_start().len();
+        let line = line.trim();
         if indent > setting_indent || line.starts_with(['#', ';']) {
             continue;
         }
@@ -123,7 +129,9 @@ fn section(text: &str, name: &str) -> Option<Section> {
             setting_indent = indent;
             if in_section && !value.trim().is_empty() {
                 let value = Zeroizing::new(value.trim().to_owned());
-                (found.get_or_insert_default()).insert(setting.trim().to_lowercase(), value);
+                found
+                    .get_or_insert_default()
+                    .insert(setting.trim().to_lowercase(), value);
             }
         }
     }

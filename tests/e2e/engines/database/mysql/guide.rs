@@ -10,10 +10,8 @@ fn mysql_guide_works() {
             (Mysql::start(&scenario.logs())?, single_node(scenario).await?);
         let address = database.address;
         database.enable_tls(&cluster.ca, address.ip())?;
-        let privilege = match database.is_mariadb() {
-            true => "CONNECTION ADMIN ON",
-            false => "CONNECTION_ADMIN ON",
-        };
+        let privilege =
+            if database.is_mariadb() { "CONNECTION ADMIN ON" } else { "CONNECTION_ADMIN ON" };
         let host = address.to_string();
         let replacements =
             [("db.example.com:3306", host.as_str()), ("CONNECTION ADMIN ON", privilege)];

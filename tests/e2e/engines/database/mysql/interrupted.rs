@@ -66,10 +66,7 @@ impl TestDatabase for Mysql {
     }
 
     fn set_stalled(&self, _session: &str, is_stalled: bool) -> TestResult {
-        let assignment = match is_stalled {
-            true => STALLED,
-            false => "max_error_count = DEFAULT",
-        };
+        let assignment = if is_stalled { STALLED } else { "max_error_count = DEFAULT" };
         self.sql(&format!("SET GLOBAL {assignment}"))?;
         Ok(())
     }
