@@ -65,6 +65,7 @@ impl Upstream {
             dir: dir.to_owned(),
             openbao: openbao.to_owned(),
         };
+
         let role = json!({ "token_policies": "agent", "token_ttl": "10h" });
         let secret = json!({ "username": "app", "password": "0123456789abcdef" });
         for (path, body) in [
@@ -80,6 +81,7 @@ impl Upstream {
         ] {
             upstream.root_request(Method::POST, path, &body).await?;
         }
+
         let role = "auth/approle/role/agent";
         let id = (Method::GET, "role-id", Value::Null);
         let secret_id = (Method::POST, "secret-id", json!({}));
@@ -91,6 +93,7 @@ impl Upstream {
             let written = std::fs::write(dir.join(name), value);
             written.map_err(|error| error.to_string())?;
         }
+
         Ok(upstream)
     }
 
@@ -159,6 +162,7 @@ template {{
         let config = self.dir.join(format!("{name}.hcl"));
         std::fs::write(&config, self.config(address)? + stanzas)
             .map_err(|error| error.to_string())?;
+
         let mut command = tenure_tests::command(&program);
         command
             .arg("agent")
@@ -166,6 +170,7 @@ template {{
             .current_dir(&self.dir);
         let process = Process::spawn(command, &self.dir.join("logs"), name);
         let process = process.map_err(|error| format!("{}: {error}", program.display()))?;
+
         let ready = wait_until("the agent has a token", WAIT_TIMEOUT, async || {
             let mut http = HttpClient::connect(address).await?;
             http.json(Method::GET, UNCACHED_PATH, "", &Value::Null)

@@ -99,6 +99,7 @@ pub async fn create_many<M: Creator>(
             Ok::<_, String>(created)
         });
     }
+
     while let Some(created) = tasks.join_next().await {
         let created = created.map_err(|error| format!("a creator task failed: {error}"))?;
         items.extend(created.map_err(|error| format!("failed to create test data: {error}"))?);

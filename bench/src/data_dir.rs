@@ -33,6 +33,7 @@ pub fn choose(requested_dir: Option<PathBuf>) -> Outcome<PathBuf> {
     };
     fs::create_dir_all(&dir).map_err(failed)?;
     let absolute_dir = fs::canonicalize(&dir).map_err(failed)?;
+
     let stats = rustix::fs::statfs(&absolute_dir).map_err(|error| failed(error.into()))?;
     let magic = stats.f_type as u64 & u64::from(u32::MAX);
     let name = FILE_SYSTEMS.iter().find(|(number, _)| *number == magic);
@@ -40,6 +41,7 @@ pub fn choose(requested_dir: Option<PathBuf>) -> Outcome<PathBuf> {
         || format!("type {magic:#x}"),
         |(_, name)| (*name).to_owned(),
     );
+
     println!("Data directory: {} ({name})", absolute_dir.display());
     if magic == TMPFS {
         eprintln!(

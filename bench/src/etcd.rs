@@ -64,6 +64,7 @@ impl Etcd {
             .iter()
             .map(|(name, _, peer)| format!("{name}={peer}"));
         let peers = peers.collect::<Vec<_>>().join(",");
+
         let mut nodes = Vec::new();
         for (name, api, peer) in members {
             let mut command = tenure_tests::command(program);
@@ -77,11 +78,13 @@ impl Etcd {
             ]);
             command.args(["--listen-peer-urls", &peer]);
             command.args(["--initial-advertise-peer-urls", &peer]);
+
             let process = Process::spawn(command, &dir.join("logs"), name);
             let process = process.map_err(|error| format!("{}: {error}", program.display()))?;
             let endpoint = Endpoint::from_shared(api).map_err(|error| error.to_string())?;
             nodes.push((endpoint.tcp_nodelay(true), process));
         }
+
         let etcd = Self {
             nodes,
             keys: Rc::default(),
@@ -92,6 +95,7 @@ impl Etcd {
                 put(&mut client, &etcd.keys).await?;
             }
         }
+
         Ok(etcd)
     }
 
@@ -146,6 +150,7 @@ impl Etcd {
                 _ => put(&mut kv, &keys).await,
             })
         };
+
         let channels = self.channels(target, clients).await?;
         measure(
             channels.into_iter().enumerate().map(worker).collect(),
@@ -170,6 +175,7 @@ impl Etcd {
                 let granted = client.lease_grant(GRANT).await;
                 ids.push(granted.map_err(describe_status)?.get_ref().id);
             }
+
             let (sender, requests) = mpsc::channel(KEEP_ALIVE_LEASES);
             // etcd sends the response headers only with its first message.
             let first = ids.first().map(|id| KeepAliveRequest { id: *id });
@@ -178,11 +184,13 @@ impl Etcd {
             let opened = client.lease_keep_alive(ReceiverStream::new(requests)).await;
             let mut responses = opened.map_err(describe_status)?.into_inner();
             responses.message().await.map_err(describe_status)?;
+
             workers.push(Repeat(async move || {
                 for id in &ids {
                     let sent = sender.send(KeepAliveRequest { id: *id }).await;
                     sent.map_err(|error| error.to_string())?;
                 }
+
                 for _ in &ids {
                     let renewed = responses.message().await.map_err(describe_status)?;
                     let renewed = renewed.filter(|lease| lease.ttl_seconds > 0);
@@ -191,6 +199,7 @@ impl Etcd {
                 Ok(())
             }));
         }
+
         Ok(measure(workers, window).await?.times(KEEP_ALIVE_LEASES))
     }
 }

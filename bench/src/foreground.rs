@@ -59,6 +59,7 @@ impl LookupLoad {
             latency: RefCell::new(latency.map_err(|error| error.to_string())?),
             first_error: RefCell::default(),
         });
+
         let period = Duration::from_secs(FOREGROUND_CLIENTS as u64) / rate.max(1);
         let mut clients = JoinSet::new();
         for number in 0..FOREGROUND_CLIENTS {
@@ -67,6 +68,7 @@ impl LookupLoad {
             for mut client in system.connect(node, 1).await? {
                 let stats = Rc::clone(&stats);
                 let pool = Rc::clone(&pool);
+
                 // Stagger the clients.
                 let start_delay = period * u32::try_from(number).unwrap_or(0)
                     / u32::try_from(FOREGROUND_CLIENTS).unwrap_or(1);
@@ -75,6 +77,7 @@ impl LookupLoad {
                     let mut ticks = interval(period);
                     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
                     let mut finished = Instant::now();
+
                     for token in pool
                         .iter()
                         .cycle()
@@ -86,6 +89,7 @@ impl LookupLoad {
                         if let Err(error) = client.lookup_self(token).await {
                             stats.first_error.borrow_mut().get_or_insert(error);
                         }
+
                         finished = Instant::now();
                         let latency_us = (finished - began).as_micros();
                         let latency_us = u64::try_from(latency_us).unwrap_or(u64::MAX).max(1);
@@ -94,6 +98,7 @@ impl LookupLoad {
                 });
             }
         }
+
         Ok(Self {
             stats,
             _clients: clients,

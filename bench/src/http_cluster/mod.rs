@@ -201,6 +201,7 @@ impl Cluster {
             let path = "/v1/sys/storage/raft/configuration";
             let response = http.json(Method::GET, path, &self.root, &Value::Null).await;
             let response = response?;
+
             let servers = response["data"]["config"]["servers"].as_array();
             let voters = servers.map_or(0, |servers| {
                 servers

@@ -92,6 +92,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     database.sql(CREATE_ADMIN_SQL)?;
     let options = Tenure::options(arguments.nodes, false)?;
     let mut tenure = start_cluster(&temp.path().join("tenure"), options.clone(), &database).await?;
+
     if arguments.count > 0 {
         psql_baseline(&tenure, &database, &arguments).await?;
         mass_expiry(&mut tenure, &database, &arguments).await?;
@@ -100,6 +101,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         prefix_revocation(&mut tenure, (&database, temp.path()), &arguments).await?;
     }
     drop(tenure);
+
     if arguments.away > 0 {
         // An adjustable clock costs a system call per read, which would distort the lookup
         // latencies above.
@@ -110,6 +112,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let mut tenure = start_cluster(&temp.path().join("away"), options, &database).await?;
         outage(&mut tenure, &mut database, &arguments).await?;
     }
+
     Ok(())
 }
 
@@ -146,6 +149,7 @@ async fn configure_database(tenure: &mut Tenure, database: &Postgres, name: &str
         "default_ttl": "100h",
         "max_ttl": "100h",
     });
+
     for mut client in tenure.clients(active, 1).await? {
         let path = format!("db/config/{name}");
         let data = connection.to_string();
@@ -154,6 +158,7 @@ async fn configure_database(tenure: &mut Tenure, database: &Postgres, name: &str
         let data = role.to_string();
         client.write(&path, &data).await?;
     }
+
     Ok(())
 }
 
@@ -216,6 +221,7 @@ async fn mass_expiry(
         creation_time + 2 * BASELINE_DURATION,
     )
     .await?;
+
     let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
     let baseline_from = expires_at
         .checked_sub(BASELINE_DURATION)
@@ -229,9 +235,11 @@ async fn mass_expiry(
     foreground.take_latency()?;
     sleep_until(expires_at.into()).await;
     let baseline = foreground.take_latency()?;
+
     wait_until_users_dropped(database).await?;
     let took = expires_at.elapsed();
     let during = foreground.take_latency()?;
+
     println!(
         "mass expiry: {count} users, the last dropped after {}; lookup p50 / p99 in ms: \
          {baseline} before, {during} during",
@@ -263,6 +271,7 @@ async fn prefix_revocation(
     create_users(tenure, ("other", OFFLINE_DATABASE_USERS), DAY).await?;
     let (_, users, owner) = create_users(tenure, ("app", arguments.revoked), DAY).await?;
     other.stop()?;
+
     let foreground = LookupLoad::start(tenure, arguments.lookups).await?;
     sleep(BASELINE_DURATION).await;
     let active = tenure.active().await?;
@@ -270,10 +279,12 @@ async fn prefix_revocation(
     let mut revoker = LeaseCreator::for_clients(clients, None, "db")
         .pop()
         .ok_or("no client")?;
+
     let baseline = foreground.take_latency()?;
     let began = Instant::now();
     revoker.revoke_all().await?;
     let responded = began.elapsed();
+
     for node in 0..tenure.nodes() {
         for mut checker in
             DatabaseUserCreator::for_clients(tenure.clients(node, 1).await?, &owner, "app")
@@ -285,6 +296,7 @@ async fn prefix_revocation(
             }
         }
     }
+
     wait_until_users_dropped(database).await?;
     let took = began.elapsed();
     let during = foreground.take_latency()?;
@@ -296,6 +308,7 @@ async fn prefix_revocation(
         format_millis(responded),
         format_millis(took)
     );
+
     other.resume()?;
     let resumed_at = Instant::now();
     wait_until_users_dropped(&other).await?;
@@ -303,6 +316,7 @@ async fn prefix_revocation(
         "the other database's users were dropped {} after it came back",
         format_millis(resumed_at.elapsed())
     );
+
     check_time_limit(took, arguments)
 }
 
@@ -314,10 +328,12 @@ async fn outage(
     let count = arguments.away;
     create_users(tenure, ("app", count), DAY / 2).await?;
     database.stop()?;
+
     let initial_mib = memory_mib(tenure).await?;
     let outage_ms = i64::try_from(DAY.as_millis()).unwrap_or(i64::MAX);
     tenure.cluster.simulate_outage(outage_ms).await?;
     let after_restart_mib = memory_mib(tenure).await?;
+
     let mut peak_mib = 0;
     let began = Instant::now();
     let expected = i64::try_from(count).unwrap_or(i64::MAX);
@@ -331,6 +347,7 @@ async fn outage(
     .await?;
     let expiry_duration = began.elapsed();
     let after_expiry_mib = memory_mib(tenure).await?;
+
     // Tenure keeps retrying the revocations during these 30 seconds, which must not increase its
     // memory.
     for _ in 0..30 {
@@ -338,6 +355,7 @@ async fn outage(
         peak_mib = peak_mib.max(memory_mib(tenure).await?);
     }
     let after_wait_mib = memory_mib(tenure).await?;
+
     database.resume()?;
     let resumed_at = Instant::now();
     let mut draining_mib = 0;
@@ -346,6 +364,7 @@ async fn outage(
         check_no_users_remain(database).await
     })
     .await?;
+
     println!(
         "day-long outage: {count} leases expired within {}; the active node used {initial_mib} \
          MiB before they expired, {after_restart_mib} MiB after its restart, at most {peak_mib} MiB \
@@ -354,6 +373,7 @@ async fn outage(
         format_millis(expiry_duration),
         format_millis(resumed_at.elapsed())
     );
+
     if after_wait_mib > after_expiry_mib + WAITING_GROWTH_MIB_MAX {
         return Err("memory grew while the revocations were queued".to_owned());
     }

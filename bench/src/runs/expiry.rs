@@ -69,9 +69,11 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
          lookups, during cleanup |\n|---|---|---|---|---|---|---|---|---|",
         arguments.lookups
     );
+
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(&temp.path().join("tenure"), 3, false).await?;
     tenure.write_creator_policy().await?;
+
     for count in arguments.count.iter().copied() {
         let bound = Duration::from_secs(arguments.limit_seconds * (1 + count as u64 / 10_000));
         let rate = arguments.creation_rate;
@@ -87,6 +89,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             .check_limits(bound)?;
     }
     drop(tenure);
+
     if let Some(program) = &arguments.openbao {
         let mut openbao = OpenBao::start(program, &temp.path().join("openbao")).await?;
         openbao.write_creator_policy().await?;
@@ -94,6 +97,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let rate = arguments.openbao_made;
         expire_tokens(&mut openbao, count, rate, arguments.lookups).await?;
     }
+
     Ok(())
 }
 
@@ -220,6 +224,7 @@ async fn expire_leases(tenure: &mut Tenure, count: usize, rate: u32, lookups: u3
     let mut clients = tenure.connect(active, 1).await?;
     let client = clients.pop().ok_or("no client")?;
     let owner = client.create_batch_token(ttl).await?;
+
     let path = "bench/expiry";
     let creators = LeaseCreator::for_clients(
         tenure.connect(active, FILL_CLIENTS).await?,
@@ -230,6 +235,7 @@ async fn expire_leases(tenure: &mut Tenure, count: usize, rate: u32, lookups: u3
     for lease in &mut records {
         (lease.earliest_expiry, lease.latest_expiry) = (owner.earliest_expiry, owner.latest_expiry);
     }
+
     let mut checkers = Vec::new();
     for node in 0..tenure.nodes() {
         checkers.extend(LeaseCreator::for_clients(
@@ -238,6 +244,7 @@ async fn expire_leases(tenure: &mut Tenure, count: usize, rate: u32, lookups: u3
             path,
         ));
     }
+
     let scenario = "Tenure: leases".to_owned();
     measure(tenure, scenario, records, checkers, lookups).await
 }
@@ -255,6 +262,7 @@ async fn measure<S: System, M: Creator>(
     };
     let first = first.earliest_expiry;
     let last = last.earliest_expiry;
+
     let sampled = sample(&records, SAMPLE_SIZE);
     for checker in &mut checkers {
         for record in sampled.iter().take(5) {
@@ -263,6 +271,7 @@ async fn measure<S: System, M: Creator>(
             }
         }
     }
+
     let foreground = LookupLoad::start(system, lookups).await?;
     let baseline_until = first
         .checked_sub(BASELINE_GAP)
@@ -272,10 +281,12 @@ async fn measure<S: System, M: Creator>(
     foreground.take_latency()?;
     sleep_until(baseline_until.into()).await;
     let baseline = foreground.take_latency()?;
+
     let before = system.expired_count().await?;
     sleep_until(first.into()).await;
     foreground.take_latency()?;
     let check_task = tokio::task::spawn_local(check_expired(checkers, sampled, last));
+
     // Observations of how many records had been deleted at what time.
     let mut deletions = Vec::new();
     let bound = Duration::from_secs(600);
@@ -295,6 +306,7 @@ async fn measure<S: System, M: Creator>(
         }
     })
     .await?;
+
     let during = foreground.take_latency()?;
     let checks = check_task.await.map_err(|error| error.to_string())??;
     let row = Row {

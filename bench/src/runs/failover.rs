@@ -38,6 +38,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(temp.path(), 3, true).await?;
     grant_leases(&mut tenure, arguments.leases).await?;
+
     let mut gaps = Vec::new();
     for round in 1..=arguments.rounds {
         let active = tenure.node_index(TargetNode::Active).await?;
@@ -47,6 +48,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             .collect();
         let traffic = Traffic::saturating(cluster, &others, WRITERS)?;
         traffic.wait_acked(WRITES).await?;
+
         let killed = Instant::now();
         cluster.node_mut(active)?.kill();
         cluster.wait_active_except(&[active]).await?;
@@ -54,11 +56,13 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let gap = traffic.longest_gap(killed);
         println!("round {round}: {}", format_millis(gap));
         gaps.push(gap);
+
         traffic.finish().await?.verify(cluster, &others).await?;
         cluster.restart(active).await?;
         cluster.unseal(active).await?;
         cluster.wait_converged().await?;
     }
+
     let longest = gaps.iter().max().copied().unwrap_or_default();
     println!(
         "kill -9 of the active node with {} leases, {} rounds: median {}, longest {}",
@@ -67,6 +71,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         format_millis(median(&mut gaps)),
         format_millis(longest)
     );
+
     if longest <= Duration::from_millis(arguments.limit_ms) {
         Ok(())
     } else {

@@ -61,11 +61,13 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let clients = arguments.clients;
     let seconds = started.elapsed().as_secs_f64();
     println!("{clients} clients connected in {seconds:.1} s");
+
     fleet.set_renewing(false);
     sleep(SETTLE).await;
     let idle_cpu = cpu_percent(cluster, ttl / 4).await?;
     fleet.set_renewing(true);
     sleep(ttl / 4).await;
+
     let mut peak_mib = report_memory(cluster, &fleet, &NODES)?;
     let mut added_cpu: f64 = 0.0;
     for (node, (idle, empty)) in idle_cpu.iter().zip(&empty_cpu).enumerate() {
@@ -78,6 +80,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let active = cluster.wait_active().await?;
     let last_term = term(cluster, active).await?;
     let displaced = fleet.clients_on(active);
+
     let killed = Instant::now();
     cluster.node_mut(active)?.kill();
     let successor = cluster.wait_active_except(&[active]).await?;
@@ -90,6 +93,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
          {resumed_ms} ms",
         election.as_millis()
     );
+
     // A lease that is no longer renewed expires within this time.
     sleep(ttl).await;
     fleet.renew_all(TIMEOUT).await?;

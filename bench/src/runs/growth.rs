@@ -64,6 +64,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let endpoint = tenure.http_endpoint(TargetNode::Active).await?;
     let fixture = Fixture::create(&endpoint, tenure.keys.root.expose()).await?;
     let empty = measure(&mut tenure, &fixture).await?;
+
     let mut rates = Vec::new();
     let mut created = 0.0;
     let mut failed_logins = 0;
@@ -82,6 +83,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             format_count(created)
         );
     }
+
     let full = measure(&mut tenure, &fixture).await?;
 
     let mut report = Report::default();
@@ -91,6 +93,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         report.check_target(name, target, is_met);
         report.add_row(&[name, &empty, &full]);
     };
+
     let fifth = rates.len().div_ceil(5);
     let mean = |rates: &[f64]| rates.iter().sum::<f64>() / fifth as f64;
     let logins = [mean(&rates[..fifth]), mean(&rates[rates.len() - fifth..])];
@@ -103,6 +106,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let target = format!("{:.0}% of empty", THROUGHPUT_TARGET * 100.0);
         row(name, rates.map(format_count), &target, is_met);
     }
+
     for (name, sizes, target) in [
         (
             "Memory of the active node",
@@ -123,6 +127,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             sizes[1] <= target,
         );
     }
+
     for (name, times, factor) in [
         (
             "Pause in writes after a kill",
@@ -139,9 +144,11 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             is_met,
         );
     }
+
     let failures = [empty.failed_reads, failed_logins + full.failed_reads];
     let cells = failures.map(|count| format_count(count as f64));
     row("Failed requests", cells, "0", failures == [0, 0]);
+
     // This step is last, so that the other rows are printed even if it fails.
     let catch_up = format!("{:.0} s", add_node(&mut tenure).await?.as_secs_f64());
     report.add_row(&["A new node becomes a voter", "–", &catch_up]);
@@ -168,10 +175,12 @@ async fn measure(tenure: &mut Tenure, fixture: &Fixture) -> Outcome<Figures> {
     for _ in 0..ROUNDS {
         reads.push(run_slice(tenure, fixture, Workload::KvRead).await?);
     }
+
     let active = tenure.node_index(TargetNode::Active).await?;
     let node = tenure.cluster.node_mut(active)?;
     let memory_mib = memory::mib(node.process()?.pid(), memory::RESIDENT)?;
     let disk_mib = disk_usage(&node.data)? >> 20;
+
     let mut failovers = Vec::new();
     let mut restarts = Vec::new();
     for _ in 0..ROUNDS {
@@ -179,6 +188,7 @@ async fn measure(tenure: &mut Tenure, fixture: &Fixture) -> Outcome<Figures> {
         failovers.push(failover);
         restarts.push(restart);
     }
+
     Ok(Figures {
         failed_reads: reads.iter().map(|sample| sample.failures).sum(),
         reads_per_second: Sample::median(&reads).rate,
@@ -212,12 +222,14 @@ async fn kill_and_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> 
     let others: Vec<usize> = (0..3).filter(|index| *index != active).collect();
     let traffic = Traffic::saturating(cluster, &others, 1)?;
     traffic.wait_acked(20).await?;
+
     let killed = Instant::now();
     cluster.node_mut(active)?.kill();
     cluster.wait_active_except(&[active]).await?;
     traffic.wait_acked(20).await?;
     let pause = traffic.longest_gap(killed);
     traffic.finish().await?.verify(cluster, &others).await?;
+
     let started = Instant::now();
     cluster.restart(active).await?;
     cluster.unseal(active).await?;
@@ -226,6 +238,7 @@ async fn kill_and_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> 
     let read = async || node.ensure_accepts(&root).await;
     wait_until("the restarted node serves a read", CATCH_UP_TIMEOUT, read).await?;
     let restart = started.elapsed();
+
     cluster.wait_converged().await?;
     Ok((pause, restart))
 }

@@ -41,11 +41,13 @@ pub struct Arguments {
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     println!("| live leases | start → first response | last share → first write | longest |");
     println!("|---|---|---|---|");
+
     let mut times_by_lease_count = Vec::new();
     for leases in &arguments.leases {
         let temp = temp_dir(dir)?;
         let mut tenure = Tenure::start(temp.path(), 1, false).await?;
         grant_leases(&mut tenure, *leases).await?;
+
         let mut starts = Vec::new();
         let mut writes = Vec::new();
         for _ in 0..arguments.rounds {
@@ -53,6 +55,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             starts.push(start);
             writes.push(write);
         }
+
         let longest = writes.iter().max().copied().unwrap_or_default();
         println!(
             "| {leases} | {} | {} | {} |",
@@ -61,6 +64,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             format_millis(longest)
         );
         times_by_lease_count.push((*leases, median(&mut writes)));
+
         let remaining = tenure.cluster.client()?.count_leases("").await;
         let remaining = remaining.map_err(|error| format!("failed to count leases: {error}"))?;
         if remaining != *leases as u64 {
@@ -69,12 +73,14 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             ));
         }
     }
+
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(temp.path(), 3, false).await?;
     let mut gaps = Vec::new();
     for _ in 0..arguments.rounds {
         gaps.push(step_down_gap(&mut tenure).await?);
     }
+
     let longest = gaps.iter().max().copied().unwrap_or_default();
     println!(
         "\nStep-down of the active node of three, under load: writes paused for {} (median \
@@ -83,6 +89,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         arguments.rounds,
         format_millis(longest)
     );
+
     check_limits(&arguments, &mut times_by_lease_count)
 }
 
@@ -144,6 +151,7 @@ async fn measure_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
     let started = Instant::now();
     tenure.cluster.restart(node).await?;
     let start = started.elapsed();
+
     let client = tenure.cluster.node(node)?.client();
     let shares = tenure.keys.quorum().to_vec();
     let (last, first) = shares.split_last().ok_or("no key shares")?;
@@ -151,6 +159,7 @@ async fn measure_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
         let submitted = client.unseal(share).await;
         submitted.map_err(|error| format!("failed to unseal: {error}"))?;
     }
+
     let unsealed = Instant::now();
     let submitted = client.unseal(last).await;
     submitted.map_err(|error| format!("failed to unseal: {error}"))?;
@@ -161,5 +170,6 @@ async fn measure_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
         created.map(drop).map_err(|error| error.to_string())
     })
     .await?;
+
     Ok((start, unsealed.elapsed()))
 }

@@ -40,6 +40,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(temp.path(), 3, false).await?;
     let leader = tenure.node_index(TargetNode::Active).await?;
+
     let mut report = Report::default();
     let columns = [
         "Served by",
@@ -48,6 +49,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         "Ratio",
     ];
     report.start_table("replicas", &columns);
+
     let (rate, own_cost) = measure(&mut tenure, &arguments, leader, &[leader]).await?;
     let row = |name: &str, rate, cost: f64| {
         let ratio = format!("{:.2}", cost / own_cost);
@@ -73,11 +75,13 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
                 .await?;
             replicas.push(replica);
         }
+
         let (rate, cost) = measure(&mut tenure, &arguments, leader, &replicas).await?;
         let name = format!("{count} replica{}", if *count == 1 { "" } else { "s" });
         report.add_row(&row(&name, rate, cost));
         report.check_target(&name, "a fifth of the cost", cost <= TARGET * own_cost);
     }
+
     report.finish(None)
 }
 
@@ -93,6 +97,7 @@ async fn measure(
         warm_up: Duration::ZERO,
         measured: Duration::from_secs(arguments.seconds),
     };
+
     let mut rounds = Vec::new();
     for _ in 0..ROUNDS {
         let before = tenure.cluster.node_mut(leader)?.process()?.cpu_time()?;
@@ -109,6 +114,7 @@ async fn measure(
         }
         rounds.push((rate, used.as_secs_f64() / successes as f64 * 1e6));
     }
+
     rounds.sort_by(|one, other| one.1.total_cmp(&other.1));
     Ok(rounds[ROUNDS / 2])
 }

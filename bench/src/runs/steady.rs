@@ -38,6 +38,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(temp.path(), 3, false).await?;
     let term = terms(&tenure).await?;
+
     let end = Instant::now() + Duration::from_secs(arguments.minutes * 60);
     let mut calls = 0;
     let mut phases = 0_usize;
@@ -51,21 +52,25 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             warm_up: Duration::ZERO,
             measured: PHASE,
         };
+
         let measured = tenure.measure(operation, TargetNode::Active, arguments.clients, window);
         let sample = measured.await?;
         if let Some(reason) = sample.first_failure {
             return Err(format!("{} requests failed: {reason}", sample.failures));
         }
+
         let now = terms(&tenure).await?;
         if now != term {
             return Err(format!(
                 "spurious election: the terms changed from {term:?} to {now:?}"
             ));
         }
+
         println!("{operation}: {:.0} per second, terms {term:?}", sample.rate);
         calls += sample.successes;
         phases += 1;
     }
+
     println!(
         "{} minutes, {} clients, {calls} writes: no elections and no failed requests",
         arguments.minutes, arguments.clients

@@ -50,6 +50,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         "| nodes | clients | encryptions/s (p50 / p99 ms) | served by each node | forwarded \
          |\n|---|---|---|---|---|"
     );
+
     for nodes in arguments.nodes {
         let temp = temp_dir(dir)?;
         let mut tenure = Tenure::start(temp.path(), nodes, false).await?;
@@ -59,11 +60,13 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             client.write("sys/mounts/transit", mount).await?;
             client.write("transit/keys/bench", "{}").await?;
         }
+
         let mut workers = Vec::new();
         for node in 0..nodes {
             let clients = tenure.clients(node, arguments.clients).await?;
             workers.extend(clients.into_iter().map(EncryptWorker));
         }
+
         let window = Window {
             warm_up: Duration::from_secs(1),
             measured: Duration::from_secs(arguments.seconds),
@@ -75,6 +78,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         if let Some(reason) = sample.first_failure {
             return Err(format!("{} requests failed: {reason}", sample.failures));
         }
+
         let served = metrics::served_locally(&before, &after, WRITE_RPC);
         let forwarded = metrics::forwarded(&before, &after, WRITE_RPC);
         println!(
@@ -85,5 +89,6 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             return Err("a node forwarded requests or served none itself".to_owned());
         }
     }
+
     Ok(())
 }

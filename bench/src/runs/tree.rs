@@ -63,9 +63,11 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
          |\n|---|---|---|---|---|---|---|---|---|",
         arguments.lookups
     );
+
     let temp = temp_dir(dir)?;
     let mut tenure = Tenure::start(&temp.path().join("tenure"), 3, false).await?;
     tenure.write_creator_policy().await?;
+
     for count in arguments.count.iter().copied() {
         let bound = Duration::from_secs(arguments.limit_seconds * (1 + count as u64 / 10_000));
         let row = revoke_tree(&mut tenure, count, arguments.lookups).await?;
@@ -74,12 +76,14 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         row.check_limits(bound)?;
     }
     drop(tenure);
+
     if let Some(program) = &arguments.openbao {
         let mut openbao = OpenBao::start(program, &temp.path().join("openbao")).await?;
         openbao.write_creator_policy().await?;
         let count = arguments.openbao_count;
         revoke_tree(&mut openbao, count, arguments.lookups).await?;
     }
+
     Ok(())
 }
 
@@ -144,6 +148,7 @@ async fn revoke_tree<S: System>(system: &mut S, count: usize, lookups: u32) -> O
         .ok_or("failed to create the parent token")?
         .item
         .clone();
+
     let branches = count.isqrt().max(1).min(count);
     let parents = vec![parent.clone()];
     let mut all = create_many(
@@ -155,13 +160,16 @@ async fn revoke_tree<S: System>(system: &mut S, count: usize, lookups: u32) -> O
     let parents = all.iter().map(|created| created.item.clone()).collect();
     let leaves = token_creators(system, active, FILL_CLIENTS, parents).await?;
     all.extend(create_many(leaves, count - branches, hour).await?);
+
     let mut revoker = single_client(system.connect(active, 1).await?)?;
     // Warm up the connection before timing the revocation.
     revoker.create_token().await?;
+
     let mut checkers = Vec::new();
     for node in 0..system.nodes() {
         checkers.extend(token_creators(system, node, 1, Vec::new()).await?);
     }
+
     let scenario = format!("{}: token tree", S::NAME);
     let revoke = async move { revoker.revoke(&parent).await };
     measure(system, scenario, &all, checkers, revoke, lookups).await
@@ -173,6 +181,7 @@ async fn revoke_prefix(tenure: &mut Tenure, count: usize, lookups: u32) -> Outco
     let creators =
         LeaseCreator::for_clients(tenure.connect(active, FILL_CLIENTS).await?, None, PREFIX);
     let all = create_many(creators, count, || HOUR).await?;
+
     let mut checkers = Vec::new();
     for node in 0..tenure.nodes() {
         checkers.extend(LeaseCreator::for_clients(
@@ -181,6 +190,7 @@ async fn revoke_prefix(tenure: &mut Tenure, count: usize, lookups: u32) -> Outco
             PREFIX,
         ));
     }
+
     let mut revoker = single_client(LeaseCreator::for_clients(
         tenure.connect(active, 1).await?,
         None,
@@ -189,6 +199,7 @@ async fn revoke_prefix(tenure: &mut Tenure, count: usize, lookups: u32) -> Outco
     let revoke = async move { revoker.revoke_all().await };
     let scenario = "Tenure: lease prefix".to_owned();
     let row = measure(tenure, scenario, &all, checkers, revoke, lookups).await?;
+
     let left = tenure.cluster.client()?.count_leases(PREFIX).await;
     match left.map_err(|error| error.to_string())? {
         0 => Ok(row),
@@ -214,6 +225,7 @@ async fn measure<S: System, M: Creator>(
             }
         }
     }
+
     let foreground = LookupLoad::start(system, lookups).await?;
     sleep(BASELINE_DURATION).await;
     let baseline = foreground.take_latency()?;
@@ -223,6 +235,7 @@ async fn measure<S: System, M: Creator>(
     let revoked = began.elapsed();
     let responded = Instant::now();
     let check_task = tokio::task::spawn_local(check_revoked(checkers, sampled, responded));
+
     sleep(GAUGE_AGE).await;
     let bound = Duration::from_secs(600);
     wait_until("the revoked records are deleted", bound, async || {
@@ -234,6 +247,7 @@ async fn measure<S: System, M: Creator>(
     })
     .await?;
     let cleanup = responded.elapsed();
+
     let during = foreground.take_latency()?;
     let (accepted, first_check) = check_task.await.map_err(|error| error.to_string())??;
     let row = Row {
@@ -271,6 +285,7 @@ async fn check_revoked<M: Creator>(
             Ok::<_, String>((accepted, first.unwrap_or_default()))
         });
     }
+
     let mut accepted = 0;
     let mut first_check = Duration::ZERO;
     while let Some(result) = tasks.join_next().await {

@@ -21,6 +21,7 @@ impl Tenure {
     pub async fn measure_keep_alive(&mut self, window: Window) -> Outcome<Sample> {
         let active = self.node_index(TargetNode::Active).await?;
         let root = bearer(self.keys.root.expose())?;
+
         let mut workers = Vec::new();
         for channel in self.channels(active, KEEP_ALIVE_STREAMS).await? {
             let mut client = LeaseServiceClient::new(channel);
@@ -34,10 +35,12 @@ impl Tenure {
                     increment: None,
                 });
             }
+
             let (sender, requests) = mpsc::channel(1);
             let requests = with_token(ReceiverStream::new(requests), &root);
             let opened = client.keep_alive(requests).await;
             let mut responses = opened.map_err(describe_status)?.into_inner();
+
             workers.push(Repeat(async move || {
                 let sent = sender.send(message.clone()).await;
                 sent.map_err(|error| error.to_string())?;
@@ -52,6 +55,7 @@ impl Tenure {
                 }
             }));
         }
+
         Ok(measure(workers, window).await?.times(KEEP_ALIVE_LEASES))
     }
 }

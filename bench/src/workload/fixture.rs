@@ -56,11 +56,13 @@ impl Fixture {
             http.json(method, &format!("/v1/{path}"), root, &body).await
         };
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+
         call("sys/policies/acl/app", json!({ "policy": POLICY })).await?;
         let kv = json!({ "type": "kv", "options": { "version": "2" } });
         call("sys/mounts/kv", kv).await?;
         call("sys/mounts/transit", json!({ "type": "transit" })).await?;
         call("transit/keys/k", json!({})).await?;
+
         let mut add_role = async |mount: &'static str, uses: u32| -> Outcome<AppRole> {
             call(&format!("sys/auth/{mount}"), json!({ "type": "approle" })).await?;
             let role = format!("auth/{mount}/role/app");
@@ -75,16 +77,19 @@ impl Fixture {
                 secret_id: text(&secret_id["data"]["secret_id"]),
             })
         };
+
         let plain = add_role("approle", 0).await?;
         let counted = add_role("counted", 100_000_000).await?;
         let quota = add_role("quota", 0).await?;
         let login = call("auth/approle/login", plain.credentials()).await?;
+
         for number in 0..SECRETS {
             let path = format!("kv/data/app/{number}");
             // A new mount of OpenBao or Vault rejects writes while it initializes.
             let write = async || call(&path, json!({ "data": secret() })).await;
             wait_until("a secret is written", WAIT_TIMEOUT, write).await?;
         }
+
         Ok(Self {
             root: root.to_owned(),
             token: text(&login["auth"]["client_token"]),

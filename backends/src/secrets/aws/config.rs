@@ -25,6 +25,7 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestErro
     let fields = RootConfig::FIELD;
     let old_key = root.access_key.clone();
     root.update(request)?;
+
     let secret = (fields.secret_key, &mut root.secret_key);
     settings::check_keys(
         request,
@@ -35,11 +36,13 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, RequestErro
     if request.text(&fields.username_template)?.is_some() {
         creds::check_template(fields.username_template.name, root.template(), request)?;
     }
+
     if root.access_key != old_key {
         check_account(request, &root)?;
         // An unfinished rotation concerned the previous key, so its intent record is obsolete.
         request.delete::<RotationIntent>("");
     }
+
     request.put("", &root)?;
     let endpoints = [fields.iam_endpoint, fields.sts_endpoint];
     let without_effect = [fields.sts_fallback_endpoints, fields.sts_fallback_regions];

@@ -200,6 +200,7 @@ fn issue_user(
     let user = generate_name(root.template(), IAM_USER_NAME_TYPE, role_name, request);
     let user = user.map_err(|problem| RequestError::argument("username_template", problem))?;
     let ttls = user_ttls(request, optional_ttl(role.max_sts_ttl))?;
+
     // Record the account ID. By revocation time, the root credentials may belong to another
     // account, which would not find the user.
     let identity = request.call_aws(AwsCall {
@@ -209,6 +210,7 @@ fn issue_user(
     let account = identity.get("Account").filter(|id| !id.is_empty());
     let account =
         account.ok_or_else(|| external_unreachable("the response contains no account ID"))?;
+
     let data = IssuedUser {
         name: user.clone(),
         account: account.to_owned(),
@@ -222,6 +224,7 @@ fn issue_user(
         max_ttl: ttls.max,
         renewable: true,
     };
+
     let steps = AwsCredentialSteps {
         account: root.account(),
         actions: create_user_actions(&user, role_name, role),
@@ -236,6 +239,7 @@ fn issue_user(
         },
     };
     let granted = request.issue(new_credential, |_| steps)?;
+
     Ok(Reply {
         warnings: granted.warnings,
         lease: Some(granted.info),
@@ -253,6 +257,7 @@ fn create_user_actions(user: &str, role_name: &str, role: &Role) -> Vec<AwsActio
             .with("PermissionsBoundary", role.permissions_boundary_arn.clone())
             .with_tags(role.iam_tags.iter()),
     ];
+
     let policies = role.policy_arns.iter();
     actions
         .extend(policies.map(|arn| user_action("AttachUserPolicy").with("PolicyArn", arn.clone())));
@@ -260,9 +265,11 @@ fn create_user_actions(user: &str, role_name: &str, role: &Role) -> Vec<AwsActio
         let put = user_action("PutUserPolicy").with("PolicyName", sanitize(role_name));
         actions.push(put.with("PolicyDocument", role.policy_document.clone()));
     }
+
     let groups = role.iam_groups.iter();
     actions
         .extend(groups.map(|group| user_action("AddUserToGroup").with("GroupName", group.clone())));
+
     actions.push(user_action("CreateAccessKey"));
     actions
 }
@@ -290,6 +297,7 @@ fn issue_session(
         .with("DurationSeconds", seconds)
         .with("Policy", role.policy_document.clone())
         .with_list("PolicyArns", "arn", &role.policy_arns);
+
     let action = match role.credential_type.as_str() {
         ASSUMED_ROLE => {
             let name = session_name(request, root, (IAM_USER_NAME_TYPE, role_name))?;
@@ -301,12 +309,14 @@ fn issue_session(
         }
         _ => action,
     };
+
     let values = request.call_aws(AwsCall {
         account: root.account(),
         operation: AwsOperation::Action(action),
     })?;
     let keys = session_json(values, ttl)
         .ok_or_else(|| external_unreachable("the response contains no credentials"))?;
+
     let granted = request.issue_fixed_lease(path, ttl)?;
     Ok(Reply {
         warnings: granted.warnings,

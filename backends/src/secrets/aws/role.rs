@@ -88,6 +88,7 @@ impl Role {
         if kind.is_empty() {
             return invalid(fields.credential_type, "this field is required");
         }
+
         let default_ttl = self.default_sts_ttl;
         let max_ttl = self.max_sts_ttl;
         for (field, seconds) in [
@@ -100,6 +101,7 @@ impl Role {
                 return invalid(field, &problem);
             }
         }
+
         self.check_specific_fields()?;
         let has_policy = !self.policy_arns.is_empty() || !self.policy_document.is_empty();
         match kind {
@@ -175,6 +177,7 @@ impl Role {
                 return Err(RequestError::argument(field.name, problem));
             }
         }
+
         Ok(())
     }
 }
@@ -201,6 +204,7 @@ fn compact(document: &str) -> Result<String, RequestError> {
     if !parsed.is_object() {
         return Err(invalid("must be a JSON object"));
     }
+
     let mut in_string = false;
     let mut is_escaped = false;
     let compacted = document.chars().filter(|c| {

@@ -118,6 +118,7 @@ fn delete_key(
         account,
         delete.with("AccessKeyId", id),
     )));
+
     match request.call_external(external_call)? {
         ExternalResult::Aws(AwsOutcome::Done(_)) => Ok(()),
         // When a key deletes itself, a retry fails because the key is no longer valid.
@@ -159,16 +160,19 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "config/root has no access key to rotate",
         ));
     }
+
     let account = root.account();
     if let Some(replaced) = request.get::<ReplacedKey>("")? {
         delete_replaced(request, &root, &replaced)?;
     }
+
     let (user, keys) = list_own_keys(request, &account)?;
     if user.is_empty() || !keys.iter().any(|key| key.id == root.access_key) {
         return Err(RequestError::invalid(
             "the access key in config/root does not belong to an IAM user",
         ));
     }
+
     let stored_intent = request.get::<RotationIntent>("")?;
     let other_keys = keys.iter().filter(|key| key.id != root.access_key);
     let (orphaned, other_keys): (Vec<_>, Vec<_>) = other_keys.partition(|key| {
@@ -181,6 +185,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
              other key first",
         ));
     }
+
     // Committing the intent record replaces that of any concurrent rotation, which then cannot
     // store its new key. A key that is classified as orphaned here therefore never becomes the key
     // in use.
@@ -193,6 +198,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     push_base62(request.random, ID_CHARS, &mut new_intent.id);
     let intent = request.write_intent("", &new_intent)?;
+
     // `write_intent` succeeds only when this handler runs again after the commit. `stored_intent`
     // was then read after the commit too, so it differs only if another request has changed it.
     let is_superseded = stored_intent.as_ref() != Some(&intent);
@@ -204,9 +210,11 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "the rotation timed out, or another rotation of this key has started; try again",
         ));
     }
+
     for key in orphaned {
         delete_key(request, &account, &user, &key.id)?;
     }
+
     let created = request.call_aws(action_call(
         &account,
         AwsAction::iam("CreateAccessKey").with("UserName", user.clone()),
@@ -215,11 +223,13 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (Some(id), Some(secret)) = created else {
         return Err(external_unreachable("the response contains no access key"));
     };
+
     let new_root = root.with_key(id, secret);
     request.call_aws(AwsCall {
         account: new_root.account(),
         operation: AwsOperation::AwaitKeyPropagation,
     })?;
+
     request.put("", &new_root)?;
     let replaced = ReplacedKey {
         user,
@@ -228,6 +238,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     request.put("", &replaced)?;
     request.delete::<RotationIntent>("");
+
     // Delete the old key right away. If AWS is unreachable, the periodic task retries every minute.
     request.follow_up(FollowUp::Periodic(request.mount.id));
     Ok(Reply::json(json!({ "access_key": id }).to_string()))
@@ -240,12 +251,14 @@ pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         delete_replaced(request, &root, &replaced)?;
         request.delete::<ReplacedKey>("");
     }
+
     let Some(stored_intent) = request.get::<RotationIntent>("")? else {
         return Ok(Reply::default());
     };
     if request.context.now.get() < stored_intent.started_ms.saturating_add(AWS_ROTATION_MS_MAX) {
         return Ok(Reply::default());
     }
+
     let account = root.account();
     let (user, keys) = list_own_keys(request, &account)?;
     for key in keys.iter().filter(|key| key.id != root.access_key) {
@@ -253,6 +266,7 @@ pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             delete_key(request, &account, &user, &key.id)?;
         }
     }
+
     request.delete::<RotationIntent>("");
     Ok(Reply::default())
 }

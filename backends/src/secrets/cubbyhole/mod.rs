@@ -188,6 +188,7 @@ fn write_or_delete(
     if caller.is_last_use() {
         return Err(LAST_USE);
     }
+
     let barrier = request.context.view.barrier();
     let hash = caller.entry().hash();
     let stored = load_summary(request)?;
@@ -195,6 +196,7 @@ fn write_or_delete(
         Some(row) => row.value.clone(),
         None => CubbyholeRecord::default(),
     };
+
     let mut legacy_secrets = std::mem::take(&mut summary.secrets);
     if legacy_secrets.remove(&path).is_none()
         && let Some(previous) = secret_row(request, &path)?
@@ -205,6 +207,7 @@ fn write_or_delete(
     for (path, data) in legacy_secrets {
         put(request, &mut summary, path, data)?;
     }
+
     match data {
         Some(data) => put(request, &mut summary, path, data)?,
         None => {
@@ -215,6 +218,7 @@ fn write_or_delete(
     if summary.rows > CUBBYHOLE_SECRETS_MAX || summary.bytes > CUBBYHOLE_BYTES_MAX {
         return Err(cubbyhole_full_error());
     }
+
     match stored {
         _ if summary.rows == 0 => request.txn.delete::<Cubbyholes>(hash),
         None => request
@@ -227,6 +231,7 @@ fn write_or_delete(
                 .update::<Cubbyholes>(barrier, &row, request.random)?;
         }
     }
+
     Ok(Reply::default())
 }
 
@@ -260,6 +265,7 @@ fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, RequestError> {
     if let Some(row) = load_summary(scope)? {
         paths.extend(row.value.secrets.into_keys());
     }
+
     let (mut start, end) = range_of::<CubbyholeSecrets>(entry.hash().as_bytes());
     loop {
         // A page of large secrets may be short, so only an empty page marks the end.
@@ -268,6 +274,7 @@ fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, RequestError> {
             return Ok(paths);
         };
         start = successor(&key_of::<CubbyholeSecrets>(&last.key));
+
         let belongs_to_token =
             |row: &Row<CubbyholeSecrets>| row.create_revision >= entry.created_revision();
         paths.extend(
@@ -286,6 +293,7 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         "" => String::new(),
         directory => format!("{directory}/"),
     };
+
     let paths = all_paths(request)?;
     let relative_paths = paths.iter().filter_map(|path| path.strip_prefix(&prefix));
     let names: BTreeSet<_> = relative_paths
@@ -297,6 +305,7 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if names.is_empty() {
         return Err(NOT_FOUND);
     }
+
     let limit = request.page.limit.clamp(1, PAGE_ROWS_MAX);
     let mut rest = names.into_iter().filter(|name| *name > after);
     let keys: Vec<_> = rest.by_ref().take(limit).collect();
@@ -304,6 +313,7 @@ fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         (Some(_), Some(last)) => hex::encode(last),
         _ => String::new(),
     };
+
     Ok(Reply {
         keys,
         next_page,

@@ -60,6 +60,7 @@ impl PasswordChange {
         {
             return Err(rotation_pending_error());
         }
+
         let mut attempt = match change.take() {
             Some(existing) if !existing.new_password.is_empty() => Self {
                 has_earlier_attempt: true,
@@ -72,6 +73,7 @@ impl PasswordChange {
             },
         };
         attempt.in_flight_until_ms = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX).get();
+
         let new_password = Secret::new(attempt.new_password.clone());
         *change = Some(attempt);
         Ok(new_password)
@@ -110,6 +112,7 @@ impl PasswordChange {
         let Some(mut existing) = change.take() else {
             return;
         };
+
         match outcome {
             RotationOutcome::Changed => *password = existing.new_password,
             RotationOutcome::Unchanged if !existing.is_confirmed_by_database => {}

@@ -212,9 +212,11 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let role = role.ok_or_else(|| RequestError::invalid("unknown role"))?;
     let connection = Connection::load(request, &role.db_name)?;
     connection.check_role(name)?;
+
     let server = connection.server(request, &role.db_name);
     let templates = statement_list::decode(&role.creation_statements);
     let username = new_username(request, &connection, name)?;
+
     // A name that is taken must never get a lease, because revoking that lease after a crash would
     // drop someone else's user.
     let operation = DatabaseOperation::CheckNameIsFree {
@@ -226,8 +228,10 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         operation,
     };
     request.call_database(check)?.check()?;
+
     let password =
         connection.new_password(&request.scope, &role.password_policy, request.random)?;
+
     let path = format!("{}/creds/{name}", request.mount.path.as_str());
     let path = Path::parse(&path).map_err(|error| RequestError::argument("path", error))?;
     let user = IssuedUser {
@@ -240,6 +244,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             templates.clone()
         },
     };
+
     let mount = request.mount;
     let new_credential = NewCredential {
         path,
@@ -250,6 +255,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         max_ttl: optional_ttl(role.max_ttl),
         renewable: true,
     };
+
     let statements = Statements {
         templates,
         name: username.clone(),
@@ -265,6 +271,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             ..statements
         }),
     })?;
+
     let data = json!({ "username": username, "password": password.expose() });
     Ok(Reply {
         warnings: granted.warnings,
@@ -288,6 +295,7 @@ fn new_username(
     if let Some(name) = checked {
         return Ok(name);
     }
+
     let display_name = request
         .caller
         .map_or("", |caller| caller.entry().record().display_name.as_str());

@@ -77,6 +77,7 @@ fn root_rotation(
             old: with_password(&server.password),
             new: with_password(new_password),
         });
+
     Rotation {
         target: RotationTarget {
             mount: scope.mount.id,
@@ -113,6 +114,7 @@ pub(super) fn find_due_rotations(
 ) -> Result<ScanPage<DuePasswords>, RequestError> {
     let now = scope.context.now;
     let rows = read_record_page(scope, after)?;
+
     let mut due: BTreeMap<String, DuePasswords> = BTreeMap::new();
     for row in &rows {
         let (connection, is_root) = match row.key.kind {
@@ -129,6 +131,7 @@ pub(super) fn find_due_rotations(
             _ => continue,
         };
         let Some(name) = connection else { continue };
+
         let target = RotationTarget {
             mount: scope.mount.id,
             is_root,
@@ -148,6 +151,7 @@ pub(super) fn find_due_rotations(
             );
         }
     }
+
     let next_cursor = rows.last().map(|row| row.key);
     Ok((due.into_values().collect(), next_cursor))
 }
@@ -164,6 +168,7 @@ pub(super) fn begin_due_rotation(
     let name = target.name.as_str();
     let mut txn = Txn::default();
     let record_id = (scope.mount.id, name.into());
+
     if target.is_root {
         let connection = scope.get::<Connection>(name)?;
         let Some(mut connection) = connection else {
@@ -174,6 +179,7 @@ pub(super) fn begin_due_rotation(
         if change.is_none() {
             return Ok(None);
         }
+
         // The new password already exists, so the generator is never called.
         PasswordChange::begin(&mut change, now, || Err(rotation_pending_error()))?;
         connection.password_change = change;
@@ -181,6 +187,7 @@ pub(super) fn begin_due_rotation(
         let rotation = root_rotation(scope, name, &connection, DatabaseOperation::LogIn);
         return Ok(Some((txn, rotation)));
     }
+
     let role = scope.get::<StaticRole>(name)?;
     let Some(mut role) = role.filter(|role| role.is_due(now)) else {
         return Ok(None);
@@ -188,6 +195,7 @@ pub(super) fn begin_due_rotation(
     let Some(connection) = scope.get::<Connection>(&role.db_name)? else {
         return Ok(None);
     };
+
     let rotation = role.begin(scope, name, &connection, random)?;
     records::write(scope.context, record_id, &role, &mut txn, random)?;
     Ok(Some((txn, rotation)))
@@ -206,6 +214,7 @@ pub(super) fn finish_attempt(
     let mut txn = Txn::default();
     let record_id = (scope.mount.id, name.into());
     let is_current = |change: &PasswordChange| change.is_current_attempt(started_at, context.now);
+
     if target.is_root {
         let connection = scope.get::<Connection>(name)?;
         let connection = connection
@@ -213,16 +222,19 @@ pub(super) fn finish_attempt(
         let Some(mut connection) = connection else {
             return Ok(None);
         };
+
         let change = &mut connection.password_change;
         let password = &mut connection.password;
         PasswordChange::record_outcome(change, password, outcome, context.now);
         records::write(context, record_id, &connection, &mut txn, random)?;
         return Ok(Some(txn));
     }
+
     let role = scope.get::<StaticRole>(name)?;
     let Some(mut role) = role.filter(|role| role.change.as_ref().is_some_and(is_current)) else {
         return Ok(None);
     };
+
     if outcome == RotationOutcome::Changed {
         super::watch::record_rotation(scope, &mut txn, name)?;
     }
@@ -233,5 +245,6 @@ pub(super) fn finish_attempt(
         let key = BackendKey::new(barrier, scope.mount.id, StaticRole::KIND, name);
         txn.delete::<BackendRows>(&key);
     }
+
     Ok(Some(txn))
 }

@@ -74,6 +74,7 @@ pub(super) fn update(
             settings.remove(field.name);
             continue;
         }
+
         // Earlier releases accept these fields, so an old cluster version must not fail the request.
         match cluster_version::require(
             request.context.view,
@@ -84,6 +85,7 @@ pub(super) fn update(
             Err(error) => warnings.push(format!("{} was ignored: {error}", field.name)),
         }
     }
+
     Ok(warnings)
 }
 

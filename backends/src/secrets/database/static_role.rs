@@ -110,11 +110,13 @@ impl StaticRole {
             let problem = "is the connection's own user; use rotate-root to change its password";
             return Err(RequestError::argument(Self::FIELD.username.name, problem));
         }
+
         let now = scope.context.now;
         let generate = || connection.new_password(scope, &self.password_policy, random);
         let new_password = PasswordChange::begin(&mut self.change, now, generate)?;
         let templates_and_user = (&*self.rotation_statements, &*self.username);
         let statements = set_password(connection, templates_and_user, new_password)?;
+
         Ok(Rotation {
             target: RotationTarget {
                 mount: scope.mount.id,
@@ -140,6 +142,7 @@ impl StaticRole {
             .as_ref()
             .is_some_and(PasswordChange::is_first_attempt);
         let is_rejected = is_first && outcome == RotationOutcome::NotApplied;
+
         let outcome = match outcome {
             RotationOutcome::NotApplied if self.password.is_empty() && is_first => return false,
             // The rotation is still due. `Unknown` schedules a retry with backoff, whereas
@@ -147,15 +150,18 @@ impl StaticRole {
             RotationOutcome::NotApplied => RotationOutcome::Unknown,
             outcome => outcome,
         };
+
         PasswordChange::record_outcome(&mut self.change, &mut self.password, outcome, now);
         if outcome == RotationOutcome::Changed {
             self.last_rotation_ms = now.get();
         }
+
         // The database may have rejected this particular password, so the next attempt generates a
         // new one.
         if let Some(change) = self.change.as_mut().filter(|_| is_rejected) {
             change.new_password.clear();
         }
+
         true
     }
 }
@@ -187,12 +193,14 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "a dynamic role with this name already exists",
         ));
     }
+
     let found = request.get::<StaticRole>(name)?;
     let is_new = found.is_none();
     let mut role = found.unwrap_or_else(StaticRole::with_defaults);
     let old_connection = role.db_name.clone();
     let old_user = role.username.clone();
     role.update(request)?;
+
     for (field, old, new) in [
         (StaticRole::FIELD.db_name, old_connection, &role.db_name),
         (StaticRole::FIELD.username, old_user, &role.username),
@@ -211,12 +219,14 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             problem,
         ));
     }
+
     let mut reply = Reply::default();
     if is_new {
         reply = change_password(request, name, role)?;
     } else {
         request.put(name, &role)?;
     }
+
     let config = StaticRole::FIELD.password_policy;
     reply
         .warnings

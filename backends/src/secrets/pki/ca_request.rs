@@ -66,6 +66,7 @@ pub(super) fn subject(
     extensions: &mut ExtensionList,
 ) -> Result<Vec<u8>, RequestError> {
     names.complete(request)?;
+
     let [
         country,
         province,
@@ -84,6 +85,7 @@ pub(super) fn subject(
         organization: &organization?,
         ou: &ou?,
     });
+
     extensions.set_alt_names(&subject, &names.alt.encode());
     Ok(subject)
 }

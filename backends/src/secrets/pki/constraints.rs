@@ -117,6 +117,7 @@ pub(super) fn check(scope: &Scope<'_>, issuer: &Issuer, der: &[u8]) -> Result<()
     let certificate = Certificate::parse(der).ok_or(MALFORMED)?;
     let common_name = Names::from_subject(certificate.subject).map(|names| names.common_name);
     let mut names = name_constraints::constrained_names(&certificate);
+
     // Clients take a leaf's common name for its host name if it has no DNS name.
     if let (Some(names), Some(name)) = (&mut names, &common_name)
         && !certificate.extensions.is_ca()
@@ -125,6 +126,7 @@ pub(super) fn check(scope: &Scope<'_>, issuer: &Issuer, der: &[u8]) -> Result<()
     {
         names.push((DNS, name.as_bytes()));
     }
+
     if has_allowing_path(scope, issuer, names.as_deref())? {
         Ok(())
     } else {
@@ -156,6 +158,7 @@ fn has_allowing_path(
             is_forbidden = true;
             continue;
         }
+
         let is_usable =
             ca.revoked_at_ms == 0 && certificate.not_after > scope.context.now.as_seconds();
         if !is_usable {
@@ -164,6 +167,7 @@ fn has_allowing_path(
         if certificate.is_root() || ca.parents.is_empty() {
             return Ok(true);
         }
+
         for id in &ca.parents {
             if !seen.contains(id) {
                 seen.push(id.clone());
@@ -171,5 +175,6 @@ fn has_allowing_path(
             }
         }
     }
+
     Ok(!is_forbidden)
 }

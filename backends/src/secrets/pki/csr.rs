@@ -94,6 +94,7 @@ impl Csr<'_> {
     ) -> Result<(), RequestError> {
         self.subject_names()?;
         extensions.copy(&self.extensions, &rfc5280::ID_CE_BASIC_CONSTRAINTS);
+
         let is_valid = |name: &Element<'_>| {
             name.tag != URI || str::from_utf8(name.content).is_ok_and(uri::is_valid)
         };
@@ -102,6 +103,7 @@ impl Csr<'_> {
             .alt_names()
             .filter(|own| own.iter().all(is_valid));
         let own = own.ok_or_else(|| invalid("its subject alternative names are malformed"))?;
+
         let mut names: Vec<_> = OtherName::read(request)?
             .iter()
             .map(OtherName::encode)
@@ -111,6 +113,7 @@ impl Csr<'_> {
             names.extend(own.iter().map(|name| name.der.to_vec()));
             extensions.set_alt_names(self.subject, &names);
         }
+
         Ok(())
     }
 }

@@ -92,6 +92,7 @@ impl Usages {
         let expected =
             "a key usage, such as DigitalSignature, ContentCommitment or KeyEncipherment";
         let bits = parse_entries(KEY_USAGE.name, key, expected, bit)?;
+
         let expected = "an extended key usage, such as ServerAuth, ClientAuth or CodeSigning";
         let mut extended = parse_entries(EXT_KEY_USAGE.name, extended, expected, extended_usage)?;
         extended.extend(parse_entries(
@@ -100,6 +101,7 @@ impl Usages {
             "an OID",
             asn1::parse_oid,
         )?);
+
         Ok(Self {
             key: bits.into_iter().fold(0, |all, bit| all | bit),
             extended,
@@ -244,6 +246,7 @@ impl ExtensionList {
             access.map(|(method, url)| sequence(&[&asn1::oid(&method), &element(URI, &[url])]));
         let access: Vec<_> = access.collect();
         self.set_list(&rfc5280::ID_PE_AUTHORITY_INFO_ACCESS, false, &access);
+
         for (id, urls) in [
             (
                 rfc5280::ID_CE_CRL_DISTRIBUTION_POINTS,

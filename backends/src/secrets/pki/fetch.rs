@@ -259,6 +259,7 @@ fn issuer(request: &Request<'_>, format: Format) -> Result<Reply, RequestError> 
     let config = Config::load(request)?;
     let issuer = issuer_in_path(request, &config)?;
     let text = pem::encode_file(CERTIFICATE, &issuer.certificate);
+
     Ok(match format {
         Der => Reply::raw(CERTIFICATE_DER, issuer.certificate),
         Pem => Reply::raw(CERTIFICATE_PEM, text.into_bytes()),
@@ -268,6 +269,7 @@ fn issuer(request: &Request<'_>, format: Format) -> Result<Reply, RequestError> 
                 .iter()
                 .map(|der| pem::encode_file(CERTIFICATE, der))
                 .collect();
+
             let data = json!({
                 "certificate": text,
                 "ca_chain": chain,

@@ -130,6 +130,7 @@ impl CaKey {
                 ));
             }
         };
+
         Ok(Self {
             id,
             pair,
@@ -153,6 +154,7 @@ fn existing_key(
         .and_then(|id| set.keys.get_key_value(id));
     let (id, key) =
         found.ok_or_else(|| RequestError::argument(KEY_REF.name, NO_SUCH_KEY.message))?;
+
     let kind = key.public_key()?.kind;
     let differs = |field: &Field, actual: &str| {
         let given = request.text(field)?.unwrap_or_default();
@@ -171,17 +173,20 @@ fn existing_key(
         &KEY_NAME,
         set.config.keys.get(id).map_or("", String::as_str),
     )?;
+
     Ok((id.clone(), key.clone()))
 }
 
 fn generate_root(request: &mut Request<'_>, default_name: &str) -> Result<Reply, RequestError> {
     let mut set = IssuerSet::load(request)?;
     let mut warnings = Vec::new();
+
     let mut name = request.text(&ISSUER_NAME)?.unwrap_or_default();
     if name.is_empty() && set.config.issuer_id(default_name).is_none() {
         default_name.clone_into(&mut name);
     }
     check_name(&set.config.issuers, ISSUER_NAME.name, ("", &name))?;
+
     let mut extensions = ExtensionList::default();
     extensions.set_usages(&Usages::read_for_ca(request, &mut warnings)?);
     ca_request::add_constraints(request, None, &mut extensions)?;
@@ -189,6 +194,7 @@ fn generate_root(request: &mut Request<'_>, default_name: &str) -> Result<Reply,
     warnings.extend(ca_request::subject_warning(&subject));
     let validity = Validity::for_ca(request, &mut warnings)?;
     let options = SignatureOptions::read(request)?;
+
     match set.config.urls.filled(&set.config, "") {
         Some(urls) => extensions.set_urls(&urls),
         None => warnings.push(
@@ -202,6 +208,7 @@ fn generate_root(request: &mut Request<'_>, default_name: &str) -> Result<Reply,
     let key_id = key.pair.public_key()?.id();
     extensions.set_key_id(&key_id);
     extensions.set_authority_key_id(Some(&key_id));
+
     let template = Template {
         serial: new_serial(request),
         subject: &subject,
@@ -222,6 +229,7 @@ fn generate_root(request: &mut Request<'_>, default_name: &str) -> Result<Reply,
     if set.config.default_follows_latest_issuer {
         set.config.default_issuer.clone_from(&id);
     }
+
     set.save(request)?;
     template.store(request, &id, &der)?;
 
@@ -247,6 +255,7 @@ fn generate_root(request: &mut Request<'_>, default_name: &str) -> Result<Reply,
 fn generate_csr(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut set = IssuerSet::load(request)?;
     let mut warnings = Vec::new();
+
     let mut extensions = ExtensionList::default();
     let subject = ca_request::subject(request, Names::read(request)?, &mut extensions)?;
     if request.boolean(&ADD_BASIC_CONSTRAINTS)?.unwrap_or(false) {
@@ -260,6 +269,7 @@ fn generate_csr(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if USAGE_FIELDS.iter().any(is_given) {
         extensions.set_usages(&Usages::read_for_ca(request, &mut warnings)?);
     }
+
     let options = SignatureOptions::read(request)?;
 
     let key = CaKey::obtain(request, &mut set)?;
@@ -273,6 +283,7 @@ fn generate_csr(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         &key.pair.public,
         &attributes,
     ]);
+
     let der = key
         .pair
         .sign_structure(request, options.algorithm(&key.pair)?, &body)?;

@@ -117,6 +117,7 @@ impl Bundle {
         let text = Zeroizing::new(request.text(field)?.unwrap_or_default());
         let blocks =
             pem::decode(&text).ok_or_else(|| invalid("has a malformed or incomplete PEM block"))?;
+
         let mut bundle = Self::default();
         for (block, number) in blocks.into_iter().zip(1_usize..) {
             let invalid = |problem: &str| invalid(&format!("block {number} {problem}"));
@@ -143,6 +144,7 @@ impl Bundle {
                 _ => return Err(invalid("is neither a certificate nor a private key")),
             }
         }
+
         match bundle.certificates.len().max(bundle.keys.len()) {
             0 => Err(invalid(
                 "has no PEM block; send the contents of the file, not its name",
@@ -191,6 +193,7 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
     let parsed_keys = bundle.parse_keys(request)?;
     let mut set = IssuerSet::load(request)?;
     let mut warnings = Vec::new();
+
     let keys = parsed_keys.iter().map(|key| set.add_key(request, key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     let issuers = bundle
@@ -198,6 +201,7 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
         .iter()
         .map(|der| set.add_issuer(request, der));
     let issuers = issuers.collect::<Result<Vec<_>, _>>()?;
+
     let mapping: BTreeMap<_, _> = issuers
         .iter()
         .filter_map(|added| Some((&added.id, set.issuers.get(&added.id)?.key_id.clone())))
@@ -215,11 +219,14 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
         [_, _, ..] => warnings.push("several imported issuers have a key; check config/issuers"),
         _ => {}
     }
+
     if !issuers.is_empty() && !issuers.iter().any(|added| has_key(&added)) {
         warnings.push("the mount has no private key for these certificates, so they cannot sign");
     }
     warnings.extend(bundle.has_crl.then_some(CRL_IGNORED));
+
     set.save(request)?;
+
     // Vault reports an empty list as null.
     let ids = |all: &[Added], is_new: bool| {
         let ids = all.iter().filter(|added| added.is_new == is_new);
@@ -248,6 +255,7 @@ fn import_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "must contain one private key and nothing else",
         ));
     };
+
     let mut set = IssuerSet::load(request)?;
     let mut warnings = Vec::new();
     let Added { id, is_new } = set.add_key(request, key)?;
@@ -258,6 +266,7 @@ fn import_key(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         warnings.push("the mount already has this key, and its name was not changed".to_owned());
     }
     warnings.extend(bundle.has_crl.then(|| CRL_IGNORED.to_owned()));
+
     set.save(request)?;
     Ok(output::reply(
         keys::describe(&set.config, &id, key)?,

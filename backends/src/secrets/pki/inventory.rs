@@ -49,6 +49,7 @@ fn list_detailed(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let kind = PublicKey::parse(certificate.public_key).map(|key| key.kind);
         let (mut alt, _) = AltNames::decode(&certificate.extensions).unwrap_or_default();
         alt.dns.truncate(DNS_NAMES_LISTED);
+
         let mut info = json!({
             "common_name": Names::from_subject(certificate.subject).unwrap_or_default().common_name,
             "dns_names": alt.dns,
@@ -58,11 +59,14 @@ fn list_detailed(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "not_before": format_time(certificate.not_before.unwrap_or(0)),
             "not_after": format_time(certificate.not_after),
         });
+
         let number = Serial::parse(serial).ok_or(MALFORMED)?;
         if let Some(revocation) = Revocation::load(request, &number)? {
             info["revocation_time"] = (revocation.revoked_at_ms / 1_000).into();
         }
+
         reply.key_info.insert(serial.clone(), info.to_string());
     }
+
     Ok(reply)
 }

@@ -213,13 +213,16 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         },
         name => Role::load(request, name)?,
     };
+
     let (config, issuer) = load_issuer(request, &role)?;
     let mut leaf = Leaf::new(request, &role, Signer::new(request, &config, &issuer)?)?;
     if !name.is_empty() {
         leaf.warn("sign-verbatim ignores the role's names, keys and usages; sign enforces them");
     }
+
     let der = csr::read(request)?;
     let (csr, key) = csr::verify(&der)?;
+
     let mut extensions = ExtensionList::default();
     extensions.set_usages(&Usages::read(request, &DEFAULT_KEY_USAGE)?);
     extensions.set_key_id(&key.id());
@@ -231,6 +234,7 @@ fn sign_verbatim(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         extensions.set_not_ca();
     }
     leaf.warn_if_ca(&csr);
+
     let options = SignatureOptions::read(request)?;
     let template = leaf.template(request, (csr.subject, csr.public_key), extensions);
     leaf.finish(request, "sign-verbatim", template, options, None)
@@ -326,12 +330,14 @@ impl<'a> Leaf<'a> {
             }
             names.common_name = subject.common_name;
         }
+
         if names.serial_number.is_empty() && role.serial_number_source != "json" {
             names.serial_number = subject.serial_number;
         }
         if names.user_ids.is_empty() {
             names.user_ids = subject.user_ids;
         }
+
         if role.use_csr_sans {
             let mut alt = csr.alt_names(&mut self.warnings)?;
             alt.others.append(&mut names.alt.others);
@@ -350,6 +356,7 @@ impl<'a> Leaf<'a> {
             }
             names.alt = alt;
         }
+
         Ok(())
     }
 
@@ -403,11 +410,13 @@ impl<'a> Leaf<'a> {
         if !self.role.no_store {
             template.store(request, &issuer.id, &der)?;
         }
+
         let mut chain = issuer.ca_chain(request)?;
         if request.boolean(&REMOVE_ROOTS)?.unwrap_or(false) {
             chain.retain(|der| !Certificate::parse(der).is_some_and(|ca| ca.is_root()));
         }
         let chain: Vec<_> = chain.iter().map(|der| output.certificate(der)).collect();
+
         let mut data = json!({
             "serial_number": template.serial.to_string(),
             "not_before": self.validity.not_before,
@@ -423,6 +432,7 @@ impl<'a> Leaf<'a> {
         if !chain.is_empty() {
             data["ca_chain"] = chain.into();
         }
+
         let mut lease = None;
         if self.role.generate_lease {
             let not_after = self.validity.not_after;
@@ -430,6 +440,7 @@ impl<'a> Leaf<'a> {
             self.warnings.extend(granted.warnings);
             lease = Some(granted.info);
         }
+
         Ok(Reply {
             lease,
             ..output::reply(data, self.warnings)

@@ -97,6 +97,7 @@ impl IssuerSet {
             let id = issuer.id.clone();
             return Ok(Added { id, is_new: false });
         }
+
         let certificate = Certificate::parse(der).ok_or(MALFORMED)?;
         let id = new_id(request, &mut self.config.issuers, "issuers")?;
         let mut issuer = Issuer {
@@ -108,6 +109,7 @@ impl IssuerSet {
             signs_ocsp: true,
             ..Issuer::with_defaults()
         };
+
         for other in self.issuers.values_mut() {
             let other_certificate = other.parse()?;
             if is_parent(&other_certificate, &certificate) {
@@ -117,6 +119,7 @@ impl IssuerSet {
                 other.parents.push(id.clone());
             }
         }
+
         if self.config.default_issuer.is_empty() && !issuer.key_id.is_empty() {
             self.config.default_issuer.clone_from(&id);
         }
@@ -154,6 +157,7 @@ impl IssuerSet {
             let Some(issuer) = self.issuers.get(id).filter(|_| is_extended) else {
                 continue;
             };
+
             let is_automatic = issuer.manual_chain.is_empty();
             let parents = if is_automatic {
                 &issuer.parents
@@ -166,6 +170,7 @@ impl IssuerSet {
                 }
             }
         }
+
         chain
             .iter()
             .skip(1)
@@ -189,6 +194,7 @@ impl IssuerSet {
         {
             request.delete::<Issuer>(id);
         }
+
         let stored_keys = &self.stored_config.keys;
         for (id, key) in self
             .keys
@@ -200,6 +206,7 @@ impl IssuerSet {
         for id in stored_keys.keys().filter(|id| !self.keys.contains_key(*id)) {
             request.delete::<KeyPair>(id);
         }
+
         if self.config == self.stored_config {
             Ok(())
         } else {
@@ -233,6 +240,7 @@ pub(super) fn check_name(
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     let is_taken =
         |(other, taken): (&String, &String)| other != id && (taken == name || other == name);
+
     let problem = if name.is_empty() {
         return Ok(());
     } else if name.eq_ignore_ascii_case(DEFAULT) {
@@ -250,6 +258,7 @@ pub(super) fn check_name(
     } else {
         return Ok(());
     };
+
     Err(RequestError::argument(field, problem))
 }
 

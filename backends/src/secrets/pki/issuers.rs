@@ -174,6 +174,7 @@ pub(super) fn describe(
     let usages: Vec<_> = usages
         .filter_map(|(name, has)| has.then_some(name))
         .collect();
+
     let mut data = json!({
         "issuer_id": issuer.id,
         "issuer_name": config.issuer_name(&issuer.id),
@@ -185,11 +186,13 @@ pub(super) fn describe(
         "revoked": issuer.revoked_at_ms != 0,
     });
     issuer.add_to(&mut data);
+
     if issuer.revoked_at_ms != 0 {
         let seconds = issuer.revoked_at_ms / 1_000;
         data["revocation_time"] = seconds.into();
         data["revocation_time_rfc3339"] = super::validity::format_time(seconds).into();
     }
+
     Ok(data)
 }
 
@@ -215,11 +218,13 @@ fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> 
     let id = issuer.id.clone();
     let mut warnings = Vec::new();
     let changes = |field: &Field| verb == Verb::Write || request.is_given(field);
+
     if verb == Verb::Write {
         issuer.reset();
     }
     issuer.patch(request)?;
     issuer.manual_chain = resolve_manual_chain(&issuer, &set.config)?;
+
     if changes(&ISSUER_NAME) {
         let name = request.text(&ISSUER_NAME)?.unwrap_or_default();
         check_name(&set.config.issuers, ISSUER_NAME.name, (&id, &name))?;
@@ -229,14 +234,17 @@ fn update(request: &mut Request<'_>, verb: Verb) -> Result<Reply, RequestError> 
             warnings.push(warning.to_owned());
         }
     }
+
     if changes(&USAGE) {
         set_usage(request, &mut issuer)?;
     }
     issuer.revocation_signature_algorithm = revocation_algorithm(&issuer)?.to_owned();
     issuer.urls.check(request, &TEMPLATING)?;
     warnings.extend(urls::warning(&set.config, &issuer.urls));
+
     set.issuers.insert(id.clone(), issuer);
     set.save(request)?;
+
     let issuer = set.issuers.get(&id).ok_or(NO_SUCH_ISSUER)?;
     Ok(output::reply(
         describe(request, &set.config, issuer)?,
@@ -276,6 +284,7 @@ fn set_usage(request: &Request<'_>, issuer: &mut Issuer) -> Result<(), RequestEr
             USAGES.map(|usage| names.contains(&usage))
         }
     };
+
     if issues && !may_issue {
         let problem = "a revoked issuer cannot have the usage issuing-certificates";
         return Err(RequestError::argument(USAGE.name, problem));
@@ -284,6 +293,7 @@ fn set_usage(request: &Request<'_>, issuer: &mut Issuer) -> Result<(), RequestEr
         let problem = "crl-signing requires a certificate with the key usage CRLSign";
         return Err(RequestError::argument(USAGE.name, problem));
     }
+
     (
         issuer.signs_crls,
         issuer.issues_certificates,
@@ -298,11 +308,13 @@ fn revocation_algorithm(issuer: &Issuer) -> Result<&'static str, RequestError> {
     if name.is_empty() {
         return Ok("");
     }
+
     let kind = PublicKey::parse(issuer.parse()?.public_key).map(|key| key.kind);
     let fits = |algorithm: &Algorithm| match algorithm {
         Algorithm::RsaPkcs1(_) | Algorithm::RsaPss(_) => matches!(kind, Some(KeyKind::Rsa(_))),
         _ => kind.is_some_and(|kind| Algorithm::for_key(kind, Hash::Sha256, false) == *algorithm),
     };
+
     Algorithm::from_name(name)
         .filter(fits)
         .map(Algorithm::name)

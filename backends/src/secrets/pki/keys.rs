@@ -211,6 +211,7 @@ fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     else {
         return Ok(reply);
     };
+
     if let Some(issuer) = set.issuers.values().find(|issuer| issuer.key_id == id) {
         let message = format!(
             "the key is in use by the issuer {}; delete that first",
@@ -218,11 +219,13 @@ fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         );
         return Err(RequestError::invalid(message));
     }
+
     if id == set.config.default_key {
         reply
             .warnings
             .push("the default key was deleted; set another in config/keys".to_owned());
     }
+
     set.remove_key(&id);
     set.save(request)?;
     Ok(reply)

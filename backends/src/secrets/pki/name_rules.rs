@@ -41,6 +41,7 @@ impl<'a> NameRules<'a> {
             if !is_template || !entry.contains("{{") {
                 return Some(Cow::from(entry));
             }
+
             let accept =
                 |value: &str| role.allow_globs_in_identity_templates || !value.contains('*');
             // A value within a URI's host must not end the host, or turn it into a user name.
@@ -49,10 +50,12 @@ impl<'a> NameRules<'a> {
             }
             identity?.fill(entry, accept).map(Cow::from)
         };
+
         let domains = role.allowed_domains.iter();
         let uris = role.allowed_uri_sans.iter();
         let domains = domains.filter_map(|entry| fill(entry, role.allowed_domains_template));
         let uris = uris.filter_map(|entry| fill(entry, role.allowed_uri_sans_template));
+
         Self {
             role,
             domains: domains.map(|domain| comparable(&domain)).collect(),
@@ -71,10 +74,12 @@ impl<'a> NameRules<'a> {
         if !names.common_name.is_empty() && !self.allows_common_name(&names.common_name) {
             return Err(not_allowed("the common name"));
         }
+
         let serial_number = &names.serial_number;
         if !serial_number.is_empty() && !matches_any(&role.allowed_serial_numbers, serial_number) {
             return Err(not_allowed("the subject's serial_number"));
         }
+
         check_each("DNS name", &alt.dns, |name| self.allows_name(name))?;
         check_each("e-mail address", &alt.emails, |name| self.allows_name(name))?;
         check_each("URI", &alt.uris, |uri| self.allows_uri(uri))?;
@@ -84,6 +89,7 @@ impl<'a> NameRules<'a> {
             let is_listed = |one: &String| !one.trim().is_empty() && one.eq_ignore_ascii_case(id);
             allowed.iter().any(is_listed) || matches_any(allowed, id)
         })?;
+
         let networks = role.allowed_ip_sans_cidr.iter().map(String::as_str);
         let networks = Cidrs::parse(networks).map_err(|_| MALFORMED)?;
         check_each("IP address", &alt.ips, |ip| {
@@ -109,6 +115,7 @@ impl<'a> NameRules<'a> {
             Some((_, host)) => (true, host),
             None => (false, name.as_str()),
         };
+
         let parent = host.split_once('.').map_or("", |(_, parent)| parent);
         let is_allowed_wildcard = role.allow_wildcard_certificates
             && !is_email
@@ -120,12 +127,14 @@ impl<'a> NameRules<'a> {
         {
             return false;
         }
+
         let is_subdomain = |domain: &str| {
             let prefix = host.strip_suffix(domain);
             role.allow_subdomains
                 && prefix.is_some_and(|left| left.len() > 1 && left.ends_with('.'))
         };
         let is_local = |domain: &str| host == domain || is_subdomain(domain);
+
         let is_allowed_by = |domain: &String| {
             let is_bare = name == *domain || host == domain;
             // A pattern for hosts must not be satisfied by the local part of an address.
@@ -136,6 +145,7 @@ impl<'a> NameRules<'a> {
                 || is_subdomain(domain)
                 || role.allow_glob_domains && domain.contains('*') && is_glob_match()
         };
+
         role.allow_any_name
             || role.allow_localhost && (is_local("localhost") || is_local("localdomain"))
             || self.domains.iter().any(is_allowed_by)

@@ -176,6 +176,7 @@ impl AltNames {
                 _ => has_unsupported = true,
             }
         }
+
         Some((names, has_unsupported))
     }
 
@@ -295,6 +296,7 @@ impl Names {
             let message = format!("a certificate can have at most {PKI_NAMES_MAX} names");
             return Err(RequestError::invalid(message));
         }
+
         let is_invalid =
             |name: &String| name.len() > PKI_NAME_BYTES_MAX || name.contains(char::is_control);
         let others = alt.others.iter().map(|other| &other.value);
@@ -307,6 +309,7 @@ impl Names {
                 "a name must have at most {PKI_NAME_BYTES_MAX} bytes, and no control characters"
             )));
         }
+
         if !request.boolean(&EXCLUDE_CN)?.unwrap_or(false)
             && let Some(name) = host_or_email(&self.common_name)
         {
@@ -316,6 +319,7 @@ impl Names {
                 alt.dns.insert(0, name)
             }
         }
+
         Ok(())
     }
 

@@ -79,6 +79,7 @@ fn encode_entry(entry: &str) -> Option<Vec<u8>> {
     if !entry.starts_with('{') {
         return Some(sequence(&[&asn1::parse_oid(entry)?]));
     }
+
     let policy: Value = serde_json::from_str(entry).ok()?;
     let mut qualifiers = Vec::new();
     if let Some(url) = policy["cps"].as_str() {
@@ -89,6 +90,7 @@ fn encode_entry(entry: &str) -> Option<Vec<u8>> {
         let notice = sequence(&[&element(UTF8_STRING, &[notice])]);
         qualifiers.push(sequence(&[&asn1::oid(&rfc5280::ID_QT_UNOTICE), &notice]));
     }
+
     let qualifiers = if qualifiers.is_empty() {
         Vec::new()
     } else {

@@ -154,6 +154,7 @@ impl KeyPair {
         };
         let key = key.content_of(OCTET_STRING)?;
         let algorithm = asn1::parse_sequence(algorithm.der)?;
+
         let (label, der) = match algorithm.first()?.oid()? {
             rfc5912::RSA_ENCRYPTION => ("RSA PRIVATE KEY", key.to_vec()),
             rfc5912::ID_EC_PUBLIC_KEY => {
@@ -169,6 +170,7 @@ impl KeyPair {
             }
             _ => ("PRIVATE KEY", pkcs8.to_vec()),
         };
+
         Some((label, Zeroizing::new(der)))
     }
 
@@ -204,6 +206,7 @@ impl KeyPair {
                 return Some(pair.try_sign(message).ok()?.as_ref().to_vec());
             }
         };
+
         let pair = keys.parsed("pkcs8", key, rsa::KeyPair::from_pkcs8)?;
         let mut signature = vec![0; pair.public_modulus_len()];
         pair.sign(padding, &random, message, &mut signature).ok()?;

@@ -291,6 +291,7 @@ impl Role {
         if self.max_ttl > 0 && self.ttl > self.max_ttl {
             return Err(RequestError::argument("ttl", "must not exceed max_ttl"));
         }
+
         if self.key_type != "any" {
             let bits = key_kind(&self.key_type, self.key_bits)?.bits();
             self.key_bits = u64::try_from(bits).unwrap_or_default();
@@ -299,6 +300,7 @@ impl Role {
         self.usages()?;
         validity::check_role(self)?;
         self.policy_identifiers = policies::normalize(&self.policy_identifiers)?;
+
         Cidrs::parse(self.allowed_ip_sans_cidr.iter().map(String::as_str))
             .map_err(|error| RequestError::argument("allowed_ip_sans_cidr", error))?;
         if self.allowed_other_sans != ["*"] {
@@ -306,6 +308,7 @@ impl Role {
             let expected = "of the form OID;UTF8:pattern";
             parse_entries(field, &self.allowed_other_sans, expected, OtherName::parse)?;
         }
+
         if self.cn_validations.is_empty() {
             self.cn_validations = Self::with_defaults().cn_validations;
         }
@@ -317,6 +320,7 @@ impl Role {
             let problem = "must be email, hostname or both, or only disabled";
             return Err(RequestError::argument("cn_validations", problem));
         }
+
         Ok(())
     }
 }
@@ -343,10 +347,12 @@ fn save(request: &mut Request<'_>, mut role: Role) -> Result<Reply, RequestError
     let key_type = role.key_type.clone();
     // `null` clears a field in a write too.
     role.patch(request)?;
+
     // The size of the previous type of key does not apply to the new one.
     if role.key_type != key_type && !request.is_given(&Role::FIELD.key_bits) {
         role.key_bits = 0;
     }
+
     let requested_bits = role.key_bits;
     role.validate()?;
     // Ed25519 has one size, but Terraform expects to read back the size that it wrote. Nodes of
@@ -356,6 +362,7 @@ fn save(request: &mut Request<'_>, mut role: Role) -> Result<Reply, RequestError
     {
         role.key_bits = requested_bits;
     }
+
     let mut warnings = Vec::new();
     if role.no_store && std::mem::take(&mut role.generate_lease) {
         warnings.push("generate_lease was ignored, because no_store is set".to_owned());
@@ -367,6 +374,7 @@ fn save(request: &mut Request<'_>, mut role: Role) -> Result<Reply, RequestError
     if role.max_ttl == 0 && role.ttl > mount_max.as_seconds() {
         warnings.push("ttl exceeds the mount's max TTL, which limits it; set max_ttl".to_owned());
     }
+
     request.put(request.segment("role"), &role)?;
     Ok(Reply {
         warnings,

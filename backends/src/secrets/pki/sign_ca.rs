@@ -127,6 +127,7 @@ fn sign_intermediate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut extensions = ExtensionList::default();
     extensions.set_usages(&Usages::read_for_ca(request, &mut warnings)?);
     extensions.set_key_id(&key.id());
+
     let subject = if request.boolean(&USE_CSR_VALUES)?.unwrap_or(false) {
         csr.copy_extensions(request, &mut extensions)?;
         csr.subject.to_vec()
@@ -143,6 +144,7 @@ fn sign_intermediate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     warnings.extend(ca_request::subject_warning(&subject));
     ca_request::add_constraints(request, remaining_path_length(&signer)?, &mut extensions)?;
+
     let key_id = request
         .text(&SKID)?
         .unwrap_or_default()
@@ -152,12 +154,14 @@ fn sign_intermediate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         Ok(id) => extensions.set_key_id(&id),
         Err(_) => return Err(RequestError::argument(SKID.name, "must be hexadecimal")),
     }
+
     let is_enforced = request.boolean(&ENFORCE_NOT_AFTER)?.unwrap_or(false);
     let behavior = match issuer.leaf_not_after_behavior.as_str() {
         "err" if !is_enforced => "truncate",
         behavior => behavior,
     };
     let validity = Validity::for_ca(request, &mut warnings)?;
+
     let mut template = Template {
         serial: new_serial(request),
         subject: &subject,
@@ -192,6 +196,7 @@ fn sign_self_issued(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if original.issuer != original.subject {
         return Err(invalid("is not self-issued"));
     }
+
     let config = Config::load(request)?;
     let issuer = config.issuer(request, &requested_reference(request)?)?;
     let signer = Signer::new(request, &config, &issuer)?;
@@ -208,6 +213,7 @@ fn sign_self_issued(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     extensions.copy(&original.extensions, &rfc5280::ID_PE_AUTHORITY_INFO_ACCESS);
     extensions.remove(&rfc5280::ID_CE_CRL_DISTRIBUTION_POINTS);
     extensions.remove(&rfc5280::ID_CE_FRESHEST_CRL);
+
     let mut template = Template {
         serial: original.serial.clone(),
         subject: original.subject,
@@ -225,6 +231,7 @@ fn sign_self_issued(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         &mut template,
         SignatureOptions::from_identifier(original.signed.algorithm),
     )?;
+
     let output = Output::default();
     let data = json!({
         "certificate": output.certificate(&signed),

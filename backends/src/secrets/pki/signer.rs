@@ -63,6 +63,7 @@ impl Template<'_> {
             self.public_key,
             &extensions.unwrap_or_default(),
         ]);
+
         key.sign_structure(request, algorithm, &body)
     }
 
@@ -114,6 +115,7 @@ impl<'a> Signer<'a> {
                 urls: urls::for_issuer(config, issuer)?,
             });
         };
+
         Err(RequestError::invalid(format!(
             "the issuer cannot sign, because {problem}"
         )))

@@ -22,10 +22,12 @@ pub(super) fn to_ascii(domain: &str) -> Option<Cow<'_, str>> {
     if domain.is_ascii() {
         return Some(domain.into());
     }
+
     let labels = domain.split('.').map(|label| {
         if label.is_ascii() {
             return Some(label.to_owned());
         }
+
         let label = label.to_lowercase();
         let is_allowed = |c: char| {
             use GeneralCategoryGroup::{Letter, Mark, Number};
@@ -35,9 +37,11 @@ pub(super) fn to_ascii(domain: &str) -> Option<Cow<'_, str>> {
         let is_valid = !label.is_ascii()
             && label.chars().count() <= LABEL_BYTES_MAX
             && label.chars().all(is_allowed);
+
         let encoded = is_valid.then(|| idna::punycode::encode_str(&label))??;
         Some(format!("xn--{encoded}"))
     });
+
     Some(labels.collect::<Option<Vec<_>>>()?.join(".").into())
 }
 

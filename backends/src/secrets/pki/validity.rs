@@ -104,6 +104,7 @@ impl Requested {
             mount_ttl: ttls.default_ttl().as_seconds(),
             mount_max_ttl: ttls.max_ttl().as_seconds(),
         };
+
         if requested.ttl.is_some() && requested.not_after.is_some() {
             return Err(RequestError::argument(
                 TTL.name,
@@ -169,6 +170,7 @@ impl Validity {
                 "cannot be combined with the role's not_after",
             ));
         }
+
         let default_end = fixed_end.unwrap_or(requested.end_of_ttl(default_ttl, max_ttl, warnings));
         let latest = match role.not_after_bound.as_str() {
             "forbid" if requested.not_after.is_some() => return Err(forbidden(&NOT_AFTER)),
@@ -176,6 +178,7 @@ impl Validity {
             _ => fixed_end.unwrap_or(requested.now.saturating_add(max_ttl)),
         };
         let allowed_end = latest_expiry(role)?.map_or(latest, |bound| bound.min(latest));
+
         let not_after = requested.not_after.unwrap_or(default_end);
         if not_after > allowed_end {
             let problem = format!(
@@ -193,6 +196,7 @@ impl Validity {
             "permit" if fixed_start.is_none() => default_start.saturating_sub(latest - not_after),
             _ => default_start,
         };
+
         let not_before = requested.not_before.unwrap_or(default_start);
         if not_before < earliest {
             let problem = format!(
@@ -201,6 +205,7 @@ impl Validity {
             );
             return Err(RequestError::argument(NOT_BEFORE.name, problem));
         }
+
         Self {
             not_before,
             not_after,

@@ -113,6 +113,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "keys are already configured; delete them before reconfiguring",
         ));
     }
+
     let private = request.secret(&PRIVATE_KEY)?;
     let private = private.filter(|key| !key.expose().is_empty());
     let public = request.text(&PUBLIC_KEY)?.filter(|key| !key.is_empty());
@@ -131,6 +132,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             return Err(RequestError::argument(PRIVATE_KEY.name, problem));
         }
     };
+
     let derived = keys::public_data(&key)?;
     let public_key = match public {
         None => keys::format_public(derived)?,
@@ -148,6 +150,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
         Some(text) => text,
     };
+
     let ca = Ca { key, public_key };
     request.put(NAME, &ca)?;
     Ok(ca.to_reply())

@@ -86,6 +86,7 @@ pub(super) fn check(stored: &str, key: KeyShape) -> Result<(), RequestError> {
     let has_size = |names: [&str; 2], bits| names.into_iter().flat_map(sizes).any(|n| *n == bits);
     // A name that implies the size allows the key with any number.
     let has_name = |name: &str| sizes(name).next().is_some();
+
     let is_listed = match key {
         KeyShape::Rsa(bits) => has_size(["rsa", "ssh-rsa"], bits),
         KeyShape::Dsa(bits) => has_size(["dsa", "ssh-dss"], bits),
@@ -95,6 +96,7 @@ pub(super) fn check(stored: &str, key: KeyShape) -> Result<(), RequestError> {
         KeyShape::Ed25519 => has_name("ed25519") || has_name("ssh-ed25519"),
         KeyShape::Other => false,
     };
+
     if stored.is_empty() || is_listed {
         Ok(())
     } else {

@@ -63,6 +63,7 @@ pub(super) fn requested_kind(
     let name: String = request.value_or_default(key_type)?;
     let bits = request.number(&KEY_BITS)?.unwrap_or(0);
     let invalid = |problem| Err(RequestError::argument(KEY_BITS.name, problem));
+
     match (name.as_str(), bits) {
         ("rsa" | "ssh-rsa", 2048) => Ok(KeyKind::Rsa(2048)),
         ("rsa" | "ssh-rsa", 3072) => Ok(KeyKind::Rsa(3072)),
@@ -181,6 +182,7 @@ fn from_openssh(key: &KeypairData) -> Option<KeyPair> {
         }
         _ => return None,
     };
+
     KeyPair::parse(pkcs8.ok()?.as_ref())
 }
 
@@ -194,6 +196,7 @@ fn to_pkcs1(key: &RsaKeypair) -> Option<Zeroizing<Vec<u8>>> {
     };
     let dp = exponent(private.p())?;
     let dq = exponent(private.q())?;
+
     let numbers: [&[u8]; 9] = [
         &[0],
         public.n().as_bytes(),

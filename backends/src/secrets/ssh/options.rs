@@ -84,6 +84,7 @@ fn problem(is_critical: bool, name: &str, value: &str) -> Option<String> {
     if name.trim().is_empty() || name.contains('\0') || value.contains('\0') {
         return Some("must not have a blank name or a NUL character".to_owned());
     }
+
     let has_option = match name {
         // A command's argument can be any word, so after a space only an assignment counts.
         "force-command" => {
@@ -102,6 +103,7 @@ fn problem(is_critical: bool, name: &str, value: &str) -> Option<String> {
                 .to_owned(),
         );
     }
+
     let known = known(name)?;
     let problem = match known {
         _ if known != name => "must be spelled exactly like this",
@@ -230,6 +232,7 @@ pub(super) fn extensions(
             Err(not_allowed(&EXTENSIONS))
         };
     }
+
     check_stored_extensions(&role.default_extensions, warnings)?;
     for (name, value) in &role.default_extensions {
         let value = match identity {
@@ -247,12 +250,14 @@ pub(super) fn extensions(
         };
         options.insert(name.clone(), value);
     }
+
     if options.len() < role.default_extensions.len() {
         warnings.push(
             "default extensions with a template were left out, because the token has no entity"
                 .to_owned(),
         );
     }
+
     Ok(options)
 }
 

@@ -47,6 +47,7 @@ pub(super) fn choose(
     } else {
         role.default_user.clone()
     };
+
     let principals: BTreeSet<_> = entries(&list).map(str::to_owned).collect();
     match principals.len() {
         0 if list.is_empty() && role.allow_empty_principals => return Ok(principals),
@@ -65,6 +66,7 @@ pub(super) fn choose(
     {
         return Err(invalid("must not contain control characters"));
     }
+
     check(role, cert_type, &principals, identity)?;
     Ok(principals)
 }
@@ -87,16 +89,19 @@ fn check(
             role.allowed_domains_template,
         ),
     };
+
     // Only the operator's own `*` allows everything, never a template's value.
     if list == "*" {
         return Ok(());
     }
+
     let list = match identity {
         _ if !is_template => list.clone(),
         Some(identity) => fill(role, setting, list, identity)?,
         None => fixed_entries(list),
     };
     let allowed: BTreeSet<_> = entries(&list).collect();
+
     let is_allowed = |name: &str| match cert_type {
         CertType::User => allowed.contains(name),
         CertType::Host => {
@@ -106,6 +111,7 @@ fn check(
                     && parents.any(|(index, _)| allowed.contains(&name[index + 1..])))
         }
     };
+
     if principals.iter().all(|name| is_allowed(name)) {
         Ok(())
     } else {

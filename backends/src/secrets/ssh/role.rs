@@ -163,6 +163,7 @@ impl Role {
                     .to_owned(),
             );
         }
+
         let templates = [
             (
                 "allowed_users",
@@ -187,6 +188,7 @@ impl Role {
                 ));
             }
         }
+
         warnings
     }
 }

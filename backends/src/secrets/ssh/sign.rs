@@ -123,6 +123,7 @@ impl Draft {
             .get(request.segment("role"))?
             .ok_or_else(|| RequestError::invalid("unknown role"))?;
         key_lengths::check(&role.allowed_user_key_lengths, key)?;
+
         let cert_type = match request.value_or_default::<String>(&CERT_TYPE)?.as_str() {
             "user" if role.allow_user_certificates => CertType::User,
             "host" if role.allow_host_certificates => CertType::Host,
@@ -131,6 +132,7 @@ impl Draft {
                 return Err(RequestError::argument(CERT_TYPE.name, problem));
             }
         };
+
         let key_id = request.text(&KEY_ID)?.unwrap_or_default();
         if !key_id.is_empty() && !role.allow_user_key_ids {
             let problem = "cannot be set, because the role's allow_user_key_ids is false";
@@ -140,11 +142,13 @@ impl Draft {
             let problem = "must not contain control characters";
             return Err(RequestError::argument(KEY_ID.name, problem));
         }
+
         let identity = request.caller.and_then(|caller| caller.entry().identity());
         let identity = identity.as_ref();
         let mut warnings = Vec::new();
         let requested = request.text(&principals::FIELD)?.unwrap_or_default();
         let ca = Ca::load(request)?;
+
         Ok(Self {
             principals: principals::choose(&role, cert_type, requested, identity)?,
             ttl: ttl(request, &role)?,
@@ -167,6 +171,7 @@ impl Draft {
         let random = random.ok_or(NOT_ENCODED)?;
         let (serial, nonce) = random.split_first_chunk().ok_or(NOT_ENCODED)?;
         let serial = u64::from_be_bytes(*serial);
+
         let now = request.stable_now().as_seconds();
         let key_id = self.key_id(request, &key)?;
         let signer = CaSigner {
@@ -176,25 +181,30 @@ impl Draft {
             hash: self.hash,
             error: Cell::new(None),
         };
+
         let build = || {
             let start = now.saturating_sub(self.role.not_before_duration);
             let mut builder = Builder::new(nonce, key, start, now.saturating_add(self.ttl))?;
             builder.serial(serial)?.cert_type(self.cert_type)?;
             builder.key_id(key_id)?;
+
             if self.principals.is_empty() && self.role.allow_empty_principals {
                 builder.all_principals_valid()?;
             }
             for name in &self.principals {
                 builder.valid_principal(name)?;
             }
+
             for (name, value) in &self.critical_options {
                 builder.critical_option(name, value)?;
             }
             for (name, value) in &self.extensions {
                 builder.extension(name, value)?;
             }
+
             builder.sign(&signer)?.to_openssh()
         };
+
         let line = build().map_err(|_| signer.error.take().unwrap_or(NOT_ENCODED))?;
         Ok(json!({ "serial_number": format!("{serial:x}"), "signed_key": line + "\n" }))
     }

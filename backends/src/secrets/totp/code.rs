@@ -37,6 +37,7 @@ pub(super) fn code(key: &Key, time_step: u64) -> Result<String, RequestError> {
         key.secret.expose(),
     );
     let digest = hmac::sign(&secret, &time_step.to_be_bytes());
+
     // Dynamic truncation: the digest's last four bits give the offset of the number.
     let offset = digest
         .as_ref()
@@ -47,6 +48,7 @@ pub(super) fn code(key: &Key, time_step: u64) -> Result<String, RequestError> {
         .and_then(|bytes| bytes.try_into().ok())
         .ok_or_else(malformed)?;
     let number = u64::from(u32::from_be_bytes(number) & 0x7fff_ffff);
+
     let digits = key.digits as usize;
     Ok(format!("{:0digits$}", number % 10_u64.pow(key.digits)))
 }
@@ -71,6 +73,7 @@ pub(super) fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError>
     let submitted = submitted.ok_or_else(|| {
         RequestError::argument(CODE.name, "invalid number of digits for the code")
     })?;
+
     let current_step = request.context.now.as_seconds() / key.period_s.max(1);
     let first_step = current_step.saturating_sub(key.skew);
     // Two time steps may have the same code.
@@ -81,6 +84,7 @@ pub(super) fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError>
             matching.push(time_step);
         }
     }
+
     if matching
         .iter()
         .any(|time_step| key.used_time_steps.contains(time_step))
@@ -89,6 +93,7 @@ pub(super) fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError>
             "code already used; wait until the next time period",
         ));
     }
+
     let is_valid = !matching.is_empty();
     if is_valid {
         // The use is committed before the response, so a concurrent request on any node is
@@ -98,5 +103,6 @@ pub(super) fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError>
         key.used_time_steps.extend(matching);
         request.put(request.segment("name"), &key)?;
     }
+
     Ok(Reply::json(json!({ "valid": is_valid }).to_string()))
 }

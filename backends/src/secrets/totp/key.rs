@@ -143,6 +143,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut key = Key::with_defaults();
     key.update(request)?;
+
     let secret_field = |field| {
         Ok::<_, RequestError>(
             request
@@ -173,6 +174,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             ),
             None => secret,
         };
+
         let field = if link.is_some() {
             Key::FIELD.url
         } else {
@@ -182,6 +184,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         key.check()?;
         Reply::default()
     };
+
     // Rewriting the same key must not make used codes valid again.
     let existing = find(request)?.filter(|existing| existing.has_same_codes(&key));
     key.used_time_steps = existing.map_or_else(Vec::new, |existing| existing.used_time_steps);
@@ -196,6 +199,7 @@ fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, 
     let is_significant = |letter: &char| !letter.is_whitespace() && *letter != '=';
     let text = secret.expose().chars().filter(is_significant);
     let text = Zeroizing::new(text.collect::<String>().to_uppercase());
+
     // Some services generate random letters rather than bytes, so ignore the trailing bits.
     let mut base32 = BASE32_NOPAD.specification();
     base32.check_trailing_bits = false;
@@ -204,6 +208,7 @@ fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, 
         .ok()
         .and_then(|base32| base32.decode(text.as_bytes()).ok());
     let bytes = bytes.map(SecretBytes::new);
+
     match bytes {
         Some(bytes) if (1..=TOTP_KEY_BYTES_MAX).contains(&bytes.expose().len()) => Ok(bytes),
         _ => Err(invalid(
@@ -224,12 +229,14 @@ fn generate(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, RequestEr
         }
     }
     key.check()?;
+
     let bytes: u64 = request.value_or_default(&Key::FIELD.key_size)?;
     let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     if !(1..=TOTP_KEY_BYTES_MAX).contains(&bytes) {
         let problem = format!("must be 1 to {TOTP_KEY_BYTES_MAX} bytes");
         return Err(RequestError::argument(Key::FIELD.key_size.name, problem));
     }
+
     let pixels: u64 = request.value_or_default(&Key::FIELD.qr_size)?;
     let pixels = u32::try_from(pixels)
         .ok()
@@ -237,17 +244,20 @@ fn generate(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, RequestEr
     let invalid_size = |problem: String| RequestError::argument(Key::FIELD.qr_size.name, problem);
     let pixels =
         pixels.ok_or_else(|| invalid_size(format!("must be at most {TOTP_QR_PIXELS_MAX}")))?;
+
     let mut secret = vec![0; bytes];
     request.random.fill(&mut secret);
     key.secret = SecretBytes::new(secret);
     if !request.value_or_default::<bool>(&Key::FIELD.exported)? {
         return Ok(Reply::default());
     }
+
     let link = url::write(key);
     let mut data = json!({ "url": *link });
     if pixels > 0 {
         let qr_code = qr::render_png(&link, pixels).map_err(invalid_size)?;
         data["barcode"] = STANDARD.encode(&*qr_code).into();
     }
+
     Ok(Reply::json(data.to_string()))
 }

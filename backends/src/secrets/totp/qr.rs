@@ -12,6 +12,7 @@ pub(super) fn render_png(text: &str, pixels: u32) -> Result<Zeroizing<Vec<u8>>, 
     let code = code.map_err(|_| {
         "the key's URL is too long for a QR code; use 0 to omit the QR code".to_owned()
     })?;
+
     let modules = u32::try_from(code.size()).unwrap_or(u32::MAX);
     // In a small image, give up the quiet zone so that the code fits.
     let scale = match pixels / modules.saturating_add(2 * MARGIN) {
@@ -23,12 +24,14 @@ pub(super) fn render_png(text: &str, pixels: u32) -> Result<Zeroizing<Vec<u8>>, 
             "must be at least {modules} pixels for this QR code"
         ));
     }
+
     let offset = (pixels - scale * modules) / 2;
     // Maps a pixel to its module. Pixels outside the code are light.
     let module = |at: u32| {
         let at = at.checked_sub(offset).map_or(modules, |at| at / scale);
         i32::try_from(at).unwrap_or(i32::MAX)
     };
+
     let row_bytes = pixels.div_ceil(8) as usize;
     let mut bits = Zeroizing::new(vec![u8::MAX; row_bytes * pixels as usize]);
     for (y, row) in (0..pixels).zip(bits.chunks_exact_mut(row_bytes)) {
@@ -38,6 +41,7 @@ pub(super) fn render_png(text: &str, pixels: u32) -> Result<Zeroizing<Vec<u8>>, 
             }
         }
     }
+
     let mut file = Zeroizing::new(Vec::new());
     let mut encoder = png::Encoder::new(&mut *file, pixels, pixels);
     encoder.set_color(png::ColorType::Grayscale);

@@ -41,6 +41,7 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
         .strip_prefix(PREFIX)
         .ok_or("must start with otpauth://totp/")?;
     let (label, query) = rest.split_once('?').ok_or("the secret is missing")?;
+
     let label = percent_decode(label)?;
     let (issuer, account) = match label.split_once(':') {
         Some((issuer, account)) => (Some(issuer), account),
@@ -50,6 +51,7 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
         key.issuer = issuer.to_owned();
     }
     key.account = account.trim_start().to_owned();
+
     let (query, _) = query.split_once('#').unwrap_or((query, ""));
     let mut secret = None;
     for pair in query.split('&') {
@@ -69,6 +71,7 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
             _ => {}
         }
     }
+
     secret.ok_or("the secret is missing")
 }
 

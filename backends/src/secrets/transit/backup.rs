@@ -79,6 +79,7 @@ pub(super) fn backup(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if !key.allow_plaintext_backup {
         return Err(BACKUP_DISALLOWED);
     }
+
     let too_large = || {
         let message = "the key has too many versions for a backup; trim it first";
         RequestError::invalid(message)
@@ -90,6 +91,7 @@ pub(super) fn backup(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             return Err(too_large());
         }
     }
+
     let key_backup = KeyBackup {
         name: loaded.name,
         key,
@@ -101,6 +103,7 @@ pub(super) fn backup(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if text.len() > SECRET_DATA_BYTES_MAX - PATH_SEGMENT_BYTES_MAX {
         return Err(too_large());
     }
+
     Ok(Reply::json(json!({ "backup": text }).to_string()))
 }
 
@@ -109,6 +112,7 @@ pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     let text = request.secret(&BACKUP)?;
     let text = text.and_then(|text| base64(text.expose()));
     let text = text.ok_or_else(|| invalid("must be valid base64"))?;
+
     let read = request.compute(DECODE_BACKUP, Zeroizing::new(text))?;
     if read.is_empty() {
         return Err(invalid(
@@ -119,6 +123,7 @@ pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, RequestError> 
         table: BackendRows::NAME,
     };
     let key_backup = KeyBackup::decode(read).map_err(malformed)?;
+
     let name = match request.segment("name") {
         "" => request
             .text(&NAME)?
@@ -132,6 +137,7 @@ pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, RequestError> 
             "the key name in the backup is invalid; specify another name in the path",
         ));
     }
+
     if let Some(existing) = request.get::<Key>(&name)? {
         if !request.boolean(&FORCE)?.unwrap_or(false) {
             return Err(KEY_EXISTS);
@@ -139,6 +145,7 @@ pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, RequestError> 
         let next_version = existing.latest.saturating_add(1);
         LoadedKey::new(name.clone(), existing).trim(request, next_version);
     }
+
     let mut loaded = LoadedKey::new(name, key_backup.key);
     for (number, version) in (loaded.key.oldest()..).zip(key_backup.versions) {
         loaded.put_version(request, number, version)?;

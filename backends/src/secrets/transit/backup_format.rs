@@ -55,6 +55,7 @@ pub(super) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         versions,
     } = KeyBackup::decode(encoded).ok()?;
     let key_type = KeyType::try_from(key.key_type).ok()?;
+
     let mut entries = Zeroizing::new(String::new());
     for (number, version) in (key.oldest()..).zip(&versions) {
         if !entries.is_empty() {
@@ -63,6 +64,7 @@ pub(super) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         entries.push_str(&format!("\"{number}\":"));
         entries.push_str(&format_version(key_type, key.convergent, version)?);
     }
+
     let kdf = u8::from(key.derived);
     let convergent_version = if key.convergent { -1 } else { 0 };
     let nanoseconds = key.auto_rotate_s.saturating_mul(1_000_000_000);
@@ -93,6 +95,7 @@ pub(super) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         allow_plaintext_backup = key.allow_plaintext_backup,
         imported = key.imported,
     );
+
     Some(Zeroizing::new(out.into_bytes()))
 }
 
@@ -107,6 +110,7 @@ fn format_version(
     } = version;
     let created = UnixMillis::new(*created_ms);
     let private = material.private.expose();
+
     let key_fields = match (key_type.curve(), key_type.rsa()) {
         (Some(curve), _) => {
             let pair = EcdsaKeyPair::from_pkcs8(curve.sign_asn1, private).ok()?;
@@ -138,6 +142,7 @@ fn format_version(
             format!("\"key\":\"{private}\",\"public_key\":\"{public}\"")
         }
     };
+
     let key_fields = Zeroizing::new(key_fields);
     Some(Zeroizing::new(format!(
         "{{{key_fields},\"hmac_key\":\"{hmac}\",\"time\":\"{time}\",\"creation_time\":{seconds},\
@@ -167,6 +172,7 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
         .and_then(|keys| inner_object(keys));
     let archived = archived.and_then(|archived| items(archived.get("keys")?));
     let archived = archived.unwrap_or_default();
+
     let number = |name| policy.get(name).and_then(|text| text.parse::<u32>().ok());
     let boolean = |name| policy.get(name) == Some(&"true");
     let key_type = KeyType::try_from(i32::try_from(number("type")?).ok()?).ok()?;
@@ -175,6 +181,7 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
         KeyType::XChaCha20Poly1305 if number("key_size").unwrap_or(0) > 0 => KeyType::Hmac,
         key_type => key_type,
     };
+
     let nanoseconds = policy
         .get("auto_rotate_period")
         .and_then(|text| text.parse::<u64>().ok());
@@ -194,6 +201,7 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
         key_bytes: 0,
         imported: boolean("Imported"),
     };
+
     let is_supported = (1..=key.latest).contains(&key.oldest())
         && (key.oldest()..=key.latest).contains(&key.min_decryption)
         && key.min_encryption <= key.latest
@@ -210,6 +218,7 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
     {
         return None;
     }
+
     let current = inner_object(policy.get("keys")?)?;
     let mut versions = Vec::new();
     for number in key.oldest()..=key.latest {
@@ -224,11 +233,13 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
             &inner_object(entry?)?,
         )?);
     }
+
     let last = versions.last()?;
     key.rotated_ms = last.created_ms;
     if key_type == KeyType::Hmac {
         key.key_bytes = u32::try_from(last.material.private.expose().len()).ok()?;
     }
+
     let name = json::string(policy.get("name")?)?.into_owned();
     Some(KeyBackup {
         name,
@@ -244,9 +255,11 @@ fn parse_version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Opt
             .and_then(|text| base64(&text))
             .map(SecretBytes::new)
     };
+
     if convergent && entry.get("convergent_version") != Some(&CONVERGENT_VERSION) {
         return None;
     }
+
     let private = match (key_type.curve(), key_type.rsa()) {
         (None, None) => bytes("key")?,
         _ if entry.contains_key(PEM_KEY) => parse_pem_key(key_type, &text(PEM_KEY)?)?,
@@ -257,6 +270,7 @@ fn parse_version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Opt
     if key_type == KeyType::Hmac && !HMAC_KEY_BYTES.contains(&length) {
         return None;
     }
+
     let hmac = match key_type {
         KeyType::Hmac => private.clone(),
         // The oldest keys have no HMAC key.
@@ -267,6 +281,7 @@ fn parse_version(key_type: KeyType, convergent: bool, entry: &Object<'_>) -> Opt
         Some(time) => UnixMillis::from_rfc3339(&time)?.get(),
         None => u64::from(entry.get("creation_time")?.parse::<u32>().ok()?) * 1_000,
     };
+
     Some(Version {
         created_ms,
         material: Material::from_private(key_type, private, hmac)?,
@@ -307,6 +322,7 @@ fn parse_rsa_key(key: &Object<'_>) -> Option<SecretBytes> {
         return None;
     };
     let precomputed = inner_object(key.get("Precomputed")?)?;
+
     let number = |digits: Option<&&str>| {
         let bytes = decimal::parse(digits?, RSA_BYTES_MAX)?;
         let first = bytes.iter().position(|byte| *byte > 0)?;
@@ -324,6 +340,7 @@ fn parse_rsa_key(key: &Object<'_>) -> Option<SecretBytes> {
         dQ: number(precomputed.get("Dq"))?,
         qInv: number(precomputed.get("Qinv"))?,
     };
+
     let pair = rsa::KeyPair::from_components(&components).ok()?;
     let der: Pkcs8V1Der<'_> = pair.as_der().ok()?;
     Some(SecretBytes::new(der.as_ref().to_vec()))

@@ -135,6 +135,7 @@ impl<'a> Batch<'a> {
             let problem = format!("must contain at most {BATCH_ITEMS_MAX} items");
             return Err(RequestError::argument(BATCH_INPUT.name, problem));
         }
+
         let items: Vec<_> = texts.into_iter().map(Item::parse).collect();
         let is_read = |name: &str| {
             name == REFERENCE.name || item_fields.iter().any(|field| field.name == name)
@@ -146,6 +147,7 @@ impl<'a> Batch<'a> {
         let mut ignored = check_unused_fields(unsupported, unused)?;
         ignored.sort_unstable();
         ignored.dedup();
+
         // Only key_version serves as a default for the items.
         let overridden = item_fields.iter().filter(|field| {
             field.name != KEY_VERSION.name
@@ -155,6 +157,7 @@ impl<'a> Batch<'a> {
                     .is_some_and(|value| !is_empty(value))
         });
         let overridden: Vec<_> = overridden.map(|field| field.name).collect();
+
         let warnings = [
             warning("fields of batch_input items", &ignored),
             warning("fields outside batch_input", &overridden),
@@ -186,6 +189,7 @@ impl<'a> Batch<'a> {
             let only = outcomes.next().unwrap_or_else(|| Ok(Map::new()))?;
             return Ok(Reply::json(Value::from(only).to_string()));
         }
+
         let results = self.items.iter().zip(outcomes).map(|(item, outcome)| {
             let mut result = match outcome {
                 Ok(result) => result,
@@ -195,6 +199,7 @@ impl<'a> Batch<'a> {
             result.insert(REFERENCE.name.to_owned(), reference.into());
             Value::from(result)
         });
+
         let results: Vec<_> = results.collect();
         Ok(Reply {
             warnings: self.warnings.clone(),

@@ -32,6 +32,7 @@ pub(super) fn encrypt(job: &Job) -> Option<SecretBytes> {
             .ok()?;
         return Some(SecretBytes::new(out));
     };
+
     let (key, nonce_key) = encryption_keys(job, algorithm)?;
     let nonce_bytes = nonce_bytes(job);
     let mut out = Vec::with_capacity(nonce_bytes + plaintext.len() + algorithm.tag_len());
@@ -42,6 +43,7 @@ pub(super) fn encrypt(job: &Job) -> Option<SecretBytes> {
     } else {
         rand::fill(&mut out).ok()?;
     }
+
     let (key, nonce) = aead_inputs(algorithm, &key, &out)?;
     out.extend_from_slice(plaintext);
     let (_, text) = out.split_at_mut_checked(nonce_bytes)?;

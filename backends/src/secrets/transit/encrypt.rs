@@ -90,12 +90,14 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
     if Settings::load(request)?.disable_upsert {
         return Err(no_such_key(request));
     }
+
     let key_type = request.text(&NEW_TYPE)?.unwrap_or_default();
     let key_type = KeyType::parse(&key_type).unwrap_or(KeyType::Aes256Gcm);
     if key_type.aead().is_none() {
         let problem = "encrypt can create only AES and ChaCha20 keys";
         return Err(RequestError::argument(NEW_TYPE.name, problem));
     }
+
     let with_context = batch.items.iter().filter(|item| item.has(&CONTEXT));
     let with_context = with_context.count();
     let derived = with_context > 0;
@@ -106,6 +108,7 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
              encryption requires one";
         return Err(RequestError::argument(CONTEXT.name, problem));
     }
+
     let key = Key {
         key_type: key_type.into(),
         derived,
@@ -173,11 +176,13 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, RequestError> 
         bits @ (128 | 256 | 512) => bits / 8,
         _ => return Err(RequestError::argument(BITS.name, "must be 128, 256 or 512")),
     };
+
     let mut loaded = LoadedKey::require(request)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
     let mut key = SecretBytes::new(vec![0; usize::try_from(bytes).unwrap_or_default()]);
     request.random.fill(key.expose_mut());
     let text = STANDARD.encode(key.expose());
+
     let item = Item::from_request(request);
     let job = build_job(request, &mut loaded, &item, Task::Encrypt, version, key)?;
     // Encrypt here instead of on the compute pool. This handler runs again once the pool returns a
@@ -204,6 +209,7 @@ fn encrypt_each(
             requested => requested,
         };
         let version = loaded.key.version_to_use(requested)?;
+
         let job = build_job(request, loaded, item, Task::Encrypt, version, text?)?;
         if job.bytes() > TRANSIT_INPUT_BYTES_MAX {
             let problem = format!(
@@ -214,6 +220,7 @@ fn encrypt_each(
         }
         Ok(job)
     })?;
+
     let outputs = run(request, jobs)?.into_iter();
     Ok(outputs
         .map(|output| Ok(ciphertext_fields(&output?)))
@@ -232,6 +239,7 @@ fn decrypt_each(
         let (version, text) = loaded.key.split_version(&text, "ciphertext")?;
         let bytes = base64(text)
             .ok_or_else(|| RequestError::invalid("invalid ciphertext: could not decode base64"))?;
+
         let input = SecretBytes::new(bytes);
         let mut job = build_job(request, loaded, item, Task::Decrypt, version, input)?;
         job.scheme.pkcs1 = item.text(padding)?.as_deref() == Some("pkcs1v15");
@@ -244,6 +252,7 @@ fn decrypt_each(
         }
         Ok(job)
     })?;
+
     let outputs = run(request, jobs)?.into_iter();
     Ok(outputs.map(|output| Ok(output?.bytes)).collect())
 }
@@ -264,6 +273,7 @@ fn build_job(
         let message = format!("key type {} does not support encryption", key_type.name());
         return Err(RequestError::invalid(message));
     }
+
     let associated_data = item.bytes(&ASSOCIATED_DATA)?.unwrap_or_default();
     let context = item.bytes(&CONTEXT)?;
     let material = &loaded.version(scope, version)?.material;
@@ -277,6 +287,7 @@ fn build_job(
         version,
         ..Job::default()
     };
+
     if key_type.aead().is_none() {
         if !job.associated_data.is_empty() {
             let problem = format!("is not supported for key type {}", key_type.name());
@@ -289,6 +300,7 @@ fn build_job(
     if derived {
         job.context = required_context(context)?;
     }
+
     Ok(job)
 }
 

@@ -153,6 +153,7 @@ pub(super) fn run(
     if cpu_us <= TRANSIT_INLINE_CPU_US_MAX {
         return Ok(jobs.into_iter().map(|job| job?.result(request)).collect());
     }
+
     let mut parts = vec![Jobs::default()];
     let mut part_us = 0;
     for job in jobs.iter().flatten() {
@@ -165,6 +166,7 @@ pub(super) fn run(
             part.jobs.push(job.clone());
         }
     }
+
     let parts = parts
         .iter()
         .map(|part| Zeroizing::new(part.encode_to_vec()));
@@ -175,6 +177,7 @@ pub(super) fn run(
         };
         results.extend(Results::decode(part).map_err(malformed)?.results);
     }
+
     let mut results = results.into_iter();
     let done = jobs.into_iter().map(|job| {
         let job = job?;

@@ -103,6 +103,7 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             return Err(RequestError::argument("path", problem));
         }
     };
+
     let mut loaded = LoadedKey::find(request)?.ok_or(NOT_FOUND)?;
     let key = loaded.key.clone();
     let key_type = loaded.key.checked_type()?;
@@ -111,6 +112,7 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "private key material is not exportable",
         ));
     }
+
     let is_supported = match part {
         ExportType::Encryption => key_type.encrypts(),
         ExportType::Signing => key_type.signs(),
@@ -125,6 +127,7 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         );
         return Err(RequestError::invalid(message));
     }
+
     let oldest = key.oldest_readable();
     let versions = match request.segment("version") {
         "" => oldest..=key.latest,
@@ -146,6 +149,7 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         );
         return Err(RequestError::argument("version", problem));
     }
+
     let mut materials = Vec::new();
     for number in versions.clone() {
         materials.push(loaded.version(request, number)?.material.clone());
@@ -157,6 +161,7 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let texts = request.compute(FORMAT_KEYS, Zeroizing::new(input.encode_to_vec()))?;
     let texts = serde_json::from_slice::<Vec<Value>>(texts).map_err(|_| key_not_found())?;
+
     let keys = versions.map(|number| number.to_string()).zip(texts);
     let keys = keys.collect::<Map<_, _>>();
     let data = json!({ "name": loaded.name, "type": key_type.name(), "keys": keys });

@@ -48,6 +48,7 @@ impl Hash {
                 name = request.text(field)?.unwrap_or_default();
             }
         }
+
         let is_allowed = name.is_empty() || allowed.contains(&name.as_str());
         Ok(match name.as_str() {
             _ if !is_allowed => {

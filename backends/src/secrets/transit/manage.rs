@@ -61,11 +61,13 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             .push("the key already exists and was not changed".to_owned());
         return Ok(reply);
     }
+
     let key_type = request.text(&Key::FIELD.key_type)?.unwrap_or_default();
     let key_type = KeyType::parse(&key_type).unwrap_or(KeyType::Aes256Gcm);
     let mut key = Key::with_defaults();
     key.set_key_type(key_type);
     key.update_only(request, CREATE_FIELDS)?;
+
     if key.derived && !key_type.derives() {
         let problem = format!(
             "key type {} does not support key derivation",
@@ -78,6 +80,7 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "convergent encryption requires derivation to be enabled, and an AES or ChaCha20 key";
         return Err(RequestError::argument(Key::FIELD.convergent.name, problem));
     }
+
     let has_valid_size = match key_type {
         KeyType::Hmac => HMAC_KEY_BYTES.contains(&key.key_bytes.into()),
         _ => key.key_bytes == 0,
@@ -86,6 +89,7 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let problem = "must be 32 to 512 bytes for type hmac, and unset for other types";
         return Err(RequestError::argument(Key::FIELD.key_bytes.name, problem));
     }
+
     let mut loaded = LoadedKey::new(request.segment("name").to_owned(), key);
     loaded.rotate(request)?;
     key_reply(request, loaded)
@@ -213,6 +217,7 @@ fn key_reply_with_context(
         out["kdf"] = "hkdf_sha256".into();
         out["convergent_encryption"] = key.convergent.into();
     }
+
     let oldest_readable = key.oldest_readable();
     let first_shown = oldest_readable.max(key.latest.saturating_sub(KEY_VERSIONS_SHOWN_MAX - 1));
     let mut versions = Map::new();
@@ -231,6 +236,7 @@ fn key_reply_with_context(
             (None, None) => STANDARD.encode(public),
             _ => pem::encode_file("PUBLIC KEY", public),
         };
+
         let entry = if key_type.signs() {
             json!({
                 "name": key_type.curve().map_or(key_type.name(), |curve| curve.name),
@@ -244,6 +250,7 @@ fn key_reply_with_context(
         versions.insert(number.to_string(), entry);
     }
     out["keys"] = Value::from(versions);
+
     let mut reply = Reply::json(out.to_string());
     if first_shown > oldest_readable {
         let warning = format!("only the latest {KEY_VERSIONS_SHOWN_MAX} versions are shown");

@@ -88,6 +88,7 @@ impl Material {
 fn generate(spec: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let spec = KeySpec::decode(spec).ok()?;
     let key_type = KeyType::try_from(spec.key_type).ok()?;
+
     let private = match key_type {
         KeyType::Hmac => random(usize::try_from(spec.key_bytes).ok()?)?,
         KeyType::Ed25519 => {
@@ -108,6 +109,7 @@ fn generate(spec: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
             }
         },
     };
+
     let hmac = match key_type {
         KeyType::Hmac => private.clone(),
         _ => random(HMAC_KEY_BYTES)?,
@@ -130,6 +132,7 @@ fn derive_public_key(key_type: KeyType, private: &[u8]) -> Option<Vec<u8>> {
         let pair = Ed25519KeyPair::from_seed_and_public_key(seed, public).ok()?;
         return Some(pair.public_key().as_ref().to_vec());
     }
+
     let der: PublicKeyX509Der<'_> = match (key_type.aead(), key_type.curve(), key_type.rsa()) {
         (None, Some(curve), None) => {
             let pair = EcdsaKeyPair::from_pkcs8(curve.sign_asn1, private).ok()?;
@@ -145,5 +148,6 @@ fn derive_public_key(key_type: KeyType, private: &[u8]) -> Option<Vec<u8>> {
         (Some(aead), ..) => return (private.len() == aead.key_len()).then(Vec::new),
         _ => return Some(Vec::new()),
     };
+
     Some(der.as_ref().to_vec())
 }

@@ -43,6 +43,7 @@ pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "must be platform, seal or all",
         ));
     }
+
     let bytes = match bytes {
         "" => request.value_or_default::<u64>(&BYTES)?,
         bytes => bytes.parse().unwrap_or_default(),
@@ -51,6 +52,7 @@ pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let problem = format!("must be 1 to {RANDOM_BYTES_MAX}");
         return Err(RequestError::argument(BYTES.name, problem));
     }
+
     let mut random = Zeroizing::new(vec![0; usize::try_from(bytes).unwrap_or_default()]);
     request.random.fill(&mut random);
     let random = encode_output(request, &random, "base64")?;

@@ -38,6 +38,7 @@ fn recover(key: &[u8], signature: &[u8]) -> Option<(Vec<u8>, u64)> {
     if s >= n {
         return None;
     }
+
     // For an exponent this short, square-and-multiply is several times faster than `modpow`.
     let mut power = BigUint::from(1_u8);
     for bit in (0..e.bits()).rev() {
@@ -46,6 +47,7 @@ fn recover(key: &[u8], signature: &[u8]) -> Option<(Vec<u8>, u64)> {
             power = power * &s % &n;
         }
     }
+
     let mut encoded = power.to_bytes_le();
     encoded.resize(modulus.len(), 0);
     encoded.reverse();
@@ -56,6 +58,7 @@ fn recover(key: &[u8], signature: &[u8]) -> Option<(Vec<u8>, u64)> {
 /// parser for a forged signature to exploit.
 fn pkcs1_encoding(hash: Hash, digest: &[u8], length: usize) -> Option<Vec<u8>> {
     const PADDING_BYTES_MIN: usize = 8;
+
     let nist = |number| vec![0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x02, number];
     let oid = match hash {
         Hash::None => Vec::new(),
@@ -69,6 +72,7 @@ fn pkcs1_encoding(hash: Hash, digest: &[u8], length: usize) -> Option<Vec<u8>> {
         Hash::Sha3With384 => nist(9),
         Hash::Sha3With512 => nist(10),
     };
+
     let content = match hash {
         Hash::None => digest.to_vec(),
         _ => {
@@ -77,6 +81,7 @@ fn pkcs1_encoding(hash: Hash, digest: &[u8], length: usize) -> Option<Vec<u8>> {
             sequence(&[&algorithm, &element(OCTET_STRING, &[digest])])
         }
     };
+
     let padding = length.checked_sub(content.len() + 3)?;
     (padding >= PADDING_BYTES_MIN)
         .then(|| [vec![0, 1], vec![0xff; padding], vec![0], content].concat())

@@ -106,6 +106,7 @@ impl SignatureOptions {
             let message = format!("key type {} does not support signing", key_type.name());
             return Err(RequestError::invalid(message));
         }
+
         let hash_fields = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
         let field_equals =
             |field, text| Ok::<_, RequestError>(request.text(field)?.as_deref() == Some(text));
@@ -118,6 +119,7 @@ impl SignatureOptions {
             HMAC_HASHES
         };
         let hash = Hash::from_request(request, &hash_fields, allowed)?;
+
         let salt_length = canonical_salt_length(&request.text(&SALT_LENGTH)?.unwrap_or_default());
         let (short_salt, salt_bytes) = match (salt_length.as_str(), salt_length.parse::<u32>()) {
             ("auto", _) => (false, 0),
@@ -128,6 +130,7 @@ impl SignatureOptions {
                 return Err(RequestError::argument(SALT_LENGTH.name, problem));
             }
         };
+
         if let Some(size) = key_type.rsa().filter(|_| task == Task::Sign && !pkcs1) {
             // RFC 8017, section 9.1.1.
             let bytes_max = size.len().saturating_sub(hash.digest(&[]).len() + 2);
@@ -137,6 +140,7 @@ impl SignatureOptions {
                 return Err(RequestError::argument(SALT_LENGTH.name, problem));
             }
         }
+
         Ok(Self {
             key_type,
             scheme: Scheme {
@@ -164,12 +168,14 @@ impl SignatureOptions {
         } else {
             Vec::new()
         };
+
         let material = &loaded.version(request, version)?.material;
         let key = if task == Task::Verify && context.is_empty() {
             SecretBytes::new(material.public.clone())
         } else {
             material.private.clone()
         };
+
         Ok(Job {
             task: task.into(),
             key_type: self.key_type.into(),
@@ -207,6 +213,7 @@ pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut loaded = LoadedKey::require(request)?;
     let options = SignatureOptions::read(request, &loaded, Task::Sign)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
+
     let jobs =
         batch.map_items(|item| options.job(request, &mut loaded, (Task::Sign, version), item))?;
     let outcomes = run(request, jobs)?.into_iter().map(|signed| {
@@ -220,6 +227,7 @@ pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
         Ok(result)
     });
+
     batch.reply(outcomes.collect())
 }
 
@@ -227,6 +235,7 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let item_fields = [INPUT, CONTEXT, SIGNATURE, HMAC];
     let batch = Batch::from_request(request, &item_fields, unsupported::VERIFY)?;
     let mut loaded = LoadedKey::require(request)?;
+
     let hmacs = batch.items.iter().filter(|item| item.has(&HMAC)).count();
     let jobs = match hmacs {
         1.. if hmacs < batch.items.len() => {
@@ -245,6 +254,7 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             })?
         }
     };
+
     let verified = run(request, jobs)?.into_iter();
     let outcomes = verified.map(|output| Ok(fields(json!({ "valid": output?.is_valid() }))));
     batch.reply(outcomes.collect())

@@ -66,6 +66,7 @@ pub(super) fn sign(
     let message = message(job);
     let scheme = &job.scheme;
     let input = message.expose();
+
     let signature = match (job.key_type().curve(), job.key_type().rsa()) {
         (Some(curve), _) => {
             let (encoding, algorithm) = if scheme.jws_encoding {
@@ -95,6 +96,7 @@ pub(super) fn sign(
             key.sign(input).as_ref().to_vec()
         }
     };
+
     Some(SecretBytes::new(signature))
 }
 
@@ -105,6 +107,7 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
     let scheme = &job.scheme;
     let input = message.expose();
     let signature = job.signature.as_slice();
+
     Some(match (job.key_type().curve(), job.key_type().rsa()) {
         (Some(curve), _) => {
             let algorithm = if scheme.jws_encoding {
@@ -125,6 +128,7 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
             let Ok(digest) = Digest::import_less_safe(input, algorithm) else {
                 return Some(false);
             };
+
             // A signature does not state its salt length, so try the usual ones first.
             let is_valid = parameters.iter().any(|parameters| {
                 let key = UnparsedPublicKey::new(*parameters, key);
@@ -190,6 +194,7 @@ static PSS_BY_SALT_BYTES: LazyLock<Vec<[RsaSignatureEncoding; 3]>> = LazyLock::n
 
 fn rsa_signing_encoding(scheme: &Scheme) -> Option<Encoding> {
     const MAX: RsaPssSaltLength = RsaPssSaltLength::Max;
+
     let hash = scheme.hash();
     let encoding = match (hash, scheme.pkcs1, scheme.short_salt) {
         (Hash::Sha256, true, _) => &RSA_PKCS1_SHA256,
@@ -212,6 +217,7 @@ fn rsa_signing_encoding(scheme: &Scheme) -> Option<Encoding> {
         (Hash::Sha512, ..) => &const { RSA_PSS_SHA512.with_pss_salt_length(MAX) },
         _ => return None,
     };
+
     Some((encoding, rsa_digest(hash)?))
 }
 
@@ -222,6 +228,7 @@ type Parameters = (
 
 fn rsa_verification_parameters(scheme: &Scheme) -> Option<Parameters> {
     const MAX: RsaPssSaltLength = RsaPssSaltLength::Max;
+
     let hash = scheme.hash();
     let parameters: &[&RsaParameters] = match (hash, scheme.pkcs1) {
         (_, false) if scheme.salt_bytes > 0 => return None,
@@ -242,5 +249,6 @@ fn rsa_verification_parameters(scheme: &Scheme) -> Option<Parameters> {
         ],
         _ => return None,
     };
+
     Some((parameters, rsa_digest(hash)?))
 }

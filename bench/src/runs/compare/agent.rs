@@ -103,6 +103,7 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
             measure_throughput(&upstream, agent, results, arguments).await?;
         }
     }
+
     for (agent, results) in [(&agents.0, &mut tenure), (&agents.1, &mut bao)] {
         results.upstream_requests_for_duplicates =
             count_upstream_requests_for_duplicates(&upstream, agent).await?;
@@ -132,6 +133,7 @@ async fn measure_throughput(
     agent
         .request_lease(&mut agent.connect().await?, LEASED_PATH)
         .await?;
+
     let before = upstream.request_count(true).await?;
     for (clients, is_hit, samples) in [
         (1, true, &mut results.single_client_hits),
@@ -143,6 +145,7 @@ async fn measure_throughput(
         } else {
             (Method::GET, UNCACHED_PATH, Bytes::new())
         };
+
         let mut workers = Vec::new();
         for _ in 0..clients {
             workers.push(RequestWorker {
@@ -152,12 +155,14 @@ async fn measure_throughput(
                 body: body.clone(),
             });
         }
+
         let sample = measure(workers, arguments.window()).await?;
         if let Some(reason) = &sample.first_failure {
             return Err(format!("{} requests failed: {reason}", sample.failures));
         }
         samples.push(sample);
     }
+
     match upstream.request_count(true).await? - before {
         0 => Ok(()),
         calls => Err(format!(
@@ -204,6 +209,7 @@ async fn request_leases(
             Ok(())
         });
     }
+
     while let Some(result) = clients.join_next().await {
         result.map_err(|error| format!("a client task failed: {error}"))??;
     }
@@ -240,21 +246,25 @@ async fn measure_write_to_file(
     for change in 0..=changes {
         // Spread the writes over the poll interval.
         sleep(Duration::from_millis(100 + change * 379 % 900)).await;
+
         let value = format!("{kind:?}-{change}");
         let started = Instant::now();
         let body = json!({ "data": { "value": value } });
         upstream
             .root_request(Method::POST, RENDERED_SECRET, &body)
             .await?;
+
         while std::fs::read_to_string(&file).unwrap_or_default() != value {
             if started.elapsed() > WAIT_TIMEOUT {
                 return Err(format!("{} was not updated", file.display()));
             }
             sleep(Duration::from_millis(1)).await;
         }
+
         // The first write only waits for the agent's first rendering.
         times.extend((change > 0).then(|| started.elapsed()));
     }
+
     Ok(median(&mut times))
 }
 

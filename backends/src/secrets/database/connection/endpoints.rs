@@ -58,12 +58,14 @@ fn check_rollback(
         |feature| cluster_version::require(request.context.view, ClusterVersion::V5, feature);
     let fields = Connection::FIELD;
     let plugin = connection.plugin();
+
     let mut parameters = connection.url.split(['?', '&', ' ']);
     let is_new_syntax = parameters.any(|parameter| parameter.starts_with("database="))
         || (plugin.url_warning)(&connection.url).is_some();
     if is_new_syntax && connection.url != old_url {
         require("a connection_url with database= or a parameter without a value")?;
     }
+
     let pem_fields = [
         fields.tls_ca,
         fields.tls_certificate,
@@ -72,6 +74,7 @@ fn check_rollback(
     if !pem_fields.iter().any(|field| request.is_given(field)) {
         return Ok(());
     }
+
     let is_mysql = plugin.supports(fields.tls_certificate_key.name);
     let texts = [&connection.tls_ca, &connection.tls_certificate];
     if is_mysql && texts.iter().any(|text| text.contains('\u{feff}')) {
@@ -90,21 +93,25 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "this field is required",
         ));
     }
+
     let mut connection = found.unwrap_or_else(Connection::with_defaults);
     let old_url = connection.url.clone();
     let old_ca = connection.tls_ca.clone();
     let old_target = connection.target();
     let old_user = connection.username.clone();
+
     connection.update_plugin(request)?;
     let (used_fields, ignored_fields): (Vec<Field>, Vec<Field>) = FIELDS
         .iter()
         .partition(|field| connection.plugin().supports(field.name));
     unsupported::reject(request, &used_fields)?;
+
     connection.update(request)?;
     connection.check_template(request)?;
     check_rollback(request, &connection, &old_url)?;
     pinning::check(request, &connection.tls_ca, &old_ca)?;
     let mut warnings = Vec::from_iter(connection.update_pool_size(request)?);
+
     let change = connection.password_change.take();
     let changes_login = request.is_given(&fields.password)
         || old_user != connection.username
@@ -121,12 +128,14 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
              rotate-root first";
         return Err(RequestError::argument(fields.username.name, problem));
     }
+
     let verify_connection: bool = request.value_or_default(&fields.verify_connection)?;
     // A password that the request supplies and the database accepts supersedes an unfinished
     // rotation.
     if !(request.is_given(&fields.password) && verify_connection) {
         connection.password_change = change;
     }
+
     if old_target != connection.target()
         && !request.boolean(&fields.same_database)?.unwrap_or(false)
         && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
@@ -137,6 +146,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
              the address has changed",
         ));
     }
+
     if verify_connection {
         let call = DatabaseCall {
             server: connection.server(request, name),
@@ -149,6 +159,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             return Err(RequestError::argument(fields.url.name, message));
         }
     }
+
     warnings.extend(settings::update(&mut connection.settings, request)?);
     let url_warning = (connection.plugin().url_warning)(&connection.url);
     warnings.extend(url_warning.map(|warning| format!("{}: {warning}", fields.url.name)));
@@ -162,6 +173,7 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "{field} was ignored: it does not apply to {plugin}"
         ));
     }
+
     // A changed URL may also change the admin, because the URL can contain a user name.
     let may_change_admin = old_user != connection.username || old_url != connection.url;
     if may_change_admin
@@ -173,11 +185,14 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             verify_connection,
         )?);
     }
+
     request.put(name, &connection)?;
+
     let policy = connection.password_policy.as_str();
     if !policy.is_empty() && password_policy::find(request.context, policy)?.is_none() {
         warnings.push(format!("{}: {NO_POLICY} yet", fields.password_policy.name));
     }
+
     Ok(Reply {
         warnings,
         ..Reply::default()
@@ -246,6 +261,7 @@ impl Connection {
         if self.plugin().driver == old_driver {
             return Ok(());
         }
+
         if self.password_change.is_some() {
             return Err(rotation_pending_error());
         }
@@ -256,6 +272,7 @@ impl Connection {
                  connection still exist; revoke their leases first",
             ));
         }
+
         // The old URL has another syntax, so a password in it could no longer be redacted.
         self.url.clear();
         self.tls_server_name.clear();

@@ -116,6 +116,7 @@ impl Connection {
                 return Err(RequestError::argument(field.name, problem));
             }
         }
+
         if (self.plugin().has_literal_credentials)(&self.url) {
             Err(RequestError::argument(
                 Self::FIELD.url.name,

@@ -151,11 +151,13 @@ impl Connection {
         if !plugin.supports(fields.tls_server_name.name) {
             self.tls_server_name.clear();
         }
+
         if let Some(certificate) = request.text(&fields.tls_certificate_key)?
             && plugin.supports(fields.tls_certificate_key.name)
         {
             self.tls_certificate = certificate;
         }
+
         if let Some(key) = request
             .text(&fields.private_key)?
             .filter(|key| !key.is_empty())
@@ -166,6 +168,7 @@ impl Connection {
             }
             self.tls_certificate = format!("{}\n{key}", self.tls_certificate);
         }
+
         if self.url.is_empty() {
             Err(RequestError::argument(
                 fields.url.name,
@@ -187,6 +190,7 @@ impl Connection {
             0 => json!(self.connections_max),
             requested => json!(requested),
         };
+
         if let Some(details) = details.as_object_mut() {
             for field in [
                 fields.plugin_name,
@@ -199,6 +203,7 @@ impl Connection {
             data["root_credentials_rotate_statements"] = statements.into();
             details.retain(|field, _| plugin.supports(field));
         }
+
         data["connection_details"] = details;
         settings::add_to_response(&self.settings, data);
     }

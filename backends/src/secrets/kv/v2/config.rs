@@ -45,6 +45,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         config.delete_after = Some(after).filter(|after| !after.is_zero());
         config.keeps_versions = false;
     }
+
     let barrier = request.context.view.barrier();
     let id = request.mount.id;
     request

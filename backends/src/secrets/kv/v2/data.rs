@@ -66,6 +66,7 @@ fn read_version(
     let secret = VersionedSecret::load(scope)?.ok_or(NOT_FOUND)?;
     let info = secret.version(version).ok_or(NOT_FOUND)?;
     let metadata = secret.version_json(info);
+
     let data = if info.is_readable(context.now) {
         secret.data(context.view, info.version)?
     } else {
@@ -128,9 +129,11 @@ fn add_version(
         }
         _ => {}
     }
+
     if secret.is_new() {
         secret_path(request).add(view, &mut request.txn, request.random)?;
     }
+
     let record = &mut secret.record;
     record.current += 1;
     record.updated = now;
@@ -142,21 +145,25 @@ fn add_version(
     };
     record.versions.push(info);
     let pruned = prune(&mut secret, &config);
+
     let key = secret.key;
     let response = secret.version_json(&info);
     secret.store(request, SecretOperation::Write, &[info.version])?;
+
     if let Some(&newest) = pruned.last() {
         record_change(request, SecretOperation::Prune, &[newest], info.version)?;
     }
     for version in pruned {
         request.txn.delete::<KvVersions>(&(key, version));
     }
+
     let data = Secret::new(data.as_bytes().to_vec());
     let barrier = view.barrier();
     let key = (key, info.version);
     request
         .txn
         .insert::<KvVersions>(barrier, &key, &data, request.random)?;
+
     let options = request.object(&OPTIONS)?.and_then(json::inner_object);
     let ignored = options.into_iter().flat_map(|options| options.into_keys());
     let ignored: Vec<_> = ignored.filter(|name| name != CAS.name).collect();

@@ -30,6 +30,7 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     ]
     .concat()
     .join("/");
+
     let authorizer = Authorizer::new(context, caller)?;
     let authorize = |operation, path: &str| -> Result<(), RequestError> {
         let path =
@@ -45,9 +46,11 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         Ok(())
     };
     authorize(Operation::List, &directory)?;
+
     let acl = caller.entry().acl(context)?;
     let rules = acl.list_rules(context, &directory)?;
     let is_visible = |name: &String| rules.as_ref().is_none_or(|rules| rules.is_visible(name));
+
     let mut reply = Reply {
         next_page: request.page.after.to_owned(),
         ..Reply::default()
@@ -61,6 +64,7 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         };
         rows_left -= step.limit;
         let names = list_page(&request.scope, step)?;
+
         for name in names.keys.into_iter().filter(is_visible) {
             let is_readable = !name.ends_with('/')
                 && authorize(Operation::Read, &format!("{directory}/{name}")).is_ok();
@@ -74,6 +78,7 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             reply.key_info.insert(name.clone(), details);
             reply.keys.push(name);
         }
+
         reply.next_page = names.next_page;
         if reply.next_page.is_empty() || rows_left == 0 || bytes >= KV_DETAILS_PAGE_BYTES {
             return Ok(reply);

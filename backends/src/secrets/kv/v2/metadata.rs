@@ -49,6 +49,7 @@ pub(super) fn to_json(secret: &VersionedSecret) -> String {
     let versions: Map<_, _> = versions
         .map(|info| (info.version.to_string(), version_times(info)))
         .collect();
+
     let data = json!({
         "cas_required": record.cas_required,
         "created_time": time(record.created),
@@ -86,11 +87,13 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut secret = VersionedSecret::load(request)?.ok_or(NOT_FOUND)?;
     check_cas(request, &secret)?;
+
     // `null` resets a field. `apply_settings` handles that for the other fields.
     if request.is_null(&DELETE_VERSION_AFTER) {
         secret.record.delete_after = None;
     }
     apply_settings(request, &mut secret)?;
+
     if request.is_null(&CUSTOM_METADATA) {
         secret.record.custom = Meta::default();
     }
@@ -109,6 +112,7 @@ pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
         secret.record.custom = parse_custom_metadata(entries)?;
     }
+
     store(request, secret)
 }
 

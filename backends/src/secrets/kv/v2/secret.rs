@@ -67,6 +67,7 @@ impl VersionedSecret {
                 origin: Origin::Row(row.create_revision),
             }));
         }
+
         let Some(row) = view.get::<Secrets>(&key)? else {
             return Ok(None);
         };
@@ -193,6 +194,7 @@ impl VersionedSecret {
                 written
             }
         };
+
         let row = Row {
             key: self.key,
             value: self.record,

@@ -44,6 +44,7 @@ fn update_versions(
     let Some(mut secret) = VersionedSecret::load(request)? else {
         return Ok(Reply::default());
     };
+
     let mut changed = Vec::new();
     let mut destroyed = Vec::new();
     for number in numbers.into_iter().filter(|number| *number > 0) {
@@ -58,6 +59,7 @@ fn update_versions(
             destroyed.push(number);
         }
     }
+
     if !changed.is_empty() {
         secret.record.updated = now;
         let key = secret.key;
@@ -66,6 +68,7 @@ fn update_versions(
             request.txn.delete::<KvVersions>(&(key, number));
         }
     }
+
     Ok(Reply::default())
 }
 

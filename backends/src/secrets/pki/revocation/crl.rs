@@ -145,11 +145,13 @@ impl CrlSigner {
             &delta_indicator.unwrap_or_default(),
             &header.extensions,
         ]);
+
         // An empty list must be left out.
         let entries = match entries {
             [] => Vec::new(),
             entries => element(SEQUENCE, entries),
         };
+
         let version_2 = integer(1);
         Ok(sequence(&[
             &version_2,
@@ -222,6 +224,7 @@ impl<'a> Builder<'a> {
             entries::load(request, &authority)?
         };
         let revision = entries.last().map_or(0, |entry| entry.revision);
+
         // A URL template that cannot be filled yet must not keep revocations from being published.
         let urls = urls::for_issuer(config, signer).unwrap_or_default();
         let freshest_crl = match &distribution_points(&urls.delta_crl_distribution_points)[..] {
@@ -232,6 +235,7 @@ impl<'a> Builder<'a> {
                 &element(SEQUENCE, points),
             ),
         };
+
         Ok(Self {
             settings,
             freshest_crl,

@@ -100,10 +100,12 @@ pub(super) fn load(
 ) -> Result<Vec<Entry>, RequestError> {
     let names = authority.names();
     let mut entries = Vec::new();
+
     // Anyone can fetch a CRL, so a large one must not be built on a thread that serves requests.
     if is_large(request, names)? {
         request.begin_slow_plan()?;
     }
+
     for name in names {
         request.peek_all::<Chunk>(Some(name), |row| entries.extend(row.record.entries))?;
     }
@@ -115,6 +117,7 @@ pub(super) fn load(
             });
         }
     })?;
+
     entries.sort_unstable_by(|a, b| (a.revision, &a.der).cmp(&(b.revision, &b.der)));
     Ok(entries)
 }
@@ -123,6 +126,7 @@ pub(super) fn load(
 pub(super) fn pack(request: &mut Request<'_>) -> Result<bool, RequestError> {
     let rows = request.peek_page::<NewEntry>(None, &[], PAGE_ROWS_MAX)?;
     let is_full = rows.len() >= PAGE_ROWS_MAX;
+
     let mut by_authority = BTreeMap::<String, Vec<Entry>>::new();
     let mut is_complete = true;
     for row in rows {
@@ -131,6 +135,7 @@ pub(super) fn pack(request: &mut Request<'_>) -> Result<bool, RequestError> {
             is_complete = false;
             continue;
         }
+
         request.delete::<NewEntry>(&row.name);
         let entries = by_authority.entry(row.record.authority).or_default();
         entries.push(Entry {
@@ -138,6 +143,7 @@ pub(super) fn pack(request: &mut Request<'_>) -> Result<bool, RequestError> {
             ..row.record.entry
         });
     }
+
     for (authority, entries) in by_authority {
         // Reading and writing the open chunk makes two steps that pack the same rows conflict.
         let mut open: Chunk = request.get((&authority, OPEN_CHUNK))?.unwrap_or_default();
@@ -149,6 +155,7 @@ pub(super) fn pack(request: &mut Request<'_>) -> Result<bool, RequestError> {
         open.authority.clone_from(&authority);
         request.put((&authority, OPEN_CHUNK), &open)?;
     }
+
     Ok(is_full || !is_complete)
 }
 

@@ -111,6 +111,7 @@ fn sign(
         }
         lifetime => lifetime.unwrap_or(72 * 3_600),
     };
+
     let base_number = request.text(&BASE_NUMBER)?;
     let base_number = base_number.filter(|number| !matches!(number.as_str(), "" | "-1"));
     let base_number = base_number.map(|number| number.parse()).transpose();
@@ -123,9 +124,11 @@ fn sign(
         next_update: now + lifetime,
         extensions,
     };
+
     let signer = CrlSigner::new(request, issuer)?;
     let body = signer.encode(&header, entries)?;
     let der = signer.assemble(&body, &signer.sign(request, &body)?);
+
     let crl = match request.text(&FORMAT)?.as_deref() {
         Some("der") => STANDARD.encode(der),
         _ => pem::encode_file(PEM_LABEL, &der),
@@ -140,6 +143,7 @@ fn combine(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let texts = request.statements(&CRLS)?.unwrap_or_default();
     let blocks = pem::decode(&texts.join("\n")).filter(|blocks| !blocks.is_empty());
     let blocks = blocks.ok_or_else(malformed)?;
+
     let mut earliest = BTreeMap::new();
     for block in &blocks {
         let crl = Crl::parse(&block.der).ok_or_else(malformed)?;
@@ -152,6 +156,7 @@ fn combine(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             *known = found.min(*known);
         }
     }
+
     let entries: Vec<_> = earliest.into_values().map(|(_, der)| der).collect();
     sign(request, &issuer, &entries, Vec::new())
 }
@@ -184,12 +189,14 @@ fn encode_entry(object: &str) -> Result<(Serial, Vec<u8>), &'static str> {
     let object = text::inner_object(object).unwrap_or_default();
     let serial = scalar(&object, "serial_number").and_then(|serial| Serial::parse(&serial));
     let serial = serial.ok_or("serial_number must be hexadecimal bytes")?;
+
     let seconds = scalar(&object, "revocation_time").and_then(|time| {
         let parsed = UnixMillis::from_rfc3339(&time).map(UnixMillis::as_seconds);
         parsed.or_else(|| time.parse().ok())
     });
     let time = seconds.and_then(asn1::time);
     let time = time.ok_or("revocation_time must be Unix seconds or an RFC 3339 time")?;
+
     let extensions = match object.get("extensions").copied() {
         None | Some("null" | "\"\"") => Some(Vec::new()),
         Some(list) => text::items(list).and_then(|items| encode_extensions(&items)),
@@ -198,12 +205,14 @@ fn encode_entry(object: &str) -> Result<(Serial, Vec<u8>), &'static str> {
         none if none.is_empty() => none,
         extensions => element(SEQUENCE, &[extensions]),
     };
+
     let der = sequence(&[&asn1::integer(serial.as_bytes()), &time, &extensions]);
     Ok((serial, der))
 }
 
 fn sign_list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let issuer = issuer(request)?;
+
     let mut serials = BTreeSet::new();
     let mut entries = Vec::new();
     for object in request.objects(&REVOKED_CERTS)?.unwrap_or_default() {
@@ -217,9 +226,11 @@ fn sign_list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
         entries.push(der);
     }
+
     let extensions = encode_extensions(&request.objects(&EXTENSIONS)?.unwrap_or_default());
     let problem = "each needs a distinct id that is not reserved, and a value in base64";
     let extensions = extensions.ok_or_else(|| RequestError::argument(EXTENSIONS.name, problem))?;
+
     let entries: Vec<_> = entries.iter().map(Vec::as_slice).collect();
     sign(request, &issuer, &entries, extensions)
 }

@@ -68,6 +68,7 @@ impl<'a> OcspRequest<'a> {
         let requests = field(SEQUENCE)?.children(SEQUENCE)?.into_iter();
         let certificates = requests.map(|one| CertId::parse(*one.children(SEQUENCE)?.first()?));
         let certificates: Vec<_> = certificates.collect::<Option<_>>()?;
+
         let extensions = match field(constructed(2)) {
             Some(extensions) => asn1::parse_sequence(extensions.content)?,
             None => Vec::new(),
@@ -80,6 +81,7 @@ impl<'a> OcspRequest<'a> {
                 nonce = Some(value.filter(|value| value.len() <= NONCE_BYTES_MAX)?);
             }
         }
+
         (!certificates.is_empty()).then_some(Self {
             certificates,
             nonce,
@@ -177,11 +179,13 @@ fn respond(
         0 => Vec::new(),
         lifetime => element(constructed(0), &[generalized_time(seconds + lifetime)?]),
     };
+
     let mut responses = Vec::with_capacity(query.certificates.len());
     for id in &query.certificates {
         let status = status(request, id, &certificate)?;
         responses.push(sequence(&[id.der, &status, &now, &next_update]));
     }
+
     let extensions = query.nonce.map(|nonce| {
         let nonce = asn1::extension(&rfc6960::ID_PKIX_OCSP_NONCE, false, nonce);
         element(constructed(1), &[sequence(&[&nonce])])
@@ -193,12 +197,14 @@ fn respond(
         &element(SEQUENCE, &responses),
         &extensions.unwrap_or_default(),
     ]);
+
     // Go's OCSP client cannot verify PSS signatures.
     let algorithm = match issuer.revocation_algorithm(&key)? {
         Algorithm::RsaPss(hash) => Algorithm::RsaPkcs1(hash),
         algorithm => algorithm,
     };
     let basic = key.sign_structure(request, algorithm, &data)?;
+
     let typed = sequence(&[
         &asn1::oid(&rfc6960::ID_PKIX_OCSP_BASIC),
         &element(OCTET_STRING, &[basic]),

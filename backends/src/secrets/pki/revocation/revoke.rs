@@ -189,6 +189,7 @@ fn requested_certificate(
             return Err(RequestError::invalid(message));
         }
     };
+
     let invalid = |problem| RequestError::argument(CERTIFICATE.name, problem);
     let blocks = pem::decode(text.expose()).unwrap_or_default();
     let block = blocks.iter().find(|block| block.label == pem::CERTIFICATE);
@@ -196,11 +197,13 @@ fn requested_certificate(
     let der = der.der.to_vec();
     let certificate = Certificate::parse(&der);
     let certificate = certificate.ok_or_else(|| invalid("is not a valid X.509 certificate"))?;
+
     if let Some(stored) = StoredCertificate::load(request, &certificate.serial)? {
         let known = Certificate::parse(&stored.der).ok_or(MALFORMED)?;
         let is_same = known.signed.body == certificate.signed.body;
         return is_same.then_some((stored, true)).ok_or_else(serial_in_use);
     }
+
     let issuer = issuers.issuer_of(&certificate, "");
     let issuer = issuer.ok_or_else(|| invalid("was not signed by an issuer of this mount"))?;
     let presented = StoredCertificate {
@@ -235,16 +238,19 @@ fn revoke_requested(
     let issuers = Issuers::load(request)?;
     let (stored, is_stored) = requested_certificate(request, &issuers)?;
     let certificate = Certificate::parse(&stored.der).ok_or(MALFORMED)?;
+
     let key = PublicKey::parse(certificate.public_key).map(|key| (key.kind, key.bytes));
     if owner.is_some_and(|owner| key != Some((owner.kind, owner.bytes))) {
         let problem = "does not match the certificate's public key";
         return Err(RequestError::argument(PRIVATE_KEY.name, problem));
     }
+
     let mut own = issuers.all.iter().filter_map(|issuer| issuer.parse().ok());
     if own.any(|issuer| issuer.signed.body == certificate.signed.body) {
         let message = "the certificate is an issuer of this mount; use issuer/:issuer_ref/revoke";
         return Err(RequestError::invalid(message));
     }
+
     let issuer = issuers.issuer_of(&certificate, &stored.issuer_id);
     let new = Revocation::new(request, &certificate, issuer)?;
     let is_expired = certificate.not_after < request.context.now.as_seconds();
@@ -268,6 +274,7 @@ fn revoke_requested(
             new
         }
     };
+
     let revoked_at = UnixMillis::new(revocation.revoked_at_ms);
     let data = json!({
         "state": "revoked",
@@ -286,6 +293,7 @@ fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut issuer = issuers
         .config
         .issuer(request, request.segment("issuer_ref"))?;
+
     let mut warnings = Vec::new();
     if issuer.revoked_at_ms == 0 {
         request.txn.mark_urgent(Urgency::Revocation);
@@ -293,6 +301,7 @@ fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let serial = &certificate.serial;
         let is_root = certificate.is_root();
         let new = Revocation::new(request, &certificate, issuers.issuer_of(&certificate, ""))?;
+
         let earlier = Revocation::load(request, serial)?;
         if earlier.is_none() {
             request.put(&serial.to_string(), &new)?;
@@ -302,6 +311,7 @@ fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         if !is_root && earlier.is_none() {
             entries::add(request, serial, &new)?;
         }
+
         if is_root {
             warnings.push("a root's CRL does not list the root; remove it from trust stores");
         } else if issuers.has_crl(&new.authority) {
@@ -313,10 +323,12 @@ fn revoke_issuer(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         if issuer.id == issuers.config.default_issuer {
             warnings.push("this is the default issuer; choose another in config/issuers");
         }
+
         issuer.revoked_at_ms = earlier.unwrap_or(new).revoked_at_ms;
         issuer.issues_certificates = false;
         request.put(&issuer.id, &issuer)?;
     }
+
     let data = issuers::describe(request, &issuers.config, &issuer)?;
     Ok(Reply {
         warnings: warnings.into_iter().map(str::to_owned).collect(),

@@ -99,6 +99,7 @@ fn status(run: Option<&TidyRun>) -> Reply {
     let never_run = TidyRun::default();
     let shown = run.unwrap_or(&never_run);
     let format = |ms| time(UnixMillis::new(ms));
+
     let mut data = shown.settings.describe(RUN_FIELDS);
     data.extend(
         [
@@ -121,6 +122,7 @@ fn status(run: Option<&TidyRun>) -> Reply {
         ]
         .map(|(name, value)| (name.to_owned(), value)),
     );
+
     let state = match run {
         None => {
             data.values_mut().for_each(|value| *value = Value::Null);
@@ -131,6 +133,7 @@ fn status(run: Option<&TidyRun>) -> Reply {
         Some(_) => "Finished",
     };
     data.insert("state".to_owned(), state.into());
+
     Reply::json(Value::from(data).to_string())
 }
 
@@ -145,6 +148,7 @@ fn write_automatic(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Err(RequestError::argument(ENABLED.name, NO_OPERATION));
     }
     settings.save_automatic(request)?;
+
     let without_effect = [MAINTAIN_COUNTS, PUBLISH_COUNTS].into_iter();
     let warnings = without_effect
         .filter(|field| settings.is_on(field))

@@ -133,6 +133,7 @@ impl TidyRun {
         if !deletes && !counts {
             return Ok(None);
         }
+
         let config = Config::load(request)?;
         let mut next = None;
         for row in self.page::<Revocation>(request)? {
@@ -151,6 +152,7 @@ impl TidyRun {
             }
             next = Some(row.cursor);
         }
+
         Ok(next)
     }
 
@@ -221,11 +223,13 @@ pub(super) fn step(request: &mut Request<'_>) -> Result<bool, RequestError> {
     let Some(mut run) = run else {
         return Ok(false);
     };
+
     let now = request.context.now.get();
     let pause_ms = run.examined.saturating_mul(run.settings.get(&PAUSE));
     if pause_ms > now.saturating_sub(run.started_at_ms) {
         return Ok(false);
     }
+
     // Phases without work need no commit of their own.
     loop {
         let Some((_, phase)) = run.phase() else {
@@ -240,6 +244,7 @@ pub(super) fn step(request: &mut Request<'_>) -> Result<bool, RequestError> {
             None => (run.phase, run.cursor) = (run.phase + 1, Vec::new()),
         }
     }
+
     run.save(request)?;
     Ok(run.is_running())
 }

@@ -233,6 +233,7 @@ fn read(request: &Request<'_>, field: &Field) -> Result<Option<u64>, RequestErro
     let Some(text) = request.text(field)?.filter(|text| !text.is_empty()) else {
         return Ok(None);
     };
+
     let invalid = |problem| Err(RequestError::argument(field.name, problem));
     match field.kind {
         FieldKind::Bool => Ok(request.boolean(field)?.map(u64::from)),
