@@ -34,12 +34,14 @@ pub(crate) fn separate_trailing(mut argv: Vec<OsString>, root: &clap::Command) -
     let Some(command) = command.filter(has_trailing) else {
         return argv;
     };
+
     let mut index = 2;
     while let Some(word) = argv.get(index).filter(|word| *word != "--") {
         if !word.as_encoded_bytes().starts_with(b"-") {
             argv.insert(index, "--".into());
             break;
         }
+
         let name = word.to_str().map(|word| word.trim_start_matches('-'));
         let takes_next = command.get_arguments().any(|arg| {
             arg.get_long() == name
@@ -48,6 +50,7 @@ pub(crate) fn separate_trailing(mut argv: Vec<OsString>, root: &clap::Command) -
         });
         index += 1 + usize::from(takes_next);
     }
+
     argv
 }
 

@@ -79,12 +79,14 @@ impl TlsSettings {
             };
             path.as_ref().map(read).transpose()
         };
+
         let ca = read(&self.ca_cert)?;
         let ca = match &ca {
             Some(pem) if pem.is_empty() => return Err(invalid("the CA file is empty")),
             Some(pem) => pem.as_slice(),
             None => self.ca_pem.as_deref().unwrap_or_default().as_bytes(),
         };
+
         let certificate = read(&self.client_cert)?;
         let key = read(&self.client_key)?;
         let identity = match (&certificate, &key) {
@@ -96,6 +98,7 @@ impl TlsSettings {
                 ));
             }
         };
+
         let mut nodes = Vec::new();
         for address in addresses.split(',') {
             let url = HttpUrl::parse(address.trim());
@@ -103,6 +106,7 @@ impl TlsSettings {
             let client = HttpClient::with_pem(&url, ca, identity, self.server_name.clone());
             nodes.push((url.base(), client.map_err(|problem| invalid(&problem))?));
         }
+
         Ok(nodes)
     }
 }
@@ -151,6 +155,7 @@ impl ConnectionArgs {
             .deadline(DEADLINE)
             .retry_window(RETRY_WINDOW)
             .record_request_ids();
+
         let read_error =
             |path: &str, error| Failure::local(format!("Error reading {path}: {error}"));
         let tls = self.tls(env);
@@ -160,6 +165,7 @@ impl ConnectionArgs {
         } else if let Some(pem) = tls.ca_pem {
             builder = builder.ca_pem(pem);
         }
+
         match (tls.client_cert, tls.client_key) {
             (None, None) => {}
             (Some(certificate), Some(key)) => {
@@ -173,12 +179,14 @@ impl ConnectionArgs {
                 return Err(Failure::local(message));
             }
         }
+
         if let Some(name) = tls.server_name {
             builder = builder.tls_server_name(name);
         }
         if let Some(token) = token {
             builder = builder.token(token);
         }
+
         builder
             .build()
             .map_err(|error| Failure::local(format!("Error: {error}")))

@@ -51,6 +51,7 @@ async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Fail
     let mut fields = Fields::new();
     let mut stdin_is_read = false;
     let mut pipes_read = Vec::new();
+
     for argument in arguments {
         let (key, source) = match argument.split_once('=') {
             None if argument == "-" || argument.starts_with('@') => (None, argument.as_str()),
@@ -62,6 +63,7 @@ async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Fail
             }
             Some((key, value)) => (Some(key), value),
         };
+
         if source == "-" && std::mem::replace(&mut stdin_is_read, true) {
             return Err(Failure::local(
                 "Error: only one field can be read from standard input",
@@ -91,6 +93,7 @@ async fn read_fields(arguments: &[String], parse: Parser) -> Result<Fields, Fail
             }
         }
     }
+
     Ok(fields)
 }
 

@@ -100,6 +100,7 @@ pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
         Ok(parsed) => parsed,
         Err(error) => return usage(&error, argv.len(), &mut console),
     };
+
     let env = Env::process();
     let result = match DryRun::from_matches(&root, &matches) {
         Some(dry_run) => dry_run.run(cli.command, &env, &mut console),
@@ -136,6 +137,7 @@ fn usage(error: &clap::Error, arg_count: usize, console: &mut Console) -> u8 {
         }
         _ => code::LOCAL,
     };
+
     if error.kind() == ErrorKind::UnknownArgument
         && let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg)
         && may_be_secret(argument)
@@ -146,6 +148,7 @@ fn usage(error: &clap::Error, arg_count: usize, console: &mut Console) -> u8 {
         );
         return code;
     }
+
     console.error(text.trim_end());
     if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
         let suggestions = suggest::similar_commands(&definition(), word);
@@ -153,6 +156,7 @@ fn usage(error: &clap::Error, arg_count: usize, console: &mut Console) -> u8 {
             console.error(&format!("\nDid you mean: {}", suggestions.join(", ")));
         }
     }
+
     code
 }
 

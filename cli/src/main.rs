@@ -19,6 +19,7 @@ fn main() {
 
     let code = tenure_cli::main(std::env::args_os());
     let _ = std::io::stdout().flush();
+
     // A normal exit destroys RocksDB's global objects. That aborts the process, or hangs it, if a
     // thread is still waiting for a slow disk after the shutdown timeout.
     // SAFETY: `_exit` has no preconditions.

@@ -59,6 +59,7 @@ impl Progress {
             let (stop, stopped) = mpsc::channel();
             let counter = counter.clone();
             let started = Instant::now();
+
             // Progress is optional, so neither a write error nor a failed spawn fails the command.
             let draw = move || {
                 let mut is_drawn = false;
@@ -71,8 +72,10 @@ impl Progress {
                     let _ = terminal.write_all(ERASE_LINE.as_bytes());
                 }
             };
+
             Some((stop, thread::Builder::new().spawn(draw).ok()?))
         });
+
         Self { counter, drawer }
     }
 

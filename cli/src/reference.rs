@@ -65,9 +65,11 @@ fn section(name: &str, command: &Command, shared: &[&Arg]) -> String {
     if command.has_subcommands() {
         return text + &subcommand_table(name, command);
     }
+
     let usage = command.clone().render_usage().to_string();
     let usage = usage.trim_start_matches("Usage: ").replace(" --", " -");
     writeln!(text, "\n```text\n{usage}\n```").unwrap();
+
     let (common, command_specific): (Vec<_>, Vec<_>) = arguments(command).partition(|arg| {
         let same =
             |other: &&Arg| other.get_id() == arg.get_id() && other.get_help() == arg.get_help();
@@ -91,6 +93,7 @@ fn section(name: &str, command: &Command, shared: &[&Arg]) -> String {
         )
         .unwrap();
     }
+
     text += &notes(command);
     let examples = examples::for_command(name).join("\n\n");
     text + &format!("\n```bash\n{examples}\n```\n")
@@ -157,6 +160,7 @@ fn description(arg: &Arg) -> String {
             write!(text, " Default: `{}`.", default.display()).unwrap();
         }
     }
+
     if let Some(variable) = arg.get_env() {
         write!(text, " Environment: `{}`.", variable.display()).unwrap();
     }

@@ -129,6 +129,7 @@ async fn prompt_untrimmed(label: &str, console: &mut Console) -> Result<Secret, 
              read it from standard input, or @file to read it from a file."
         )));
     }
+
     let failed = |error: &io::Error| read_error(label, "the terminal", error);
     let echo = EchoOff::new().map_err(|error| failed(&error))?;
     eprint_prompt(label);
@@ -139,6 +140,7 @@ async fn prompt_untrimmed(label: &str, console: &mut Console) -> Result<Secret, 
     })
     .await;
     drop(echo);
+
     // The typed newline was not echoed.
     console.error("");
     line.map_err(|error| failed(&error))

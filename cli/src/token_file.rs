@@ -52,18 +52,21 @@ fn read(path: &Path, console: &mut Console) -> Result<Option<Secret>, Failure> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(failed(error)),
     };
+
     let bytes = Zeroizing::new(fs::read(path).map_err(failed)?);
     let content = text::from_utf8(&bytes).map_err(|error| failed(io::Error::other(error)))?;
     let token = Secret::new(text::trim(content));
     if token.is_empty() {
         return Ok(None);
     }
+
     if metadata.permissions().mode() & 0o077 != 0 {
         console.error(&format!(
             "WARNING! {0} is accessible to other users. Run: chmod 600 {0}",
             path.display()
         ));
     }
+
     Ok(Some(token))
 }
 

@@ -69,6 +69,7 @@ impl Args for PodArgs {
             };
             let about = annotation.about.trim_end_matches('.').replace('`', "");
             let value_type = annotation.value_type;
+
             let arg = Arg::new(flag)
                 .long(flag)
                 .help(format!("{about}{default}. Annotation: {}", annotation.name))
@@ -80,6 +81,7 @@ impl Args for PodArgs {
                     "" => Ok(String::new()),
                     value => value_type.check(value).map(|()| value.to_owned()),
                 });
+
             Some(match value_type {
                 ValueType::Flag => arg
                     .value_name("BOOL")
@@ -89,6 +91,7 @@ impl Args for PodArgs {
                 _ => arg.value_name("VALUE"),
             })
         });
+
         command.args(flags)
     }
 

@@ -65,11 +65,13 @@ pub(super) async fn show(
         key_info,
         warnings,
     } = fetch_all(depth, client, path).await?;
+
     // The JSON and YAML of a list are an array, which cannot hold warnings.
     print_warnings(&Vec::from_iter(warnings), context.console);
     if keys.is_empty() {
         return Err(Failure::not_found(format!("No entries found at {path}")));
     }
+
     let output = &common.output;
     let env = context.env;
     let console = &mut *context.console;
@@ -119,6 +121,7 @@ async fn fetch_all(depth: ListDepth, client: &Client, path: &str) -> Result<List
     loop {
         let page = fetch_page(depth, client, path, &page_token).await;
         let page = page.map_err(|error| Failure::call("listing", &error))?;
+
         progress.counter().add(page.keys.len());
         listing.keys.extend(page.keys);
         listing.key_info.extend(page.key_info);
@@ -128,6 +131,7 @@ async fn fetch_all(depth: ListDepth, client: &Client, path: &str) -> Result<List
                 "Error: the path has more than {KEYS_MAX} keys; list a longer prefix"
             )));
         }
+
         page_token = page.next_page_token;
         if page_token.is_empty() {
             listing.keys.sort();

@@ -47,10 +47,12 @@ fn page(name: &str, command: &Command) -> io::Result<Vec<u8>> {
             .source(concat!("Tenure ", env!("CARGO_PKG_VERSION")))
             .manual("Tenure Manual")
     };
+
     let mut page = Vec::new();
     let brief = man(command.clone().about(help::summary(command.get_about())));
     brief.render_title(&mut page)?;
     brief.render_name_section(&mut page)?;
+
     let full = man(command.clone());
     full.render_synopsis_section(&mut page)?;
     full.render_description_section(&mut page)?;
@@ -58,6 +60,7 @@ fn page(name: &str, command: &Command) -> io::Result<Vec<u8>> {
     if command.has_subcommands() {
         full.render_subcommands_section(&mut page)?;
     }
+
     closing_sections(name, command).to_writer(&mut page)?;
     Ok(page)
 }
@@ -74,6 +77,7 @@ fn closing_sections(name: &str, command: &Command) -> Roff {
         .map(|example| Block::Verbatim(example.lines().map(str::to_owned).collect()));
     let parent = name.rsplit_once(' ');
     let see_also = parent.map(|(parent, _)| Block::Text(parent.replace(' ', "-") + "(1)"));
+
     let mut roff = Roff::new();
     for (heading, blocks) in [
         ("NOTES", help::notes(command)),
@@ -97,5 +101,6 @@ fn closing_sections(name: &str, command: &Command) -> Roff {
             };
         }
     }
+
     roff
 }

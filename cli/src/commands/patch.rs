@@ -37,6 +37,7 @@ pub(crate) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8
         })
         .await
         .map_err(|error| Failure::call("patching", &error))?;
+
     let response = WriteResponse {
         data: patched.data,
         warnings: patched.warnings,

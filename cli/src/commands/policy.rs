@@ -118,6 +118,7 @@ async fn read(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
     let client = context.client(&args.common)?;
     let policy = client.get_policy(&args.name).await;
     let policy = policy.map_err(|error| Failure::call("reading policy", &error))?;
+
     let mut fields = Map::new();
     fields.insert("policy".to_owned(), Value::from(policy.policy.clone()));
     for (option, is_set) in [
@@ -131,6 +132,7 @@ async fn read(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
             fields.insert(option.to_owned(), true.into());
         }
     }
+
     let report = policy_report(policy.policy, Value::from(fields.clone()), fields);
     let output = &args.common.output;
     output.show(&report, context.env, context.console)?;
@@ -188,12 +190,14 @@ pub(super) fn read_policy_file(file: &str) -> Result<String, Failure> {
             bounded.read_to_end(&mut bytes)
         }),
     };
+
     let failed = |error: io::Error| Failure::local(format!("Error reading {file}: {error}"));
     if read.map_err(failed)? as u64 > POLICY_BYTES_MAX {
         return Err(Failure::local(format!(
             "Error reading {file}: a policy must be at most {POLICY_TEXT_BYTES_MAX} bytes"
         )));
     }
+
     let text = text::from_utf8(&bytes).map_err(|error| failed(io::Error::other(error)))?;
     Ok(text.to_owned())
 }

@@ -153,6 +153,7 @@ async fn rate_limit(command: RateLimitCommand, context: &mut Context<'_>) -> Res
             };
             let written = client.write_rate_limit(limit).await;
             written.map_err(failed("writing the rate limit"))?;
+
             let message = format!("Success! Set the rate limit: {}\n", args.name);
             context.console.print(&message)?;
             return Ok(code::OK);
@@ -184,9 +185,11 @@ async fn rate_limit(command: RateLimitCommand, context: &mut Context<'_>) -> Res
             )
         }
     };
+
     if limits.is_empty() {
         return Err(Failure::not_found("No rate limits found"));
     }
+
     let report = rate_limits_report(&limits, single);
     common.output.show(&report, context.env, context.console)?;
     Ok(code::OK)
@@ -198,6 +201,7 @@ async fn lease_count(command: LeaseCountCommand, context: &mut Context<'_>) -> R
             let client = context.client(&args.common)?;
             let written = client.write_lease_count(&args.name, &args.path, args.max_leases);
             let counting = written.await.map_err(failed("writing the quota"))?;
+
             let mut message = format!("Success! Set the lease-count quota: {}\n", args.name);
             if counting {
                 message.push_str(
@@ -235,9 +239,11 @@ async fn lease_count(command: LeaseCountCommand, context: &mut Context<'_>) -> R
             )
         }
     };
+
     if quotas.is_empty() {
         return Err(Failure::not_found("No lease-count quotas found"));
     }
+
     let report = lease_quotas_report(&quotas, single);
     common.output.show(&report, context.env, context.console)?;
     Ok(code::OK)

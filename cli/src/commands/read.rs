@@ -31,12 +31,14 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
         .read(args.path.trim_matches('/'), parameters.as_bytes())
         .await
         .map_err(|error| Failure::call("reading", &error))?;
+
     if let Some(raw) = &read.raw {
         return args
             .common
             .output
             .show_raw(raw, read.warnings, context.env, context.console);
     }
+
     let id = client.last_request_id();
     let deleted = read.deleted;
     if let Some(mut auth) = read.auth.take() {
@@ -47,6 +49,7 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
             .show(&report, context.env, context.console)?;
         return Ok(code::OK);
     }
+
     let report = if read.lease_id.is_empty() {
         data_report(&read.data, read.lease_duration, read.warnings, id)?
     } else {
@@ -55,6 +58,7 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
     args.common
         .output
         .show(&report, context.env, context.console)?;
+
     Ok(if deleted {
         // Like Vault's 404 for a deleted version, the response has metadata. The exit code reports
         // the deletion.

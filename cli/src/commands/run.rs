@@ -98,6 +98,7 @@ pub(super) fn run(args: RunArgs, context: &mut Context<'_>) -> Result<u8, Failur
             Failure::local("Error: no token was found. Run `tenure login`, set TENURE_TOKEN, or use -method")
         })?),
     };
+
     let launch = Launch {
         options: tenure_agent::Options {
             log_level: args.log_level,
@@ -110,6 +111,7 @@ pub(super) fn run(args: RunArgs, context: &mut Context<'_>) -> Result<u8, Failur
         splay: args.splay,
         command: args.command,
     };
+
     launch::run(launch).map_err(|error| {
         let code = match error {
             LaunchError::Invalid(_) => code::LOCAL,

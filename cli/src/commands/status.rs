@@ -119,6 +119,7 @@ pub(crate) fn seal_report(status: &SealStatus) -> Result<Report<StatusBody>, Fai
         removed_from_cluster: ha.removed,
         problems: status.problems.iter().map(problem_body).collect(),
     };
+
     Report::flat(key_values(&rows(status, &ha)), body)
 }
 
@@ -138,6 +139,7 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
             text.to_owned()
         }
     };
+
     let mut rows = vec![
         ("Seal Type", or_na(&status.r#type)),
         ("Initialized", status.initialized.to_string()),
@@ -150,6 +152,7 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
         rows.push(("Total Shares", status.shares.to_string()));
     }
     rows.push(("Threshold", status.threshold.to_string()));
+
     if status.sealed && (status.migration || !status.recovery_seal || status.progress > 0) {
         let progress = format!("{}/{}", status.progress, status.threshold);
         rows.push(("Unseal Progress", progress));
@@ -161,12 +164,14 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
     if status.migration {
         rows.push(("Seal Migration in Progress", "true".to_owned()));
     }
+
     rows.push(("Version", or_na(&status.version)));
     rows.push(("Storage Type", or_na(&status.storage_type)));
     if !status.sealed && status.initialized {
         rows.push(("Cluster Name", or_na(&status.cluster_name)));
         rows.push(("Cluster ID", or_na(&status.cluster_id)));
     }
+
     rows.push(("HA Enabled", "true".to_owned()));
     if !status.sealed && status.initialized {
         let mode = match ha {
@@ -183,6 +188,7 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
             "" => "<none>",
             address => address,
         };
+
         rows.push(("HA Cluster", cluster.to_owned()));
         rows.push(("HA Mode", mode.to_owned()));
         if ha.non_voter {
@@ -190,6 +196,7 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
         }
         rows.push(("Active Node Address", leader.to_owned()));
     }
+
     if status.initialized {
         rows.push(("Raft Committed Index", ha.committed_index.to_string()));
         rows.push(("Raft Applied Index", ha.applied_index.to_string()));
@@ -202,6 +209,7 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
             rows.push(("Cluster Version", text));
         }
     }
+
     if ha.expiration_held {
         let held = "held after a restore (run: tenure operator expiration resume)";
         rows.push(("Expiration", held.to_owned()));
@@ -212,6 +220,7 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
     for problem in &status.problems {
         rows.push(("Problem", problem.text.clone()));
     }
+
     rows.into_iter()
         .map(|(key, value)| (key.to_owned(), value))
         .collect()

@@ -32,6 +32,7 @@ pub(crate) async fn run(
         .list_versions()
         .await
         .map_err(|error| Failure::call("listing versions", &error))?;
+
     let entries = versions.into_iter().map(|run| VersionRow {
         first_active: run.first_active.as_ref().map_or_else(String::new, time),
         version: run.version,
@@ -41,6 +42,7 @@ pub(crate) async fn run(
     let rows: Vec<_> = rows
         .map(|run| vec![run.version.clone(), run.first_active.clone()])
         .collect();
+
     let report = Report {
         table: columns(&["Version", "First Active"], &rows),
         fields: Map::from_iter([("versions".to_owned(), json!(entries))]),

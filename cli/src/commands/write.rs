@@ -54,6 +54,7 @@ pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Resul
     if let Some(default) = default_wrap_ttl(&args.path) {
         args.common.wrap_ttl = args.common.wrap_ttl(context.env)?.or(Some(default));
     }
+
     let client = context.client(&args.common)?;
     let path = args.path.trim_start_matches('/');
     // Built-in paths accept request IDs only through their own gRPC services.
@@ -72,6 +73,7 @@ pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Resul
         })
         .await
         .map_err(|error| Failure::call("writing", &error))?;
+
     print_write_result(
         written,
         path,
@@ -150,11 +152,13 @@ pub(super) fn show(
         let report = data_report(&response.data, ttl, response.warnings, request_id)?;
         output.show(&report, env, console)?;
     }
+
     // The caller can accept a partial batch failure by setting `partial_failure_response_code` to a
     // status below 400. Only a status of 400 or above fails the command.
     if response.partial_status >= 400 {
         console.error("Error: some items of the batch failed; see \"error\" in batch_results");
         return Ok(code::REJECTED);
     }
+
     Ok(code::OK)
 }

@@ -19,6 +19,7 @@ pub(crate) fn audit_report(devices: &[AuditDevice], detailed: bool) -> Report<Ma
         (path, entry)
     });
     let document: Map<_, _> = document.collect();
+
     let rows = devices.iter().map(|device| {
         let mut row = vec![
             format!("{}/", device.path),
@@ -34,6 +35,7 @@ pub(crate) fn audit_report(devices: &[AuditDevice], detailed: bool) -> Report<Ma
     });
     let header = ["Path", "Type", "Description", "Options"];
     let headings = if detailed { &header[..] } else { &header[..3] };
+
     Report {
         table: columns(headings, &rows.collect::<Vec<_>>()),
         fields: document.clone(),

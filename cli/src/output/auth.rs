@@ -37,6 +37,7 @@ pub(crate) fn auth_report(
     let mut policies = [&auth.policies[..], &auth.identity_policies[..]].concat();
     policies.sort();
     policies.dedup();
+
     let body = AuthBody {
         client_token: auth.client_token,
         accessor: auth.accessor,
@@ -52,6 +53,7 @@ pub(crate) fn auth_report(
         token_type: type_name(auth.r#type),
         num_uses: auth.num_uses.map_or(0, i64::from),
     };
+
     Report {
         table: key_values(&rows(&body, lease, &meta)),
         fields: fields(&body),
@@ -80,6 +82,7 @@ fn rows(
     let meta = meta
         .iter()
         .map(|(key, value)| (format!("token_meta_{key}"), value.clone()));
+
     rows.into_iter()
         .map(|(key, value)| (key.to_owned(), value))
         .chain(meta)

@@ -44,6 +44,7 @@ pub(crate) fn lease_report(
     let format_time = |at: &Option<tenure_client::proto::Timestamp>| at.as_ref().map(time);
     let path = lease.lease_id.rsplit_once('/').map_or("", |(path, _)| path);
     let payload = lease.payload.as_ref().map(|bytes| STANDARD.encode(bytes));
+
     let mut data = Map::new();
     for (key, value) in [
         ("creation_ttl", json!(seconds(&lease.creation_ttl))),
@@ -60,6 +61,7 @@ pub(crate) fn lease_report(
     ] {
         data.insert(key.to_owned(), value);
     }
+
     let cell = |key: &str, value: &Value| match key {
         "ttl" => format_ttl(&lease.ttl),
         "creation_ttl" => format_ttl(&lease.creation_ttl),
@@ -69,6 +71,7 @@ pub(crate) fn lease_report(
         .iter()
         .map(|(key, value)| (key.clone(), cell(key, value)))
         .collect();
+
     Report {
         table: key_values(&rows),
         document: Envelope::data(data.clone()).with_request_id(request_id),
@@ -106,6 +109,7 @@ pub(crate) fn leases_report(leases: &[proto::LeaseSummary]) -> Report<Vec<LeaseR
             owner_display_name: lease.owner_display_name.clone(),
         })
         .collect();
+
     let rows: Vec<_> = document
         .iter()
         .zip(leases)
@@ -120,6 +124,7 @@ pub(crate) fn leases_report(leases: &[proto::LeaseSummary]) -> Report<Vec<LeaseR
         })
         .collect();
     let header = ["Lease", "TTL", "Renewable", "Owner", "Owner Accessor"];
+
     Report {
         table: columns(&header, &rows),
         document,
@@ -137,6 +142,7 @@ pub(crate) fn lease_count_report(
     let mut data = Map::new();
     data.insert("lease_count".to_owned(), json!(count));
     let mut table = key_values(&[("lease_count".to_owned(), count.to_string())]);
+
     if !groups.is_empty() {
         let row = |group: &proto::LeaseGroup| {
             vec![
@@ -148,11 +154,13 @@ pub(crate) fn lease_count_report(
         let rows: Vec<_> = groups.iter().map(row).collect();
         table.push('\n');
         table.push_str(&columns(&["Leases", "Group", "Name"], &rows));
+
         let groups = groups.iter().map(
             |group| json!({ "key": group.key, "name": group.name, "lease_count": group.count }),
         );
         data.insert("groups".to_owned(), groups.collect());
     }
+
     Report {
         table,
         document: Envelope::data(data.clone()).with_request_id(request_id),

@@ -153,6 +153,7 @@ impl OutputArgs {
                     "Error: no field {name:?} in the response; {available}"
                 ))
             })?;
+
             let mut text = Zeroizing::new(match format {
                 Format::Table | Format::Env => value.plain(),
                 Format::Json => serde_json::to_string(&value).map_err(json_error)?,
@@ -163,6 +164,7 @@ impl OutputArgs {
             }
             return Ok(text);
         }
+
         let text = match format {
             Format::Table | Format::Env => report.table.clone(),
             Format::Json => {

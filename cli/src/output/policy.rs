@@ -51,6 +51,7 @@ pub(crate) fn capabilities_report(paths: &[proto::PathCapabilities]) -> Report<V
             (columns(&["Path", "Capabilities"], &rows), document.into())
         }
     };
+
     Report {
         table,
         document,
@@ -67,6 +68,7 @@ pub(crate) fn explained_report(paths: &[proto::PathCapabilities]) -> Report<Valu
             "" => "(none)".to_owned(),
             path => path.to_owned(),
         };
+
         let parameters = [
             ("required", &rule.required_parameters),
             ("allowed", &rule.allowed_parameters),
@@ -74,6 +76,7 @@ pub(crate) fn explained_report(paths: &[proto::PathCapabilities]) -> Report<Valu
         ];
         let parameters = parameters.iter().filter(|(_, names)| !names.is_empty());
         let parameters = parameters.map(|(label, names)| format!("{label}: {}", names.join(", ")));
+
         vec![
             entry.path.clone(),
             entry.capabilities.join(", "),
@@ -83,6 +86,7 @@ pub(crate) fn explained_report(paths: &[proto::PathCapabilities]) -> Report<Valu
         ]
     });
     let header = ["Path", "Capabilities", "Rule", "Policies", "Parameters"];
+
     let document = paths.iter().map(|entry| {
         let rule = entry.rule.clone().unwrap_or_default();
         let details = json!({
@@ -95,6 +99,7 @@ pub(crate) fn explained_report(paths: &[proto::PathCapabilities]) -> Report<Valu
         });
         (entry.path.clone(), details)
     });
+
     Report {
         table: columns(&header, &rows.collect::<Vec<_>>()),
         document: document.collect::<Map<_, _>>().into(),

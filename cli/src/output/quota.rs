@@ -17,6 +17,7 @@ fn quota_report(header: Option<&[&str]>, rows: Vec<Vec<Field>>) -> Report<Value>
             .map(|(name, value, _)| ((*name).to_owned(), value.clone()));
         fields.collect()
     };
+
     let (None, [row]) = (header, &rows[..]) else {
         let texts: Vec<Vec<String>> = rows
             .iter()
@@ -29,6 +30,7 @@ fn quota_report(header: Option<&[&str]>, rows: Vec<Vec<Field>>) -> Report<Value>
             warnings: Vec::new(),
         };
     };
+
     let texts = row
         .iter()
         .map(|(name, _, text)| ((*name).to_owned(), text.clone()));
@@ -63,6 +65,7 @@ pub(crate) fn rate_limits_report(limits: &[proto::RateLimit], single: bool) -> R
             ),
         ]
     });
+
     let header = ["Name", "Path", "Rate", "Interval", "Block interval"];
     quota_report((!single).then_some(&header), rows.collect())
 }
@@ -89,6 +92,7 @@ pub(crate) fn lease_quotas_report(
             ),
         ]
     });
+
     let header = ["Name", "Path", "Max leases", "Count", "Counting"];
     quota_report((!single).then_some(&header), rows.collect())
 }

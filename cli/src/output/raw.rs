@@ -34,9 +34,11 @@ impl OutputArgs {
             let report = data_report(data.to_string().as_bytes(), None, warnings, None)?;
             self.show(&report, env, console)?;
         }
+
         if raw.http_status < 400 {
             return Ok(code::OK);
         }
+
         console.error(&format!(
             "Error: the response has status {}",
             raw.http_status

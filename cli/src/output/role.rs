@@ -47,6 +47,7 @@ pub(crate) fn role_report(
     ] {
         data.insert(key.to_owned(), value);
     }
+
     let cell = |key: &str, value: &Value| match value {
         Value::String(text) if text.is_empty() => "n/a".to_owned(),
         Value::Number(seconds) if matches!(key, "token_explicit_max_ttl" | "token_period") => {
@@ -60,6 +61,7 @@ pub(crate) fn role_report(
         .iter()
         .map(|(key, value)| (key.clone(), cell(key, value)))
         .collect();
+
     Report {
         table: key_values(&rows),
         document: Envelope::data(data.clone()).with_request_id(request_id),
@@ -107,6 +109,7 @@ pub(crate) fn tokens_report(tokens: &[proto::TokenSummary]) -> Report<Vec<Value>
             ]
         })
         .collect();
+
     Report {
         table: columns(&headers, &rows),
         document: tokens.iter().map(token_json).collect(),
@@ -130,6 +133,7 @@ pub(crate) fn tree_report(tokens: &[(usize, proto::TokenSummary)]) -> Report<Vec
             token.creation_time.as_ref().map_or_else(String::new, time),
         ]
     });
+
     let headers = ["Token", "Accessor", "Policies", "TTL", "Created"];
     Report {
         table: columns(&headers, &rows.collect::<Vec<_>>()),

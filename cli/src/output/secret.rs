@@ -95,6 +95,7 @@ pub(crate) fn leased_report(
     let lease = lease.map(|(key, value)| (key.to_owned(), value));
     let mut report = data_report(&read.data, None, read.warnings, request_id)?;
     report.table = key_values(&[lease.to_vec(), rows_with_durations(&report.fields)].concat());
+
     // For `-field`. A field of the secret with the same name comes later, and so takes precedence.
     let lease = [
         ("lease_id", json!(read.lease_id)),
@@ -103,6 +104,7 @@ pub(crate) fn leased_report(
     ];
     let lease = lease.map(|(name, value)| (name.to_owned(), ExactJson::from(&value)));
     report.fields.0.splice(..0, lease);
+
     report.document = report
         .document
         .with_lease(read.lease_id, seconds, read.renewable);
@@ -204,6 +206,7 @@ pub(crate) fn detailed_keys_report(
         .flat_map(Map::keys)
         .map(String::as_str)
         .collect();
+
     let row = |key: &String| {
         let cell = |name: &&str| match details.get(key).and_then(|info| info.get(*name)) {
             Some(Value::String(text)) => or_na(text),
@@ -217,6 +220,7 @@ pub(crate) fn detailed_keys_report(
     let header: Vec<&str> = std::iter::once("Keys")
         .chain(names.iter().copied())
         .collect();
+
     let fields = [("keys", json!(keys)), ("key_info", json!(details))];
     let fields = Map::from_iter(fields.map(|(name, value)| (name.to_owned(), value)));
     Report {
@@ -249,6 +253,7 @@ pub(crate) fn mounts_report(
             "type": mount.r#type,
             "uuid": mount.uuid,
         });
+
         if let Some(kind) = token_type(mount) {
             entry["config"]["token_type"] = kind.into();
         }
@@ -269,9 +274,11 @@ pub(crate) fn mounts_report(
                 entry["config"][field] = json!(names);
             }
         }
+
         (mount.path.clone(), entry)
     });
     let document: Map<_, _> = document.collect();
+
     let rows: Vec<_> = mounts
         .iter()
         .map(|mount| mount_cells(mount, detailed))
@@ -282,6 +289,7 @@ pub(crate) fn mounts_report(
         let cells = row.into_iter().map(|(_, cell)| cell);
         cells.collect()
     });
+
     Report {
         table: columns(&header, &rows.collect::<Vec<_>>()),
         fields: document.clone(),
@@ -309,6 +317,7 @@ fn mount_cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, S
         0 => "system".to_owned(),
         seconds => duration::format_seconds(seconds),
     };
+
     let mut cells = vec![
         ("Path", mount.path.clone()),
         ("Type", mount.r#type.clone()),
@@ -326,6 +335,7 @@ fn mount_cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, S
         cells.push(("Local", mount.local.to_string()));
         cells.push(("Seal Wrap", mount.seal_wrap.to_string()));
     }
+
     cells
 }
 

@@ -17,6 +17,7 @@ pub(crate) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
                 .map(|row| row.iter().map(|cell| escape_controls(cell)).collect()),
         )
         .collect();
+
     let mut widths: Vec<usize> = Vec::new();
     for line in &lines {
         for (index, cell) in line.iter().enumerate() {
@@ -27,6 +28,7 @@ pub(crate) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
             }
         }
     }
+
     let mut text = String::new();
     for line in &lines {
         let mut rendered = String::new();
@@ -38,6 +40,7 @@ pub(crate) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
         text.push_str(rendered.trim_end());
         text.push('\n');
     }
+
     text
 }
 

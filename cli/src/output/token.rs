@@ -64,6 +64,7 @@ fn lookup_data(token: &proto::TokenInfo) -> Map<String, Value> {
         Some(left) => i64::from(left),
     };
     let created = token.creation_time.as_ref().map_or(0, |time| time.seconds);
+
     let mut data = Map::new();
     let mut insert = |key: &str, value: Value| {
         data.insert(key.to_owned(), value);
@@ -85,6 +86,7 @@ fn lookup_data(token: &proto::TokenInfo) -> Map<String, Value> {
     insert("renewable", json!(token.renewable));
     insert("ttl", json!(seconds(&token.ttl)));
     insert("type", json!(type_name(token.r#type)));
+
     // The remaining fields appear only if they are set.
     if let Some(renewed) = &token.last_renewal_time {
         insert("last_renewal", json!(time(renewed)));
@@ -105,6 +107,7 @@ fn lookup_data(token: &proto::TokenInfo) -> Map<String, Value> {
     if !token.bound_cidrs.is_empty() {
         insert("bound_cidrs", json!(token.bound_cidrs));
     }
+
     data
 }
 

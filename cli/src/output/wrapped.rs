@@ -20,6 +20,7 @@ pub(crate) fn wrapped_report(info: proto::WrapInfo) -> Report<Envelope<(), ()>> 
     if !info.wrapped_accessor.is_empty() {
         rows.push(("wrapped_accessor", info.wrapped_accessor.clone()));
     }
+
     let fields = rows.iter().map(|(name, value)| match *name {
         "wrapping_token_ttl" => (name.to_string(), json!(seconds)),
         name => (name.to_owned(), json!(value)),
@@ -27,11 +28,13 @@ pub(crate) fn wrapped_report(info: proto::WrapInfo) -> Report<Envelope<(), ()>> 
     let mut fields: Map<String, Value> = fields.collect();
     // For `login -token-only`.
     fields.insert("token".to_owned(), json!(info.token));
+
     // Vault's table has a colon after each key.
     let rows = rows.iter();
     let rows: Vec<_> = rows
         .map(|(name, value)| (format!("{name}:"), value.clone()))
         .collect();
+
     let document = Envelope::wrapped(
         json!({
             "token": info.token,
@@ -43,6 +46,7 @@ pub(crate) fn wrapped_report(info: proto::WrapInfo) -> Report<Envelope<(), ()>> 
         }),
         &info.warnings,
     );
+
     Report {
         table: key_values(&rows),
         document,

@@ -72,6 +72,7 @@ pub(crate) async fn access(
         AccessCommand::What(args) => (&args.session, &args.output),
     };
     output.format(context.env)?;
+
     let session = Session::open(session, context).await?;
     let review = match &command {
         AccessCommand::Who(args) => {
@@ -86,6 +87,7 @@ pub(crate) async fn access(
     };
     session.close(context).await;
     let review = review.map_err(failure)?;
+
     output.show(
         &Report::flat(table(&review), document(&review))?,
         context.env,
@@ -117,6 +119,7 @@ fn table(review: &AccessReview) -> String {
             conditions,
         ]
     };
+
     let header = [
         "Principal",
         "Capabilities",
@@ -126,6 +129,7 @@ fn table(review: &AccessReview) -> String {
         "Through",
         "Conditions",
     ];
+
     let mut text = if review.access.is_empty() {
         "Found no access.".to_owned()
     } else {
@@ -139,6 +143,7 @@ fn table(review: &AccessReview) -> String {
             review.incomplete.join("\n  ")
         );
     }
+
     format!(
         "{text}\n\nNot covered:\n  {}\n",
         AccessReview::NOT_COVERED.join("\n  ")

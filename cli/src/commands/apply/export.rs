@@ -31,18 +31,22 @@ pub(crate) async fn export(args: ExportArgs, context: &mut Context<'_>) -> Resul
     if entries.any(|entry| !entry.file_name().to_string_lossy().starts_with('.')) {
         return Err(Failure::local(format!("Error: {name} is not empty")));
     }
+
     let session = Session::open(&args.session, context).await?;
     let export = tenure_apply::export(&session.cluster).await;
     session.close(context).await;
     let export = export.map_err(failure)?;
+
     let write_error = |error| Failure::local(format!("Error writing to {name}: {error}"));
     fs::create_dir_all(directory).map_err(write_error)?;
     for (file, content) in &export.files {
         fs::write(directory.join(file), content).map_err(write_error)?;
     }
+
     for warning in &export.warnings {
         context.console.error(&format!("Warning: {warning}"));
     }
+
     let mut lines = vec![format!("Success! Wrote the configuration to {name}.")];
     if !export.secret_files.is_empty() {
         let heading = "To create these objects elsewhere, put their secrets under -allow-file as:";

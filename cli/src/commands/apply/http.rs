@@ -81,6 +81,7 @@ impl HttpCluster {
                 },
             };
         }
+
         Err(Failure::local(format!("Error connecting: {problem}")))
     }
 
@@ -102,6 +103,7 @@ impl HttpCluster {
             Delivery::AtMostOnce
         };
         let target = request.target();
+
         let started = Instant::now();
         loop {
             let index = self.current.load(Ordering::Relaxed);
@@ -114,6 +116,7 @@ impl HttpCluster {
             let result = client
                 .request_up_to(&http, delivery, RESPONSE_BYTES_MAX, REQUEST_TIMEOUT)
                 .await;
+
             let may_retry = match &result {
                 Ok((status, _)) => *status == 429 || (is_read && matches!(status, 412 | 502..=504)),
                 Err(error) => !error.was_sent || (is_read && !error.is_too_large),
@@ -122,6 +125,7 @@ impl HttpCluster {
                 let response = result.map(|(status, body)| Response { status, body });
                 return response.map_err(|error| error.problem);
             }
+
             self.current
                 .store((index + 1) % self.nodes.len(), Ordering::Relaxed);
             tokio::time::sleep(RETRY_DELAY).await;

@@ -126,10 +126,12 @@ pub(crate) async fn plan(args: PlanArgs, context: &mut Context<'_>) -> Result<u8
         context.console.line("The files are valid.")?;
         return Ok(code::OK);
     }
+
     let session = Session::open(&args.session, context).await?;
     let plan = tenure_apply::plan(&config, &session.cluster, &options).await;
     session.close(context).await;
     let plan = plan.map_err(failure)?;
+
     print(context, &plan.to_string())?;
     if args.no_new_access && !plan.adds_no_access() {
         return Err(Failure::local(
@@ -137,6 +139,7 @@ pub(crate) async fn plan(args: PlanArgs, context: &mut Context<'_>) -> Result<u8
              access changes",
         ));
     }
+
     Ok(if plan.is_empty() {
         code::OK
     } else {
@@ -147,6 +150,7 @@ pub(crate) async fn plan(args: PlanArgs, context: &mut Context<'_>) -> Result<u8
 pub(crate) async fn apply(args: ApplyArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let (config, options) = args.files.load()?;
     let session = Session::open(&args.session, context).await?;
+
     let result = async {
         let plan = tenure_apply::plan(&config, &session.cluster, &options).await;
         let plan = plan.map_err(failure)?;
@@ -154,20 +158,24 @@ pub(crate) async fn apply(args: ApplyArgs, context: &mut Context<'_>) -> Result<
         if plan.is_empty() {
             return Ok(code::OK);
         }
+
         if args.plan_id.is_some_and(|id| id != plan.id()) {
             return Err(Failure::local(
                 "Error: the plan differs from the one that -plan-id names, because the files, the \
                  flags or the cluster have changed; nothing was applied",
             ));
         }
+
         let console = &mut *context.console;
         // Output that cannot be written must not interrupt the changes.
         let mut progress = |line: &str| drop(console.line(line));
         let applied = tenure_apply::apply(&plan, &session.cluster, &options, &mut progress).await;
         applied.map_err(failure)?;
+
         print(context, "Success! The cluster matches the files.")?;
         Ok(code::OK)
     };
+
     let result = result.await;
     session.close(context).await;
     result

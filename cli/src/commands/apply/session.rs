@@ -59,6 +59,7 @@ impl Session {
                 Err(failure) if args.wait.is_some_and(|wait| started.elapsed() < wait) => failure,
                 Err(failure) => return Err(failure),
             };
+
             let message = failure.message().and_then(|message| message.lines().next());
             if let Some(message) = message.filter(|message| *message != reported) {
                 context.console.error(&format!("Waiting. {message}"));
@@ -66,6 +67,7 @@ impl Session {
             }
             tokio::time::sleep(RETRY_DELAY).await;
         };
+
         cluster.set_token(token.as_ref())?;
         let owns_token = args
             .login_method

@@ -48,6 +48,7 @@ fn argument_options(arg: &Arg) -> Option<String> {
         // `-o` declares the single-dash form.
         options.push_str(&format!(" -o {long} -l {long}"));
     }
+
     // The value of a flag such as `-orphan[=BOOL]` is optional, so the next word is not its value.
     if arg.get_action().takes_values() && !arg.is_require_equals_set() {
         if !arg.is_positional() {
@@ -59,6 +60,7 @@ fn argument_options(arg: &Arg) -> Option<String> {
             options.push_str(&format!(" -f -a {}", quote(&values.join(" "))));
         }
     }
+
     (!options.is_empty()).then(|| format!("{options} -d {}", quote(&summary(arg.get_help()))))
 }
 

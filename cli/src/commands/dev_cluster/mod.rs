@@ -45,6 +45,7 @@ pub(crate) fn run(options: &Options) -> Result<u8, Failure> {
         .enable_all()
         .build()
         .map_err(|error| failed("start the runtime", error))?;
+
     runtime.block_on(async {
         let mut signals = Signals::listen().map_err(|error| failed("handle signals", error))?;
         let directory = tempfile::Builder::new()
@@ -52,11 +53,13 @@ pub(crate) fn run(options: &Options) -> Result<u8, Failure> {
             .permissions(Permissions::from_mode(0o700))
             .tempdir()
             .map_err(|error| failed("create a temporary directory", error))?;
+
         let mut nodes = node::start_all(directory.path(), options.address)?;
         let result = tokio::select! {
             failure = serve(&mut nodes, directory.path(), options) => Err(failure),
             _ = signals.next() => Ok(code::OK),
         };
+
         for node in &mut nodes {
             node.kill().await;
         }
@@ -76,12 +79,14 @@ async fn serve(nodes: &mut Vec<Node>, directory: &Path, options: &Options) -> Fa
             Err(failed(&format!("start {}", node.name), reason))
         }
     };
+
     let mut console = Console::new();
     match keys {
         // A closed terminal is no reason to stop serving.
         Ok(keys) => drop(console.print(&banner(nodes, directory, &keys, options))),
         Err(failure) => return failure,
     }
+
     while !nodes.is_empty() {
         let (node, status) = next_exit(nodes).await;
         console.error(&format!(
@@ -92,6 +97,7 @@ async fn serve(nodes: &mut Vec<Node>, directory: &Path, options: &Options) -> Fa
             node.url(),
         ));
     }
+
     // Nodes that were restarted by hand still use the directory.
     console.error("Press Ctrl-C to delete the cluster's data.");
     std::future::pending().await
@@ -109,17 +115,20 @@ async fn set_up(urls: &[String], options: &Options) -> Result<InitKeys, Failure>
         let client = Client::builder().addresses(urls.to_vec()).build();
         client.map_err(|error| failed("create a client", error))
     };
+
     for url in urls {
         let client = connect(std::slice::from_ref(url))?;
         while client.seal_status().await.is_err() {
             sleep(POLL_INTERVAL).await;
         }
     }
+
     let cluster = connect(urls)?.with_deadline(SETUP_TIMEOUT);
     let keys = cluster.init(1, 1).await;
     let mut keys = keys.map_err(|error| failed("initialize the cluster", error))?;
     let root = cluster.with_token(keys.root_token.clone());
     let root = root.map_err(|error| failed("use the root token", error))?;
+
     for (node_index, url) in urls.iter().enumerate() {
         let client = connect(std::slice::from_ref(url))?.with_deadline(SETUP_TIMEOUT);
         for share in &keys.shares {
@@ -139,6 +148,7 @@ async fn set_up(urls: &[String], options: &Options) -> Result<InitKeys, Failure>
     };
     let mounted = root.mount(mount).await;
     mounted.map_err(|error| failed("mount secret/", error))?;
+
     if let Some(id) = &options.root_token {
         let request = CreateTokenRequest {
             id: Some(id.clone()),
@@ -150,6 +160,7 @@ async fn set_up(urls: &[String], options: &Options) -> Result<InitKeys, Failure>
         created.map_err(|error| failed("create the token of -dev-root-token-id", error))?;
         keys.root_token = Secret::new(id);
     }
+
     Ok(keys)
 }
 
@@ -174,6 +185,7 @@ fn banner(nodes: &[Node], directory: &Path, keys: &InitKeys, options: &Options) 
     for node in nodes {
         text += &format!("{}  {}  pid {}\n", node.name, node.url(), node.pid);
     }
+
     let urls: Vec<String> = nodes.iter().map(Node::url).collect();
     let shares: Vec<String> = keys.shares.iter().map(hex::encode).collect();
     text += &format!(
@@ -187,12 +199,14 @@ fn banner(nodes: &[Node], directory: &Path, keys: &InitKeys, options: &Options) 
     if let Some(url) = urls.first() {
         text += &format!("The web console is at {url}/ui/\n");
     }
+
     if options.store_token {
         text += &match token_file::store(keys.root_token.expose(), &Env::process()) {
             Ok(path) => format!("The root token is in {}.\n", path.display()),
             Err(error) => format!("Failed to store the root token: {error}\n"),
         };
     }
+
     text + "Kill a node's pid to try a failover. Press Ctrl-C to stop the cluster.\n"
 }
 

@@ -90,6 +90,7 @@ fn node_config_json(
             "retry_join": retry_join.collect::<Vec<_>>(),
         }},
     });
+
     Ok(format!("{config:#}\n"))
 }
 
@@ -107,6 +108,7 @@ impl Node {
             &config_path,
             node_config_json(name, &data, addresses, members)?,
         )?;
+
         let output = File::create(&log)?;
         let mut command = Command::new(std::env::current_exe()?);
         for variable in conflicting_variables() {
@@ -122,6 +124,7 @@ impl Node {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
+
         Ok(Self {
             name: name.to_owned(),
             pid: child.id().unwrap_or_default(),

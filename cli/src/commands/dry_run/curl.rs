@@ -29,6 +29,7 @@ pub(super) fn render(
         Operation::Patch => " -X PATCH -H \"Content-Type: application/merge-patch+json\"",
         Operation::Delete => " -X DELETE",
     });
+
     let mut base_url = address.to_owned();
     if let Some(authority) = address.strip_prefix("https://") {
         command.push_str(&tls_options(tls)?);
@@ -39,6 +40,7 @@ pub(super) fn render(
             base_url = format!("https://{name}");
         }
     }
+
     command.push_str(" -H \"X-Vault-Request: true\" -H \"X-Vault-Token: $(tenure print token)\"");
     if let Some(ttl) = wrap_ttl {
         command.push_str(&format!(" -H \"X-Vault-Wrap-TTL: {}s\"", ttl.as_secs()));
@@ -46,6 +48,7 @@ pub(super) fn render(
     if let Some(body) = &request.body {
         command.push_str(&format!(" -d {}", quote(body)));
     }
+
     // curl would otherwise resolve dot segments, and request another path than the CLI does.
     if request
         .path
@@ -54,6 +57,7 @@ pub(super) fn render(
     {
         command.push_str(" --path-as-is");
     }
+
     Ok(format!("{command} {}", quote(&url(&base_url, request))))
 }
 

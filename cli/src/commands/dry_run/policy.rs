@@ -46,6 +46,7 @@ pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
              policy paths"
         )));
     }
+
     let capabilities = match request.operation {
         Operation::Read => r#""read""#,
         Operation::List => r#""list""#,
@@ -65,6 +66,7 @@ pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
         }
         _ => "",
     };
+
     // A JSON string is also a valid HCL string.
     let path = Value::from(path);
     Ok(format!(

@@ -130,6 +130,7 @@ pub(super) async fn read(location: &SecretLocation, version: u64) -> Result<Read
 pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let location = args.path.resolve(context).await?;
     location.require_versioned()?;
+
     let unwrapped = location.without_wrapping();
     let latest = read(&unwrapped, 0).await?;
     let current = parse_secret_version(&latest.data)?.metadata.version;
@@ -139,6 +140,7 @@ pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> R
             "Error: cannot roll back to a deleted or destroyed version",
         ));
     }
+
     // Check-and-set rejects the rollback if another client wrote in the meantime.
     let body = version_body(parse_secret_version(&old.data)?.data.get(), Some(current));
     let response = location.write("data", &body).await?;

@@ -45,11 +45,13 @@ impl PathArgs {
             Some(mount) => format!("{}/{name}", mount.trim_matches('/')),
             None => name.to_owned(),
         };
+
         let found = client
             .without_wrapping()
             .get_mount(&full_path)
             .await
             .map_err(|error| Failure::call_at("accessing", &full_path, &error))?;
+
         let mount = found.path.trim_end_matches('/');
         let name = full_path.strip_prefix(mount).unwrap_or(&full_path);
         Ok(SecretLocation {

@@ -76,6 +76,7 @@ impl SetArgs {
         if let Some(after) = self.delete_version_after {
             body.insert("delete_version_after".into(), json!(after.as_secs()));
         }
+
         let mut custom = Map::new();
         for entry in &self.custom_metadata {
             let (key, value) = entry.split_once('=').ok_or_else(|| {
@@ -89,6 +90,7 @@ impl SetArgs {
         if !custom.is_empty() {
             body.insert("custom_metadata".into(), Value::Object(custom));
         }
+
         Ok(Value::Object(body).to_string())
     }
 }

@@ -75,6 +75,7 @@ pub(super) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
     let format = args.lines.format(context.env)?;
     let client = args.connection.client(context.env, context.console)?;
     let (mount, path) = locate(&args, &client).await?;
+
     let request = KvServiceWatchRequest {
         mount,
         path,
@@ -83,12 +84,14 @@ pub(super) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
         omit_data: !args.values,
     };
     let mut watch = client.with_deadline(OPEN_TIMEOUT).kv_watch(request);
+
     let mut reconnect = Reconnect::default();
     loop {
         let message = reconnect.message(watch.next().await, context.console).await;
         let Some(message) = message.map_err(|error| watch_failure(&error))? else {
             continue;
         };
+
         let marker = message.state_complete.then(|| Line {
             revision: message.revision,
             event: "state_complete",
@@ -139,6 +142,7 @@ impl<'a> Line<'a> {
             let parsed = ExactJson::parse(&String::from_utf8_lossy(data));
             parsed.map_err(|_| Failure::local("Error: the server sent a value that is not JSON"))
         });
+
         Ok(Self {
             revision: event.revision,
             time: event.time.as_ref().map(time),

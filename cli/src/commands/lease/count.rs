@@ -48,6 +48,7 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
         Some(GroupBy::Path) => CountLeasesBy::Path,
         Some(GroupBy::Role) => CountLeasesBy::Role,
     };
+
     let mut total = progress::wait(
         "Counting leases",
         client.count_leases_with_response(trim_slashes(&args.prefix), group_by),
@@ -55,6 +56,7 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
     .await
     .map_err(|error| Failure::call("counting leases", &error))?;
     total.groups.truncate(args.top);
+
     print_warnings(&total.warnings, context.console);
     args.common.output.show(
         &lease_count_report(total.count, &total.groups, client.last_request_id()),

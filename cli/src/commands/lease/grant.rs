@@ -46,6 +46,7 @@ pub(crate) async fn run(args: GrantArgs, context: &mut Context<'_>) -> Result<u8
             .await?
             .to_vec(),
     };
+
     let client = context.client(&args.common)?;
     let request = GrantLeaseRequest {
         path: trim_slashes(&args.path).to_owned(),
@@ -62,6 +63,7 @@ pub(crate) async fn run(args: GrantArgs, context: &mut Context<'_>) -> Result<u8
         .grant_lease(request)
         .await
         .map_err(|error| Failure::call("granting lease", &error))?;
+
     args.common.output.show(
         &granted_report(
             granted.lease_id,

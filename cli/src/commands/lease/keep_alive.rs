@@ -58,11 +58,13 @@ pub(crate) async fn run(args: KeepAliveArgs, context: &mut Context<'_>) -> Resul
     if ids.is_empty() && !args.and_token {
         return Err(Failure::local("Error: no lease IDs were specified"));
     }
+
     let client = args.connection.client(context.env, context.console)?;
     let mut renewer = client.renewer();
     if args.and_token {
         renewer = renewer.and_token(increment);
     }
+
     let mut remaining: BTreeSet<Renewable> = args
         .and_token
         .then_some(Renewable::Token)
@@ -74,6 +76,7 @@ pub(crate) async fn run(args: KeepAliveArgs, context: &mut Context<'_>) -> Resul
             .map_err(|error| Failure::local(format!("Error: {error}")))?;
         remaining.insert(Renewable::Lease(id));
     }
+
     print_events(&renewer, remaining, format, context).await
 }
 
@@ -102,9 +105,11 @@ async fn print_events(
             RenewalEvent::NotRenewable { ends_at: None } => drop(remaining.remove(&target)),
             _ => {}
         }
+
         has_response = true;
         print_event(&target, &renewal, format, context)?;
     }
+
     Err(Failure::not_found(
         "No leases or tokens remain to be renewed",
     ))
@@ -136,12 +141,14 @@ fn print_event(
         RenewalEvent::Gone { reason } => ("gone", None, reason.clone()),
         _ => return Ok(()),
     };
+
     let seconds = ends_at.map(|end| end.saturating_duration_since(Instant::now()).as_secs());
     let (subject_key, id) = match target {
         Renewable::Token => ("token", "your token"),
         Renewable::NamedToken(name) => ("token", name.as_str()),
         Renewable::Lease(id) => ("lease_id", id.as_str()),
     };
+
     let mut fields = Map::new();
     fields.insert("event".to_owned(), json!(event.replace(' ', "_")));
     let subject = match target {
@@ -155,6 +162,7 @@ fn print_event(
     if !detail.is_empty() {
         fields.insert("detail".to_owned(), json!(detail));
     }
+
     let mut line = format!("{event}  {id}");
     if let Some(seconds) = seconds {
         let remaining = duration::format_seconds(i64::try_from(seconds).unwrap_or(i64::MAX));
@@ -163,6 +171,7 @@ fn print_event(
     if !detail.is_empty() {
         line.push_str(&format!("  ({detail})"));
     }
+
     show_line(format, &line, &fields, context.console)
 }
 
@@ -180,6 +189,7 @@ async fn collect_lease_ids(arguments: &[String]) -> Result<BTreeSet<String>, Fai
                  terminal; pass them as arguments",
             ));
         }
+
         let read = tokio::task::spawn_blocking(|| {
             let mut text = String::new();
             io::stdin()
@@ -192,12 +202,14 @@ async fn collect_lease_ids(arguments: &[String]) -> Result<BTreeSet<String>, Fai
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))
             .map_err(|error| Failure::local(format!("Error reading standard input: {error}")))?;
+
         ids.extend(
             tenure_core::types::text::without_bom(&text)
                 .split_whitespace()
                 .map(|id| trim_slashes(id).to_owned()),
         );
     }
+
     Ok(ids)
 }
 

@@ -36,6 +36,7 @@ pub(crate) struct ListArgs {
 
 pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
+
     let mut leases = Vec::new();
     let mut page_token = String::new();
     let mut warnings = Vec::new();
@@ -49,11 +50,13 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
             client.list_leases(prefix, PAGE_ROWS, &page_token).await
         };
         let page = page.map_err(|error| Failure::call("listing leases", &error))?;
+
         if page_token.is_empty() {
             warnings = page.warnings;
         }
         progress.counter().add(page.leases.len());
         leases.extend(page.leases);
+
         page_token = page.next_page_token;
         let over_limit = leases.len() > args.limit.get();
         if page_token.is_empty() || over_limit {
@@ -61,12 +64,14 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         }
     };
     drop(progress);
+
     print_warnings(&warnings, context.console);
     leases.truncate(args.limit.get());
     if leases.is_empty() {
         // As in Vault, an empty list prints a message and exits with 2.
         return Err(Failure::not_found("No leases found"));
     }
+
     args.common
         .output
         .show(&leases_report(&leases), context.env, context.console)?;
@@ -77,5 +82,6 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         );
         context.console.error(&message);
     }
+
     Ok(code::OK)
 }

@@ -29,6 +29,7 @@ pub(crate) async fn run(args: LookupArgs, context: &mut Context<'_>) -> Result<u
         .lookup_lease(trim_slashes(&args.id))
         .await
         .map_err(|error| Failure::call("looking up lease", &error))?;
+
     if args.payload {
         let payload = lease.payload.ok_or_else(|| {
             Failure::local(
@@ -39,6 +40,7 @@ pub(crate) async fn run(args: LookupArgs, context: &mut Context<'_>) -> Result<u
         context.console.bytes(&payload)?;
         return Ok(code::OK);
     }
+
     args.common.output.show(
         &lease_report(&lease, client.last_request_id()),
         context.env,

@@ -39,6 +39,7 @@ pub(crate) struct RevokeArgs {
 pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = args.connection.client(context.env, context.console)?;
     let target = trim_slashes(&args.id);
+
     if !args.prefix {
         let revoked = progress::wait("Revoking lease", client.revoke_lease(target)).await;
         if revoked.as_ref().is_err_and(is_unknown_lease) {
@@ -47,6 +48,7 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
                 .line("Nothing to revoke: the lease does not exist")?;
             return Ok(code::OK);
         }
+
         revoked.map_err(|error| {
             let failure = Failure::call("revoking lease", &error);
             if error.message().contains("invalid lease ID") {
@@ -58,6 +60,7 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
         context.console.line("Success! Revoked lease")?;
         return Ok(code::OK);
     }
+
     revoke_prefix(&client, target, args.force, context).await
 }
 
@@ -88,6 +91,7 @@ pub(crate) async fn revoke_prefix(
         .await
     };
     let response = response.map_err(|error| Failure::call("revoking leases", &error))?;
+
     print_warnings(&response.warnings, context.console);
     context.console.line(if response.own_leases_only {
 "Revoked only your own leases under the prefix (if any existed). Leases of other tokens were not revoked."

@@ -111,9 +111,11 @@ fn print_event(
         Some(Subject::TokenAccessor(accessor)) => ("token_accessor", accessor.as_str()),
         None => ("lease_id", ""),
     };
+
     let timestamp = event.time.as_ref().map(time);
     let expires = event.expire_time.as_ref().map(time);
     let payload = event.payload.as_ref().map(|bytes| STANDARD.encode(bytes));
+
     let mut fields = Map::new();
     for (key, value) in [
         ("revision", json!(event.revision)),
@@ -129,6 +131,7 @@ fn print_event(
             fields.insert(key.to_owned(), value);
         }
     }
+
     let subject = match subject_key {
         "lease_id" => subject.to_owned(),
         "prefix" => format!("prefix {subject}"),
@@ -141,5 +144,6 @@ fn print_event(
         timestamp.unwrap_or_default(),
         event.revision
     );
+
     show_line(format, &line, &fields, context.console)
 }

@@ -40,12 +40,14 @@ pub(super) async fn signed_request(arguments: &[String]) -> Result<LoginCredenti
     ];
     let params = parameters(arguments, &accepted_parameters)?;
     let text = |name: &str| params.get(name).copied().unwrap_or_default();
+
     let keys = resolve_credentials(&params)
         .await
         .map_err(|error| Failure::local(format!("Error: {error}")))?;
     let region = CredentialChain::default()
         .login_region(text("region"))
         .await;
+
     let data = login(&keys, text("role"), &region, text("header_value"));
     let data =
         data.map_err(|error| Failure::local(format!("Error signing the AWS request: {error}")))?;

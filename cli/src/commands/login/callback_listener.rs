@@ -72,6 +72,7 @@ impl CallbackListener {
         let mut addresses: Vec<_> = lookup_host((host, port)).await?.collect();
         addresses.sort_unstable();
         addresses.dedup();
+
         let (sender, callbacks) = mpsc::channel(1);
         let mut tasks = JoinSet::new();
         let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
@@ -87,6 +88,7 @@ impl CallbackListener {
                 Err(error) => failure = error,
             }
         }
+
         if tasks.is_empty() {
             Err(failure)
         } else {
@@ -139,11 +141,13 @@ async fn serve(stream: TcpStream, callbacks: mpsc::Sender<Callback>) {
             } else {
                 drop(page);
             }
+
             let not_found = (StatusCode::NOT_FOUND, "Not found.".to_owned());
             let (status, message) = reply.await.unwrap_or(not_found);
             Ok::<_, Infallible>(html_page(status, &message))
         }
     });
+
     let served = http1::Builder::new()
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service);

@@ -32,12 +32,14 @@ impl OidcLogin<'_> {
             text("auth_url"),
             text("user_code"),
         ));
+
         let seconds = text("poll_interval").parse::<u16>();
         let mut interval = seconds.map_or(INTERVAL_STEP, |seconds| {
             Duration::from_secs(seconds.max(1).into())
         });
         let path = format!("{}/oidc/poll", self.mount);
         let data = json!({"state": text("state"), "client_nonce": client_nonce}).to_string();
+
         let deadline = Instant::now() + LOGIN_TIMEOUT;
         while Instant::now() + interval < deadline {
             sleep(interval).await;
@@ -45,6 +47,7 @@ impl OidcLogin<'_> {
                 Ok(login) => return Ok(login.auth),
                 Err(error) => error,
             };
+
             match error.message() {
                 "authorization_pending" => {}
                 "slow_down" => interval += INTERVAL_STEP,
@@ -57,6 +60,7 @@ impl OidcLogin<'_> {
                 _ => return Err(Failure::call("authenticating", &error)),
             }
         }
+
         Err(Failure::local(
             "Error: timed out waiting for the login to be approved",
         ))

@@ -250,6 +250,7 @@ pub(super) async fn ldap(
     let Some(name) = name.filter(|name| !name.is_empty()) else {
         return Err(Failure::local("Error: username=NAME is required"));
     };
+
     let password = match (
         provided.get("password"),
         context.env.setting("LDAP_PASSWORD"),
@@ -260,6 +261,7 @@ pub(super) async fn ldap(
             password(source.transpose()?, context.console).await?
         }
     };
+
     credentials(format!("login/{name}"), &[("password", password.expose())])
 }
 
@@ -354,6 +356,7 @@ pub(super) async fn approle(
     let provided = parameters(arguments, &["role_id", "secret_id"])?;
     let role_id = provided.get("role_id").filter(|id| !id.is_empty());
     let role_id = role_id.ok_or_else(|| Failure::local("Error: role_id=ID is required"))?;
+
     let label = "Secret ID";
     let secret_id = match provided.get("secret_id") {
         Some(text) => Some(
@@ -363,6 +366,7 @@ pub(super) async fn approle(
         ),
         None => None,
     };
+
     let mut data = BTreeMap::from([("role_id", *role_id)]);
     data.extend(secret_id.iter().map(|id| ("secret_id", id.expose())));
     let data = serde_json::to_vec(&data);

@@ -115,9 +115,11 @@ async fn log_in(
             args.method
         ))
     })?;
+
     let failed = |error| Failure::call("authenticating", &error);
     let mount = args.path.as_deref().unwrap_or(&args.method);
     let mount = mount.trim_matches('/');
+
     let credentials = match method {
         Method::Token => {
             let token = method::token(&args.words, context).await?;
@@ -128,6 +130,7 @@ async fn log_in(
                 };
                 return Ok((auth, None));
             }
+
             let client = context.anonymous_client(&args.common)?;
             let client = client.with_token(token).map_err(failed)?;
             let found = client.lookup_self().await.map_err(failed)?;
@@ -151,6 +154,7 @@ async fn log_in(
         }
         Method::Aws => aws::signed_request(&args.words).await?,
     };
+
     let client = login_client(args, context)?;
     let path = format!("{mount}/{}", credentials.path);
     let login = client

@@ -86,6 +86,7 @@ impl OidcLogin<'_> {
         let abort_on_error = boolean(&provided, "abort_on_error")?;
         let role = text("role", "");
         let client_nonce = random_nonce()?;
+
         match text("callbackmode", "") {
             "" | "client" => {}
             "device" => {
@@ -98,6 +99,7 @@ impl OidcLogin<'_> {
                 ));
             }
         }
+
         let callback_port = port(&provided, "callbackport")?;
         let address = text("listenaddress", "localhost").trim_matches(['[', ']']);
         let listen_port = port(&provided, "port")?.unwrap_or(8250);
@@ -109,6 +111,7 @@ impl OidcLogin<'_> {
                  role"
             ))
         })?;
+
         let redirect_uri = format!(
             "{}://{}:{}{}",
             text("callbackmethod", "http"),
@@ -121,6 +124,7 @@ impl OidcLogin<'_> {
             drop(listener);
             return self.poll(&started, &client_nonce, console).await;
         }
+
         let url = started["auth_url"].as_str().unwrap_or_default();
         let query = url.split_once('?').unwrap_or_default().1;
         let state = parse_parameters(query).remove("state").unwrap_or_default();
@@ -136,12 +140,14 @@ impl OidcLogin<'_> {
                 console.error(&format!("{message}. Open the URL yourself."))
             }
         }
+
         console.error("Waiting for the login to complete...");
         let Ok(Some(callback)) = timeout(LOGIN_TIMEOUT, listener.wait(&state)).await else {
             return Err(Failure::local(
                 "Error: timed out waiting for the provider's response",
             ));
         };
+
         let result = self.complete(&callback.parameters, &client_nonce).await;
         let (status, message) = match &result {
             Ok(_) => (
@@ -151,6 +157,7 @@ impl OidcLogin<'_> {
             Err(failure) => (StatusCode::FORBIDDEN, failure.message().unwrap_or_default()),
         };
         callback.respond(status, message).await;
+
         // The caller of a command prints a wrapping token in place of the command's result.
         result?.ok_or(Failure::quiet(code::OK))
     }
@@ -202,17 +209,20 @@ impl OidcLogin<'_> {
                 "Error: the provider ended the login with {error:?}{description}"
             )));
         }
+
         let mut data = json!({"client_nonce": client_nonce});
         for name in ["state", "code", "iss"] {
             if let Some(value) = response.get(name) {
                 data[name] = json!(value);
             }
         }
+
         if let Some(id_token) = response.get("id_token") {
             let mut form = data.clone();
             form["id_token"] = json!(id_token);
             self.write("callback", &form).await?;
         }
+
         let client = self.login_client;
         let data = data.to_string();
         match client

@@ -35,6 +35,7 @@ pub(super) async fn copy_aliases(
     let Some(new_id) = new_id.filter(|_| !migration.skips(&path)) else {
         return;
     };
+
     for alias in aliases(object) {
         let name = alias_name(owner, alias);
         let Some(mount) = mount_of(mounts, alias) else {
@@ -45,6 +46,7 @@ pub(super) async fn copy_aliases(
             );
             continue;
         };
+
         if mount.backend == "aws" {
             migration.differs(
                 &mount.path,
@@ -53,6 +55,7 @@ pub(super) async fn copy_aliases(
                 "Rename each alias to the unique ID of its IAM user or role.",
             );
         }
+
         let mut alias = alias.clone();
         if owner == "entity" {
             let Some(new_name) = mount.entity_alias_name(text(&alias, "name")) else {
@@ -65,6 +68,7 @@ pub(super) async fn copy_aliases(
             };
             alias.insert("name".into(), new_name.into());
         }
+
         let copy = copy_alias(migration, owner, &name, &alias, &new_id);
         migration.copy(Kind::Aliases, &name, copy).await;
     }
@@ -92,6 +96,7 @@ async fn copy_alias(
         .borrow()
         .get(old_accessor)
         .ok_or_else(Error::source_changed)?;
+
     // In a dry run, the auth method may not exist yet.
     let found = if migration.options.dry_run && accessor == old_accessor {
         None
@@ -101,6 +106,7 @@ async fn copy_alias(
     };
     let found = found.unwrap_or_default();
     let found = aliases(&found).find(|alias| text(alias, "mount_accessor") == accessor);
+
     let directory = format!("identity/{owner}-alias");
     let mut path = found.map(|found| format!("{directory}/id/{}", text(found, "id")));
     let last = migration.state.get(name);
@@ -111,6 +117,7 @@ async fn copy_alias(
         }
         _ => {}
     }
+
     let mut fields = select(alias.clone(), &["name", "custom_metadata"]);
     fields.insert("canonical_id".into(), owner_id.into());
     fields.insert("mount_accessor".into(), accessor.into());

@@ -99,6 +99,7 @@ impl Contents<'_> {
             if paths.is_some_and(|(source, _)| source == path) {
                 migration.state.set(&path, None)?;
             }
+
             let mut fields = migration.source.fields(&path).await?;
             fields::limit_versions(migration, &name, &mut fields);
             let mut record = Record {
@@ -109,6 +110,7 @@ impl Contents<'_> {
             };
             Ok(record.copy(migration).await?.0)
         };
+
         migration.copy(Kind::Settings, &name, copy).await;
     }
 
@@ -126,6 +128,7 @@ impl Contents<'_> {
             "revoked_safety_buffer": "72h",
             "safety_buffer": "72h",
         });
+
         self.settings("config/cluster", Some(json!({})), fields::if_any_is_set)
             .await;
         self.settings("config/urls", Some(json!({})), fields::if_any_is_set)
@@ -135,6 +138,7 @@ impl Contents<'_> {
         self.settings("config/auto-tidy", Some(tidy_defaults), fields::if_enabled)
             .await;
         self.roles("roles/", fields::role).await;
+
         let finding = (
             "A CA's private key cannot be read, so issuers, certificates and revocations are not \
              copied.",
@@ -142,6 +146,7 @@ impl Contents<'_> {
              if you have it. Keep serving the old CRL until its certificates expire.",
         );
         self.report("issuers/", finding).await;
+
         for protocol in ["acme", "cmp", "est", "scep"] {
             let path = format!("{}config/{protocol}", self.mount.path);
             let problem = format!("Tenure has no {} server.", protocol.to_uppercase());
@@ -273,6 +278,7 @@ impl Contents<'_> {
             let present = self.migration.target.list(&directory).await?;
             missing.retain(|name| !present.contains(name));
         }
+
         if missing.is_empty() {
             Ok(())
         } else {
@@ -295,6 +301,7 @@ impl Contents<'_> {
         let copy_one = async |name: &String| {
             let path = format!("{directory}{name}");
             let id_path = format!("{directory}{name}/role-id");
+
             let role = async {
                 let mut record = Record::at(&path, migration.source.fields(&path).await?);
                 fields::approle(migration, &mut record)?;
@@ -305,6 +312,7 @@ impl Contents<'_> {
                     .extend(migration.source.fields(&id_path).await?);
                 Ok(record.copy(migration).await?.0)
             };
+
             let role_id = async {
                 let mut record = Record {
                     source_path: None,
@@ -312,12 +320,14 @@ impl Contents<'_> {
                 };
                 record.copy(migration).await.map(drop)
             };
+
             match migration.copy(Kind::Roles, &path, role).await {
                 None | Some(Outcome::Skipped) => {}
                 Some(Outcome::Created) if migration.options.dry_run => {}
                 Some(_) => drop(migration.step(&id_path, role_id).await),
             }
         };
+
         let names = migration.walk(&directory, &directory).await;
         migration.for_each(&directory, &names, copy_one).await;
     }

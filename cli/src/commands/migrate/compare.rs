@@ -102,6 +102,7 @@ pub(super) fn without_html_escapes(json: &str) -> Zeroizing<String> {
         (r"\u2028", "\u{2028}"),
         (r"\u2029", "\u{2029}"),
     ];
+
     let mut out = Zeroizing::new(String::with_capacity(json.len()));
     let mut rest = json;
     while let Some((before, escape)) = rest.find('\\').map(|at| rest.split_at(at)) {
@@ -112,6 +113,7 @@ pub(super) fn without_html_escapes(json: &str) -> Zeroizing<String> {
         out.extend([before, to]);
         rest = escape.get(from.len()..).unwrap_or_default();
     }
+
     out.push_str(rest);
     out
 }

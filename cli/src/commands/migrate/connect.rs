@@ -85,6 +85,7 @@ pub(super) async fn connect(
         .or_else(|| source_env.setting("ADDR"));
     let address =
         address.ok_or_else(|| missing("source address", "VAULT_ADDR or -source-address"))?;
+
     let token = match &args.source_token {
         Some(argument) => {
             let label = "The source token";
@@ -95,6 +96,7 @@ pub(super) async fn connect(
     };
     let token =
         token.ok_or_else(|| missing("token for the source", "VAULT_TOKEN or -source-token"))?;
+
     let namespace = args
         .source_namespace
         .clone()
@@ -119,12 +121,14 @@ pub(super) async fn connect(
     let target_status = target.status().await;
     let target_status = target_status.map_err(|problem| unreachable("Tenure", problem))?;
     let pair = pair_name(&source_status, namespace, &target_status)?;
+
     let target = Target::new(target, dry_run);
     let state_key = state_key(&target).await.map_err(|error| {
         let Error { problem, .. } = error;
         Failure::not_found(format!("Error reading Tenure's mounts: {problem}"))
     })?;
     check_cluster_version(&target).await?;
+
     Ok(Servers {
         source: Source::new(source, &source_status),
         target,
@@ -161,6 +165,7 @@ pub(super) fn client(
     let invalid =
         |problem: &str| Failure::local(format!("Error: {name} has invalid settings: {problem}"));
     let nodes = tls.http_clients(name, addresses)?;
+
     let mut headers = Vec::new();
     for (header, value) in [
         ("X-Vault-Token", token.expose().trim()),
@@ -177,6 +182,7 @@ pub(super) fn client(
             headers.push((header.to_owned(), Zeroizing::new(value.to_owned())));
         }
     }
+
     Ok(Http::new(name, nodes, headers))
 }
 

@@ -33,9 +33,11 @@ pub(super) fn connection(migration: &Migration, record: &mut Record) -> Result<b
         );
         return Ok(false);
     }
+
     let is_postgres = plugin.starts_with("postgresql");
     flatten(&mut record.fields);
     record.normalize = flatten;
+
     let address = Address::convert(text(&record.fields, "connection_url"), is_postgres)?;
     record
         .fields
@@ -44,20 +46,24 @@ pub(super) fn connection(migration: &Migration, record: &mut Record) -> Result<b
         record.fields.insert("username".into(), user.into());
     }
     record.credential_field = Some("username");
+
     drop_root_rotation(migration, record);
     record.fields.remove("skip_static_role_import_rotation");
     record.fields.remove("verify_connection");
+
     // Tenure does not contact the database during the migration.
     record
         .on_write
         .insert("verify_connection".into(), false.into());
     record.update_body = Some(|changed| changed);
+
     migration.not_copied(
         &record.name,
         "The database password and client key cannot be read.",
         "Write username and password. Use a new account, so that rotate-root on one server does \
          not lock out the other.",
     );
+
     let url = text(&record.fields, "connection_url");
     let tls_settings: &[&str] = if is_postgres {
         &["sslmode=disable", "sslmode=verify-"]
@@ -72,6 +78,7 @@ pub(super) fn connection(migration: &Migration, record: &mut Record) -> Result<b
              tls=false (MySQL) to connection_url.",
         );
     }
+
     Ok(true)
 }
 
@@ -153,6 +160,7 @@ impl Address {
             let decode = |(name, value)| Some((name, String::from_utf8(value).ok()?));
             parameters.map(decode).collect()
         };
+
         let mut wanted = parse(url)?;
         let is_literal = |(name, value): &(String, String)| {
             name == "password" && !value.is_empty() && !value.contains(PASSWORD)
@@ -160,6 +168,7 @@ impl Address {
         if !wanted.iter().any(is_literal) {
             return Some(Self::unchanged(url));
         }
+
         let mut template = String::new();
         let mut user = None;
         for (name, value) in &mut wanted {
@@ -170,6 +179,7 @@ impl Address {
                 value.clone_from(&template);
             }
         }
+
         let as_url = url.split_once("://").and_then(|(scheme, rest)| {
             let (_, address) = rest.rsplit_once('@')?;
             Some(format!("{scheme}://{template}:{PASSWORD}@{address}"))
@@ -185,6 +195,7 @@ impl Address {
                 format!("{name}={value}")
             }
         });
+
         let mut candidates = as_url
             .into_iter()
             .chain([pairs.collect::<Vec<_>>().join(" ")]);

@@ -41,6 +41,7 @@ impl Observed<'_> {
     pub fn decide(&self, last: Option<&Entry>, overwrite: bool) -> Result<Decision> {
         let same_source = last.is_some_and(|last| last.source == self.source);
         let same_target = last.is_some_and(|last| last.target == self.target);
+
         match self.comparison {
             _ if same_source && same_target => Ok(Decision::Skip),
             _ if same_target => Ok(Decision::Write),

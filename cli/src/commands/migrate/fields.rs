@@ -51,6 +51,7 @@ pub(super) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
             fields.remove(name);
         }
     }
+
     let items = fields
         .values_mut()
         .filter_map(Value::as_array_mut)
@@ -163,6 +164,7 @@ pub(super) fn github_mapping(_: &Migration, record: &mut Record) -> Result<bool>
 pub(super) fn jwt_config(migration: &Migration, record: &mut Record) -> Result<bool> {
     record.fields.remove("status");
     record.secret_marker = Some("oidc_client_id");
+
     // A client ID is valid only together with its secret.
     if record
         .fields
@@ -178,6 +180,7 @@ pub(super) fn jwt_config(migration: &Migration, record: &mut Record) -> Result<b
     } else if record.fields.get("provider_config").is_some_and(is_gsuite) {
         record.secret_marker = Some(GOOGLE_KEY_SET);
     }
+
     // Vault does not report whether it has a key.
     let lacks_key = record.fields.remove(GOOGLE_KEY_SET) == Some(Value::Bool(false));
     let settings = record.fields.get_mut("provider_config");
@@ -193,6 +196,7 @@ pub(super) fn jwt_config(migration: &Migration, record: &mut Record) -> Result<b
              content. Otherwise give Tenure's nodes the source's Google Cloud permissions.",
         );
     }
+
     Ok(true)
 }
 

@@ -153,6 +153,7 @@ impl Http {
     ) -> Result<Response> {
         check_path(path.strip_suffix('/').unwrap_or(path))?;
         let path = utf8_percent_encode(path, ESCAPED_IN_PATHS).to_string();
+
         let mut first_failure = None;
         let mut delay = RETRY_DELAY_MIN;
         loop {
@@ -164,6 +165,7 @@ impl Http {
                 &self.headers,
                 body,
             );
+
             let delivery = Delivery::Repeatable;
             let sent =
                 client.request_up_to(&request, delivery, RESPONSE_BYTES_MAX, REQUEST_TIMEOUT);
@@ -176,6 +178,7 @@ impl Http {
                     result => return result,
                 },
             };
+
             if first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_WINDOW {
                 return Err(error);
             }
@@ -197,11 +200,13 @@ impl Http {
                 warnings: envelope.warnings.unwrap_or_default(),
             });
         }
+
         let errors = envelope.unwrap_or_default().errors.unwrap_or_default();
         let words = errors.iter().flat_map(|error| error.split_whitespace());
         let message = words.collect::<Vec<_>>().join(" ");
         let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
         let problem = format!("{} returned HTTP {status}: {message}", self.name);
+
         let remedy = match status {
             300..400 => "Use the address of the active node.",
             401 | 403 => {
@@ -212,6 +217,7 @@ impl Http {
             }
             _ => "Check the server's log, and run the migration again.",
         };
+
         // One path can be unavailable because its external service is, so that is not fatal.
         let is_fatal = status == 429
             || matches!(status, 502..=504) && (errors.is_empty() || message.contains("sealed"));

@@ -38,6 +38,7 @@ impl IdMap {
     pub fn rewrite(&self, text: &str) -> Rewritten {
         let is_separator =
             |letter: char| !(letter.is_ascii_alphanumeric() || "-_".contains(letter));
+
         let mut out = Rewritten::default();
         for part in text.split_inclusive(is_separator) {
             let word = part.strip_suffix(is_separator).unwrap_or(part);
@@ -51,6 +52,7 @@ impl IdMap {
                 ]
                 .iter()
                 .any(|prefix| out.text.ends_with(prefix));
+
             match self.0.get(word).filter(|_| is_reference) {
                 Some(Some(new)) => out.text.push_str(&part.replacen(word, new, 1)),
                 Some(None) => {
@@ -68,6 +70,7 @@ impl IdMap {
                 }
             }
         }
+
         out
     }
 }

@@ -41,6 +41,7 @@ pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
             .borrow_mut()
             .insert(old_id, Some(&entry.target));
     }
+
     let entities = read_all(migration, "entity").await;
     // These stay disabled until their groups and policies have been copied.
     let withdrawn = entities.iter().filter(|entity| {
@@ -50,6 +51,7 @@ pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
     let withdrawn: HashSet<_> = withdrawn
         .map(|entity| text(entity, "id").to_owned())
         .collect();
+
     let copy_entity = async |entity: &Fields| {
         if !withdrawn.contains(text(entity, "id")) {
             copy_owner(migration, "entity", entity, None).await;
@@ -70,6 +72,7 @@ pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
         withdrawn,
         groups: by_id.collect(),
     };
+
     while !groups.is_empty() {
         let waiting: HashSet<_> = groups
             .iter()
@@ -82,6 +85,7 @@ pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
         if ready.is_empty() {
             ready = std::mem::take(&mut rest);
         }
+
         let copy_group = async |group: &Fields| {
             copy_owner(migration, "group", group, None).await;
             copy_aliases(migration, mounts, "group", group).await;
@@ -91,6 +95,7 @@ pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
             .await;
         groups = rest;
     }
+
     identities
 }
 
@@ -108,11 +113,13 @@ impl Identities {
             if let Some(error) = &mut blocker {
                 error.is_rejection |= migration.has_written(&name);
             }
+
             let must_disable = blocker.as_ref().is_some_and(|error| error.is_rejection);
             if self.is_withdrawn(entity) || must_disable && migration.failure(&name).is_none() {
                 pending.push((entity, blocker));
             }
         }
+
         let settle = async |(entity, blocker): &(&Fields, Option<Error>)| {
             copy_owner(migration, "entity", entity, blocker.clone()).await;
             if self.is_withdrawn(entity) {
@@ -122,6 +129,7 @@ impl Identities {
         migration
             .for_each("identity/entity", &pending, settle)
             .await;
+
         self.block_mounts(migration, mounts);
     }
 
@@ -135,6 +143,7 @@ impl Identities {
                 dependencies::block_mount(migration, mount, error);
             }
         };
+
         for entity in &self.entities {
             let has_copy = migration.ids.borrow().get(text(entity, "id")).is_some();
             for alias in aliases(entity) {
@@ -146,6 +155,7 @@ impl Identities {
                 block(alias, dependencies::on(migration, &step));
             }
         }
+
         for (id, group) in &self.groups {
             for alias in aliases(group) {
                 block(alias, self.group_failure(migration, [id.as_str()]));
@@ -155,6 +165,7 @@ impl Identities {
                 );
             }
         }
+
         // An entity or group that could not be read may restrict any login.
         for directory in ["identity/entity/id/", "identity/group/id/"] {
             let unread = migration.failure_under(directory);
@@ -238,6 +249,7 @@ fn group_fields(migration: &Migration, group: &Fields) -> Fields {
         }
         return fields;
     }
+
     for list in ["member_entity_ids", "member_group_ids"] {
         let ids = migration.ids.borrow();
         // Vault can list a member that has been deleted.
@@ -250,10 +262,12 @@ fn group_fields(migration: &Migration, group: &Fields) -> Fields {
                 "Copy those entities and groups, and run the migration again.",
             );
         }
+
         let mut members: Vec<_> = members.into_iter().flatten().collect();
         members.sort_unstable();
         fields.insert(list.to_owned(), members.into());
     }
+
     fields
 }
 
@@ -270,6 +284,7 @@ async fn owner_record(migration: &Migration, owner: &str, object: &Fields) -> Re
             )
         },
     };
+
     if check_path(&name).is_err() || Path::parse_logical(&name).is_err() {
         // A name such as `/engineering/platform` cannot be part of a path, so it goes in the body.
         let criteria = select(object.clone(), &["name"]);
@@ -277,12 +292,14 @@ async fn owner_record(migration: &Migration, owner: &str, object: &Fields) -> Re
             .target
             .lookup(owner, criteria.clone().into())
             .await?;
+
         let by_id = |object: &Fields| format!("identity/{owner}/id/{}", text(object, "id"));
         record.read_path = found.as_ref().map(by_id);
         record.source_path = Some(by_id(object));
         record.write_path = format!("identity/{owner}");
         record.on_write = criteria;
     }
+
     Ok(record)
 }
 
@@ -294,6 +311,7 @@ async fn copy_owner(migration: &Migration, owner: &str, object: &Fields, blocker
     };
     let old_id = text(object, "id");
     let id_entry = format!("{ID_ENTRY}{old_id}");
+
     let copy = async {
         let mut record = owner_record(migration, owner, object).await?;
         record.blocker = blocker;
@@ -308,6 +326,7 @@ async fn copy_owner(migration: &Migration, owner: &str, object: &Fields, blocker
             }
             Err(error) => return Err(error),
         };
+
         // In a dry run, the old ID stands in for the one that Tenure would assign.
         let is_planned = !matches!(result, Ok(Outcome::Skipped))
             && migration
@@ -320,6 +339,7 @@ async fn copy_owner(migration: &Migration, owner: &str, object: &Fields, blocker
             Some(id) => migration.remember(&id_entry, "", &id, None)?,
             None => migration.state.set(&id_entry, None)?,
         }
+
         result
     };
     migration.copy(kind, &name_of(owner, object), copy).await;

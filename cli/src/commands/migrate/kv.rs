@@ -41,6 +41,7 @@ pub(super) async fn copy(migration: &Migration, mount: &Mount) {
         };
         mount_limit = limit;
     }
+
     let copy_one = async |path: &String| {
         let name = format!("{}{path}", mount.path);
         report_ids_in_path(migration, &name);
@@ -60,6 +61,7 @@ pub(super) async fn copy(migration: &Migration, mount: &Mount) {
         };
         migration.copy(Kind::Secrets, &name, copy).await;
     };
+
     let paths = migration.walk(&mount.path, &directory).await;
     migration.for_each(&mount.path, &paths, copy_one).await;
 }
@@ -101,6 +103,7 @@ async fn copy_unversioned(migration: &Migration, path: &str) -> Result<Outcome> 
         .ok_or_else(Error::source_changed)?;
     let is_copy = |found: &Data| is_same_secret(wanted.text(), found.text());
     let found = migration.target.read(path).await?;
+
     let observed = Observed {
         source: &fingerprint(&wanted),
         target: &found.as_ref().map(fingerprint).unwrap_or_default(),
@@ -110,12 +113,15 @@ async fn copy_unversioned(migration: &Migration, path: &str) -> Result<Outcome> 
             Some(_) => Comparison::Different,
         },
     };
+
     let paths = Some((path.to_owned(), path.to_owned()));
     if let Some(outcome) = migration.resolve(path, &observed, paths.clone())? {
         return Ok(outcome);
     }
+
     let body = without_html_escapes(wanted.text());
     migration.target.write_text(path, &body).await?;
+
     let written = migration.target.read(path).await?.filter(is_copy);
     let written = written.ok_or_else(|| Error::not_verified("its data"))?;
     migration.remember(path, observed.source, &fingerprint(&written), paths)?;
@@ -152,11 +158,13 @@ impl VersionedSecret<'_> {
             .await?
             .ok_or_else(Error::source_changed)?;
         let found = migration.target.read(&path).await?;
+
         let mut source = parse_history(&metadata)?;
         limit_versions(migration, name, &mut source.settings);
         let mut source_print = self.fingerprint(Some(&metadata));
         let target_print = self.fingerprint(found.as_ref());
         let last = migration.state.get(name);
+
         // Every write changes the metadata, so unchanged secrets need no further requests.
         let is_unchanged =
             |last: &Entry| last.source == source_print && last.target == target_print;
@@ -164,17 +172,20 @@ impl VersionedSecret<'_> {
         if last.as_ref().is_some_and(is_unchanged) && !source.versions.values().any(is_timed) {
             return Ok(Outcome::Unchanged);
         }
+
         let data_path = self.endpoint("data");
         load_data(&mut source, async |number| {
             migration.source.read_version(&data_path, number).await
         })
         .await?;
+
         // A scheduled deletion takes effect without a change to the metadata.
         for (number, version) in &source.versions {
             if is_timed(version) && version.data.is_none() {
                 source_print.push_str(&format!(" {number}"));
             }
         }
+
         let target = self.load_target(found.as_ref()).await?;
         self.report_deletions(&source, &target);
         if source.span() > VERSIONS_MAX {
@@ -183,6 +194,7 @@ impl VersionedSecret<'_> {
                 "Destroy the oldest versions on the source, or skip the secret with -exclude.",
             ));
         }
+
         let plan = Plan::new(&source, &target);
         // An interrupted run changed the secret without recording its fingerprint.
         let resumed = last.as_ref().filter(|last| last.source.is_empty());
@@ -199,6 +211,7 @@ impl VersionedSecret<'_> {
                 Some(_) => Comparison::Different,
             },
         };
+
         let paths = Some((path.clone(), path));
         let decided = if can_resume {
             migration
@@ -211,6 +224,7 @@ impl VersionedSecret<'_> {
         if let Some(outcome) = decided {
             return Ok(outcome);
         }
+
         let unfinished = Entry {
             // This is no valid fingerprint, so it never matches.
             target: "unfinished".to_owned(),
@@ -222,9 +236,11 @@ impl VersionedSecret<'_> {
             ..Entry::default()
         };
         migration.state.set(name, Some(unfinished))?;
+
         let written = self
             .write(&source, found.is_some().then_some(&target), &plan)
             .await;
+
         // Part of a history would present an old version or a placeholder as the current one.
         if written.as_ref().is_err_and(|error| error.is_rejection)
             && (found.is_none() || plan.rebuild)
@@ -238,6 +254,7 @@ impl VersionedSecret<'_> {
             }
             migration.state.set(name, None)?;
         }
+
         let written = written?;
         migration.remember(
             name,
@@ -299,6 +316,7 @@ impl VersionedSecret<'_> {
             target.delete(&metadata_path).await?;
             existing = None;
         }
+
         // The source can have more versions than its limit, which appending must not prune.
         let mut settings = source.settings.clone();
         let own_limit = settings.get("max_versions").and_then(Value::as_u64);
@@ -310,6 +328,7 @@ impl VersionedSecret<'_> {
         if needs_room {
             settings.insert("max_versions".into(), source.span().into());
         }
+
         let needs_settings = match existing {
             Some(_) => plan.write_settings,
             None => source.current_version == 0 || !settings.values().all(is_empty),
@@ -317,6 +336,7 @@ impl VersionedSecret<'_> {
         if needs_room || needs_settings {
             self.write_settings(settings, existing).await?;
         }
+
         for number in plan.append.clone() {
             let data = source.data(number).unwrap_or(PLACEHOLDER);
             let cas = number - 1;
@@ -325,6 +345,7 @@ impl VersionedSecret<'_> {
             let body = Zeroizing::new(format!(r#"{{"options":{{"cas":{cas}}},"data":{data}}}"#));
             target.write_text(&self.endpoint("data"), &body).await?;
         }
+
         // The new versions may need changes too, so plan again from what Tenure returns.
         for is_final in [false, true] {
             let metadata = target.read(&metadata_path).await?;
@@ -338,6 +359,7 @@ impl VersionedSecret<'_> {
                 _ => break,
             }
         }
+
         Err(Error::not_verified("its versions or metadata"))
     }
 
@@ -357,6 +379,7 @@ impl VersionedSecret<'_> {
                 .write(&self.endpoint(endpoint), &body)
                 .await?;
         }
+
         if plan.write_settings {
             self.write_settings(source.settings.clone(), Some(copy))
                 .await
@@ -405,6 +428,7 @@ async fn load_data(
         #[serde(borrow)]
         data: Option<&'a RawValue>,
     }
+
     for (number, version) in history
         .versions
         .iter_mut()
@@ -416,9 +440,11 @@ async fn load_data(
             }
             continue;
         };
+
         let content: Content<'_> =
             serde_json::from_str(response.text()).map_err(|_| Error::malformed())?;
         version.data = Some(Data::new(content.data.map_or("{}", RawValue::get)));
     }
+
     Ok(())
 }

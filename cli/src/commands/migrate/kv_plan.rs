@@ -86,6 +86,7 @@ impl Plan {
             .keys()
             .filter(|number| **number <= target.current_version);
         let rebuild = target.current_version > source.current_version || !shared.all(is_copied);
+
         let is_same = |(name, wanted)| {
             target
                 .settings
@@ -101,11 +102,13 @@ impl Plan {
             undelete: Vec::new(),
             highest_removed: 0,
         };
+
         if rebuild {
             plan.append = 1..=source.current_version;
             plan.highest_removed = target.current_version;
             return plan;
         }
+
         for (&number, found) in target.versions.iter().filter(|(_, found)| !found.destroyed) {
             let is_placeholder = target.data(number) == Some(PLACEHOLDER);
             match source
@@ -124,10 +127,12 @@ impl Plan {
                 Some(_) if !is_placeholder => plan.delete.push(number),
                 _ => plan.destroy.push(number),
             }
+
             if !is_placeholder {
                 plan.highest_removed = number;
             }
         }
+
         plan
     }
 

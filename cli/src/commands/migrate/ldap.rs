@@ -108,6 +108,7 @@ fn adapt_old_client(migration: &Migration, name: &str, config: &mut Fields) {
             "Write groupdn and groupfilter if users should get their groups.",
         );
     }
+
     // No entry has this attribute, so a group is named after its DN, as on the source.
     if text(config, "groupattr").is_empty() {
         config.insert("groupattr".into(), "dn".into());
@@ -115,9 +116,11 @@ fn adapt_old_client(migration: &Migration, name: &str, config: &mut Fields) {
     if names_aliases_by_username(config) {
         config.insert("username_as_alias".into(), true.into());
     }
+
     if !names_aliases_by_bind(&migration.source, config) {
         return;
     }
+
     let (problem, remedy) = if is_set(config, "binddn") {
         (
             "If binddn has no password, the source names aliases after each user's bind DN or \
@@ -160,6 +163,7 @@ pub(super) fn config(migration: &Migration, record: &mut Record) -> Result<bool>
     let defaults = defaults();
     let name = &record.name;
     let config = &mut record.fields;
+
     // These only affect the rotation of bindpass.
     for unused in [
         "disable_automated_rotation",
@@ -169,10 +173,12 @@ pub(super) fn config(migration: &Migration, record: &mut Record) -> Result<bool>
     ] {
         config.remove(unused);
     }
+
     drop_certificate_marker(config);
     if has_old_client(&migration.source, config) {
         adapt_old_client(migration, name, config);
     }
+
     if !migration.source.is_tenure && is_configured(config) {
         migration.differs(
             name,
@@ -181,12 +187,14 @@ pub(super) fn config(migration: &Migration, record: &mut Record) -> Result<bool>
             "Set token_max_ttl, or token_explicit_max_ttl for periodic tokens.",
         );
     }
+
     // An empty string selects the default on both servers, but only Tenure then returns it.
     for (field, value) in config.iter_mut() {
         if *value == "" && defaults[field].is_string() {
             value.clone_from(&defaults[field]);
         }
     }
+
     if is_set(config, "binddn") {
         migration.not_copied(
             name,
@@ -194,6 +202,7 @@ pub(super) fn config(migration: &Migration, record: &mut Record) -> Result<bool>
             "Write bindpass, or clear binddn if it has no password.",
         );
     }
+
     let uses_tls = is_set(config, "starttls") || text(config, "url").contains("ldaps://");
     if uses_tls {
         migration.not_copied(
@@ -210,6 +219,7 @@ pub(super) fn config(migration: &Migration, record: &mut Record) -> Result<bool>
             "Write the directory's CA to certificate, unless the system trusts it.",
         );
     }
+
     let has_user_filter = config
         .get("userfilter")
         .is_some_and(|filter| !is_equivalent(filter, &json!(USER_FILTER)));
@@ -220,6 +230,7 @@ pub(super) fn config(migration: &Migration, record: &mut Record) -> Result<bool>
             "Check that every user who needs access matches it.",
         );
     }
+
     record.defaults = Some(defaults);
     record.normalize = drop_certificate_marker;
     fields::role(migration, record)

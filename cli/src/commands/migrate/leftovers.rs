@@ -81,9 +81,11 @@ pub(super) async fn report_unsupported(migration: &Migration) {
         "Have clients log in again. Keep the source running until it has revoked its dynamic \
          credentials.",
     );
+
     for (directory, problem, remedy) in UNSUPPORTED {
         report_each(migration, directory, problem, remedy).await;
     }
+
     let devices = async {
         let devices = optional(
             migration,
@@ -104,6 +106,7 @@ pub(super) async fn report_unsupported(migration: &Migration) {
     migration
         .step(HEADERS, report_audited_headers(migration))
         .await;
+
     let remedy = "Add the CORS headers in a proxy in front of Tenure.";
     report_enabled(
         migration,
@@ -187,6 +190,7 @@ pub(super) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
     let (seen, unseen): (Vec<_>, Vec<_>) = entries.partition(|(name, _)| migration.has_seen(name));
     let in_use = seen.iter().filter_map(|(_, entry)| entry.paths.as_ref());
     let in_use: HashSet<_> = in_use.map(|(_, target)| target).collect();
+
     let mut candidates = Vec::new();
     for (name, entry) in &unseen {
         // If a mount is gone, its clients have probably moved, and Tenure has the only copy.
@@ -197,6 +201,7 @@ pub(super) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
         let has_mount = name.starts_with("sys/")
             || name.starts_with("identity/")
             || mounts.iter().any(is_in_mount);
+
         match &entry.paths {
             None if name.ends_with('/') && !has_mount => migration.differs(
                 name,
@@ -215,6 +220,7 @@ pub(super) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
             _ => {}
         }
     }
+
     let check = async |(name, entry, paths): &(&String, &Entry, &(String, String))| {
         migration
             .step(name, handle_one(migration, name, entry, paths))
@@ -246,6 +252,7 @@ async fn handle_one(
     if migration.source.read(source_path).await?.is_some() {
         return Ok(());
     }
+
     if let Some(copy) = migration.target.read(target_path).await? {
         if fingerprint(migration, name, &copy)? != entry.target {
             migration.differs(
@@ -255,6 +262,7 @@ async fn handle_one(
             );
             return Ok(());
         }
+
         if !migration.options.prune {
             migration.differs(
                 name,
@@ -263,11 +271,13 @@ async fn handle_one(
             );
             return Ok(());
         }
+
         if !migration.options.dry_run {
             migration.target.delete(target_path).await?;
         }
         migration.count_pruned();
     }
+
     // An AppRole's role ID has its own entry.
     let role_id = format!("{name}/role-id");
     if name.starts_with("auth/") {

@@ -311,6 +311,7 @@ impl Migration {
         let mut objects = Vec::new();
         let mut directories = vec![String::new()];
         let mut printed = Instant::now();
+
         while !directories.is_empty() {
             let listings =
                 stream::iter(std::mem::take(&mut directories)).map(|directory| async move {
@@ -318,6 +319,7 @@ impl Migration {
                     let path = format!("{path}{directory}");
                     (self.step(&name, self.source.list(&path)).await, directory)
                 });
+
             let mut listings = listings.buffer_unordered(self.options.parallel.into());
             while let Some((children, directory)) = listings.next().await {
                 for child in children.into_iter().flatten() {
@@ -327,6 +329,7 @@ impl Migration {
                         objects.push(format!("{directory}{child}"))
                     }
                 }
+
                 if printed.elapsed() >= PROGRESS_INTERVAL {
                     let line = format!("{}: {} found", escape_controls(name), objects.len());
                     Console::new().error(&line);
@@ -334,6 +337,7 @@ impl Migration {
                 }
             }
         }
+
         objects.sort_unstable();
         objects
     }

@@ -106,6 +106,7 @@ pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<
     let state = State::open(&path, &servers.pair, &servers.state_key, dry_run)
         .map_err(|error| Failure::local(format!("Error in {}: {error}", path.display())))?;
     let mut migration = Migration::new(servers.source, servers.target, state, args.options);
+
     // The server must run until access has been compared.
     let mut server = None;
     if dry_run {
@@ -118,18 +119,22 @@ pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<
                 .step::<()>("The rehearsal", async { Err(error) })
                 .await;
         }
+
         migration.rehearsal = Some(Box::new(rehearsal));
         context.console.error("Comparing with Tenure");
     }
+
     if let Some(mounts) = copy_all(&migration).await {
         leftovers::report_unsupported(&migration).await;
         system_settings::report(&migration).await;
         leftovers::handle_deleted(&migration, &mounts).await;
         access::compare(&migration, &mounts).await;
     }
+
     if let Some(server) = server {
         server.stop().await;
     }
+
     let summary = migration.finish();
     args.output
         .show(&summary.report()?, context.env, context.console)?;

@@ -122,11 +122,13 @@ pub(super) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
             });
             Ok((source?, target?))
         };
+
         // The name is not a path, so that `-exclude` cannot skip this step.
         let (source, target) = migration.step("The list of mounts", read).await?;
         mounts.extend(source);
         existing.extend(target.into_iter().map(|mount| (mount.path.clone(), mount)));
     }
+
     for mount in &mut mounts {
         let existing = existing.get(&mount.path);
         if mount.is_auth() {
@@ -136,6 +138,7 @@ pub(super) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
         } else if BUILT_IN_ENGINES.contains(&mount.backend.as_str()) {
             continue;
         }
+
         adapt(migration, mount);
         let outcome = migration
             .copy(
@@ -148,12 +151,14 @@ pub(super) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
         if mount.is_ready {
             tune(migration, mount, outcome == Some(Outcome::Created)).await;
         }
+
         if mount.is_ready && mount.backend == "ldap" {
             let path = format!("{}config", mount.path);
             let aliases = migration.step(&path, ldap::bind_dn_aliases(migration, &path));
             mount.bind_dn_aliases = aliases.await.flatten();
         }
     }
+
     migration
         .step("sys/mounts/cubbyhole/tune", compare_system_ttls(migration))
         .await;
@@ -165,6 +170,7 @@ fn adapt(migration: &Migration, mount: &mut Mount) {
     if mount.is_auth() && mount.backend != "token" && !migration.source.is_tenure {
         mount.entry.insert(ALIAS_CASE.into(), true.into());
     }
+
     let original = text(&mount.entry, "description");
     let mut description = String::new();
     for letter in original.chars() {
@@ -175,6 +181,7 @@ fn adapt(migration: &Migration, mount: &mut Mount) {
             description.push(letter);
         }
     }
+
     if description != original {
         migration.differs(
             &mount.path,
@@ -202,6 +209,7 @@ async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) 
         );
         return Ok(Outcome::Skipped);
     }
+
     if let Some(existing) = existing {
         if (&existing.backend, existing.is_versioned) != (&mount.backend, mount.is_versioned) {
             return Err(Error::new(
@@ -210,15 +218,18 @@ async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) 
                  or skip it with -exclude.",
             ));
         }
+
         migration.remember(&mount.path, "", "", None)?;
         return Ok(Outcome::Unchanged);
     }
+
     // Copies in an earlier mount at this path are gone.
     for prefix in [mount.path.clone(), format!("{}/", mount.api_path())] {
         for (name, _) in migration.state.under(&prefix) {
             migration.state.set(&name, None)?;
         }
     }
+
     migration.check_rehearsal(&mount.path)?;
     let mut accessor = mount.accessor.clone();
     if !migration.options.dry_run {
@@ -239,10 +250,12 @@ async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) 
             // The source's setting is copied with the tunable ones.
             body.entry("config").or_insert(Value::Null)[ALIAS_CASE] = false.into();
         }
+
         migration
             .target
             .write(&mount.api_path(), &body.into())
             .await?;
+
         let created = migration.target.read(&mount.api_path()).await?;
         let created = Mount::new(
             mount.path.clone(),
@@ -253,6 +266,7 @@ async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) 
         }
         accessor = created.accessor;
     }
+
     if mount.is_auth() {
         migration
             .ids
@@ -269,6 +283,7 @@ async fn tune(migration: &Migration, mount: &Mount, is_new: bool) {
     if mount.backend == "token" {
         fields.remove("description");
     }
+
     let path = format!("{}/tune", mount.api_path());
     let is_only_planned = is_new && migration.options.dry_run;
     let mut record = Record {
@@ -281,6 +296,7 @@ async fn tune(migration: &Migration, mount: &Mount, is_new: bool) {
     };
     let copy = async { Ok(record.copy(migration).await?.0) };
     migration.copy(Kind::Settings, &path, copy).await;
+
     // The settings limit the TTLs of tokens and leases, and decide which entity a login gets.
     dependencies::block_mount(migration, mount, dependencies::on(migration, &path));
 }
@@ -337,6 +353,7 @@ async fn compare_system_ttls(migration: &Migration) -> Result<()> {
     ) else {
         return Ok(());
     };
+
     let source: Value = source.parse()?;
     let target: Value = target.parse()?;
     for name in ["default_lease_ttl", "max_lease_ttl"] {
@@ -350,5 +367,6 @@ async fn compare_system_ttls(migration: &Migration) -> Result<()> {
             );
         }
     }
+
     Ok(())
 }

@@ -62,6 +62,7 @@ pub(super) async fn copy(migration: &Migration, mounts: &[Mount]) {
         "default-ceiling" => !has_agent_registry,
         _ => true,
     });
+
     let copy_one = async |name: &String| {
         let path = format!("{ACL}{name}");
         migration
@@ -102,6 +103,7 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
             rewritten.text.push_str(WATCH_RULE);
         }
     }
+
     let invalid = |problem: String| {
         Error::rejection(
             format!("Tenure cannot accept the policy: {problem}"),
@@ -110,6 +112,7 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
     };
     PolicyName::parse(name).map_err(|error| invalid(error.to_string()))?;
     let parsed = policy::parse(&rewritten.text).map_err(|error| invalid(error.to_string()))?;
+
     let settings = SETTINGS
         .into_iter()
         .filter(|setting| is_set(&source, setting));
@@ -117,6 +120,7 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
     if !settings.is_empty() {
         return Err(invalid(format!("{} is not supported", settings.join(", "))));
     }
+
     if name != "default" {
         report_rules(migration, path, &parsed);
     }
@@ -137,6 +141,7 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
             "Replace the accessor or ID in the policy.",
         );
     }
+
     let mut fields = Fields::new();
     if rewritten.text.contains("{{") {
         let options = template_options(&source, migration.source.is_tenure);
@@ -144,6 +149,7 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
         fields.insert(ALLOW_WILDCARDS.into(), options.allow_wildcards.into());
     }
     fields.insert("policy".into(), Value::from(rewritten.text));
+
     let mut record = Record {
         defaults: (name == "default").then(|| json!({ "policy": DEFAULT_POLICY_TEXT })),
         ..Record::at(path, fields)
@@ -191,6 +197,7 @@ fn report_rules(migration: &Migration, path: &str, policy: &Policy) {
 fn rule_difference(path: &str, capabilities: &[&str]) -> Option<(&'static str, &'static str)> {
     let starts_with_any =
         |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
+
     if path == "sys/policy" || path.starts_with("sys/policy/") {
         Some((
             "Rules for sys/policy have no effect: Tenure authorizes those requests as \

@@ -99,6 +99,7 @@ impl Record {
         if let Some(error) = self.blocker.take_if(|error| error.is_rejection) {
             return Err(error);
         }
+
         let wanted = Value::from(self.fields.clone()).to_string();
         let source = migration.state.fingerprint(&self.name, &wanted);
         let (target, mut current) = self.read(migration).await?;
@@ -107,6 +108,7 @@ impl Record {
         {
             self.fields.remove(name);
         }
+
         let observed = Observed {
             source: &source,
             target: &target,
@@ -117,6 +119,7 @@ impl Record {
         if decided.is_none_or(Outcome::is_write) {
             self.check_writable(migration, current.as_ref())?;
         }
+
         let outcome = match decided {
             Some(outcome) => {
                 if is_new && observed.comparison == Comparison::Equal {
@@ -130,6 +133,7 @@ impl Record {
                 outcome
             }
         };
+
         let rehearsal = migration
             .rehearsal
             .as_deref()
@@ -138,6 +142,7 @@ impl Record {
         for warning in entry.unwrap_or_default().warnings {
             migration.report_warning(&self.name, &warning);
         }
+
         let id = current.map(|fields| text(&fields, "id").to_owned());
         Ok((outcome, id.filter(|id| !id.is_empty())))
     }
@@ -265,6 +270,7 @@ impl Record {
             };
             body.insert(name.clone(), value);
         }
+
         match (current, self.update_body) {
             (None, _) => body.extend(self.on_create.clone()),
             (Some(current), Some(convert)) => {
@@ -274,6 +280,7 @@ impl Record {
             }
             (Some(_), None) => {}
         }
+
         body
     }
 
@@ -286,12 +293,14 @@ impl Record {
     ) -> Result<Fields> {
         let body = Value::from(self.body(current));
         let warnings = self.send(migration, body).await?;
+
         let (target, written) = self.read(migration).await?;
         let written = written.ok_or_else(|| Error::not_verified("its existence"))?;
         let differences = self.differences(&written).join(", ");
         let unreturned = self.unreturned(&written);
         let warnings = warnings.iter();
         let warnings = warnings.filter_map(|warning| explain(warning, &unreturned));
+
         let entry = Entry {
             // Without the source's fingerprint, the next run writes the record again.
             source: if differences.is_empty() {
@@ -305,6 +314,7 @@ impl Record {
             ..Entry::default()
         };
         migration.state.set(&self.name, Some(entry))?;
+
         if differences.is_empty() {
             Ok(written)
         } else {

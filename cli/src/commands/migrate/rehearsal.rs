@@ -36,6 +36,7 @@ impl TemporaryServer {
                 "Error starting the dry run's temporary server: {problem}"
             ))
         };
+
         let limits = target.read("sys/mounts/cubbyhole/tune").await;
         let limits = limits.and_then(|data| data.ok_or_else(Error::malformed)?.parse::<Value>());
         let limits = limits.map_err(|error| failed(error.problem))?;
@@ -43,9 +44,11 @@ impl TemporaryServer {
             "default_lease_ttl": format!("{}s", limits["default_lease_ttl"]),
             "max_lease_ttl": format!("{}s", limits["max_lease_ttl"]),
         });
+
         let started = timeout(START_TIMEOUT, Self::spawn(&config)).await;
         let started = started.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let server = started.map_err(|error| failed(format!("{error}; check TMPDIR")))?;
+
         // Unlike a new cluster, a development server has a mount.
         let removed = server.target()?.delete("sys/mounts/secret").await;
         removed.map_err(|error| failed(error.problem))?;
@@ -56,6 +59,7 @@ impl TemporaryServer {
         let directory = TempDir::with_prefix("tenure-migrate-")?;
         let [config_path, log] = ["config.json", "log"].map(|name| directory.path().join(name));
         fs::write(&config_path, config.to_string())?;
+
         let mut command = Command::new(std::env::current_exe()?);
         for variable in conflicting_variables() {
             command.env_remove(variable);
@@ -76,6 +80,7 @@ impl TemporaryServer {
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
+
         // The banner has the address and the token, and is printed when the server is ready.
         let banner = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let mut lines = BufReader::new(banner).lines();
@@ -92,6 +97,7 @@ impl TemporaryServer {
                 });
             }
         }
+
         let log = fs::read_to_string(log)?;
         let cause = log.lines().next_back().unwrap_or("it exited");
         Err(io::Error::other(cause.to_owned()))

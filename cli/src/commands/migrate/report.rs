@@ -144,6 +144,7 @@ impl Summary {
             paths,
         });
         let findings: Vec<_> = findings.collect();
+
         let table = format!(
             "{}{}\n{}\n",
             render(&findings),
@@ -174,6 +175,7 @@ impl Summary {
             let numbers = [created, updated, unchanged, skipped, failed].map(u64::to_string);
             [format!("{kind:?}")].into_iter().chain(numbers).collect()
         });
+
         let (create, update, prune) = if self.dry_run {
             ("To Create", "To Update", "To prune")
         } else {
@@ -181,6 +183,7 @@ impl Summary {
         };
         let header = ["Kind", create, update, "Unchanged", "Skipped", "Failed"];
         let table = columns(&header, &rows.collect::<Vec<_>>());
+
         let table = format!(
             "{table}\nEntities, users and roles whose access was compared: {}\n",
             self.compared

@@ -27,6 +27,7 @@ pub(super) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
         );
         return Ok(false);
     }
+
     if text(fields, "algorithm_signer") == "ssh-rsa" {
         fields.insert("algorithm_signer".into(), "rsa-sha2-256".into());
         migration.differs(
@@ -35,6 +36,7 @@ pub(super) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
             "Upgrade any host whose OpenSSH is older than 7.2.",
         );
     }
+
     let has_templates =
         is_set(fields, "allowed_users_template") || is_set(fields, "allowed_domains_template");
     if has_templates && !fields.contains_key(ALLOW_COMMAS) {
@@ -44,6 +46,7 @@ pub(super) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
             "If your values are lists, write the role with allow_commas_in_identity_templates=true.",
         );
     }
+
     if text(fields, "issuer_ref") == "default" {
         fields.remove("issuer_ref");
     }
@@ -55,6 +58,7 @@ pub(super) fn role(migration: &Migration, record: &mut Record) -> Result<bool> {
             value => rewrite_template(migration, name, value),
         }
     }
+
     Ok(true)
 }
 
@@ -70,6 +74,7 @@ pub(super) async fn report_ca(migration: &Migration, mount: &Mount) {
     let Some(Some(source)) = migration.step(&path, read).await else {
         return;
     };
+
     let target = migration.target.read(&path).await.ok().flatten();
     let target: Option<Fields> = target.and_then(|data| data.parse().ok());
     // A comment can follow the key's type and value.

@@ -62,6 +62,7 @@ impl State {
         if let Some(file) = &mut file {
             file.read_to_end(&mut bytes)?;
         }
+
         let header = format!("tenure migrate 1 {pair}\n");
         let lines = match bytes.strip_prefix(header.as_bytes()) {
             Some(lines) => lines,
@@ -72,6 +73,7 @@ impl State {
                 ));
             }
         };
+
         let mut entries = BTreeMap::new();
         for line in lines.split(|byte| *byte == b'\n') {
             // An invalid line was cut off by a crash.
@@ -81,12 +83,14 @@ impl State {
                 Err(_) => {}
             }
         }
+
         let mut file = file.filter(|_| !dry_run);
         match (&mut file, bytes.last()) {
             (None, _) | (_, Some(b'\n')) => {}
             (Some(file), None) => file.write_all(header.as_bytes())?,
             (Some(file), Some(_)) => file.write_all(b"\n")?,
         }
+
         Ok(Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()),
             entries: RefCell::new(entries),

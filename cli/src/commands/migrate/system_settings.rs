@@ -26,6 +26,7 @@ const EXEMPT_PATHS: [&str; 7] = [
 /// Returns each path with its remedy, and the fields to check with Vault's defaults.
 fn settings() -> [(&'static str, &'static str, Value); 7] {
     let audit_keys = json!({"audit_non_hmac_request_keys": [], "audit_non_hmac_response_keys": []});
+
     [
         (
             "sys/rotate/config",

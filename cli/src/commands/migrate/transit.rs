@@ -82,11 +82,13 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
         migration.not_copied(name, &problem, remedy);
         return Ok(Outcome::Skipped);
     }
+
     let source = Key::export(info, mount, key, async |path| {
         migration.source.read(path).await
     })
     .await?;
     source.report_differences(migration, name);
+
     let read_target = async || -> Result<Option<Key>> {
         let Some(info) = migration.target.read(name).await? else {
             return Ok(None);
@@ -96,6 +98,7 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
     };
     let fingerprint = |key: &Key| migration.state.fingerprint(name, &key.content());
     let target = read_target().await?;
+
     let observed = Observed {
         source: &fingerprint(&source),
         target: &target.as_ref().map(fingerprint).unwrap_or_default(),
@@ -105,6 +108,7 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
             Some(_) => Comparison::Different,
         },
     };
+
     let last = migration.state.get(name).unwrap_or_default();
     let is_untouched = last.target == observed.target;
     let is_kept = last.source == observed.source && !migration.overwrites(name);
@@ -120,9 +124,11 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
              run the migration with -overwrite-path=PATH.",
         ));
     }
+
     if let Some(outcome) = migration.resolve(name, &observed, None)? {
         return Ok(outcome);
     }
+
     // Only a backup has the disabled versions. The source notes its time in the key, so it is not
     // used otherwise.
     let needs_backup =
@@ -136,11 +142,13 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
     } else {
         source.backup(key)
     };
+
     let body = json!({ "backup": *backup, "force": target.is_some() });
     migration
         .target
         .write(&format!("{mount}restore/{key}"), &body)
         .await?;
+
     let written = read_target()
         .await?
         .filter(|written| written.content() == source.content());
@@ -160,6 +168,7 @@ fn obstacle(info: &Fields) -> Option<(String, &'static str)> {
                 .and_then(Value::as_i64),
             Some(0..=2)
         );
+
     if !TYPES.contains(&key_type) {
         Some((
             format!("Tenure does not support the key type {key_type}."),
@@ -197,6 +206,7 @@ impl Key {
         struct Export {
             keys: BTreeMap<u64, String>,
         }
+
         let number = |field: &str| info.get(field).and_then(Value::as_u64).unwrap_or(0);
         let oldest = number("min_decryption_version").max(number("min_available_version"));
         let enabled = oldest.max(1)..=number("latest_version");
@@ -205,6 +215,7 @@ impl Key {
             Some(_) => enabled.map(|version| format!("/{version}")).collect(),
             None => vec![String::new()],
         };
+
         let export = async |part: &str| -> Result<BTreeMap<u64, String>> {
             let mut keys = BTreeMap::new();
             for suffix in &suffixes {
@@ -217,6 +228,7 @@ impl Key {
             }
             Ok(keys)
         };
+
         let mut versions = BTreeMap::new();
         if is_set(&info, "exportable") {
             let part = match text(&info, "type") {
@@ -233,6 +245,7 @@ impl Key {
                 versions.insert(number, Material { key, hmac_key });
             }
         }
+
         Ok(Self { info, versions })
     }
 
@@ -269,6 +282,7 @@ impl Key {
         let is_pem = key_type.starts_with("ecdsa") || key_type.starts_with("rsa");
         let created = self.info.get("keys").unwrap_or(&Value::Null);
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+
         let versions = self.versions.iter().map(|(number, material)| {
             // A symmetric version is described by a Unix time, and others by an object. Vault does
             // not describe the versions of an hmac key.
@@ -282,6 +296,7 @@ impl Key {
             });
             (number.to_string(), entry)
         });
+
         let mut policy = Value::from(select(self.info.clone(), &SETTINGS));
         policy["name"] = name.into();
         policy["type"] = TYPES.iter().position(|known| *known == key_type).into();
@@ -297,6 +312,7 @@ impl Key {
         } else {
             self.number("min_available_version").into()
         };
+
         let text = Zeroizing::new(json!({ "policy": policy }).to_string());
         Zeroizing::new(STANDARD.encode(text.as_bytes()))
     }
@@ -310,6 +326,7 @@ impl Key {
                  the source, and run the migration again.",
             );
         }
+
         if is_set(&self.info, "convergent_encryption") {
             migration.differs(
                 name,
@@ -319,6 +336,7 @@ impl Key {
                  stored ciphertexts in Tenure.",
             );
         }
+
         if is_set(&self.info, "auto_rotate_period") {
             migration.differs(
                 name,
@@ -327,6 +345,7 @@ impl Key {
                  and run the migration again.",
             );
         }
+
         if text(&self.info, "type").starts_with("rsa") {
             migration.differs(
                 name,

@@ -25,6 +25,7 @@ impl Record {
             .state
             .get(&self.name)
             .is_some_and(|last| last.target == target);
+
         let body = match (self.withdrawal.clone(), current.is_some()) {
             (Withdrawal::CreateDisabled(body), false) => Some(body),
             (Withdrawal::Disable(body) | Withdrawal::CreateDisabled(body), true) if is_copy => {
@@ -37,11 +38,13 @@ impl Record {
             Some(_) => "It is disabled in Tenure, because it could allow more than on the source.",
             None => "Its copy is deleted, because it could allow more than the source does.",
         };
+
         if !migration.options.dry_run {
             match body {
                 Some(body) => drop(self.send(migration, body).await?),
                 None => migration.target.delete(&self.write_path).await?,
             }
+
             let (target, current) = self.read(migration).await?;
             // Without the source's fingerprint, the next run writes the record again.
             let entry = current.map(|_| Entry {
@@ -51,6 +54,7 @@ impl Record {
             });
             migration.state.set(&self.name, entry)?;
         }
+
         migration.differs(
             &self.name,
             problem,

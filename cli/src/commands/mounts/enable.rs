@@ -110,6 +110,7 @@ pub(super) async fn run(
 ) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let path = trim_slashes(args.path.as_deref().unwrap_or(&args.kind));
+
     client
         .mount(MountRequest {
             path: kind.path(path),
@@ -136,6 +137,7 @@ pub(super) async fn run(
         })
         .await
         .map_err(|error| Failure::call(&format!("enabling {}", kind.name()), &error))?;
+
     let (the, name) = match kind {
         Kind::Secrets => ("the ", kind.name()),
         Kind::Auth => ("", kind.name()),

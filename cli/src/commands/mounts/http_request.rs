@@ -71,6 +71,7 @@ fn translate_enable(kind: Kind, args: EnableArgs) -> Result<HttpRequest, Failure
         allowed_response_headers,
         common: _,
     } = args;
+
     let fields = json!({
         "type": backend,
         "description": Some(description).filter(|text| !text.is_empty()),
@@ -91,6 +92,7 @@ fn translate_enable(kind: Kind, args: EnableArgs) -> Result<HttpRequest, Failure
             "allowed_response_headers": allowed_response_headers,
         },
     });
+
     Ok(HttpRequest::write(
         endpoint(kind, &path.unwrap_or(backend)),
         fields,
@@ -117,6 +119,7 @@ fn translate_tune(kind: Kind, args: TuneArgs) -> Result<HttpRequest, Failure> {
         allowed_response_headers,
         common: _,
     } = args;
+
     let fields = json!({
         "description": description,
         "options": options(version, &entries)?,
@@ -133,5 +136,6 @@ fn translate_tune(kind: Kind, args: TuneArgs) -> Result<HttpRequest, Failure> {
         "passthrough_request_headers": passthrough_request_headers,
         "allowed_response_headers": allowed_response_headers,
     });
+
     Ok(HttpRequest::write(endpoint(kind, &path) + "/tune", fields))
 }

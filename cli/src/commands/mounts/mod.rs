@@ -105,6 +105,7 @@ async fn list(kind: Kind, args: ListArgs, context: &mut Context<'_>) -> Result<u
         Kind::Secrets => client.list_mounts().await,
         Kind::Auth => client.list_auth_methods().await,
     };
+
     let mounts = mounts.map_err(failed)?.into_iter().filter_map(|mount| {
         let path = match (kind, mount.path.strip_prefix(AUTH_PREFIX)) {
             (Kind::Auth, Some(path)) => path.to_owned(),
@@ -113,6 +114,7 @@ async fn list(kind: Kind, args: ListArgs, context: &mut Context<'_>) -> Result<u
         };
         Some(proto::MountInfo { path, ..mount })
     });
+
     let report = mounts_report(&mounts.collect::<Vec<_>>(), args.detailed);
     args.common
         .output

@@ -102,6 +102,7 @@ pub(super) async fn run(
     let client = context.client(&args.common)?;
     let path = trim_slashes(&args.path);
     let name = kind.name();
+
     let request = TuneMountRequest {
         path: kind.path(path),
         description: args.description,
@@ -122,12 +123,14 @@ pub(super) async fn run(
             .map(|values| Texts { values }),
         allowed_response_headers: args.allowed_response_headers.map(|values| Texts { values }),
     };
+
     let tuned = if request.path == TOKEN_MOUNT_PATH {
         client.tune_tokens(token_tune_request(request)?).await
     } else {
         client.tune_mount(request).await.map(drop)
     };
     tuned.map_err(|error| Failure::call(&format!("tuning {name}"), &error))?;
+
     let message = format!("Success! Tuned the {name} at: {path}/");
     context.console.line(&message)?;
     Ok(code::OK)
@@ -143,6 +146,7 @@ fn token_tune_request(request: TuneMountRequest) -> Result<TuneTokensRequest, Fa
         default_lease_ttl: request.default_lease_ttl,
         max_lease_ttl: request.max_lease_ttl,
     };
+
     let other_settings = TuneMountRequest {
         default_lease_ttl: None,
         max_lease_ttl: None,

@@ -94,14 +94,17 @@ struct TokenBody {
 
 pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     args.common.output.format(context.env)?;
+
     if args.generate_otp {
         let otp = new_otp()?;
         context.console.line(&otp)?;
         return Ok(code::OK);
     }
+
     if let Some(encoded) = &args.decode {
         let otp = read_otp(&args, context).await?.unwrap_or(Secret::new(""));
         let token = decode(encoded, &otp)?;
+
         let table = format!("{}\n", token.as_str());
         let body = TokenBody {
             token: token.to_string(),
@@ -112,6 +115,7 @@ pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Re
             .show(&report, context.env, context.console)?;
         return Ok(code::OK);
     }
+
     let client = context.client(&args.common)?;
     if args.init {
         let otp = read_otp(&args, context).await?;
@@ -122,6 +126,7 @@ pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Re
                 None => Vec::new(),
             },
         };
+
         let started = client.start_generate_root_with(request).await;
         let started =
             started.map_err(|error| Failure::call("initializing root generation", &error))?;
@@ -134,6 +139,7 @@ pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Re
             context,
         );
     }
+
     if args.cancel {
         let nonce = args.nonce.as_deref().unwrap_or_default();
         let cancelled = client.cancel_generate_root(nonce).await;
@@ -143,10 +149,12 @@ pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Re
             .line("Success! Root token generation canceled (if it was started)")?;
         return Ok(code::OK);
     }
+
     if args.status {
         let status = status(&client).await?;
         return show_status(&args, &status, "", None, context);
     }
+
     submit_key_share(&args, &client, context).await
 }
 
@@ -173,9 +181,11 @@ async fn submit_key_share(
             key_share::require_nonce(status.nonce)?
         }
     };
+
     let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
     let response = client.update_generate_root(&nonce, &share).await;
     let response = response.map_err(|error| Failure::call("posting unseal key", &error))?;
+
     let encoded = response.complete.then_some(response.encoded_token.as_str());
     show_status(
         args,
@@ -255,6 +265,7 @@ fn show_status(
         encoded_token: encoded.unwrap_or_default().to_owned(),
         pgp_fingerprint: status.pgp_fingerprint.clone(),
     };
+
     let mut rows = vec![
         ("Nonce", body.nonce.clone()),
         ("Started", body.started.to_string()),
@@ -275,6 +286,7 @@ fn show_status(
         .into_iter()
         .map(|(key, value)| (key.to_owned(), value))
         .collect();
+
     let report = Report::flat(key_values(&rows), body)?;
     args.common
         .output

@@ -78,14 +78,17 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
     if args.status {
         return status(&client, context).await;
     }
+
     // Validate the format first: the keys are returned only once, and a later error would lose
     // them.
     args.common.output.format(context.env)?;
+
     // With auto-unseal, the server issues recovery keys instead of unseal keys.
     let auto_unseal = client.seal_status().await;
     let auto_unseal = auto_unseal
         .map_err(|error| Failure::call("initializing", &error))?
         .recovery_seal;
+
     let base_request = InitRequest {
         pgp_keys: pgp_key::read_all(&args.pgp_keys)?,
         recovery_pgp_keys: pgp_key::read_all(&args.recovery_pgp_keys)?,
@@ -108,9 +111,11 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
             ..base_request
         }
     };
+
     let keys = progress::wait("Initializing", client.init_with(request))
         .await
         .map_err(|error| Failure::call("initializing", &error))?;
+
     let threshold = if auto_unseal {
         args.recovery_threshold
     } else {
@@ -143,6 +148,7 @@ fn report(keys: &InitKeys, threshold: u32) -> Result<Report<InitBody>, Failure> 
     let base64 =
         |keys: &[Zeroizing<Vec<u8>>]| keys.iter().map(|key| STANDARD.encode(key)).collect();
     let hex = |keys: &[Zeroizing<Vec<u8>>]| keys.iter().map(hex::encode).collect();
+
     let body = InitBody {
         unseal_keys_b64: base64(&keys.shares),
         unseal_keys_hex: hex(&keys.shares),
@@ -154,6 +160,7 @@ fn report(keys: &InitKeys, threshold: u32) -> Result<Report<InitBody>, Failure> 
         recovery_keys_threshold: threshold_for(recovery),
         root_token: keys.root_token.expose().to_owned(),
     };
+
     let table = init_instructions(&body);
     Report::flat(table, body)
 }
@@ -168,6 +175,7 @@ fn init_instructions(body: &InitBody) -> String {
         let _ = writeln!(text, "Recovery Key {}: {key}", index + 1);
     }
     let _ = writeln!(text, "\nInitial Root Token: {}\n", body.root_token);
+
     if body.recovery_keys_shares > 0 {
         let _ = write!(
             text,
@@ -192,6 +200,7 @@ fn init_instructions(body: &InitBody) -> String {
             threshold = body.unseal_threshold,
         );
     }
+
     text
 }
 

@@ -49,6 +49,7 @@ pub(crate) async fn run(args: MembersArgs, context: &mut Context<'_>) -> Result<
     let client = context.client(&args.common)?;
     let status = client.cluster_status().await;
     let status = status.map_err(|error| Failure::call("listing members", &error))?;
+
     let nodes: Vec<_> = status.members.into_iter().map(node).collect();
     let rows = nodes.iter().map(|node| {
         vec![
@@ -67,6 +68,7 @@ pub(crate) async fn run(args: MembersArgs, context: &mut Context<'_>) -> Result<
         "Version",
     ];
     let table = columns(&header, &rows.collect::<Vec<_>>());
+
     let report = Report::flat(table, MembersBody { nodes })?;
     args.common
         .output

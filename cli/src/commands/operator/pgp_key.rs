@@ -22,6 +22,7 @@ pub(super) fn read(file: &str) -> Result<Vec<u8>, Failure> {
             "Error: Keybase keys are not supported; export the key to a file and pass its path",
         ));
     }
+
     let name = file.strip_prefix('@').unwrap_or(file);
     let read_error = |reason: &dyn std::fmt::Display| {
         Failure::local(format!("Error reading the PGP key {name:?}: {reason}"))
@@ -30,12 +31,14 @@ pub(super) fn read(file: &str) -> Result<Vec<u8>, Failure> {
     let opened = File::open(name).map_err(|error| read_error(&error))?;
     let read = opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
     read.map_err(|error| read_error(&error))?;
+
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(read_error(&"the file exceeds 64 KiB"));
     }
     if bytes.is_empty() {
         return Err(read_error(&"the file is empty"));
     }
+
     Ok(decode(bytes))
 }
 

@@ -147,6 +147,7 @@ async fn join(args: JoinArgs, context: &mut Context<'_>) -> Result<(), Failure> 
             Some(source.read("Join token", context.console).await?)
         }
     };
+
     let client = args.connection.anonymous(context.env)?;
     let join = async {
         if args.non_voter {
@@ -158,6 +159,7 @@ async fn join(args: JoinArgs, context: &mut Context<'_>) -> Result<(), Failure> 
     let node_id = progress::wait("Joining cluster", join)
         .await
         .map_err(|error| Failure::call("joining", &error))?;
+
     let text = match node_id {
         Some(id) => format!("Success! The server has joined as node {id}."),
         None => "The server will join once it has the unseal keys. Run: tenure operator unseal"
@@ -225,6 +227,7 @@ fn peers_report(
         Ok(Value::Object(fields)) => fields,
         _ => Map::new(),
     };
+
     let unconfirmed = status.without_quorum.then(|| WITHOUT_QUORUM.to_owned());
     let warnings: Vec<String> = unconfirmed.into_iter().collect();
     Report {

@@ -74,6 +74,7 @@ pub(crate) async fn run(
         Approve(args) => &args.common,
     };
     common.output.format(context.env)?;
+
     let client = context.client(common)?;
     let status = match &command {
         Status(_) => status(&client).await?,
@@ -98,6 +99,7 @@ pub(crate) async fn run(
             return Ok(code::OK);
         }
     };
+
     common
         .output
         .show(&report(status)?, context.env, context.console)?;

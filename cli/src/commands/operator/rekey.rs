@@ -135,6 +135,7 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
     // Validate the format first: the keys are returned only once, and a later error would lose
     // them.
     args.common.output.format(context.env)?;
+
     let target = args.target.to_proto();
     if args.backup_retrieve {
         return rekey_backup::retrieve(&client, target, &args.common, context).await;
@@ -142,6 +143,7 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
     if args.backup_delete {
         return rekey_backup::delete(&client, target, context).await;
     }
+
     if args.init {
         let (shares, threshold) = shares_and_threshold(&args, &client).await?;
         let request = StartRekeyRequest {
@@ -152,10 +154,12 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
             pgp_keys: pgp_key::read_all(&args.pgp_keys)?,
             backup: args.backup,
         };
+
         let started = client.start_rekey(request).await;
         let status = started.map_err(|error| Failure::call("initializing rekey", &error))?;
         return show_status(&args, &status, context);
     }
+
     let nonce = args.nonce.as_deref().unwrap_or_default();
     match (args.cancel, args.status, args.verify) {
         (true, _, false) => {
@@ -225,6 +229,7 @@ async fn submit_key_share(
             key_share::require_nonce(status.nonce)?
         }
     };
+
     let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
     let response = client.update_rekey(target, &nonce, &share).await;
     let response = response.map_err(|error| Failure::call("posting rekey key", &error))?;
@@ -232,6 +237,7 @@ async fn submit_key_share(
     if !response.complete {
         return show_status(args, &status, context);
     }
+
     if response.in_doubt {
         context.console.error(
             "WARNING! The active node failed during the rekey, so the new keys may or may \
@@ -239,6 +245,7 @@ async fn submit_key_share(
              unsealed a server.",
         );
     }
+
     let body = KeysBody {
         nonce: status.nonce,
         complete: true,
@@ -253,6 +260,7 @@ async fn submit_key_share(
         pgp_fingerprints: status.pgp_fingerprints,
         backup: status.backup,
     };
+
     let report = Report::flat(keys_text(&body, status.threshold), body)?;
     args.common
         .output
@@ -267,6 +275,7 @@ fn keys_text(body: &KeysBody, threshold: u32) -> String {
         return "Success! Replaced the root key. The seal provider protects the new key.\n"
             .to_owned();
     }
+
     for (index, key) in body.keys_base64.iter().enumerate() {
         // Writing to a `String` cannot fail.
         let _ = write!(text, "Key {}", index + 1);
@@ -275,6 +284,7 @@ fn keys_text(body: &KeysBody, threshold: u32) -> String {
             None => writeln!(text, ": {key}"),
         };
     }
+
     if body.verification_required {
         let _ = write!(
             text,
@@ -290,6 +300,7 @@ fn keys_text(body: &KeysBody, threshold: u32) -> String {
              old keys are no\nlonger valid. The new keys are shown only once.\n"
         );
     }
+
     text
 }
 
@@ -310,6 +321,7 @@ fn show_status(
         pgp_fingerprints: status.pgp_fingerprints.clone(),
         backup: status.backup,
     };
+
     let mut rows = vec![
         ("Started".to_owned(), status.started.to_string()),
         (
@@ -337,6 +349,7 @@ fn show_status(
             status.verification_nonce.clone(),
         ));
     }
+
     let report = Report::flat(key_values(&rows), body)?;
     args.common
         .output

@@ -31,6 +31,7 @@ pub(super) async fn retrieve(
 ) -> Result<u8, Failure> {
     let backup = client.rekey_backup(target).await;
     let backup = backup.map_err(|error| Failure::call("retrieving the backed-up keys", &error))?;
+
     let mut body = BackupBody {
         nonce: backup.nonce,
         keys: BTreeMap::new(),
@@ -49,6 +50,7 @@ pub(super) async fn retrieve(
             .or_default()
             .push(base64);
     }
+
     let report = Report::flat(text, body)?;
     common.output.show(&report, context.env, context.console)?;
     Ok(code::OK)

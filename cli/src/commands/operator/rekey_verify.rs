@@ -64,6 +64,7 @@ pub(super) fn show_verification(
         progress: status.progress,
         complete,
     };
+
     let table = if complete {
         "Success! The new keys are verified and in effect. The old keys are no longer valid.\n"
             .to_owned()
@@ -79,6 +80,7 @@ pub(super) fn show_verification(
             ),
         ])
     };
+
     let report = Report::flat(table, body)?;
     args.common
         .output

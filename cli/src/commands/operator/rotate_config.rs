@@ -43,6 +43,7 @@ struct Body {
 pub(crate) async fn run(args: RotateConfigArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     args.common.output.format(context.env)?;
+
     let interval = args
         .interval
         .map(|interval| tenure_client::proto::Duration {
@@ -58,6 +59,7 @@ pub(crate) async fn run(args: RotateConfigArgs, context: &mut Context<'_>) -> Re
         let written = client.write_rotation_config(request).await;
         written.map_err(|error| Failure::call("writing the configuration", &error))?;
     }
+
     let config = client.rotation_config().await;
     let config = config.map_err(|error| Failure::call("reading the configuration", &error))?;
     let body = Body {
@@ -65,6 +67,7 @@ pub(crate) async fn run(args: RotateConfigArgs, context: &mut Context<'_>) -> Re
         max_operations: config.max_operations,
         interval: config.interval.map_or(0, |interval| interval.seconds),
     };
+
     let interval = match body.interval {
         0 => "never".to_owned(),
         seconds => duration::format_seconds(seconds),
@@ -74,6 +77,7 @@ pub(crate) async fn run(args: RotateConfigArgs, context: &mut Context<'_>) -> Re
         ("Max Operations".to_owned(), body.max_operations.to_string()),
         ("Interval".to_owned(), interval),
     ];
+
     let report = Report::flat(key_values(&rows), body)?;
     args.common
         .output

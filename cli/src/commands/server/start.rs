@@ -94,6 +94,7 @@ fn print_dev_banner(ready: &DevReady<'_>, listen: SocketAddr, store_token: bool)
     if ready.has_console {
         text += &format!("\nThe web console is at {}/ui/\n", ready.address);
     }
+
     if store_token {
         match token_file::store(ready.root_token, &Env::process()) {
             Ok(path) => {
@@ -104,6 +105,7 @@ fn print_dev_banner(ready: &DevReady<'_>, listen: SocketAddr, store_token: bool)
             }
         }
     }
+
     // Keep serving even if standard output is closed.
     let _ = std::io::stdout().write_all(text.as_bytes());
     let _ = std::io::stdout().flush();

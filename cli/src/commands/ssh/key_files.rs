@@ -26,12 +26,14 @@ impl KeyFiles {
             rest.and_then(|rest| env.home_file(rest))
                 .unwrap_or_else(|| path.clone())
         };
+
         let private = args.private_key_path.as_ref().map(expand);
         if let Some(public) = args.public_key_path.as_ref().map(expand) {
             let is_conventional = public.extension().is_some_and(|suffix| suffix == "pub");
             let private = private.or_else(|| is_conventional.then(|| public.with_extension("")));
             return Ok(Self { public, private });
         }
+
         let defaults = DEFAULT_KEYS.iter();
         let mut defaults = defaults.filter_map(|name| env.home_file(&format!(".ssh/{name}")));
         let private = private
@@ -42,6 +44,7 @@ impl KeyFiles {
                      -public-key-path",
                 )
             })?;
+
         Ok(Self {
             public: private.with_added_extension("pub"),
             private: Some(private),

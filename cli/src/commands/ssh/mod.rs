@@ -113,6 +113,7 @@ pub(super) async fn run(args: SshArgs, context: &mut Context<'_>) -> Result<u8, 
             .filter(|value| !value.is_empty())
             .or_else(|| env.setting(name))
     };
+
     let keys = KeyFiles::find(&args, env)?;
     let program = setting(&args.ssh_executable, "SSH_EXECUTABLE");
     let mut session = Session::new(program.as_deref().unwrap_or("ssh"), &args.arguments)?;
@@ -120,17 +121,20 @@ pub(super) async fn run(args: SshArgs, context: &mut Context<'_>) -> Result<u8, 
         Some(names) if !names.is_empty() => names,
         _ => session.remote_user().await?,
     };
+
     let client = args.connection.client(env, context.console)?;
     let signed = sign(&client, &args, &keys.read_public()?, &principals).await?;
     if args.no_exec {
         return write::show(signed, client.last_request_id(), &args.output, context);
     }
+
     print_warnings(&signed.warnings, context.console);
     let data: Value = serde_json::from_slice(&signed.data).unwrap_or_default();
     let certificate = data["signed_key"].as_str().ok_or_else(|| {
         Failure::not_found("Error: the response has no certificate; check -mount-point")
     })?;
     session.authenticate_with(keys.private(), certificate)?;
+
     if let Some(mount) = setting(&args.host_key_mount_point, "SSH_HOST_KEY_MOUNT_POINT") {
         let hosts = setting(&args.host_key_hostnames, "SSH_HOST_KEY_HOSTNAMES");
         session.trust_only(
@@ -152,6 +156,7 @@ pub(super) async fn run(args: SshArgs, context: &mut Context<'_>) -> Result<u8, 
             }
         }
     }
+
     session.run().await
 }
 
@@ -178,6 +183,7 @@ async fn sign(
             request_id: String::new(),
         })
     };
+
     let result = match request(args.extensions.as_deref().unwrap_or(STANDARD_EXTENSIONS)).await {
         Err(error)
             if args.extensions.is_none() && error.to_string().contains("allowed_extensions") =>

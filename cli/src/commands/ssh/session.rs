@@ -41,12 +41,14 @@ impl<'a> Session<'a> {
         {
             return Ok(user.to_owned());
         }
+
         let mut command = Command::new(self.program);
         command.arg("-G").args(self.arguments).stdin(Stdio::null());
         let output = command
             .output()
             .await
             .map_err(|error| self.failure(&error))?;
+
         let settings = String::from_utf8_lossy(&output.stdout);
         let user = settings.lines().find_map(|line| line.strip_prefix("user "));
         user.map(str::to_owned).ok_or_else(|| {
@@ -91,6 +93,7 @@ impl<'a> Session<'a> {
             let mut hangup = signal(SignalKind::hangup())?;
             let mut command = Command::new(self.program);
             let mut ssh = Process(command.args(&self.options).args(self.arguments).spawn()?);
+
             loop {
                 let received = tokio::select! {
                     status = ssh.0.wait() => return status,
@@ -102,6 +105,7 @@ impl<'a> Session<'a> {
                 }
             }
         };
+
         let status = status.await.map_err(|error| self.failure(&error))?;
         let status = status.code().or(status.signal().map(|number| 128 + number));
         Ok(status

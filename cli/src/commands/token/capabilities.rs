@@ -46,6 +46,7 @@ pub(crate) async fn run(
     {
         args.token = Some(args.paths.remove(0));
     }
+
     let token = match &args.token {
         Some(argument) => Some(token_argument(argument, context).await?),
         None => None,
@@ -55,6 +56,7 @@ pub(crate) async fn run(
         (None, Some(accessor)) => CapabilitiesOf::Accessor(accessor),
         (None, None) => CapabilitiesOf::Caller,
     };
+
     let client = context.client(&args.common)?;
     let paths: Vec<&str> = args.paths.iter().map(String::as_str).collect();
     let capabilities = if args.explain {
@@ -64,6 +66,7 @@ pub(crate) async fn run(
     };
     let capabilities =
         capabilities.map_err(|error| Failure::call("listing capabilities", &error))?;
+
     let report = if args.explain {
         explained_report(&capabilities)
     } else {

@@ -129,6 +129,7 @@ impl CreateArgs {
 pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let id = args.read_id(context).await?;
     let client = context.client(&args.common)?;
+
     let request = CreateTokenRequest {
         id: id.map(|id| id.expose().to_owned()),
         policies: args.policy,
@@ -153,9 +154,11 @@ pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u
         // The request ID makes it safe to retry after a failover.
         request_id: new_request_id(),
     };
+
     let auth = create(&client, request)
         .await
         .map_err(|error| Failure::call("creating token", &error))?;
+
     args.common.output.show(
         &auth_report(auth, client.last_request_id()),
         context.env,

@@ -90,6 +90,7 @@ async fn translate_create(
     context: &mut Context<'_>,
 ) -> Result<HttpRequest, Failure> {
     let id = args.read_id(context).await?;
+
     // Listing every field makes a new flag a compile error until it is translated.
     let CreateArgs {
         ttl,
@@ -109,6 +110,7 @@ async fn translate_create(
         entity_alias,
         common: _,
     } = args;
+
     let path = match (role.as_str(), orphan) {
         ("", false) => "auth/token/create".to_owned(),
         ("", true) => "auth/token/create-orphan".to_owned(),
@@ -129,6 +131,7 @@ async fn translate_create(
         "bound_cidrs": bound_cidr,
         "entity_alias": entity_alias,
     });
+
     let requires_sudo = id.is_some() || nonzero_seconds(period).is_some();
     Ok(HttpRequest::write(path, fields).with_sudo(requires_sudo))
 }

@@ -68,6 +68,7 @@ pub(crate) struct ListArgs {
 
 pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
+
     let before = args.expires_within.and_then(|within| {
         let at = SystemTime::now().checked_add(within)?;
         Some(tenure_client::proto::Timestamp::from(at))
@@ -81,6 +82,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         expires_before: before,
         ..ListAccessorsRequest::default()
     };
+
     let mut tokens = Vec::new();
     let progress = Progress::start("Listing tokens", Unit::Rows);
     let is_truncated = loop {
@@ -88,6 +90,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
         progress.counter().add(page.tokens.len());
         tokens.extend(page.tokens);
+
         request.page_token = page.next_page_token;
         let over_limit = tokens.len() > args.limit.get();
         if request.page_token.is_empty() || over_limit {
@@ -95,11 +98,13 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         }
     };
     drop(progress);
+
     tokens.truncate(args.limit.get());
     if tokens.is_empty() {
         // As in Vault, an empty list prints a message and exits with 2.
         return Err(Failure::not_found("No tokens found"));
     }
+
     let output = &args.common.output;
     output.show(&tokens_report(&tokens), context.env, context.console)?;
     if is_truncated {
@@ -109,5 +114,6 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         );
         context.console.error(&message);
     }
+
     Ok(code::OK)
 }

@@ -40,6 +40,7 @@ pub(crate) async fn run(args: RenewArgs, context: &mut Context<'_>) -> Result<u8
         (Some(target), None) => Some(token_argument(target, context).await?),
         _ => None,
     };
+
     let client = context.client(&args.common)?;
     let response = match (accessor, &token) {
         (Some(accessor), _) => client.renew_accessor(accessor, increment).await,
@@ -47,6 +48,7 @@ pub(crate) async fn run(args: RenewArgs, context: &mut Context<'_>) -> Result<u8
         (None, None) => client.renew_self(increment).await,
     };
     let auth = response.map_err(|error| Failure::call("renewing token", &error))?;
+
     args.common.output.show(
         &auth_report(auth, client.last_request_id()),
         context.env,

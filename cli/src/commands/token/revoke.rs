@@ -90,10 +90,12 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
     if let Some(after) = args.after {
         tokio::time::sleep(after).await;
     }
+
     if let Some(prefix) = args.path_prefix()? {
         let client = args.connection.client(context.env, context.console)?;
         return revoke_prefix(&client, prefix, false, context).await;
     }
+
     let target = args.target.as_deref();
     let failed = |error: &tenure_client::Error| Failure::call("revoking token", error);
     let warnings = if args.revoke_self {
@@ -118,6 +120,7 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
         }
         .map_err(|error| failed(&error))?
     };
+
     for warning in warnings {
         context.console.error(&format!("WARNING! {warning}"));
     }

@@ -169,8 +169,10 @@ async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure
         token_type: TokenKind::to_proto(args.r#type),
         no_default_policy: args.no_default_policy,
     };
+
     let written = client.write_token_role(request).await;
     written.map_err(|error| Failure::call("writing token role", &error))?;
+
     let message = format!("Success! Wrote token role: {}", args.name);
     context.console.line(&message)?;
     Ok(code::OK)

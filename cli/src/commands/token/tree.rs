@@ -40,6 +40,7 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
         ancestor: args.accessor,
         ..ListAccessorsRequest::default()
     };
+
     let mut tokens = Vec::new();
     let progress = Progress::start("Listing tokens", Unit::Rows);
     let is_truncated = loop {
@@ -47,6 +48,7 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
         let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
         progress.counter().add(page.tokens.len());
         tokens.extend(page.tokens);
+
         request.page_token = page.next_page_token;
         let over_limit = tokens.len() > args.limit.get();
         if request.page_token.is_empty() || over_limit {
@@ -54,10 +56,12 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
         }
     };
     drop(progress);
+
     tokens.truncate(args.limit.get());
     if tokens.is_empty() {
         return Err(Failure::not_found("No tokens found"));
     }
+
     let report = tree_report(&depth_first(tokens));
     args.common
         .output
@@ -70,6 +74,7 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
         );
         context.console.error(&message);
     }
+
     Ok(code::OK)
 }
 
@@ -84,6 +89,7 @@ fn depth_first(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
         let parent = parent.cloned().unwrap_or_default();
         children.entry(parent).or_default().push(token);
     }
+
     for siblings in children.values_mut() {
         // Sort newest first, because `pop` takes from the end.
         siblings.sort_by(|a, b| {
@@ -92,6 +98,7 @@ fn depth_first(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
             (created_at(b), &b.accessor).cmp(&(created_at(a), &a.accessor))
         });
     }
+
     let mut ordered = Vec::new();
     let mut stack = vec![children.remove("").unwrap_or_default()];
     while let Some(siblings) = stack.last_mut() {
@@ -103,6 +110,7 @@ fn depth_first(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
         ordered.push((stack.len() - 1, token));
         stack.push(descendants);
     }
+
     ordered
 }
 

@@ -65,12 +65,14 @@ impl Comparer<'_> {
             let existing = names.filter(|name| self.servers[side].policies.contains_key(*name));
             existing.cloned().collect::<BTreeSet<_>>()
         });
+
         let mut causes = &names[0] ^ &names[1];
         for name in &names[0] & &names[1] {
             if !self.has_same_rules(&name) {
                 causes.insert(name);
             }
         }
+
         let obstacles: Vec<_> = names[0]
             .iter()
             .filter_map(|name| self.obstacle(name))
@@ -84,6 +86,7 @@ impl Comparer<'_> {
                 self.names,
             )
         };
+
         if !differences.is_empty() {
             self.findings.differences.extend(differences);
             self.findings.policies.extend(causes);
@@ -150,6 +153,7 @@ fn differences([source, target]: &[Acl; 2], ids: &IdPairs, names: &[NameRoute]) 
     classes
         .paths
         .retain(|path| !SERVER_SPECIFIC_PATHS.contains(&path.trim_end_matches('/')));
+
     let found = policy::differences(&classes.paths, |path| {
         let old = source.permissions(path, names);
         // A policy can name an ID in the path of a secret, and then keeps it.
@@ -163,6 +167,7 @@ fn differences([source, target]: &[Acl; 2], ids: &IdPairs, names: &[NameRoute]) 
         new.rule = new.rule.map(|rule| ids.source_path(&rule));
         [old, new]
     });
+
     let found = found.into_iter().filter_map(|one| {
         let privileges = Vec::from_iter(one.privileges).join(", ");
         match one.kind {

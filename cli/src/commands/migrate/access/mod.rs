@@ -33,12 +33,14 @@ pub(super) async fn compare(migration: &Migration, mounts: &[Mount]) {
     if migration.fatal_error().is_some() {
         return;
     }
+
     let mut ids = IdPairs::default();
     let mut has_changes = false;
     migration.visit_seen(|name, kind, outcome| match kind {
         Kind::Secrets | Kind::Keys => ids.in_use.extend(uuids(name).map(str::to_owned)),
         _ => has_changes |= outcome.is_some_and(Outcome::is_write),
     });
+
     // In a dry run, only the rehearsal has the objects that would be written.
     let rehearsal = migration.rehearsal.as_deref().filter(|_| has_changes);
     let target = Server::Target(&rehearsal.unwrap_or(migration).target);
@@ -106,6 +108,7 @@ impl<'a> Comparison<'a> {
             logins,
             roles,
         };
+
         for entity in target.entities.values() {
             for alias in aliases(entity) {
                 if let Some(method) = target.method_of(alias) {
@@ -114,6 +117,7 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
+
         for (path, role) in &source.roles {
             if let Some(copy) = target.roles.get(path).filter(|_| this.is_comparable(path)) {
                 let roles = this
@@ -123,6 +127,7 @@ impl<'a> Comparison<'a> {
                 roles.insert([&role.policies, &copy.policies]);
             }
         }
+
         this.pair_ids();
         this
     }
@@ -131,11 +136,13 @@ impl<'a> Comparison<'a> {
     fn pair_ids(&mut self) {
         let source = self.source;
         let target = self.target;
+
         for (path, method) in &source.methods {
             if let Some(copy) = target.methods.get(path) {
                 self.ids.insert(&method.accessor, &copy.accessor);
             }
         }
+
         for (old, new) in [
             (&source.entities, &target.entities),
             (&source.groups, &target.groups),
@@ -148,6 +155,7 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
+
         for alias in source.entities.values().flat_map(aliases) {
             let key = source
                 .method_of(alias)
@@ -215,6 +223,7 @@ impl<'a> Comparison<'a> {
                 );
             }
         }
+
         for (path, role) in self
             .source
             .roles
@@ -228,6 +237,7 @@ impl<'a> Comparison<'a> {
                 self.migration.count_compared();
             }
         }
+
         for entity in self.source.entities.values() {
             let name = name_of("entity", entity);
             if self.is_comparable(&name) && self.compare_entity(&name, entity) {
@@ -253,6 +263,7 @@ impl<'a> Comparison<'a> {
         let target = self.target;
         let old = || source.subject(entity, strings(entity, "direct_group_ids"));
         let default = BTreeSet::from(["default".to_owned()]);
+
         if aliases(entity).next().is_none() {
             let copy = self
                 .ids
@@ -270,17 +281,20 @@ impl<'a> Comparison<'a> {
             }
             return copy.is_some();
         }
+
         let logins = aliases(entity).filter_map(|alias| Some((source.method_of(alias)?, alias)));
         let logins: Vec<_> = logins
             .filter(|(method, _)| self.is_copied(method))
             .filter(|(method, alias)| self.source_login_key(method, alias).is_some())
             .collect();
+
         for &(method, alias) in &logins {
             let tokens = format!("Its tokens from {method}");
             let (copy, new) = self.log_in(method, entity, alias);
             if !self.are_enabled(name, &tokens, entity, &copy) {
                 continue;
             }
+
             let mut comparer = self.comparer([old(), new]);
             let alias_name = text(alias, "name").to_lowercase();
             let roles =
@@ -295,6 +309,7 @@ impl<'a> Comparison<'a> {
             }
             self.report(name, &tokens, comparer);
         }
+
         !logins.is_empty()
     }
 
@@ -306,6 +321,7 @@ impl<'a> Comparison<'a> {
         let key = self.source_login_key(method, alias);
         let found = key.and_then(|key| self.logins.get(&key));
         let copy = found.map(|(copy, _)| (*copy).clone()).unwrap_or_default();
+
         let kept = strings(&copy, "direct_group_ids")
             .filter(|id| target.method_of_group(id) != Some(method));
         let reported = strings(entity, "direct_group_ids")
@@ -319,6 +335,7 @@ impl<'a> Comparison<'a> {
             (group_alias(source, id) == group_alias(target, copy)).then_some(copy)
         });
         let mut subject = target.subject(&copy, kept.chain(joined));
+
         let old = source.subject(entity, []).identity.unwrap_or_default();
         if let Some((identity, method)) = subject.identity.as_mut().zip(target.methods.get(method))
         {
@@ -331,6 +348,7 @@ impl<'a> Comparison<'a> {
                 .map(|alias| alias.metadata.clone())
                 .unwrap_or_default();
         }
+
         (copy, subject)
     }
 
@@ -360,6 +378,7 @@ impl<'a> Comparison<'a> {
             "These policies differ, or apply on only one server: {policies}. Correct them or the \
              memberships in Tenure, or accept the difference with -exclude."
         );
+
         // A templated path can contain the name of an AppRole alias, which is a credential.
         let mut role_ids = Vec::new();
         for (server, subject) in comparer.servers.iter().zip(&comparer.subjects) {
@@ -385,6 +404,7 @@ impl<'a> Comparison<'a> {
                 .iter()
                 .fold(path, |path, id| path.replace(id.as_str(), "<role ID>"))
         };
+
         let by_hand = "Compare `token capabilities` on both servers.";
         for difference in comparer.findings.differences {
             let (level, problem, remedy) = match difference {

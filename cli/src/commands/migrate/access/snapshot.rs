@@ -102,6 +102,7 @@ impl Server<'_> {
             Err(_) if migration.skips(directory) => Vec::new(),
             names => names?,
         };
+
         let objects = RefCell::new(HashMap::new());
         let failure = RefCell::new(None);
         let read = async |name: &String| {
@@ -117,6 +118,7 @@ impl Server<'_> {
                 Err(error) => *failure.borrow_mut() = Some(error),
             }
         };
+
         migration
             .for_each(&format!("Comparing {directory}"), &names, read)
             .await;
@@ -132,11 +134,13 @@ impl Snapshot {
             groups: server.read_all(migration, "identity/group/id/").await?,
             ..Self::default()
         };
+
         for (name, fields) in server.read_all(migration, ACL).await? {
             snapshot
                 .policies
                 .insert(name, StoredPolicy::new(&fields, server.is_tenure()));
         }
+
         let table = server
             .read("sys/auth")
             .await?
@@ -150,11 +154,13 @@ impl Snapshot {
             };
             snapshot.methods.insert(format!("auth/{path}"), method);
         }
+
         for mount in mounts.iter().filter(|mount| mount.is_ready) {
             if snapshot.methods.contains_key(&mount.path) {
                 snapshot.read_roles(migration, server, mount).await?;
             }
         }
+
         Ok(snapshot)
     }
 
@@ -172,6 +178,7 @@ impl Snapshot {
             "ldap" => &["groups/", "users/"],
             _ => &["role/"],
         };
+
         let mut objects = Vec::new();
         for directory in directories {
             let directory = format!("{}{directory}", mount.path);
@@ -188,10 +195,12 @@ impl Snapshot {
                 objects.push((path, alias, fields));
             }
         }
+
         if matches!(mount.backend.as_str(), "github" | "ldap") {
             let path = format!("{}config", mount.path);
             objects.extend(server.read(&path).await?.map(|config| (path, None, config)));
         }
+
         for (path, alias, fields) in objects {
             let role = Role {
                 mount: mount.path.clone(),
@@ -200,6 +209,7 @@ impl Snapshot {
             };
             self.roles.insert(path, role);
         }
+
         Ok(())
     }
 
@@ -224,6 +234,7 @@ impl Snapshot {
         let groups = with_ancestors(&self.groups, groups);
         let owners = groups.iter().copied().chain([entity]);
         let policies = owners.flat_map(|owner| strings(owner, "policies"));
+
         let alias = |alias: &Fields| {
             let values = Alias {
                 id: text(alias, "id").to_owned(),
@@ -238,6 +249,7 @@ impl Snapshot {
             name: text(group, "name").to_owned(),
             metadata: string_map(group, "metadata"),
         };
+
         Subject {
             policies: policies.map(policy_name).collect(),
             identity: Some(Identity {
@@ -259,6 +271,7 @@ impl StoredPolicy {
             .split("{{")
             .skip(1)
             .filter_map(|part| part.split_once("}}"));
+
         let rejects_slashes = fields.contains_key(ALLOW_SLASHES) && !is_set(fields, ALLOW_SLASHES);
         let special = [
             ('/', rejects_slashes),
@@ -268,6 +281,7 @@ impl StoredPolicy {
         let special = special
             .into_iter()
             .filter(|(_, is_special)| *is_special && !is_tenure);
+
         Self {
             parsed: policy::parse(source)
                 .ok()

@@ -47,6 +47,7 @@ fn describe(survivor: &SurvivingNode) -> String {
         .others()
         .map(|member| format!("{} ({})", member.name, member.peer_address))
         .collect();
+
     let facts = key_values(&[
         ("This server".to_owned(), survivor.name().to_owned()),
         ("Last write".to_owned(), last_write),
@@ -57,6 +58,7 @@ fn describe(survivor: &SurvivingNode) -> String {
         }),
         ("Members to remove".to_owned(), others.join(", ")),
     ]);
+
     format!(
         "{facts}\nThis server will become the only member of its cluster, with its current \
          data.\n- Writes that the cluster acknowledged after the last write above will be \
@@ -77,6 +79,7 @@ async fn is_confirmed(name: &str) -> Result<bool, Failure> {
              -yes to confirm. Nothing was changed.",
         ));
     }
+
     let mut stderr = io::stderr().lock();
     let _ = write!(
         stderr,
@@ -84,6 +87,7 @@ async fn is_confirmed(name: &str) -> Result<bool, Failure> {
     );
     let _ = stderr.flush();
     drop(stderr);
+
     let read = tokio::task::spawn_blocking(|| {
         let mut line = String::new();
         io::stdin().lock().read_line(&mut line).map(|_| line)

@@ -147,6 +147,7 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
         .await
         .map_err(|error| Failure::call("restoring the snapshot", &error))?;
     drop(progress);
+
     let body = RestoreBody {
         revision: restored.revision,
         snapshot_revision: restored.snapshot_revision,
@@ -163,6 +164,7 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
         ("records", body.records.to_string()),
     ];
     let rows = rows.map(|(key, value)| (key.to_owned(), value));
+
     let report = Report::flat(key_values(&rows), body)?;
     let output = &args.common.output;
     let shown = output.show(&report, context.env, context.console);
@@ -207,6 +209,7 @@ struct InspectBody {
 async fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let summary = verify::summarize(&args.file).await?;
     warn_if_newer(&summary, context.console);
+
     let body = InspectBody {
         cluster_id: hex::encode(&summary.cluster_id),
         revision: summary.revision,
@@ -217,6 +220,7 @@ async fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Fa
         bytes: summary.bytes,
         sha256: hex::encode(summary.sha256),
     };
+
     let rows = [
         ("cluster_id", body.cluster_id.clone()),
         ("revision", body.revision.to_string()),
@@ -228,6 +232,7 @@ async fn inspect(args: &InspectArgs, context: &mut Context<'_>) -> Result<(), Fa
         ("sha256", body.sha256.clone()),
     ];
     let rows = rows.map(|(key, value)| (key.to_owned(), value));
+
     let report = Report::flat(key_values(&rows), body)?;
     args.output.show(&report, context.env, context.console)
 }
