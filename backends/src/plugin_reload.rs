@@ -53,6 +53,7 @@ fn reload(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if mounts.is_empty() == request.text(&PLUGIN)?.unwrap_or_default().is_empty() {
         return Err(RequestError::invalid("specify either plugin or mounts"));
     }
+
     for (index, path) in mounts.iter().enumerate() {
         // Vault also accepts an auth method as `sys/auth/<path>`.
         let path = path.trim_matches('/');
@@ -66,6 +67,7 @@ fn reload(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             return Err(RequestError::argument(MOUNTS.name, problem));
         }
     }
+
     let id = hex::encode(random::array::<16>(request.random));
     Ok(Reply {
         warnings: vec!["no plugins were reloaded: Tenure's backends are built in".to_owned()],

@@ -109,6 +109,7 @@ pub fn check_mount(
         let problem = format!("{problem}; available types: {}", available.join(", "));
         return Err(RequestError::argument("type", problem));
     }
+
     let versions: Vec<_> = versions.iter().flatten().map(u32::to_string).collect();
     let problem = match options.get(MountRecord::VERSION) {
         _ if versions.is_empty() && !options.is_empty() => format!("{name} accepts no options"),

@@ -184,6 +184,7 @@ impl TestCluster {
             aws: Box::new(|_| AwsOutcome::Unreachable("connection refused".to_owned())),
             ldap: Box::new(|_| LdapOutcome::Unreachable),
         };
+
         cluster.write_policy("maker", CREATE_TOKEN_POLICY);
         let root = cluster.commit(|context, random| token::create_root(context, None, random));
         cluster.root = root.unwrap().id;
@@ -215,6 +216,7 @@ impl TestCluster {
             wrap_ttl: None,
         };
         let Plan { mut txn, response } = operation(context, &mut self.random)?;
+
         if self.stores_events {
             txn.seal_events(&self.barrier, &mut self.random).unwrap();
         }
@@ -310,6 +312,7 @@ impl TestCluster {
                 }
             }
         };
+
         let error = outcome.as_ref().err().map(|error| error.reason);
         if let Some(attempt) = calls.record_outcome(error, self.now) {
             let failed = Arc::clone(&self.failed_logins);
@@ -320,6 +323,7 @@ impl TestCluster {
             locked.unwrap();
             failed.forget(attempt.hash);
         }
+
         outcome
     }
 
@@ -397,6 +401,7 @@ impl TestCluster {
             Ok::<_, RequestError>(Plan { txn, response })
         });
         let mount = mount.unwrap();
+
         let mut after = String::new();
         loop {
             let page = Page {
@@ -410,6 +415,7 @@ impl TestCluster {
                     response: planned.reply.next_page,
                 })
             });
+
             after = outcome.unwrap();
             if after.is_empty() {
                 break;
@@ -429,6 +435,7 @@ impl TestCluster {
                 token_params: terms,
                 renewal,
             } = run.reply.login.take().unwrap();
+
             let mount = target.mount().unwrap();
             let created = token::login(context, mount, path, &alias, terms, renewal, random);
             let created = created.map_err(|error| target.login_error(error))?;

@@ -65,6 +65,7 @@ impl PublicKey {
         if !matches!(jwk["use"].as_str(), None | Some("" | "sig" | "jwt-svid")) {
             return None;
         }
+
         let bytes = |name: &str| decode(jwk[name].as_str()?);
         let key = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
             ("RSA", _) => {
@@ -79,6 +80,7 @@ impl PublicKey {
             ("OKP", Some("Ed25519")) => bytes("x")?,
             _ => return None,
         };
+
         Some(Self(key))
     }
 
@@ -147,11 +149,13 @@ impl<'a> UnverifiedToken<'a> {
         let (signed_text, header, payload, signature) = parts.ok_or_else(|| {
             invalid_token("malformed JWT: expected a header, claims and a signature in base64url")
         })?;
+
         if !header["crit"].is_null() {
             return Err(invalid_token(
                 "critical header extensions (crit) are not supported",
             ));
         }
+
         let Some((name, algorithm)) = ALGORITHMS.iter().find(|(name, _)| header["alg"] == *name)
         else {
             let names = algorithm_names().join(", ");
@@ -164,6 +168,7 @@ impl<'a> UnverifiedToken<'a> {
                 "the signature algorithm {name} is not in jwt_supported_algs"
             )));
         }
+
         Ok(Self {
             header,
             algorithm: *algorithm,

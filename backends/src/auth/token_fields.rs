@@ -211,6 +211,7 @@ impl TokenFields {
             fields.token_policies,
         ];
         self.record_names(request, &renamed);
+
         let is_batch = self.token_type == BATCH;
         let (field, problem) = if self.token_max_ttl > 0 && self.token_ttl > self.token_max_ttl {
             (fields.token_ttl, "must not exceed token_max_ttl")
@@ -236,6 +237,7 @@ impl TokenFields {
             Ok(ttl) => Ok(Some(ttl)),
             Err(_) => Err(malformed()),
         };
+
         let policies = PolicySet::parse(self.token_policies.iter().map(String::as_str));
         let bound_cidrs = Cidrs::parse(self.token_bound_cidrs.iter().map(String::as_str));
         Ok(TokenParams {

@@ -76,6 +76,7 @@ pub fn revoke_local_credentials(
     let mut results = Vec::with_capacity(credentials.len());
     let body = Body::read(&[])?;
     let calls = ExternalCalls::default();
+
     for (queued, revoke) in credentials {
         let revoked = match context.view.get::<Credentials>(&queued.lease)? {
             None => Ok(()),
@@ -93,12 +94,14 @@ pub fn revoke_local_credentials(
                 Ok(())
             }),
         };
+
         let result = match revoked {
             Ok(()) => RevocationResult::Revoked(context.now),
             Err(error) => RevocationResult::Failed(error.to_string()),
         };
         results.push((queued.clone(), result));
     }
+
     txn.append(credential::record_results(context, &results, random)?);
     Ok(txn)
 }

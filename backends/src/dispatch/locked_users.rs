@@ -96,6 +96,7 @@ pub fn locked_users(
         if let Some(after) = after.filter(|after| after.mount == mount.id) {
             start = successor(&key_of::<BackendRows>(&after));
         }
+
         let rules = LockoutRules::for_mount(mount);
         loop {
             let rows = context
@@ -104,6 +105,7 @@ pub fn locked_users(
             let Some(last) = rows.last().map(|row| row.key) else {
                 break;
             };
+
             remaining = remaining.saturating_sub(rows.len());
             for row in rows {
                 let failures: Failures = decode(&row.value)?;
@@ -114,6 +116,7 @@ pub fn locked_users(
                     });
                 }
             }
+
             if remaining == 0 {
                 let mut token = Vec::new();
                 BackendRows::write_key(&last, &mut token);
@@ -122,6 +125,7 @@ pub fn locked_users(
             start = successor(&key_of::<BackendRows>(&last));
         }
     }
+
     Ok((users, String::new()))
 }
 
@@ -144,6 +148,7 @@ pub fn unlock_user(
     else {
         return Ok(txn);
     };
+
     if let Some((mount, in_path)) = find_mount(context, mount_accessor)? {
         let name = in_path.map_or_else(
             || name.clone(),
@@ -157,6 +162,7 @@ pub fn unlock_user(
         );
         calls.unlock(context, mount, &name, &mut txn);
     }
+
     Ok(txn)
 }
 

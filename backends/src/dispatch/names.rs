@@ -20,6 +20,7 @@ pub fn find_name(context: Context<'_>, path: &str) -> Result<Option<NameInPath>,
         let accessor = rest.split('/').next().unwrap_or_default();
         return Ok(locked_users::find_mount(context, accessor)?.and_then(|(_, name)| name));
     }
+
     let Ok(path) = Path::parse_logical(path.trim_end_matches('/')) else {
         return Ok(None);
     };
@@ -28,6 +29,7 @@ pub fn find_name(context: Context<'_>, path: &str) -> Result<Option<NameInPath>,
     else {
         return Ok(None);
     };
+
     let depth = mount.path.segments().count();
     let relative = path
         .as_str()
@@ -38,6 +40,7 @@ pub fn find_name(context: Context<'_>, path: &str) -> Result<Option<NameInPath>,
     let name = name.map_err(|_| ReadError::Malformed {
         table: BackendRows::NAME,
     })?;
+
     Ok(name.map(|name| NameInPath {
         segment: depth + name.segment,
         ..name

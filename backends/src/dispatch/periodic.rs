@@ -64,6 +64,7 @@ pub fn run_periodic(
             reply: Reply::default(),
         });
     };
+
     let body = Body::read(&[])?;
     let mut request = Request {
         scope: Scope {
@@ -78,6 +79,7 @@ pub fn run_periodic(
         body: &body,
         calls,
     };
+
     let reply = run(&mut request)?;
     Ok(Planned {
         txn: request.txn,

@@ -87,6 +87,7 @@ impl Rehearsal {
                 Planning::Finished(result) => return Some(result),
                 Planning::Suspended(call) => call,
             };
+
             let result = match &call {
                 ExternalCall::Compute { computation, input } if self.computes => {
                     ExternalResult::Computed((computation.run)(input))
@@ -125,6 +126,7 @@ impl Rehearsal {
         }
         let body = Body::read(body.as_bytes())?;
         body.check(endpoint.fields)?;
+
         let view = View::new(store, &self.barrier);
         let context = Context {
             view: &view,
@@ -138,11 +140,13 @@ impl Rehearsal {
             client_certificates: &[],
             wrap_ttl: None,
         };
+
         let mut mount = token_mount(&view)?;
         backend.name.clone_into(&mut mount.backend);
         // The real mount may allow long lifetimes.
         mount.max_ttl = Ttl::from_seconds(MOUNT_TTL_SECONDS).ok();
         backend.normalize(&Scope::for_mount(context, &mount), endpoint, &mut captures)?;
+
         let mut request = Request {
             scope: Scope {
                 context,
@@ -156,6 +160,7 @@ impl Rehearsal {
             body: &body,
             calls,
         };
+
         let reply = (endpoint.run)(&mut request)?;
         Ok((request.txn, reply))
     }

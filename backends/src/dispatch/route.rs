@@ -294,6 +294,7 @@ impl<'a> Target<'a> {
         let mut ignored = resolved.endpoint.ignored_fields(sent_fields)?;
         ignored.retain(|name| !resolved.is_repeated_from_path(&body, name));
         body.check(resolved.endpoint.fields)?;
+
         let mut request = Request {
             scope: resolved.scope(context, caller),
             page,
@@ -306,6 +307,7 @@ impl<'a> Target<'a> {
         reply
             .warnings
             .extend(unsupported::warning("fields", &ignored));
+
         Ok(Planned {
             txn: request.txn,
             reply,

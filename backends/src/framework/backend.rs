@@ -179,6 +179,7 @@ impl Backend {
         for capture in &captures {
             capture.check()?;
         }
+
         let is_complete = captures.iter().all(|capture| !capture.segments.is_empty());
         if !is_complete && !verb.is_list() {
             // The path lacks a name.
@@ -188,6 +189,7 @@ impl Backend {
                 _ => self.no_such_path.clone(),
             });
         }
+
         let mut endpoints = self.endpoints.iter();
         let found = endpoints.find(|endpoint| endpoint.path == path && endpoint.verb == verb);
         Ok((found.ok_or(UNSUPPORTED)?, captures))

@@ -81,6 +81,7 @@ impl Field {
             }
             _ => value,
         };
+
         let typed = Self { kind, ..*self };
         let mut entries = match kind {
             FieldKind::Text | FieldKind::Choice(_) => vec![json::scalar(value)?.into_owned()],
@@ -103,6 +104,7 @@ impl Field {
             }
             FieldKind::Object | FieldKind::Objects | FieldKind::Others => return None,
         };
+
         let by_type = match kind {
             FieldKind::Networks => Some(Comparison::Network),
             _ => self.has_policy_names().then_some(Comparison::PolicyName),
@@ -122,6 +124,7 @@ impl Field {
                 _ => continue,
             };
         }
+
         entries.retain(|entry| !entry.is_empty());
         Some(entries)
     }

@@ -130,10 +130,12 @@ impl Request<'_> {
     pub fn delete_expired<R: Expiring>(&mut self) -> Result<Reply, RequestError> {
         let view = self.context.view;
         let now = self.context.now;
+
         // After a snapshot restore, expiration is paused until an operator resumes it.
         if view.get::<ExpirationHolds>(&())?.is_some() {
             return Ok(Reply::default());
         }
+
         let prefix = [
             self.mount.id.as_bytes().as_slice(),
             &[R::KIND | EXPIRY_INDEX_BIT],
@@ -143,6 +145,7 @@ impl Request<'_> {
         let (start, _) = range_of::<BackendRows>(&prefix);
         let (end, _) = range_of::<BackendRows>(&after);
         let limit = self.page.limit.clamp(1, PAGE_ROWS_MAX);
+
         let expired_index_rows = view.peek::<BackendRows>((start, end), limit)?;
         for row in &expired_index_rows {
             if let Some(record_key) = BackendRows::read_key(row.value.data.expose())
@@ -154,6 +157,7 @@ impl Request<'_> {
             }
             self.txn.delete::<BackendRows>(&row.key);
         }
+
         Ok(Reply {
             // The page token only signals that more work may remain. It is not needed as a cursor,
             // because the deleted rows are gone when the next page is read.

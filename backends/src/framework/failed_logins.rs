@@ -186,6 +186,7 @@ impl FailedLogins {
         let Some(rules) = attempt.rules else {
             return false;
         };
+
         self.with_set(attempt.hash, |set| {
             // Use the name's own slot, or evict the one with the lowest weight.
             let rank = |slot: &&mut FailureSlot| {
@@ -194,6 +195,7 @@ impl FailedLogins {
             let Some(slot) = set.iter_mut().min_by_key(rank) else {
                 return false;
             };
+
             let slot_failures = if slot.matches(attempt) {
                 slot.failures
             } else {
@@ -206,6 +208,7 @@ impl FailedLogins {
                 count: previous_count.saturating_add(1),
                 last_failure_ms: now.get(),
             };
+
             *slot = FailureSlot {
                 name: Some(attempt.hash),
                 exists: attempt.exists,

@@ -93,11 +93,13 @@ impl Backend {
     pub fn path_help_text(&self, path: &str) -> Option<String> {
         let segments: Vec<_> = path.split('/').filter(|part| !part.is_empty()).collect();
         let pattern = self.pattern(&segments)?;
+
         let mut out = format!("Request:        {path}\nMatching Route: {pattern}\n\n");
         for endpoint in self.endpoints_at(pattern) {
             let text = format!("{}: {}", endpoint.verb.name(), endpoint.help);
             wrap(&mut out, "", &text);
         }
+
         let mut fields: Vec<_> = self
             .endpoints_at(pattern)
             .flat_map(|endpoint| endpoint.fields)
@@ -111,6 +113,7 @@ impl Backend {
             let _ = write!(out, "\n    {} ({})\n\n", field.name, field.kind.name());
             wrap(&mut out, "        ", &field.description());
         }
+
         out.push_str("\n## DESCRIPTION\n\n");
         wrap(&mut out, "", self.help);
         Some(out)

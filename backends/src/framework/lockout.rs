@@ -59,6 +59,7 @@ impl Request<'_> {
             rules: LockoutRules::for_mount(self.mount),
             stored_failures: stored.unwrap_or_default(),
         };
+
         let failed_logins = &self.calls.failed_logins;
         if attempt.is_locked(context.now)
             || failed_logins
@@ -67,6 +68,7 @@ impl Request<'_> {
         {
             return Err(LOCKED);
         }
+
         // The deletion is committed only if the login succeeds.
         if stored.is_some() {
             self.delete::<Failures>(name);

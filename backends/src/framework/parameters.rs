@@ -62,6 +62,7 @@ impl<'d> ParameterReader<'d> {
                 &mut parameters,
             )?;
         }
+
         for capture in self.captures {
             let text = capture.segments.join("/");
             let json = json!(text).to_string();
@@ -69,6 +70,7 @@ impl<'d> ParameterReader<'d> {
                 field.name == capture.name
                     || matches!(field.compared_as, Some(Comparison::InPath(name)) if name == capture.name)
             };
+
             let fields = self.declared.iter().chain(&self.replaced).filter(is_source);
             for field in fields.filter(|field| field.check(&json).is_ok()) {
                 let origin = if field.kind == FieldKind::Text {
@@ -88,6 +90,7 @@ impl<'d> ParameterReader<'d> {
                 );
             }
         }
+
         Some(parameters)
     }
 
@@ -111,6 +114,7 @@ impl<'d> ParameterReader<'d> {
                             if is_set { origin } else { Origin::Omitted },
                             parameters,
                         );
+
                         // The items of a batch have the endpoint's own fields.
                         let items = (field.kind == FieldKind::Objects).then(|| json::items(json));
                         for item in items.flatten().unwrap_or_default() {
@@ -156,6 +160,7 @@ impl<'d> ParameterReader<'d> {
                 }),
             origin,
         };
+
         let mut field = *field;
         match field.compared_as {
             Some(Comparison::DeniedAs(convert)) if origin != Origin::PathName => {
@@ -171,6 +176,7 @@ impl<'d> ParameterReader<'d> {
             }
             _ => {}
         }
+
         if field.is_shown_joined && !is_omitted {
             let parts = parameter(field.split_entries(), sent.clone(), Origin::Implied);
             parameters.list.push(parts);

@@ -70,6 +70,7 @@ pub(crate) fn best_match(
         });
         ranks.chain([3])
     };
+
     let mut best = None;
     for pattern in patterns {
         // Each verb of a path repeats its pattern.
@@ -80,6 +81,7 @@ pub(crate) fn best_match(
             best = Some(pattern);
         }
     }
+
     best
 }
 
@@ -93,6 +95,7 @@ fn is_match(pattern: &'static str, relative_path: &[&str]) -> bool {
     {
         return false;
     }
+
     let mut path = relative_path.iter();
     for segment in segments(pattern) {
         match (segment, path.next()) {
@@ -102,6 +105,7 @@ fn is_match(pattern: &'static str, relative_path: &[&str]) -> bool {
             _ => return false,
         }
     }
+
     path.next().is_none()
 }
 

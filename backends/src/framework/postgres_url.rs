@@ -50,6 +50,7 @@ fn parse_url(text: &str) -> Result<Vec<Parameter>, &'static str> {
         let key = percent_decode(key.as_bytes()).decode_utf8_lossy();
         parameters.push((key.into_owned(), percent_decode(value.as_bytes()).collect()));
     };
+
     let rest = match split_credentials(text) {
         Some((credentials, rest)) => {
             match credentials.split_once(':') {
@@ -63,8 +64,10 @@ fn parse_url(text: &str) -> Result<Vec<Parameter>, &'static str> {
         }
         None => text,
     };
+
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (hosts, database) = rest.split_once('/').unwrap_or((rest, ""));
+
     let mut names = Vec::new();
     let mut ports = Vec::new();
     for host in hosts.split(',') {
@@ -82,6 +85,7 @@ fn parse_url(text: &str) -> Result<Vec<Parameter>, &'static str> {
         names.push(name);
         ports.push(port);
     }
+
     if !hosts.is_empty() {
         add("host", &names.join(","));
         add("port", &ports.join(","));
@@ -93,6 +97,7 @@ fn parse_url(text: &str) -> Result<Vec<Parameter>, &'static str> {
         let (key, value) = pair.split_once('=').ok_or("a parameter has no value")?;
         add(key, value);
     }
+
     Ok(parameters)
 }
 
@@ -103,6 +108,7 @@ fn parse_pairs(text: &str) -> Result<Vec<Parameter>, &'static str> {
         let (key, after) = rest
             .split_once('=')
             .ok_or("expected a postgresql:// URL or key=value pairs")?;
+
         let after = after.trim_start();
         let quoted = after.strip_prefix('\'');
         let mut characters = quoted.unwrap_or(after).chars();
@@ -116,9 +122,11 @@ fn parse_pairs(text: &str) -> Result<Vec<Parameter>, &'static str> {
                 (Some(other), _) => value.push(other),
             }
         }
+
         parameters.push((key.trim_end().to_owned(), value.into_bytes()));
         rest = characters.as_str().trim_start();
     }
+
     Ok(parameters)
 }
 

@@ -222,12 +222,14 @@ impl Request<'_> {
             let Some(last) = rows.last() else {
                 break;
             };
+
             start = successor(&key_of::<BackendRows>(&last.key));
             for row in rows {
                 let record = decode::<R>(&row.value)?;
                 records.push((row.value.name, record));
             }
         }
+
         records.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         Ok(records)
     }
@@ -307,6 +309,7 @@ impl Request<'_> {
         if let Some(name) = after {
             start = key_after(name);
         }
+
         let limit = self.page.limit.clamp(1, PAGE_ROWS_MAX);
         let rows = view.scan::<BackendRows>((start, end.clone()), limit)?;
         let last = rows
@@ -319,16 +322,19 @@ impl Request<'_> {
                 Ok(Reply::default())
             };
         };
+
         // A page of large records may be shorter than the limit, so check for another row.
         let has_more = !view
             .scan::<BackendRows>((key_after(last), end), 1)?
             .is_empty();
+
         let mut keys = Vec::with_capacity(rows.len());
         for row in rows {
             if include(&row.value)? {
                 keys.push(row.value.name);
             }
         }
+
         Ok(Reply {
             keys,
             next_page: if has_more {

@@ -115,6 +115,7 @@ impl<'a> Body<'a> {
             [] => "{}",
             data => std::str::from_utf8(data).map_err(|_| invalid("must be valid UTF-8"))?,
         };
+
         // Reject any body that policies cannot parse, because it would bypass their parameter
         // constraints.
         let read = json::object(text, DATA_BOUNDS, |reader| reader.value().map(drop));
@@ -172,6 +173,7 @@ impl<'a> Body<'a> {
                     is_set = true;
                 }
             }
+
             if is_set || !field.required {
                 continue;
             }
@@ -183,6 +185,7 @@ impl<'a> Body<'a> {
                 return Err(RequestError::argument("data", problem));
             }
         }
+
         Ok(())
     }
 }

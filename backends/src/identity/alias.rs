@@ -49,6 +49,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         .spellings()
         .map(|field| fields::id(request, &field));
     let entity = ids.find_map(Result::transpose).transpose()?;
+
     let before = match id {
         Some(id) => find_alias(request.context, EntityLookup::AliasId(id))?,
         None => None,
@@ -56,6 +57,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (old_mount, old_name) = before.map(|(_, alias)| (alias.mount, alias.name)).unzip();
     let mount = non_empty_text(request, &MOUNT_ACCESSOR)?.or(old_mount);
     let name = non_empty_text(request, &NAME)?.or(old_name);
+
     let change = AliasChange {
         entity,
         name: match (&mount, name) {
@@ -67,6 +69,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let plan = identity::write_alias(request.context, id, change, request.random)?;
     request.txn.append(plan.txn);
+
     let (entity, alias) = plan.response;
     let entity = entity.to_string();
     let alias = alias.to_string();

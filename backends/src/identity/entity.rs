@@ -59,6 +59,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     fields::check_id_matches_path(request, id, |name| {
         Ok(find(request, name)?.map(|entity| entity.id))
     })?;
+
     let change = EntityChange {
         name: fields::name_to_write(request)?,
         disabled: request.boolean(&DISABLED)?,
@@ -67,6 +68,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let plan = identity::write(request.context, id.as_ref(), change, request.random)?;
     request.txn.append(plan.txn);
+
     let written = plan.response;
     Ok(if written.is_new {
         let id = written.entity.id.to_string();
@@ -122,6 +124,7 @@ fn reply(scope: &Scope<'_>, entity: Arc<EntityRecord>) -> Result<Reply, RequestE
     };
     let aliases = entity.aliases.iter();
     let aliases = aliases.map(|alias| alias::to_json(scope, entity.id, alias));
+
     let data = json!({
         "aliases": aliases.collect::<Result<Vec<_>, _>>()?,
         "creation_time": time(entity.created),

@@ -54,6 +54,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     fields::check_id_matches_path(request, id, |name| {
         Ok(find(request, name)?.map(|group| group.id))
     })?;
+
     let change = GroupChange {
         name: fields::name_to_write(request)?,
         external: fields::non_empty_text(request, &GROUP_TYPE)?.map(|kind| kind == "external"),
@@ -64,6 +65,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let plan = identity::write_group(request.context, id, change, request.random)?;
     request.txn.append(plan.txn);
+
     let written = plan.response;
     let data = json!({ "id": written.id.to_string(), "name": written.name });
     Ok(if written.is_new {
@@ -110,12 +112,14 @@ fn reply(scope: &Scope<'_>, group: &GroupRecord) -> Result<Reply, RequestError> 
         Some(alias) => alias::to_json(scope, group.id, alias)?,
         None => json!({}),
     };
+
     // Vault's clients expect `null` for an external group that nobody has joined.
     let entities = if members.entities.is_empty() && !group.external {
         json!([])
     } else {
         ids_or_null(&members.entities)
     };
+
     let data = json!({
         "alias": alias,
         "creation_time": time(group.created),

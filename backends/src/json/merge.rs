@@ -61,6 +61,7 @@ fn merge_into(out: &mut String, target: Option<&Fields<'_>>, patch: &Fields<'_>)
     let old = |name: &String| target.and_then(|target| target.get(name));
     let names = target.into_iter().flat_map(Fields::keys);
     let names: BTreeSet<_> = names.chain(patch.keys()).collect();
+
     out.push('{');
     let mut first = true;
     for name in names {
@@ -68,6 +69,7 @@ fn merge_into(out: &mut String, target: Option<&Fields<'_>>, patch: &Fields<'_>)
         if new.is_some_and(|new| new.text == "null") {
             continue;
         }
+
         if !std::mem::take(&mut first) {
             out.push(',');
         }

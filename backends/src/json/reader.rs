@@ -211,6 +211,7 @@ impl<'a> Reader<'a> {
             return Err(Malformed);
         }
         self.remaining.strings = decrement(self.remaining.strings, "strings", self.bounds.strings)?;
+
         let bytes = self.rest.as_bytes();
         let mut end = 1;
         let mut has_no_escapes = true;
@@ -225,6 +226,7 @@ impl<'a> Reader<'a> {
                 _ => return Err(Malformed),
             }
         }
+
         let string_literal = self.consume_bytes(end + 1)?;
         match string_literal.get(1..end).filter(|_| has_no_escapes) {
             Some(text) => Ok(Cow::Borrowed(text)),

@@ -25,16 +25,19 @@ fn whole_millis(at: &Timestamp) -> Option<String> {
     if at.seconds < 0 || nanos >= 1_000_000_000 || nanos % 1_000_000 != 0 {
         return None;
     }
+
     let utc = UtcDateTime::from_unix_timestamp(at.seconds).ok()?;
     let (year, month, day) = utc.to_calendar_date();
     let (hour, minute, second) = utc.as_hms();
     let year = u32::try_from(year).ok().filter(|year| *year <= 9999)?;
+
     let mut text = String::with_capacity(24);
     let mut push = |number: u32, digits: u32, end: char| {
         let digit = |place| char::from(b'0' + (number / 10_u32.pow(place) % 10) as u8);
         text.extend((0..digits).rev().map(digit));
         text.push(end);
     };
+
     push(year, 4, '-');
     push(u8::from(month).into(), 2, '-');
     push(day.into(), 2, 'T');
@@ -46,6 +49,7 @@ fn whole_millis(at: &Timestamp) -> Option<String> {
         push(second.into(), 2, '.');
         push(nanos / 1_000_000, 3, 'Z');
     }
+
     Some(text)
 }
 

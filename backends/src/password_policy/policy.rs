@@ -73,6 +73,7 @@ impl Policy {
                 _ => return Err(invalid_policy(format!("{}: unknown key", item.key.at))),
             }
         }
+
         let policy = Self {
             length: length.ok_or_else(|| invalid_policy("length is missing"))?,
             rules,
@@ -91,6 +92,7 @@ impl Policy {
             let problem = format!("must have at most {PASSWORD_RULES_MAX} rules");
             return Err(invalid_policy(problem));
         }
+
         let charset = self.charset();
         if charset.is_empty() || charset.len() > PASSWORD_CHARSET_MAX {
             let problem = format!(
@@ -104,6 +106,7 @@ impl Policy {
         if self.rules.iter().any(|rule| rule.charset.is_empty()) {
             return Err(invalid_policy("a rule has no charset"));
         }
+
         let minimums = self.rules.iter().map(|rule| rule.min_chars);
         if minimums.fold(0, usize::saturating_add) > self.length {
             Err(invalid_policy(
@@ -136,6 +139,7 @@ impl Policy {
                 return Secret::new(candidate.into_iter().collect());
             }
         }
+
         let mut candidate = Vec::with_capacity(self.length);
         for rule in &self.rules {
             candidate
@@ -144,10 +148,12 @@ impl Policy {
         while candidate.len() < self.length {
             candidate.extend(random_char(&charset, random));
         }
+
         for last in (1..candidate.len()).rev() {
             let other = below(random, u8::try_from(last + 1).unwrap_or(u8::MAX));
             candidate.swap(last, usize::from(other));
         }
+
         Secret::new(candidate.into_iter().collect())
     }
 }
@@ -160,6 +166,7 @@ impl Rule {
                 block.at
             )));
         }
+
         let mut rule = Self::default();
         for Item { key, node, .. } in block.items {
             match (key.text.as_str(), &node.kind) {
@@ -177,6 +184,7 @@ impl Rule {
                 _ => return Err(invalid_policy(format!("{}: unknown key", key.at))),
             }
         }
+
         Ok(rule)
     }
 

@@ -95,6 +95,7 @@ impl<'a> Element<'a> {
         {
             return None;
         }
+
         let text = match (self.tag, text.len()) {
             (UTC_TIME, 12) if text < "50" => format!("20{text}"),
             (UTC_TIME, 12) => format!("19{text}"),
@@ -105,6 +106,7 @@ impl<'a> Element<'a> {
         if year < 1970 {
             return Some(0);
         }
+
         let pair = |at: usize| text.get(at..at + 2)?.parse::<u8>().ok();
         let time = DateTime::new(year, pair(4)?, pair(6)?, pair(8)?, pair(10)?, pair(12)?);
         Some(time.ok()?.unix_duration().as_secs())
@@ -239,6 +241,7 @@ pub(crate) fn parse_oid(text: &str) -> Option<Vec<u8>> {
         }
         _ => return None,
     };
+
     let mut content = Vec::new();
     for arc in [first].iter().chain(rest) {
         // Seven bits per byte. The high bit marks all bytes but the last.
@@ -247,6 +250,7 @@ pub(crate) fn parse_oid(text: &str) -> Option<Vec<u8>> {
             content.push(if group == 0 { bits } else { bits | 0x80 });
         }
     }
+
     Some(element(OID, &[content]))
 }
 

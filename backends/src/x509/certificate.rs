@@ -186,6 +186,7 @@ impl<'a> Certificate<'a> {
         let [not_before, not_after] = validity.children(SEQUENCE)?[..] else {
             return None;
         };
+
         // Only the unique IDs and the extensions may follow. Another field could hide a restriction.
         let mut rest = rest.iter().peekable();
         let [_, _, extensions] = [asn1::primitive(1), asn1::primitive(2), constructed(3)]
@@ -193,6 +194,7 @@ impl<'a> Certificate<'a> {
         if rest.next().is_some() {
             return None;
         }
+
         Some(Self {
             signed,
             serial: Serial::new(serial.content_of(INTEGER)?),
@@ -255,6 +257,7 @@ impl<'a> Csr<'a> {
             [attributes] => attributes.children(constructed(0))?,
             _ => return None,
         };
+
         let mut extensions = Extensions::default();
         for attribute in attributes {
             if let [id, values] = attribute.children(SEQUENCE)?[..]
@@ -263,6 +266,7 @@ impl<'a> Csr<'a> {
                 extensions = Extensions::parse(values.content_of(SET)?)?;
             }
         }
+
         Some(Self {
             signed,
             subject: subject.der,

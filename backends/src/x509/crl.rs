@@ -34,6 +34,7 @@ impl<'a> Crl<'a> {
         let _version = fields.next_if(|field| field.tag == INTEGER);
         let _algorithm = fields.next()?;
         let issuer = fields.next()?;
+
         // Anything else that a CA signs, such as a certificate, has no time in this position.
         let this_update = fields.next()?.time()?;
         let next_update =
@@ -41,6 +42,7 @@ impl<'a> Crl<'a> {
                 Some(time) => Some(time.time()?),
                 None => None,
             };
+
         let entries = match fields.next_if(|field| field.tag == SEQUENCE) {
             Some(list) => list.children(SEQUENCE)?,
             None => Vec::new(),
@@ -50,6 +52,7 @@ impl<'a> Crl<'a> {
             [list] => Extensions::parse(list.content_of(constructed(0))?)?,
             _ => return None,
         };
+
         Some(Self {
             signed,
             issuer: issuer.der,

@@ -16,6 +16,7 @@ pub(crate) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
     if !is_number || digits.is_empty() {
         return None;
     }
+
     // Little-endian until the final reverse.
     let mut bytes = Zeroizing::new(vec![0_u8; length]);
     let mut rest = digits;
@@ -25,6 +26,7 @@ pub(crate) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
             odd => odd,
         };
         let (chunk, tail) = rest.split_at_checked(first)?;
+
         let mut carry: u64 = chunk.parse().ok()?;
         for byte in bytes.iter_mut() {
             let sum = u64::from(*byte) * CHUNK + carry;
@@ -36,6 +38,7 @@ pub(crate) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
         }
         rest = tail;
     }
+
     bytes.reverse();
     Some(bytes)
 }
@@ -53,6 +56,7 @@ pub(crate) fn format(bytes: &[u8]) -> Zeroizing<String> {
         }
         chunks.push(remainder);
     }
+
     let mut out = Zeroizing::new(String::with_capacity(chunks.len() * CHUNK_DIGITS + 1));
     for chunk in chunks.iter().rev() {
         if out.is_empty() {
@@ -64,6 +68,7 @@ pub(crate) fn format(bytes: &[u8]) -> Zeroizing<String> {
     if out.is_empty() {
         out.push('0');
     }
+
     out
 }
 

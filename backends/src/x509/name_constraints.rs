@@ -51,6 +51,7 @@ fn check(constraints: &[u8], names: &[GeneralName<'_>]) -> Option<bool> {
     if !matches!(tags[..], [PERMITTED] | [EXCLUDED] | [PERMITTED, EXCLUDED]) {
         return None;
     }
+
     for list in lists {
         let is_excluded = list.tag == EXCLUDED;
         let subtrees = list.children(list.tag)?;
@@ -64,12 +65,14 @@ fn check(constraints: &[u8], names: &[GeneralName<'_>]) -> Option<bool> {
         let bases = bases
             .collect::<Option<Vec<_>>>()
             .filter(|all| !all.is_empty())?;
+
         // The cost of a comparison grows with the size of the names.
         let weight =
             |all: &[GeneralName<'_>]| -> usize { all.iter().map(|one| 1 + one.1.len() / 32).sum() };
         if weight(names).saturating_mul(weight(&bases)) > X509_NAME_COMPARISONS_MAX {
             return None;
         }
+
         for name in names {
             let mut is_constrained = false;
             let mut is_listed = false;
@@ -85,6 +88,7 @@ fn check(constraints: &[u8], names: &[GeneralName<'_>]) -> Option<bool> {
             }
         }
     }
+
     Some(true)
 }
 

@@ -190,6 +190,7 @@ impl<'a> PublicKey<'a> {
         };
         let algorithm = algorithm.children(SEQUENCE)?;
         let bytes = key.bits()?;
+
         let curve = algorithm.get(1).copied().and_then(Element::oid);
         let kind = match (algorithm.first()?.oid()?, curve) {
             (rfc5912::RSA_ENCRYPTION, _) => {
@@ -204,6 +205,7 @@ impl<'a> PublicKey<'a> {
             (rfc8410::ID_ED_25519, _) => KeyKind::Ed25519,
             _ => return None,
         };
+
         Some(Self { kind, bytes })
     }
 
@@ -234,6 +236,7 @@ impl<'a> PublicKey<'a> {
                 _ => None,
             };
         };
+
         Some(match (self.kind, algorithm) {
             (Rsa(_), RsaPkcs1(Sha256)) => &lc::RSA_PKCS1_2048_8192_SHA256,
             (Rsa(_), RsaPkcs1(Sha384)) => &lc::RSA_PKCS1_2048_8192_SHA384,

@@ -157,6 +157,7 @@ impl<K: Clone + Eq + Hash> FairLimiter<K> {
         let shared = &self.0;
         let id = shared.next_id.fetch_add(1, Ordering::Relaxed);
         let is_preemptible = holder.is_some();
+
         let mut preempted = None;
         {
             let mut shard = shared.shard(&client);
@@ -178,11 +179,13 @@ impl<K: Clone + Eq + Hash> FairLimiter<K> {
                     });
                 }
             }
+
             state.in_use += amount;
             if let Some(holder) = holder {
                 state.holders.insert(id, HolderEntry { amount, holder });
             }
         }
+
         shared.in_use.fetch_add(amount, Ordering::AcqRel);
         // From here on, dropping `slot` undoes the accounting, including on the error path.
         let slot = Slot {
@@ -192,6 +195,7 @@ impl<K: Clone + Eq + Hash> FairLimiter<K> {
             amount,
             is_preemptible,
         };
+
         if let Some(preempted) = preempted {
             shared.preempt_holder(&preempted);
         }
@@ -202,6 +206,7 @@ impl<K: Clone + Eq + Hash> FairLimiter<K> {
                 .ok_or(AdmissionError::Exhausted)?;
             shared.preempt_holder(&preempted);
         }
+
         Ok(slot)
     }
 }
@@ -246,6 +251,7 @@ impl<K: Clone + Eq + Hash> Shared<K> {
                     }
                 }
             }
+
             let (_, id, key) = lowest?;
             let mut shard = self.shard(&key);
             if let Some(client) = shard.get_mut(&key)
@@ -298,6 +304,7 @@ impl<K: Clone + Eq + Hash> Slot<K> {
             self.release(self.amount - amount);
             return true;
         }
+
         let more = amount - self.amount;
         let shared = Arc::clone(&self.shared);
         let capacity = shared.capacity_for(SlotClass::Common);
@@ -309,6 +316,7 @@ impl<K: Clone + Eq + Hash> Slot<K> {
         {
             return false;
         }
+
         let mut shard = shared.shard(&self.client);
         let state = shard.entry(self.client.clone()).or_default();
         if state.in_use + more > shared.limits.per_client {
@@ -318,6 +326,7 @@ impl<K: Clone + Eq + Hash> Slot<K> {
             in_use.fetch_sub(more, Ordering::AcqRel);
             return false;
         }
+
         state.in_use += more;
         self.amount = amount;
         true
@@ -327,6 +336,7 @@ impl<K: Clone + Eq + Hash> Slot<K> {
         if amount == 0 {
             return;
         }
+
         let mut shard = self.shared.shard(&self.client);
         let Some(state) = shard.get_mut(&self.client) else {
             return;
@@ -343,6 +353,7 @@ impl<K: Clone + Eq + Hash> Slot<K> {
             shard.remove(&self.client);
         }
         drop(shard);
+
         self.amount -= amount;
         self.shared.in_use.fetch_sub(amount, Ordering::AcqRel);
     }

@@ -70,6 +70,7 @@ pub fn pack<E: Send + 'static>(
             }
         }
     });
+
     Box::pin(packed)
 }
 
@@ -294,6 +295,7 @@ impl TarReader {
                 }
             }
         }
+
         Ok(data)
     }
 
@@ -302,10 +304,12 @@ impl TarReader {
             self.ended = true;
             return Ok(());
         }
+
         if octal_field(header, CHECKSUM) != Some(checksum(header)) {
             return Err(FormatError::NotASnapshot);
         }
         let size = octal_field(header, SIZE).ok_or(FormatError::NotASnapshot)?;
+
         // A repacked archive may contain directories and extended headers, which are skipped.
         self.is_snapshot_data = matches!(header[KIND], b'0' | 0);
         if self.is_snapshot_data {
@@ -316,6 +320,7 @@ impl TarReader {
                 return Err(FormatError::NotASnapshot);
             }
         }
+
         self.remaining = size;
         let remainder = usize::try_from(size % BLOCK as u64).unwrap_or(0);
         self.padding = remainder.next_multiple_of(BLOCK) - remainder;

@@ -228,6 +228,7 @@ impl Decoder {
         if self.cluster_version == 0 && !self.read_preamble()? {
             return Ok(None);
         }
+
         let Some((head, rest)) = self.buffer.split_first_chunk::<FRAME_HEADER_BYTES>() else {
             return Ok(None);
         };
@@ -237,12 +238,14 @@ impl Decoder {
         if size > BACKUP_FRAME_BYTES_MAX {
             return Err(FormatError::Malformed("a frame is too large"));
         }
+
         let Some(payload) = rest.get(..size) else {
             return Ok(None);
         };
         if checksum(kind, length, payload) != u32::from_be_bytes([c0, c1, c2, c3]) {
             return Err(FormatError::Checksum);
         }
+
         let mut frame = self.buffer.split_to(FRAME_HEADER_BYTES + size).freeze();
         let raw_frame = frame.clone();
         frame.advance(FRAME_HEADER_BYTES);
@@ -253,6 +256,7 @@ impl Decoder {
             KIND_RECORDS => self.decode_records(frame)?,
             _ => return Err(FormatError::Malformed("unknown frame type")),
         };
+
         self.digest.update(&raw_frame);
         Ok(Some(decoded))
     }
@@ -329,11 +333,13 @@ impl Decoder {
         let header = self.header.clone();
         let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
         let end = BackupEnd::decode(payload)?;
+
         let digest = self.digest.clone().finish();
         let is_count_valid = self.is_newer() || end.records == self.records;
         if end.sha256.as_ref() != digest.as_ref() || !is_count_valid {
             return Err(FormatError::Checksum);
         }
+
         let mut sha256 = [0; 32];
         sha256.copy_from_slice(digest.as_ref());
         let summary = Summary {

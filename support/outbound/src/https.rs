@@ -195,6 +195,7 @@ impl HttpClient {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(Duration::from_millis(POOL_IDLE_MS_MAX))
             .pool_max_idle_per_host(POOL_IDLE_CONNECTIONS_MAX);
+
         Self {
             name: match proxy {
                 Some(proxy) => format!("{} through the proxy {}", url.authority(), proxy.uri()),
@@ -298,11 +299,13 @@ impl HttpClient {
                 .headers_mut()
                 .insert(PROXY_AUTHORIZATION, credentials);
         }
+
         let (client, repeat) = match delivery {
             Delivery::AtMostOnce => (&self.unpooled, None),
             Delivery::Repeatable => (&self.pooled, Some(request.clone())),
         };
         let connection = capture_connection(&mut request);
+
         let mut is_too_large = false;
         let round_trip = async {
             let response = match (client.request(request).await, repeat) {
@@ -314,6 +317,7 @@ impl HttpClient {
             // The client's own error names only the stage that failed.
             let response = response.map_err(|error| describe(error.source().unwrap_or(&error)));
             let (head, body) = response?.into_parts();
+
             let body = Limited::new(body, body_max).collect().await;
             let body = body.map_err(|error| {
                 is_too_large = error.is::<LengthLimitError>();
@@ -322,11 +326,13 @@ impl HttpClient {
             })?;
             Ok::<_, String>(Response::from_parts(head, body))
         };
+
         let cause = match timeout(time_limit, round_trip).await {
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(cause)) => cause,
             Err(_) => format!("timed out after {} ms", time_limit.as_millis()),
         };
+
         let was_sent = connection.connection_metadata().is_some();
         let problem = if was_sent {
             format!("the request to {} failed: {cause}", self.name)

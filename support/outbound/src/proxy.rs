@@ -15,6 +15,7 @@ pub(crate) fn proxy_for(
         let values = [name, &name.to_ascii_lowercase()].map(&env);
         values.into_iter().flatten().find(|value| !value.is_empty())
     };
+
     let variable = if url.is_tls() {
         "HTTPS_PROXY"
     } else {
@@ -23,6 +24,7 @@ pub(crate) fn proxy_for(
     let Some(proxy) = read(variable).filter(|_| !url.is_loopback()) else {
         return Ok(None);
     };
+
     // Go, and therefore Vault, also accepts `*.domain` and `host:port`, and applies `*` to IP
     // addresses.
     let no_proxy = read("NO_PROXY").unwrap_or_default();
@@ -35,11 +37,13 @@ pub(crate) fn proxy_for(
             .trim_matches(['*', '[', ']']),
     });
     let exceptions = exceptions.collect::<Vec<_>>().join(",");
+
     // Use a placeholder, because the matcher treats an invalid proxy like an exception.
     let matcher = Matcher::builder().all("proxy").no(exceptions).build();
     if matcher.intercept(url.uri()).is_none() {
         return Ok(None);
     }
+
     match Matcher::builder()
         .all(escape_credentials(proxy.trim()))
         .build()

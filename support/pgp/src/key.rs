@@ -34,6 +34,7 @@ impl PgpKey {
         if bytes.len() > PGP_KEY_BYTES_MAX {
             return Err(PgpError::TooLong);
         }
+
         let (key, _) =
             SignedPublicKey::from_reader_single(bytes).map_err(|_| PgpError::Malformed)?;
         if signature_count(&key) > PGP_SIGNATURES_MAX {
@@ -42,6 +43,7 @@ impl PgpKey {
         let self_signature = newest_self_signature(&key, now)
             .filter(|self_signature| !is_key_expired(self_signature, &key, now))
             .ok_or(PgpError::NotValid)?;
+
         let subkeys = key.public_subkeys.iter();
         let subkey = subkeys
             .filter(|subkey| is_valid_encryption_subkey(&key, subkey, now))
@@ -53,11 +55,13 @@ impl PgpKey {
             }
             None => return Err(PgpError::NoEncryption),
         };
+
         let fingerprint = hex::encode(key.fingerprint().as_bytes());
         let key = Self {
             recipient,
             fingerprint,
         };
+
         // Try encrypting now, so that an unusable key is reported before any shares are submitted.
         key.encrypt(b"a trial")?;
         Ok(key)
@@ -108,6 +112,7 @@ fn newest_self_signature(key: &SignedPublicKey, now: u64) -> Option<&Signature> 
     if revocations.any(|signature| signature.verify_key(primary).is_ok()) {
         return None;
     }
+
     let direct = details.direct_signatures.iter();
     let direct = direct.filter(|signature| signature.verify_key(primary).is_ok());
     let user_signatures = details.users.iter().filter_map(|user| {
@@ -122,12 +127,14 @@ fn newest_self_signature(key: &SignedPublicKey, now: u64) -> Option<&Signature> 
                 .filter(move |signature| predicate(signature));
             newest(signatures.filter(is_self_signed))
         };
+
         let certified = newest_matching(Signature::is_certification)?;
         let revoked =
             newest_matching(|signature| signature.typ() == Some(SignatureType::CertRevocation));
         let is_revoked = revoked.is_some_and(|revoked| signed_at(revoked) >= signed_at(certified));
         (!is_revoked).then_some(certified)
     });
+
     let all = direct.chain(user_signatures);
     newest(all.filter(|signature| !is_signature_expired(signature, now)))
 }

@@ -39,6 +39,7 @@ impl ServerVerifier {
                 .collect::<Result<_, _>>()
                 .map_err(|error| format!("invalid CA certificate: {error}"))?,
         };
+
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         let provider = Arc::new(default_provider());
@@ -47,6 +48,7 @@ impl ServerVerifier {
             [] => "no CA certificates are available to verify the server",
             _ => "invalid CA certificate: the PEM text contains no usable certificate",
         })?;
+
         Ok(Self {
             standard,
             trusted,
@@ -126,6 +128,7 @@ impl ServerCertVerifier for ServerVerifier {
         let is_pinned = self.trusted.iter().any(|trusted| trusted == certificate);
         let intermediates = if is_pinned { &[] } else { intermediates };
         let verified = standard.verify_server_cert(certificate, intermediates, name, ocsp, now);
+
         match &verified {
             // webpki verifies the name after the chain, so a name error implies that the chain is
             // valid.

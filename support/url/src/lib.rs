@@ -20,12 +20,14 @@ impl HttpUrl {
         if !scheme.eq_ignore_ascii_case("https") && !scheme.eq_ignore_ascii_case("http") {
             return Err("must begin with https:// or http://");
         }
+
         // `Uri` drops a fragment silently.
         let uri = text.parse::<Uri>().ok().filter(|_| !text.contains('#'));
         let url = Self(uri.ok_or("must be a URL such as https://host:port or https://[::1]")?);
         if url.authority().contains('@') {
             return Err("must not contain credentials");
         }
+
         let host = url.0.host().unwrap_or_default();
         let is_name = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
         let is_valid = if host.starts_with('[') {
@@ -36,6 +38,7 @@ impl HttpUrl {
         if !is_valid {
             return Err("must have a valid host name or IP address");
         }
+
         // `Uri` accepts any text as a port, and then reports that there is none.
         let port = url.authority().strip_prefix(host).unwrap_or("?");
         let is_number = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());

@@ -55,9 +55,11 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     }
     let secret_id = request.secret(&SECRET_ID)?;
     let secret_id = secret_id.unwrap_or_else(|| Secret::new(String::new()));
+
     let (entry, exists) = RoleIdEntry::find(request, role_id)?;
     // Identify the login for lockout: this fails if the role ID is locked after failed logins.
     request.begin_login_attempt(role_id, &entry.role, exists)?;
+
     let accessor = accessor(entry.key.expose(), &secret_id);
     let secret_record = request.get_live::<SecretId>((&entry.role, &accessor))?;
     let is_verified = entry.skips_secret_id || secret_record.is_some();
@@ -68,20 +70,24 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let role = role.ok_or(TokenError::WrongCredentials)?;
     let secret_record = secret_record.filter(|_| !entry.skips_secret_id);
+
     let mut params = role.token.to_params()?;
     // A client may log in on behalf of another machine, so the token's CIDR blocks do not restrict
     // the login.
     params.login_from_any_address = true;
+
     let role_cidrs = role.bound_cidrs()?;
     let mut is_address_allowed = role_cidrs.allows(request.context.remote);
     let mut metadata = BTreeMap::new();
     if let Some(secret_record) = &secret_record {
         let secret_cidrs = role::parse_cidrs(&secret_record.cidrs)?;
         let token_cidrs = role::parse_cidrs(&secret_record.token_cidrs)?;
+
         // The role's CIDR blocks may have been narrowed since the secret ID was created.
         is_address_allowed &= secret_cidrs.allows(request.context.remote)
             && role::is_within(&secret_cidrs, &role_cidrs)
             && role::is_within(&token_cidrs, &params.bound_cidrs);
+
         if !token_cidrs.is_empty() {
             params.bound_cidrs = token_cidrs;
         }
@@ -90,12 +96,15 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if !is_address_allowed {
         return Err(TokenError::WrongCredentials.into());
     }
+
     metadata.extend([role_name_entry(&entry.role)]);
     params.meta = Meta::new(metadata).map_err(|error| RequestError::argument("metadata", error))?;
     params.alias_meta = params.meta.clone();
+
     if let Some(secret_record) = secret_record {
         consume_use(request, (&entry.role, &accessor), secret_record)?;
     }
+
     let policies = params.policies.iter().map(|name| name.as_str().to_owned());
     let renewal = Renewal {
         policies: policies.collect(),

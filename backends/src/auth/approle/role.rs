@@ -179,6 +179,7 @@ impl Role {
                 problem,
             ));
         }
+
         let other = request.get::<RoleIdEntry>(&self.role_id)?;
         if other.is_some_and(|other| other.role != name) {
             return Err(RequestError::argument(
@@ -186,6 +187,7 @@ impl Role {
                 "role_id already in use",
             ));
         }
+
         if let Some(old_role_id) = old_role_id.filter(|old_role_id| *old_role_id != self.role_id) {
             request.delete::<RoleIdEntry>(old_role_id);
         }

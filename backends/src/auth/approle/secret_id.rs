@@ -185,6 +185,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
             "bind_secret_id is not set on the role, so it does not use secret IDs",
         ));
     }
+
     let validated_cidrs = |field: &Field, role_cidrs: &Cidrs| {
         let networks = request.networks(field)?.unwrap_or_default();
         if role::is_within(&networks, role_cidrs) {
@@ -196,6 +197,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
             ))
         }
     };
+
     let now = request.context.now.get();
     let record = SecretId {
         uses_left: effective_num_uses(request, &role)?,
@@ -206,6 +208,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
         cidrs: validated_cidrs(&CIDR_LIST, &role.bound_cidrs()?)?,
         token_cidrs: validated_cidrs(&TOKEN_BOUND_CIDRS, &role.token.to_params()?.bound_cidrs)?,
     };
+
     let accessor = accessor(role.key.expose(), secret_id);
     let record_name = (name.as_str(), accessor.as_str());
     if request.get_live::<SecretId>(record_name)?.is_some() {
@@ -215,6 +218,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
         ));
     }
     request.put_expiring(record_name, &record)?;
+
     let data = json!({
         "secret_id": secret_id.expose(),
         "secret_id_accessor": accessor,

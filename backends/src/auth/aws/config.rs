@@ -111,6 +111,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let fields = ClientConfig::FIELD;
     let old_key = client.access_key.clone();
     client.update(request)?;
+
     let secret = (fields.secret_key, &mut client.secret_key);
     settings::check_keys(
         request,
@@ -118,6 +119,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         (fields.access_key, &client.access_key),
         secret,
     )?;
+
     // Nodes before version 3 expect header names in lower case.
     if !is_at_least(request.context.view, ClusterVersion::V3) {
         for name in &mut client.allowed_headers {
@@ -125,6 +127,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     }
     request.put("", &client)?;
+
     let endpoints = [fields.iam_endpoint, fields.sts_endpoint];
     Ok(Reply {
         warnings: settings::warnings(request, &endpoints, &[fields.endpoint])?,

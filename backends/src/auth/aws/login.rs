@@ -153,6 +153,7 @@ fn parse_authorization(authorization: &str) -> Option<(Vec<&str>, Secret<String>
     else {
         return None;
     };
+
     let is_valid = |text: &str| {
         text.bytes()
             .all(|byte| byte.is_ascii_graphic() && byte != b'=')
@@ -163,6 +164,7 @@ fn parse_authorization(authorization: &str) -> Option<(Vec<&str>, Secret<String>
     {
         return None;
     }
+
     let rebuilt = format!(
         "AWS4-HMAC-SHA256 Credential={credential}, SignedHeaders={names}, Signature={signature}"
     );
@@ -177,6 +179,7 @@ fn signed_request(
     if request.text(&METHOD)?.as_deref() != Some("POST") {
         return Err(RequestError::argument(METHOD.name, "must be POST"));
     }
+
     let url = decode_base64_field(request, &URL)?;
     let sts = client.sts_url();
     let host = host(&url).filter(|host| is_sts_host(host, &sts));
@@ -186,11 +189,13 @@ fn signed_request(
             "must be the URL of an STS endpoint, without a path or query",
         )
     })?;
+
     let body = decode_base64_field(request, &BODY)?;
     if !is_get_caller_identity(&body) {
         let problem = "must be a GetCallerIdentity request";
         return Err(RequestError::argument(BODY.name, problem));
     }
+
     let invalid = |problem: &str| RequestError::argument(HEADERS.name, problem);
     let text = Secret::new(decode_base64_field(request, &HEADERS)?);
     let mut client_headers =
@@ -202,6 +207,7 @@ fn signed_request(
     let (signed, authorization) = signed.ok_or_else(|| {
         invalid("the Authorization header is not a valid Signature Version 4 signature")
     })?;
+
     let is_allowed = |name: &&str| {
         ALLOWED_HEADERS.contains(name)
             || client
@@ -214,6 +220,7 @@ fn signed_request(
             "an unexpected header is signed; add it to allowed_sts_header_values in config/client",
         ));
     }
+
     if !client.server_id.is_empty() {
         let server_id = client_headers
             .get(SERVER_ID_HEADER)
@@ -224,12 +231,14 @@ fn signed_request(
             ));
         }
     }
+
     let host_header = client_headers
         .entry("host".to_owned())
         .or_insert_with(|| Secret::new(host));
     if !is_sts_host(host_header.expose(), &sts) {
         return Err(invalid("the Host header is not an STS endpoint"));
     }
+
     // The HTTP client sets `content-length` itself.
     let is_forwarded =
         |(name, _): &(String, _)| signed.contains(&name.as_str()) && name != "content-length";
@@ -241,6 +250,7 @@ fn signed_request(
         ));
     }
     forwarded_headers.push(("authorization".to_owned(), authorization));
+
     Ok(SignedRequest {
         headers: forwarded_headers,
         body,
@@ -261,6 +271,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
         _ => return Err(UNREACHABLE),
     };
+
     let arn = values.get("Arn").unwrap_or_default();
     // For an assumed role, the session name follows the role's ID.
     let id = values.get("UserId").unwrap_or_default();
@@ -268,6 +279,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let principal = Principal::parse(arn).filter(|_| !id.is_empty());
     let principal =
         principal.ok_or(LOGIN_DENIED.with_cause("the signer is not an IAM user or role"))?;
+
     let role = request.text(&ROLE)?.filter(|role| !role.is_empty());
     let renewal = Renewal {
         role: role.unwrap_or_else(|| principal.name.clone()),
@@ -308,6 +320,7 @@ fn authorize_principal(
     if !role.allows(request, client, (principal, &renewal.arn, &renewal.id))? {
         return Ok(None);
     }
+
     let mut params = role.token.to_params()?;
     params.display_name = match principal.session.as_str() {
         "" => principal.name.clone(),
@@ -321,6 +334,7 @@ fn authorize_principal(
         ("client_user_id".to_owned(), renewal.id.clone()),
     ]);
     params.meta = meta.map_err(|error| RequestError::argument(ROLE.name, error))?;
+
     Ok(Some(Login {
         renewal: renewal.encode_to_vec(),
         alias: renewal.id,

@@ -28,12 +28,14 @@ pub(super) fn look_up<'a>(
         account: credentials_for(request, client, &principal.account)?,
         operation: AwsOperation::Action(action),
     };
+
     let result = request.call_external(ExternalCall::Aws(Box::new(call.clone())))?;
     if matches!(result, ExternalResult::Aws(AwsOutcome::Refused { code, .. }) if code == "NoSuchEntity")
     {
         return Ok(None);
     }
     let values = request.call_aws(call)?;
+
     // IAM looks up the name in the caller's account, which may not be the principal's.
     let found = values.get("Arn").and_then(Principal::parse);
     let is_same = found.is_some_and(|found| found.canonical() == principal.canonical());
@@ -69,6 +71,7 @@ fn credentials_for(
     let Some(role) = request.get::<StsRole>(account_id)? else {
         return Ok(client.account());
     };
+
     let assume = AwsAction::sts("AssumeRole")
         .with("RoleArn", role.arn)
         .with("RoleSessionName", "tenure-auth")
@@ -78,6 +81,7 @@ fn credentials_for(
         account: client.account(),
         operation: AwsOperation::Action(assume),
     })?;
+
     let (Some(id), Some(secret)) = (values.get("AccessKeyId"), values.get("SecretAccessKey"))
     else {
         return Err(external_unreachable("the response contains no credentials"));

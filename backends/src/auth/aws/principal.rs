@@ -22,6 +22,7 @@ impl Principal {
         let [_, partition, service, _, account, resource] = parts.as_slice() else {
             return None;
         };
+
         let (kind, rest) = resource.split_once('/')?;
         let (is_role, name, session) = match (*service, kind) {
             ("iam", "user" | "role") => (kind == "role", rest.rsplit('/').next()?, ""),
@@ -31,6 +32,7 @@ impl Principal {
             }
             _ => return None,
         };
+
         let is_complete = arn.starts_with("arn:") && !account.is_empty() && !name.is_empty();
         is_complete.then(|| Self {
             partition: (*partition).to_owned(),

@@ -74,6 +74,7 @@ impl Role {
         } else {
             self.ids.iter().any(|known| known == id)
         };
+
         let patterns = self
             .principals
             .iter()
@@ -82,10 +83,12 @@ impl Role {
         if is_bound_exactly || patterns.is_empty() {
             return Ok(is_bound_exactly);
         }
+
         let matches_prefix = |arn: &str| patterns.iter().any(|prefix| arn.starts_with(prefix));
         if !principal.is_role {
             return Ok(matches_prefix(arn));
         }
+
         let role_arn_prefix = format!(
             "arn:{}:iam::{}:role/",
             principal.partition, principal.account
@@ -98,6 +101,7 @@ impl Role {
         if !covers_every_role && !patterns.iter().any(covers_some_roles) {
             return Ok(false);
         }
+
         // An assumed-role ARN omits the role's path, so the role must be looked up. Compare the
         // unique IDs too: since the session was issued, the role may have been deleted and another
         // created with the same name.
@@ -109,6 +113,7 @@ impl Role {
             Err(error) if is_aws_error(&error) => Err(error),
             Err(error) => return Err(error),
         };
+
         let is_allowed = match is_allowed {
             // If Tenure has no access to the account, the lookup says nothing about the role.
             Ok(false) | Err(_) if covers_every_role => {
@@ -120,6 +125,7 @@ impl Role {
             }
             _ => is_allowed,
         };
+
         // AWS's error is about Tenure's credentials, and is not for the caller to see.
         is_allowed.map_err(|error| {
             if is_aws_error(&error) {
@@ -170,12 +176,14 @@ impl Role {
         if self.by_name {
             return Ok(());
         }
+
         let client = ClientConfig::load(request)?;
         for arn in self.principals.iter().filter(|arn| !arn.ends_with('*')) {
             if let Some(id) = known.get(arn) {
                 self.ids.push(id.clone());
                 continue;
             }
+
             let Some(principal) = Principal::parse(arn) else {
                 continue;
             };
@@ -185,6 +193,7 @@ impl Role {
                      resolve_aws_unique_ids=false";
                 RequestError::argument(Self::FIELD.principals.name, problem)
             })?;
+
             let id = values.get(if principal.is_role {
                 "RoleId"
             } else {
@@ -194,6 +203,7 @@ impl Role {
                 id.ok_or_else(|| external_unreachable("the response contains no unique ID"))?;
             self.ids.push(id.to_owned());
         }
+
         Ok(())
     }
 }

@@ -58,6 +58,7 @@ impl<'a> Certificate<'a> {
     /// Returns `None` if the certificate, its names or its usages are malformed.
     pub fn parse(der: &'a [u8]) -> Option<Self> {
         let fields = x509::Certificate::parse(der)?;
+
         let extension = |id| fields.extensions.get(&id);
         if extension(rfc5280::ID_CE_BASIC_CONSTRAINTS).is_some() {
             fields.extensions.basic_constraints()?;
@@ -65,6 +66,7 @@ impl<'a> Certificate<'a> {
         if let Some(usage) = extension(rfc5280::ID_CE_KEY_USAGE) {
             KeyUsage::from_der(usage).ok()?;
         }
+
         let extended_usages = match extension(rfc5280::ID_CE_EXT_KEY_USAGE) {
             Some(list) => {
                 let ids = asn1::parse_sequence(list)?.into_iter();
@@ -72,6 +74,7 @@ impl<'a> Certificate<'a> {
             }
             None => None,
         };
+
         let alt_names = fields.extensions.alt_names()?;
         let names = |tag| {
             let names = alt_names.iter().filter_map(|name| name.content_of(tag));
@@ -80,6 +83,7 @@ impl<'a> Certificate<'a> {
                 .map(|text| text.map(str::to_owned))
                 .collect::<Option<Vec<_>>>()
         };
+
         Some(Self {
             der,
             attributes: name::parse(fields.subject)?.concat(),

@@ -34,12 +34,14 @@ pub(crate) fn issuers<'a>(
     if leaf.der == ca.der {
         return Some(Ok(Vec::new()));
     }
+
     let mut signatures_left = CERT_CHAIN_SIGNATURES_MAX;
     let mut has_issued = |issuer: &Certificate<'_>, subject: &Certificate<'_>| {
         let is_candidate = signatures_left > 0 && issuer.fields.subject == subject.fields.issuer;
         signatures_left -= usize::from(is_candidate);
         is_candidate && issuer.has_issued(subject)
     };
+
     // Paths grow downwards from the CA, so made-up certificates, which anyone can send, are never
     // combined with each other.
     let mut paths = vec![vec![ca]];
@@ -55,6 +57,7 @@ pub(crate) fn issuers<'a>(
                 Err(found) => problem = Some(found),
             }
         }
+
         for next in intermediates {
             let is_loop = path.iter().any(|used| {
                 let used = &used.fields;
@@ -66,6 +69,7 @@ pub(crate) fn issuers<'a>(
             }
         }
     }
+
     problem.map(Err)
 }
 
@@ -90,6 +94,7 @@ pub(crate) fn validate(
     if chain.iter().any(|one| has_unknown_critical_extension(one)) {
         return Err("a certificate in its chain has an unsupported critical extension");
     }
+
     // OpenSSL's defaults produce such leaves, so the simplest chain accepts them.
     let is_irregular = leaf.fields.extensions.0.is_empty() || leaf.is_ca();
     let has_name_constraints = |ca: &Certificate<'_>| {
@@ -104,6 +109,7 @@ pub(crate) fn validate(
              lists, and that has no name constraints",
         );
     }
+
     for (index, issuer) in issuers.iter().enumerate() {
         if !issuer.may_issue_to_clients() {
             return Err("one of its issuers is not a CA that may issue client certificates");
@@ -111,6 +117,7 @@ pub(crate) fn validate(
         if !issuer.is_valid_at(now) {
             return Err("one of its issuers has expired or is not yet valid");
         }
+
         let cas_below = (issuers.len() - index - 1) as u64;
         if issuer
             .fields
@@ -120,6 +127,7 @@ pub(crate) fn validate(
         {
             return Err("its chain exceeds the path length that an issuer allows");
         }
+
         let is_allowed = |below: &&Certificate<'_>| {
             let names = name_constraints::constrained_names(&below.fields);
             name_constraints::allow(&issuer.fields, names.as_deref())
@@ -131,6 +139,7 @@ pub(crate) fn validate(
             );
         }
     }
+
     match policies::are_satisfied(&chain) {
         Some(true) => Ok(()),
         Some(false) => Err("its chain lacks a certificate policy, which an issuer requires"),

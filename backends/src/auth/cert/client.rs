@@ -88,6 +88,7 @@ impl<'a> Client<'a> {
         if others.len() >= CERT_CHAIN_MAX {
             return invalid("the client sent too many certificates");
         }
+
         let Some(leaf) = Certificate::parse(leaf).filter(Certificate::has_readable_common_name)
         else {
             return invalid("the certificate is malformed");
@@ -98,6 +99,7 @@ impl<'a> Client<'a> {
         if !leaf.allows_client_auth() {
             return invalid("its extended key usages do not include client authentication");
         }
+
         let intermediates = others.iter().filter_map(|der| Certificate::parse(der));
         Ok(Self {
             leaf,
@@ -126,6 +128,7 @@ impl<'a> Client<'a> {
         let bundle = role.trusted();
         let now = request.context.now;
         let trusted = bundle.parse().unwrap_or_default();
+
         let is_revoked = |one: &Certificate<'_>| self.is_revoked(request, crls, one.serial());
         let mut intermediates = Vec::new();
         for intermediate in &self.intermediates {
@@ -134,6 +137,7 @@ impl<'a> Client<'a> {
                 intermediates.push(intermediate);
             }
         }
+
         let candidates = match self.chains(&trusted, &intermediates, now) {
             Ok(candidates) => candidates,
             Err(rejection) if intermediates.len() == self.intermediates.len() => {
@@ -144,9 +148,11 @@ impl<'a> Client<'a> {
                 Err(rejection) => return Ok(Err(rejection)),
             },
         };
+
         if let Some(field) = role.constraints.first_violation(&self.leaf) {
             return Ok(Err(Rejection::Constraint(field)));
         }
+
         'chains: for issuers in candidates {
             let mut serials = Vec::new();
             for certificate in [&self.leaf].iter().chain(&issuers) {
@@ -155,6 +161,7 @@ impl<'a> Client<'a> {
                 }
                 serials.push(certificate.serial().to_vec());
             }
+
             let bundle = role.ocsp.trusted();
             let configured = bundle.parse().unwrap_or_default();
             // A role that trusts only the leaf need not list its issuer.
@@ -165,12 +172,14 @@ impl<'a> Client<'a> {
                 .chain(&self.intermediates);
             let issuer = known.find(|issuer| role.ocsp.enabled && issuer.has_issued(&self.leaf));
             let status = role.ocsp.status(request, &self.leaf, issuer)?;
+
             let accepted = Accepted {
                 serials,
                 ocsp_issuer: issuer.map(|issuer| issuer.der.to_vec()),
             };
             return Ok(Rejection::from_status(status).map_or(Ok(accepted), Err));
         }
+
         Ok(Err(Rejection::Revoked))
     }
 
@@ -215,6 +224,7 @@ impl<'a> Client<'a> {
             }
             _ => {}
         }
+
         if chains.is_empty() {
             Err(rejection)
         } else {

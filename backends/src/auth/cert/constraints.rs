@@ -66,6 +66,7 @@ impl Constraints {
         let any_name = [&common_name[..], &leaf.dns_names, &leaf.emails].concat();
         let [units, organizations] = [ORGANIZATIONAL_UNIT, ORGANIZATION]
             .map(|id| Vec::from_iter(leaf.subject_values(id).into_iter().flatten()));
+
         let fields = Self::FIELD;
         let checks: [(Field, &[String], &[String]); 7] = [
             (fields.allowed_names, &self.allowed_names, &any_name),
@@ -96,6 +97,7 @@ impl Constraints {
                 &organizations,
             ),
         ];
+
         for (field, patterns, values) in checks {
             // A blank entry matches nothing, not even a missing common name.
             let matches = |pattern: &String| {
@@ -106,6 +108,7 @@ impl Constraints {
                 return Some(field.name);
             }
         }
+
         let is_met =
             |text: &String| RequiredExtension::parse(text).is_some_and(|it| it.is_met(leaf));
         (!self.required_extensions.iter().all(is_met)).then_some(fields.required_extensions.name)

@@ -185,11 +185,13 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let bucket = bucket(request, &name, index)?;
         serials.extend(bucket.serials().map(|serial| (decimal(serial), json!({}))));
     }
+
     let valid_until = match crl.next_update_s {
         Some(at) => go_time::format(UnixMillis::new(at * 1000), "2006-01-02T15:04:05Z07:00"),
         None => "0001-01-01T00:00:00Z".to_owned(),
     };
     let source = (!crl.url.is_empty()).then(|| json!({"url": crl.url, "valid_until": valid_until}));
+
     let mut reply = Reply::json(json!({"serials": serials, "cdp": source}).to_string());
     if !crl.refresh_problem.is_empty() {
         let problem = &crl.refresh_problem;
@@ -225,6 +227,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     };
     let parsed = parsed.and_then(check_size);
     let parsed = parsed.map_err(|problem| RequestError::argument(field.name, problem))?;
+
     let name = name(request);
     let old = request.get::<Crl>(&name)?.unwrap_or_default();
     let refresh_problem = String::new();
@@ -250,6 +253,7 @@ pub(super) fn refresh(request: &mut Request<'_>) -> Result<Reply, RequestError> 
     let Some((name, mut crl)) = due else {
         return Ok(Reply::default());
     };
+
     let old_problem = std::mem::take(&mut crl.refresh_problem);
     let parsed = match download(request, &crl.url)? {
         // An outdated copy, from a cache or an attacker, must not undo revocations.
@@ -262,6 +266,7 @@ pub(super) fn refresh(request: &mut Request<'_>) -> Result<Reply, RequestError> 
         Ok(parsed) => Ok(merge(request, &name, &mut crl, parsed)?),
         Err(problem) => Err(problem),
     };
+
     match parsed.and_then(check_size) {
         Ok(parsed) => store(request, &name, crl, parsed)?,
         Err(problem) if problem == old_problem => {}
@@ -270,6 +275,7 @@ pub(super) fn refresh(request: &mut Request<'_>) -> Result<Reply, RequestError> 
             request.put(&name, &crl)?;
         }
     }
+
     Ok(Reply {
         next_page: name,
         ..Reply::default()
@@ -291,12 +297,14 @@ fn merge(
     }
     new.serials.sort_unstable();
     new.serials.dedup();
+
     if new.serials.len() > downloaded_count {
         stored.refresh_problem = SERIALS_KEPT.to_owned();
     } else if new.scope == stored.identity && stored.is_authentic(&new) {
         // The stored CRL's signer was unknown. This one has confirmed all its serial numbers.
         return Ok(new);
     }
+
     Ok(ParsedCrl {
         this_update: stored.this_update_s,
         scope: stored.identity.clone(),
@@ -368,12 +376,14 @@ fn store(
         refresh_problem: old.refresh_problem,
         identity: parsed.identity(),
     };
+
     if (crl.bucket_count, &crl.serials_hash) != (old.bucket_count, &old.serials_hash) {
         let mut buckets = vec![Vec::new(); bucket_count];
         for serial in parsed.serials {
             let index = bucket_index(&serial, crl.bucket_count);
             buckets[index as usize].push(serial);
         }
+
         for (index, serials) in buckets.iter().enumerate() {
             request.put((name, &index.to_string()), &Bucket::new(serials))?;
         }
@@ -381,5 +391,6 @@ fn store(
             request.delete::<Bucket>((name, &index.to_string()));
         }
     }
+
     request.put(name, &crl)
 }

@@ -77,12 +77,14 @@ pub(crate) fn parse_file(file: &CrlFile) -> Option<ParsedCrl> {
             crls.map(|block| block.der.as_slice()).collect()
         }
     };
+
     let bundles: Vec<_> = file
         .trusted
         .iter()
         .filter_map(|text| Bundle::decode(text))
         .collect();
     let trusted: Vec<_> = bundles.iter().filter_map(Bundle::parse).flatten().collect();
+
     let mut all = ParsedCrl {
         is_verified: crls.len() == 1,
         ..ParsedCrl::default()
@@ -90,6 +92,7 @@ pub(crate) fn parse_file(file: &CrlFile) -> Option<ParsedCrl> {
     for crl in &crls {
         add_crl(crl, &trusted, &mut all)?;
     }
+
     all.serials.sort_unstable();
     all.serials.dedup();
     (!crls.is_empty()).then_some(all)
@@ -102,6 +105,7 @@ fn add_crl(der: &[u8], trusted: &[Certificate<'_>], all: &mut ParsedCrl) -> Opti
     all.scope.extend(crl.issuer);
     let critical = crl.extensions.0.iter().filter(|one| one.is_critical);
     all.scope.extend(critical.flat_map(|one| one.der));
+
     let signer = trusted
         .iter()
         .find(|ca| ca.is_ca() && ca.fields.subject == crl.issuer && ca.has_signed(&crl.signed));
@@ -111,6 +115,7 @@ fn add_crl(der: &[u8], trusted: &[Certificate<'_>], all: &mut ParsedCrl) -> Opti
         .authority_key_id()
         .or(signer.map(|ca| ca.fields.public_key));
     all.signer.extend(key.unwrap_or_default());
+
     for entry in crl.entries {
         let serial = entry.serial.content;
         if serial.len() > CERT_SERIAL_BYTES_MAX {
@@ -118,5 +123,6 @@ fn add_crl(der: &[u8], trusted: &[Certificate<'_>], all: &mut ParsedCrl) -> Opti
         }
         all.serials.push(without_leading_zeros(serial).to_vec());
     }
+
     Some(())
 }

@@ -55,6 +55,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
     let rejected = |rejection| login_error(request, &config, rejection);
     let client = Client::from_request(request).map_err(rejected)?;
+
     let name = request.text(&NAME)?.unwrap_or_default().to_lowercase();
     let roles = if name.is_empty() {
         all_roles(request)?
@@ -79,6 +80,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             Err(rejection) => most_specific = most_specific.max(rejection),
         }
     }
+
     Err(rejected(most_specific))
 }
 
@@ -120,6 +122,7 @@ fn new_login(
     if config.alias_metadata {
         token_params.alias_meta = token_params.meta.clone();
     }
+
     let renewal = Renewal {
         role: role_name,
         alias: alias(leaf)?,
@@ -130,6 +133,7 @@ fn new_login(
             None => Vec::new(),
         },
     };
+
     Ok(Login {
         renewal: renewal.encode_to_vec(),
         alias: renewal.alias,
@@ -164,10 +168,12 @@ fn metadata(role_name: &str, role: &Role, leaf: &Certificate<'_>) -> Result<Meta
         ),
     ];
     let standard = standard.map(|(key, value)| (key.to_owned(), value));
+
     let extensions = role.allowed_metadata_extensions.iter().filter_map(|oid| {
         let text = extension_text(leaf.extension(oid)?).unwrap_or_default();
         Some((oid.replace('.', "-"), text))
     });
+
     Meta::new(standard.into_iter().chain(extensions)).map_err(|error| {
         let field = Role::FIELD.allowed_metadata_extensions.name;
         RequestError::invalid(format!(
@@ -189,6 +195,7 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
     let role = request
         .get::<Role>(&stored.role)?
         .ok_or_else(not_renewable)?;
+
     let crls = Crls::load(request)?;
     let presented = request.context.client_certificates.first();
     let rejection = if Config::load(request)?.disable_binding {
@@ -204,6 +211,7 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
              for; present that certificate, or log in again",
         ));
     };
+
     match rejection {
         // The client should try again, because the responder may recover before the token expires.
         Some(rejection @ Rejection::Ocsp(_)) => {

@@ -128,6 +128,7 @@ impl OcspSettings {
         };
         // OCSPRequest, TBSRequest, the list of requests, and its one Request.
         let body = (0..4).fold(id, |inner, _| sequence(&[&inner]));
+
         let urls = if self.servers.is_empty() {
             responder_urls(leaf)
         } else {
@@ -139,6 +140,7 @@ impl OcspSettings {
                  ocsp_servers_override",
             ));
         }
+
         let trusted = self.trusted();
         let query = Query {
             leaf,
@@ -147,6 +149,7 @@ impl OcspSettings {
             max_age_s: Some(self.max_age_s).filter(|seconds| *seconds > 0),
             now: request.context.now,
         };
+
         let mut worst = Status::Good;
         for url in urls {
             let limits = Download {
@@ -163,11 +166,13 @@ impl OcspSettings {
                     "the responder rejected the request, or its response is too large",
                 ),
             };
+
             if status == Status::Revoked || status == Status::Good && !self.query_all {
                 return Ok(status);
             }
             worst = worst.max(status);
         }
+
         Ok(worst)
     }
 }

@@ -60,22 +60,26 @@ impl Query<'_> {
             [INTERNAL_ERROR | TRY_LATER] => return Some(Status::Outage),
             _ => return Some(Status::Unverified("the responder rejected the request")),
         }
+
         let typed = asn1::parse_sequence(fields.get(1)?.content_of(constructed(0))?)?;
         let [kind, basic] = typed[..] else {
             return None;
         };
         kind.oid().filter(|id| *id == rfc6960::ID_PKIX_OCSP_BASIC)?;
+
         let basic = asn1::parse_sequence(basic.content_of(OCTET_STRING)?)?;
         let (signed, included) = basic.split_at_checked(3)?;
         let included = match included.first() {
             Some(list) => asn1::parse_sequence(list.content_of(constructed(0))?)?,
             None => Vec::new(),
         };
+
         let signed = Signed::from_fields(signed)?;
         if !self.is_authentic(&signed, &included) {
             let problem = "the response is not signed by a trusted responder";
             return Some(Status::Unverified(problem));
         }
+
         self.read_data(signed.body)
     }
 
@@ -110,6 +114,7 @@ impl Query<'_> {
                 ));
             }
         }
+
         let extensions = optional.iter().chain(data.last());
         for list in extensions.filter_map(|field| field.content_of(constructed(1))) {
             let is_unknown = |one: &Extension<'_>| {
@@ -120,6 +125,7 @@ impl Query<'_> {
                 return Some(Status::Unverified(problem));
             }
         }
+
         let next_update = match optional.iter().find(|field| field.tag == constructed(0)) {
             Some(field) => Element::parse(field.content)?.time()?,
             None => u64::MAX,
@@ -131,6 +137,7 @@ impl Query<'_> {
             && self
                 .max_age_s
                 .is_none_or(|max| now.saturating_sub(this_update) <= max);
+
         Some(if is_current {
             Status::Good
         } else {

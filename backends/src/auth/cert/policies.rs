@@ -65,15 +65,18 @@ pub(super) fn are_satisfied(chain: &[&Certificate<'_>]) -> Option<bool> {
         inhibit_any: u64::MAX,
     };
     countdowns.restrict(&ca.fields.extensions)?;
+
     let mut own = asserted(&ca.fields.extensions)?;
     if own.is_empty() {
         own.insert(ANY_POLICY);
     }
     let mut expected = mapped(&own, &ca.fields.extensions, true)?;
+
     for (certificate, number) in below.iter().zip(1..) {
         let fields = &certificate.fields;
         let is_leaf = number == below.len();
         let is_rollover = !is_leaf && fields.subject == fields.issuer;
+
         let mut valid = asserted(&fields.extensions)?;
         let asserts_any = valid.remove(ANY_POLICY) && (countdowns.inhibit_any > 0 || is_rollover);
         valid.retain(|policy| expected.contains(policy) || expected.contains(ANY_POLICY));
@@ -85,11 +88,13 @@ pub(super) fn are_satisfied(chain: &[&Certificate<'_>]) -> Option<bool> {
         } else {
             mapped(&valid, &fields.extensions, countdowns.inhibit_mapping > 0)?
         };
+
         if !is_rollover {
             countdowns.count_certificate();
         }
         countdowns.restrict(&fields.extensions)?;
     }
+
     Some(countdowns.require_policy > 0 || !expected.is_empty())
 }
 

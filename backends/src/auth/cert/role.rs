@@ -83,6 +83,7 @@ impl Role {
                 problem,
             ));
         }
+
         let oids = &self.allowed_metadata_extensions;
         if oids.len() > CERT_METADATA_EXTENSIONS_MAX || !oids.iter().all(|oid| is_oid(oid)) {
             let problem = format!(
@@ -94,6 +95,7 @@ impl Role {
                 problem,
             ));
         }
+
         self.check_rollback(request)
     }
 

@@ -89,6 +89,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             problem,
         ));
     }
+
     // The stored ID belongs to the previous organization on the previous server.
     if (config.organization != organization || config.base_url != base_url)
         && !request.is_given(&Config::FIELD.organization_id)
@@ -104,6 +105,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             RequestError::argument(Config::FIELD.organization_id.name, problem)
         })?;
     }
+
     request.put("", &config)?;
     Ok(Reply::default())
 }

@@ -37,6 +37,7 @@ impl Member {
         if token.is_empty() || !token.chars().all(|c| c.is_ascii_graphic()) {
             return Err(LOGIN_DENIED.with_cause("the GitHub token is malformed"));
         }
+
         let get = |path: &str| {
             let found = fetch(request, config, path, Some(token))?;
             found.ok_or(
@@ -45,10 +46,12 @@ impl Member {
             )
         };
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+
         let name = text(&get("user")?["login"]);
         if name.is_empty() {
             return Err(unexpected_response());
         }
+
         let mut organization = None;
         if token.starts_with(FINE_GRAINED_PREFIX) {
             let path = format!("user/memberships/orgs/{}", config.organization);
@@ -57,6 +60,7 @@ impl Member {
                 "the user is not a member of the organization, or the fine-grained token does \
                  not belong to the organization or lacks read access to its members",
             ))?;
+
             // An invited user's membership is pending.
             let found = &membership["organization"];
             if membership["state"] == "active" && is_configured_org(found, config) {
@@ -75,6 +79,7 @@ impl Member {
         }
         let organization = organization
             .ok_or(LOGIN_DENIED.with_cause("the user is not a member of the organization"))?;
+
         let mut teams = Vec::new();
         for_each_page(|page| {
             let found = get(&format!("user/teams?{page}"))?;
@@ -86,6 +91,7 @@ impl Member {
             Ok(!page_teams.is_empty())
         })?;
         teams.retain(|name| !name.is_empty());
+
         Ok(Self {
             name,
             organization,
@@ -122,6 +128,7 @@ pub(super) fn fetch(
     if let Some(token) = token {
         headers.push(header("authorization", &format!("Bearer {token}")));
     }
+
     let (status, body) = request.call_https(HttpsRequest {
         method: "GET",
         url: format!("{}/{path}", config.server()),
@@ -129,6 +136,7 @@ pub(super) fn fetch(
         body: Zeroizing::default(),
         ca_certs: config.ca_cert.clone(),
     })?;
+
     let body = serde_json::from_slice::<Value>(body).ok();
     let message = body.as_ref().and_then(|body| body["message"].as_str());
     // GitHub uses the same status for rate limiting and for denied access.
@@ -136,6 +144,7 @@ pub(super) fn fetch(
         let text = text.to_lowercase();
         RATE_LIMIT_PHRASES.iter().any(|words| text.contains(words))
     });
+
     match (status, body) {
         (200, Some(body)) => Ok(Some(body)),
         (401 | 403 | 404, Some(_)) if !is_limited => Ok(None),

@@ -197,6 +197,7 @@ fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestErro
     let config = request.get::<Config>("")?;
     let config = config.filter(|config| config.server() == renewal.server);
     let config = config.ok_or_else(not_renewable)?;
+
     let member = Member::find(request, &config, &token);
     let member = member.map_err(|error| {
         if error.reason == LOGIN_DENIED.reason {
@@ -205,6 +206,7 @@ fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestErro
             error
         }
     })?;
+
     if LOGINS.normalize_name(&member.name) == renewal.user {
         login(request, &config, member, &token)
     } else {
@@ -222,12 +224,14 @@ fn login(
     let team_policies = map::policies::<Team>(request, &member.teams)?;
     let user_policies = map::policies::<User>(request, std::slice::from_ref(&member.name))?;
     params.policies = params.policies.union(&team_policies).union(&user_policies);
+
     let user = LOGINS.normalize_name(&member.name);
     let entries = [("username", &member.name), ("org", &member.organization)];
     let meta = Meta::new(entries.map(|(key, value)| (key.to_owned(), value.clone())));
     params.meta = meta.map_err(|error| RequestError::argument(TOKEN.name, error))?;
     params.display_name = member.name;
     params.group_aliases = Some(member.teams);
+
     Ok(Login {
         renewal: Renewal {
             token: token.to_owned(),

@@ -143,6 +143,7 @@ impl Claims {
             invalid_token("no issued at (iat), not before (nbf) or expiration time (exp) claim")
         })?;
         let start = start.unwrap_or(end - lead);
+
         let skew = leeway(role.clock_skew_leeway, JWT_CLOCK_SKEW_SECONDS_DEFAULT);
         let now = now.get() as f64 / 1_000.0;
         if now + skew < start {

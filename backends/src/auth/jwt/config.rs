@@ -192,6 +192,7 @@ impl Config {
     fn check(&self, _: &Request<'_>) -> Result<(), RequestError> {
         let invalid =
             |field: Field, problem: &str| Err(RequestError::argument(field.name, problem));
+
         let key_sources = [
             !self.public_keys.is_empty(),
             !self.jwks.url.is_empty(),
@@ -204,6 +205,7 @@ impl Config {
                  must be set",
             ));
         }
+
         if self.client_id.is_empty() != self.client_secret.expose().is_empty() {
             return Err(RequestError::invalid(
                 "both oidc_client_id and oidc_client_secret must be set for OIDC",
@@ -216,12 +218,14 @@ impl Config {
             let problem = format!("must be the issuer URL, without {DISCOVERY_PATH} or a query");
             return invalid(Config::FIELD.discovery_url, &problem);
         }
+
         if !self.jwks_pairs.is_empty() && !self.jwks.ca_pem.is_empty() {
             return invalid(
                 KeySetUrl::FIELD.ca_pem,
                 "must be set inside each entry of jwks_pairs",
             );
         }
+
         let supported = algorithm_names();
         if !self
             .algorithms
@@ -231,6 +235,7 @@ impl Config {
             let problem = format!("must contain only {}", supported.join(", "));
             return invalid(Config::FIELD.algorithms, &problem);
         }
+
         if !self
             .oidc_response_types
             .iter()
@@ -247,6 +252,7 @@ impl Config {
                 "must be form_post for the response type id_token",
             );
         }
+
         check_public_keys(&self.public_keys)
     }
 
@@ -281,6 +287,7 @@ fn check_public_keys(entries: &[String]) -> Result<(), RequestError> {
             problem,
         ));
     }
+
     Ok(())
 }
 
@@ -344,6 +351,7 @@ fn check_provider(request: &Request<'_>, config: &Config) -> Result<Vec<String>,
             }
         }
     }
+
     let mut warnings = Vec::new();
     for (index, source) in config.key_set_urls().iter().enumerate() {
         let field = if config.jwks_pairs.is_empty() {
@@ -354,11 +362,13 @@ fn check_provider(request: &Request<'_>, config: &Config) -> Result<Vec<String>,
         let set = provider.key_set(source, false)?.map_err(|problem| {
             RequestError::argument(&field, format!("error checking jwks URL: {problem}"))
         })?;
+
         let mut keys = set.keys.iter().filter_map(PublicKey::from_jwk);
         if !keys.any(|key| key.is_supported()) {
             warnings.push(format!("{field}: the key set has no supported signing key"));
         }
     }
+
     Ok(warnings)
 }
 
@@ -385,6 +395,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         .public_keys
         .iter()
         .try_for_each(|key| rollback::check_bundle(request, key))?;
+
     let mut warnings = Vec::new();
     for (field, url) in config.urls() {
         let url = HttpUrl::parse(url).map_err(|problem| RequestError::argument(field, problem))?;
@@ -395,6 +406,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             ));
         }
     }
+
     warnings.extend(config.provider_config.check(config.google_key.expose())?);
     if !request
         .boolean(&Config::FIELD.skip_jwks_validation)?
@@ -402,6 +414,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     {
         warnings.extend(check_provider(request, &config)?);
     }
+
     request.put("", &config)?;
     Ok(Reply {
         warnings,

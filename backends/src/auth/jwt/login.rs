@@ -71,9 +71,11 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
     let name = role_name(request, &config)?;
     let jwt = Zeroizing::new(request.text(&JWT)?.unwrap_or_default());
+
     // Verify the signature first, so that a forged token reveals nothing about the roles.
     let mut claims = Provider::cached(request, &config).verify(&jwt)?;
     claims.check_issuer(&config.bound_issuer)?;
+
     let role = find_role(request, &name)?;
     if !role.is_for_jwt {
         return Err(RequestError::argument(
@@ -81,12 +83,14 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "role with oidc role_type is not allowed; use the OIDC login, or set role_type=jwt",
         ));
     }
+
     claims.check_times(&role, request.context.now)?;
     if role.bound_audiences.is_empty() && claims.has_any_audience() {
         return Err(invalid_token(
             "audience claim found in JWT but no audiences bound to the role",
         ));
     }
+
     let graph_token = Zeroizing::new(request.text(&GRAPH_TOKEN)?.unwrap_or_default());
     let mut warnings = Vec::new();
     let access_token = match graph_token.trim() {
@@ -107,6 +111,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     };
     directory::add_claims(request, (&config, &role), access_token, &mut claims)?;
+
     Ok(Reply {
         login: Some(authorize(request, &name, &role, &claims)?),
         warnings,
@@ -122,15 +127,18 @@ pub(super) fn authorize(
     claims: &Claims,
 ) -> Result<Login, RequestError> {
     claims.check_bindings(role)?;
+
     let user = claims.user(role)?.to_owned();
     let mut metadata = claims.mapped(role)?;
     metadata.push((ROLE_METADATA_KEY.to_owned(), name.to_owned()));
     let metadata = Meta::new(metadata)
         .map_err(|error| RequestError::invalid(format!("error mapping claims: {error}")))?;
+
     let groups = claims.groups(role)?;
     if groups.len() >= JWT_SLOW_GROUPS_MIN {
         request.begin_slow_plan()?;
     }
+
     let renewal = Renewal {
         role: name.to_owned(),
         user: user.clone(),

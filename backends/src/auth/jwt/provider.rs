@@ -263,6 +263,7 @@ impl<'r, 'a> Provider<'r, 'a> {
                 Err(_) => unavailable.push(source),
             }
         }
+
         let mut failure = None;
         for source in cached.into_iter().chain(unavailable) {
             let set = self.key_set(source, true)?;
@@ -272,6 +273,7 @@ impl<'r, 'a> Provider<'r, 'a> {
                 Err(problem) => failure = Some(problem),
             }
         }
+
         Ok(failure.map_or(Ok(None), Err))
     }
 }

@@ -167,12 +167,14 @@ impl Role {
     fn check(&self, name: &str) -> Result<(), RequestError> {
         let invalid =
             |field: Field, problem: &str| Err(RequestError::argument(field.name, problem));
+
         if self.user_claim.is_empty() {
             return invalid(
                 Self::FIELD.user_claim,
                 "a user claim must be defined on the role",
             );
         }
+
         let Ok(bound_claims) = self.bound_claims() else {
             return invalid(Self::FIELD.bound_claims, "must be an object");
         };
@@ -190,6 +192,7 @@ impl Role {
                 return invalid(Self::FIELD.bound_claims, problem);
             }
         }
+
         let mut keys = BTreeSet::from([ROLE_METADATA_KEY]);
         if !self.claim_mappings.values().all(|key| keys.insert(key)) {
             let problem = "each metadata key can be used once, and \"role\" is reserved";
@@ -198,6 +201,7 @@ impl Role {
         if let Err(error) = Meta::new(keys.iter().map(|key| (key.to_string(), name.to_owned()))) {
             return invalid(Self::FIELD.claim_mappings, &error.to_string());
         }
+
         if self.poll_interval > OIDC_POLL_SECONDS_MAX {
             let problem = format!("must be at most {OIDC_POLL_SECONDS_MAX} seconds");
             return invalid(Self::FIELD.poll_interval, &problem);
@@ -208,6 +212,7 @@ impl Role {
                 "must be set if role_type is oidc or unspecified",
             );
         }
+
         let is_unbound = self.bound_audiences.is_empty()
             && self.bound_subject.is_empty()
             && bound_claims.is_empty()

@@ -69,6 +69,7 @@ impl Claims {
                 secret: text(&claims["kubernetes.io/serviceaccount/secret.name"]),
             }
         };
+
         let is_complete = [&account.namespace, &account.name, &account.uid]
             .iter()
             .all(|part| !part.is_empty());

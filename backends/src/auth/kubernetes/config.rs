@@ -131,6 +131,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         .keys
         .iter()
         .try_for_each(|key| rollback::check_pem(request, key))?;
+
     // Nodes before version 5 skip these keys, and so would deny the logins that others allow.
     let is_new_type = |key: PublicKey| !key.is_for_any(&["RS256", "ES256", "ES384"]);
     let keys = signature::pem_blocks(&config.keys);
@@ -141,6 +142,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let feature = "a P-521 or Ed25519 key in pem_keys";
         cluster_version::require(request.context.view, ClusterVersion::V5, feature)?;
     }
+
     let written_host = std::mem::take(&mut config.host);
     if !written_host.is_empty() {
         config.host = https_server::url(&Config::FIELD.host, &written_host)?;
@@ -151,6 +153,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if written_host != config.host && is_at_least(request.context.view, ClusterVersion::V3) {
         config.written_host = Some(written_host);
     }
+
     request.put("", &config)?;
     Ok(Reply::default())
 }

@@ -148,6 +148,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let jwt = Zeroizing::new(request.text(&JWT)?.unwrap_or_default());
     let jwt = jwt.trim();
     let role = role::normalize_name(&request.text(&ROLE)?.unwrap_or_default());
+
     let claims = if config.keys.is_empty() {
         claims::parse_unverified(jwt)
     } else {
@@ -156,6 +157,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let claims = claims.ok_or(LOGIN_DENIED.with_cause(
         "the JWT is not a service account token, or is not signed by any key in pem_keys",
     ))?;
+
     let found = request.get::<Role>(&role)?;
     let audience = found.as_ref().map_or("", |role| role.audience.as_str());
     if config.host.is_empty() {
@@ -164,6 +166,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         review::check(request, &config, jwt, &claims, audience)?;
     }
     config.check_issuer(&claims)?;
+
     let found = found.ok_or(LOGIN_DENIED.with_cause("the Kubernetes auth role does not exist"))?;
     found.check_name(&claims.account.name)?;
     found.check_audience(&claims.audiences)?;
@@ -198,6 +201,7 @@ fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestErro
     let config = config
         .filter(|config| config.host == stored.cluster)
         .ok_or_else(not_renewable)?;
+
     let found = request
         .get::<Role>(&stored.role)?
         .ok_or_else(not_renewable)?;
@@ -230,10 +234,12 @@ fn login(stored: Renewal, role: &Role) -> Result<Login, RequestError> {
         let meta = Meta::new(pairs);
         meta.map_err(|error| RequestError::argument(ROLE.name, error))
     };
+
     let mut params = role.token.to_params()?;
     params.display_name = format!("{}-{}", account.namespace, account.name);
     params.alias_meta = meta(entries.to_vec())?;
     params.meta = meta([&entries[..], &[("role".to_owned(), name.clone())]].concat())?;
+
     Ok(Login {
         alias: if role.alias_by_name {
             format!("{}/{}", account.namespace, account.name)

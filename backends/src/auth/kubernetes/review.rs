@@ -54,6 +54,7 @@ pub fn check(
         UNREACHABLE
             .with_cause("Kubernetes returned an invalid response to the TokenReview request"),
     )?;
+
     let review_status = &body["status"];
     let account = &claims.account;
     let username = format!(

@@ -113,6 +113,7 @@ pub(super) fn group_names(config: &Config, account: &LdapAccount) -> BTreeSet<St
         let found = components.find(|(name, _)| is_common_name(name));
         found.map_or_else(|| text.to_owned(), |(_, value)| value)
     };
+
     let mut names = BTreeSet::new();
     for entry in &account.groups {
         // Vault matches the attribute's case. Ignoring it could select other groups.
@@ -123,6 +124,7 @@ pub(super) fn group_names(config: &Config, account: &LdapAccount) -> BTreeSet<St
             names.insert(group_name(&entry.dn));
         }
     }
+
     names.remove("");
     names
 }

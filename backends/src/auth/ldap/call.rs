@@ -51,10 +51,12 @@ impl Config {
                 return Err(NOT_CONFIGURED.with_message(message));
             }
         };
+
         let client_identity = match self.client_tls_key.expose() {
             [] => Vec::new(),
             key => [self.client_tls_cert.as_bytes(), b"\n", key].concat(),
         };
+
         let defaults = Self::with_defaults();
         let timeout = |seconds, default| match seconds {
             0 => Duration::from_secs(default),
@@ -62,6 +64,7 @@ impl Config {
         };
         let mut modes = (0..).zip(DEREFERENCE_MODES);
         let mode = modes.find(|(_, name)| **name == self.dereference_aliases);
+
         Ok(LdapServer {
             urls: self.urls(),
             start_tls: self.starttls,
@@ -89,11 +92,13 @@ impl Config {
         } else {
             (self.userattr.as_str(), username.clone())
         };
+
         let filter = self.user_filter()?.0.replace(&username, &name);
         let filter = filter.replace(&placeholder(USER_ATTRIBUTE), attribute);
         if self.searches_first() || !has_domain {
             return Ok(FilterTemplate(filter));
         }
+
         let mut by_name = format!("({attribute}={name})");
         let is_default_filter = filter == by_name;
         if self.enable_samaccountname_login {

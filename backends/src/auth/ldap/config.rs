@@ -255,12 +255,14 @@ impl Config {
             let feature = "a filter with (!a=b) instead of (!(a=b))";
             cluster_version::require(request.context.view, ClusterVersion::V6, feature)?;
         }
+
         let certificate = &self.client_tls_cert;
         let key = self.client_tls_key.expose();
         if certificate.is_empty() != key.is_empty() {
             let message = "both client_tls_cert and client_tls_key must be set";
             return Err(RequestError::invalid(message));
         }
+
         let fields = Self::FIELD;
         let mut tls_urls = self.urls();
         check_certificates(&fields.client_tls_cert, certificate.clone())?;
@@ -302,6 +304,7 @@ impl Config {
                  entity",
             ),
         ];
+
         let warnings = warnings.into_iter().filter(|(applies, _)| *applies);
         warnings.map(|(_, warning)| warning.to_owned()).collect()
     }

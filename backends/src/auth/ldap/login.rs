@@ -58,11 +58,13 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let problem = "must not start or end with a space";
         return Err(RequestError::argument("username", problem));
     }
+
     // A directory treats a bind without a password as anonymous, and reports success.
     let password = Zeroizing::new(request.text(&PASSWORD)?.unwrap_or_default());
     if password.is_empty() {
         return Err(RequestError::argument(PASSWORD.name, "must not be empty"));
     }
+
     require_same_config(request, &config)?;
     if !config
         .token
@@ -76,6 +78,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let call = config.call(&username, Some(password))?;
     let mut name = username.clone();
     check_lockout(request, &config, &name)?;
+
     // An account with several usernames has one lockout count, so find it before the bind.
     if config.searches_first() && call.user_filter.username_items().len() > 1 {
         let lookup = LdapCall {
@@ -91,6 +94,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             check_lockout(request, &config, &name)?;
         }
     }
+
     let account = match call_directory(request, call)? {
         LdapOutcome::Found(account) => account,
         outcome => {
@@ -98,12 +102,14 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             return Err(count_failure(request, &name, is_found)?);
         }
     };
+
     let alias = names::alias(request, &config, &username, account)?;
     if alias.is_disabled {
         // The password was correct.
         request.cancel_login_attempt();
         return Err(TokenError::WrongCredentials.into());
     }
+
     Ok(Reply {
         login: Some(login(request, &config, &username, alias.name, account)?),
         ..Reply::default()
@@ -154,6 +160,7 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
              cannot be found; log in again",
         )
     };
+
     let username = Renewal::decode(renewal).map_err(|_| no_login())?.username;
     let config = request.get::<Config>("")?.ok_or_else(no_login)?;
     let outcome = match call_directory(request, config.call(&username, None)?) {
@@ -163,12 +170,14 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
         }
         outcome => outcome?,
     };
+
     match outcome {
         LdapOutcome::Found(account) if !account::is_disabled(account, request.context.now) => {
             let alias = names::alias(request, &config, &username, account)?;
             if alias.is_disabled {
                 return Err(changed());
             }
+
             let login = login(request, &config, &username, alias.name, account)?;
             (login.renewal == renewal)
                 .then_some(login)
@@ -241,16 +250,19 @@ fn login(
         username: username.to_owned(),
         fingerprint: fingerprint(config, &alias, &account.user, &groups),
     };
+
     let mappings = names::mappings(request, config, username, account)?;
     groups.extend(mappings.iter().flat_map(|user| user.groups.iter().cloned()));
     if groups.len() > LDAP_GROUPS_QUICK_MAX {
         request.begin_slow_plan()?;
     }
+
     let mut params = config.token.to_params()?;
     let mapped_policies = mapping::policies(request, config, mappings, &groups)?;
     params.policies = params.policies.union(&mapped_policies);
     params.group_aliases = Some(groups.into_iter().collect());
     params.display_name = username.to_owned();
+
     let meta = |entries: &[(&str, &str)]| {
         let entries = entries.iter();
         Meta::new(entries.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())))
@@ -262,6 +274,7 @@ fn login(
         ("rawUsername", username),
         ("effectiveUsername", &alias),
     ])?;
+
     Ok(Login {
         alias,
         token_params: params,

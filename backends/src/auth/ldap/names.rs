@@ -47,6 +47,7 @@ pub(super) fn alias(
             is_disabled |= entity.disabled;
         }
     }
+
     // A name that another entry also claims selects no entity, but must still deny the login.
     if !account.ambiguous_usernames.is_empty() {
         for name in alias_names(
@@ -60,6 +61,7 @@ pub(super) fn alias(
             is_disabled |= entity.is_some_and(|entity| entity.disabled);
         }
     }
+
     let Some(name) = existing.or(names.first()).cloned() else {
         let problem = "the user's entry has no readable value for userattr";
         request.log_failure(format!("LDAP login failed: {problem}"));
@@ -109,6 +111,7 @@ pub(super) fn mappings(
     let names = own.iter().chain(&account.usernames).map(String::as_str);
     let names = names.chain([username]);
     let names: BTreeSet<_> = names.map(|name| config.mapping_name(name)).collect();
+
     for name in &account.ambiguous_usernames {
         let name = config.mapping_name(name);
         if !names.contains(&name) && request.get::<User>(name.as_str())?.is_some() {
@@ -117,6 +120,7 @@ pub(super) fn mappings(
             return Err(external_rejection(&problem));
         }
     }
+
     let mut mappings = Vec::new();
     for name in names {
         mappings.extend(request.get::<User>(name.as_str())?);

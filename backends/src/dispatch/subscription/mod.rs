@@ -176,6 +176,7 @@ impl<'a> Subscriber<'a> {
         {
             return None;
         }
+
         let (_, operation) = kind.name.split_once('/')?;
         let mut metadata = vec![
             ("modified", "true".to_owned()),
@@ -188,6 +189,7 @@ impl<'a> Subscriber<'a> {
         if kind.read_prefix == "data" {
             metadata.push(("current_version", change.latest_version.to_string()));
         }
+
         let versions_field = match kind.endpoint_prefix {
             "delete" => Some("deleted_versions"),
             "undelete" => Some("undeleted_versions"),
@@ -196,6 +198,7 @@ impl<'a> Subscriber<'a> {
         };
         let versions = |field| (field, serde_json::json!(change.versions).to_string());
         metadata.extend(versions_field.map(versions));
+
         Some(Notification {
             event_type: kind.name,
             mount,

@@ -85,6 +85,7 @@ impl WatchTarget {
         if change.mount != self.mount.id || !is_watched {
             return Vec::new();
         }
+
         let event = |version: u64| WatchEvent {
             operation: Some(change.operation),
             name: change.name.clone(),
@@ -99,6 +100,7 @@ impl WatchTarget {
             at: Some(change.at),
             stored_version: version,
         };
+
         if change.versions.is_empty() {
             vec![event(0)]
         } else {
@@ -122,6 +124,7 @@ impl WatchTarget {
         } else {
             (vec![self.name.clone()], String::new())
         };
+
         let mut events = Vec::new();
         for name in names {
             let Some(latest) = self.latest(context, &name)? else {
@@ -138,6 +141,7 @@ impl WatchTarget {
                 stored_version: latest.version,
             });
         }
+
         Ok((events, next_page))
     }
 
@@ -158,6 +162,7 @@ impl WatchTarget {
             body: &body,
             calls: &calls,
         });
+
         match reply {
             Err(error) if error.reason == NOT_FOUND.reason => Ok(Default::default()),
             Err(error) => Err(error),
@@ -188,6 +193,7 @@ impl WatchTarget {
         if !has_value || !event.is_latest || event.is_deleted {
             return Ok(None);
         }
+
         let latest = self.latest(context, event.name.as_str())?;
         let parameters = match latest.filter(|latest| latest.since_revision <= event.revision) {
             Some(latest) if latest.version == event.stored_version => String::new(),
@@ -196,6 +202,7 @@ impl WatchTarget {
             Some(_) if self.support.has_versions => format!("{{\"version\":{}}}", event.version),
             _ => return Ok(None),
         };
+
         let path = self.read_path(event.name.as_str());
         let permitted = permit(context, caller, &path, Verb::Read, parameters.as_bytes());
         let Some((target, permit)) = unless_denied(permitted)? else {
@@ -206,6 +213,7 @@ impl WatchTarget {
             Err(error) if error.kind == ErrorKind::Storage => return Err(error),
             _ => return Ok(None),
         };
+
         let data = if self.support.has_versions {
             data_field(&reply.data)
         } else {

@@ -98,6 +98,7 @@ impl WatchTarget {
         if caller.is_use_limited() {
             return Err(USE_LIMITED);
         }
+
         let literal = request.action()?;
         let target = Self::resolve(context, request, &literal.path);
         let mount = match &target {
@@ -105,10 +106,12 @@ impl WatchTarget {
             Err(_) if request.mount.is_empty() => request.path(),
             Err(_) => request.mount(),
         };
+
         // Only a caller with some access to a mount may learn whether it exists, and its type.
         if !caller.entry().acl(context)?.allows_any_under(mount) {
             authorize(context, caller, literal)?;
         }
+
         let target = target?;
         let path = if target.is_prefix {
             target.list_path(&target.name)
@@ -131,6 +134,7 @@ impl WatchTarget {
         if !request.mount.is_empty() && request.mount() != route.mount.path.as_str() {
             return Err(MountError::NotFound.into());
         }
+
         let support = WatchSupport::for_mount(&route.mount).ok_or(NOT_WATCHABLE)?;
         let segments = match route.subpath.as_slice() {
             all if !request.mount.is_empty() || support.read_prefix.is_empty() => all,
@@ -138,6 +142,7 @@ impl WatchTarget {
             _ => return Err(NOT_WATCHABLE),
         };
         let name = segments.join("/");
+
         let problem = match (segments.len(), request.is_prefix) {
             (0, true) => None,
             (0, false) => Some("is required, unless `prefix` is set".to_owned()),
@@ -187,6 +192,7 @@ impl WatchTarget {
         if !self.is_prefix {
             return Ok(true);
         }
+
         let acl = caller.entry().acl(context)?;
         let below = name.as_str().get(self.name.len()..).unwrap_or_default();
         let mut directory = self.list_path(&self.name);
@@ -199,6 +205,7 @@ impl WatchTarget {
             }
             directory = join(&[&directory, entry.trim_end_matches('/')]);
         }
+
         Ok(true)
     }
 

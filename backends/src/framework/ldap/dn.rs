@@ -74,6 +74,7 @@ fn value(text: &str) -> Option<(String, &str)> {
             length = value.len();
         }
     }
+
     value.truncate(length);
     Some((String::from_utf8(value).ok()?, text.get(index..)?))
 }

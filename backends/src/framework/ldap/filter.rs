@@ -135,6 +135,7 @@ fn copy_content<'a>(text: &'a str, depth: usize, output: &mut String) -> Option<
     if text.starts_with('(') {
         return copy_filter(text, depth, output);
     }
+
     output.push('(');
     let rest = match text.split_at_checked(1) {
         Some(("!", operand)) if !operand.trim_start().starts_with('(') => {
@@ -155,6 +156,7 @@ fn copy_content<'a>(text: &'a str, depth: usize, output: &mut String) -> Option<
             rest
         }
     };
+
     output.push(')');
     Some(rest)
 }

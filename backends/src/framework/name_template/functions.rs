@@ -29,10 +29,12 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
     let template = names.into_iter().fold(template, |template, name| {
         template.func(name, move |args| call_bounded_builtin(name, args))
     });
+
     let seconds = now.get() / 1_000;
     let millis = now.get();
     let map_arg =
         |args: &[Value], change: fn(&str) -> String| checked_text(change(&arg_text(args.first())));
+
     template
         .func("random", random_function(random))
         .func("uuid", uuid_function(random))
@@ -54,6 +56,7 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
             if value.len() <= length {
                 return Ok(string_value(value));
             }
+
             let prefix = truncate(&value, length - HASH_CHARS);
             let rest = value.strip_prefix(prefix).unwrap_or_default();
             Ok(string_value(format!(

@@ -245,12 +245,14 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "there can be at most {IDENTITY_KEYS_MAX} keys; delete one first"
         )));
     }
+
     let mut key = stored.unwrap_or_else(Key::with_defaults);
     let old_algorithm = key.algorithm.clone();
     let old_ttl = key.verification_ttl;
     // Verifiers can have the current key set for this long.
     let cached_until = now.saturating_add(key.cache_seconds().into());
     key.update(request)?;
+
     if key.verification_ttl < old_ttl && !key.versions.is_empty() {
         let roles = roles_using(request, name)?;
         if let Some((role, _)) = roles
@@ -267,6 +269,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
         key.tokens_expire_at = key.tokens_expire_at.max(now.saturating_add(old_ttl));
     }
+
     let mut reply = Reply::default();
     if !key.initialize(request)? && key.algorithm != old_algorithm {
         key.versions.truncate(1);
@@ -277,6 +280,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
                        fetch its key first; rotate the key to use it now";
         reply.warnings.push(warning.to_owned());
     }
+
     let latest = now.saturating_add(key.rotation_period).max(cached_until);
     key.rotates_at = key.rotates_at.min(latest);
     request.put(name, &key)?;
@@ -347,6 +351,7 @@ pub(super) fn published(request: &Request<'_>) -> Result<(Vec<Value>, u32), Requ
     if counts.sum::<usize>() > IDENTITY_VERSIONS_QUICK_MAX {
         request.begin_slow_plan()?;
     }
+
     let mut jwks = Vec::new();
     for (_, key) in &keys {
         for version in &key.versions {
@@ -360,6 +365,7 @@ pub(super) fn published(request: &Request<'_>) -> Result<(Vec<Value>, u32), Requ
             jwks.push(serde_json::from_str(&retired.jwk).map_err(|_| MALFORMED)?);
         }
     }
+
     // An empty set is not cached, because the first key signs as soon as it has a role.
     let cache_seconds = keys.iter().map(|(_, key)| key.cache_seconds()).min();
     Ok((jwks, cache_seconds.unwrap_or_default()))

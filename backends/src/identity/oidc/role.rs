@@ -95,6 +95,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     require_version(request)?;
     let mut role = find(request)?.unwrap_or_else(Role::with_defaults);
     role.update(request)?;
+
     let invalid_key = |problem: &str| RequestError::argument(Role::FIELD.key.name, problem);
     if role.key.is_empty() {
         return Err(invalid_key("is required"));
@@ -106,12 +107,14 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "a role's token ttl cannot be longer than the verification_ttl of the key it references",
         ));
     }
+
     if key.initialize(request)? {
         request.put(&role.key, &key)?;
     }
     if role.client_id.is_empty() {
         push_base62(request.random, CLIENT_ID_LENGTH, &mut role.client_id);
     }
+
     request.put(request.segment("name"), &role)?;
     Ok(Reply::default())
 }

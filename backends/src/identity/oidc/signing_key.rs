@@ -134,6 +134,7 @@ impl SigningKey {
                 json!({"kty": "EC", "crv": name, "x": encode(x), "y": encode(y)})
             }
         };
+
         jwk["use"] = json!("sig");
         jwk["kid"] = json!(self.id);
         jwk["alg"] = json!(self.algorithm);

@@ -47,6 +47,7 @@ pub(crate) fn render(
     if template.is_empty() {
         return Ok(Map::new());
     }
+
     let mut parts = template.split("{{");
     let mut literal = parts.next().unwrap_or_default();
     let mut text = literal.to_owned();
@@ -58,6 +59,7 @@ pub(crate) fn render(
             .split_once("}}")
             .ok_or_else(|| problem("lacks its closing }}"))?;
         let value = parameter(name.trim(), identity, now).ok_or_else(|| problem("is unknown"))?;
+
         let is_misplaced = if is_in_string {
             !value.is_number()
         } else {
@@ -68,10 +70,12 @@ pub(crate) fn render(
                 "must be a whole JSON value, without quotes around it",
             ));
         }
+
         literal = rest;
         text.extend([value.to_string().as_str(), rest]);
         check_size(&text)?;
     }
+
     check_size(&text)?;
     let claims: Map<String, Value> =
         serde_json::from_str(&text).map_err(|_| "is not a valid JSON object".to_owned())?;
@@ -113,6 +117,7 @@ fn parameter(name: &str, identity: &Identity, now: u64) -> Option<Value> {
             None => now.saturating_sub(seconds(offset.strip_prefix(".minus.")?)?),
         }));
     }
+
     let name = name.strip_prefix("identity.entity.")?;
     if let Some(rest) = name.strip_prefix("aliases.") {
         let (accessor, name) = rest.split_once('.')?;
@@ -125,6 +130,7 @@ fn parameter(name: &str, identity: &Identity, now: u64) -> Option<Value> {
                 .or_else(|| select(name, "custom_metadata", &alias.custom_metadata)),
         };
     }
+
     let groups = identity.groups.iter();
     match name {
         "id" => Some(json!(identity.id)),

@@ -61,11 +61,13 @@ fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "the role's ttl is 0, so its tokens would already be expired",
         ));
     }
+
     let Some(entity) = request.caller.and_then(|caller| caller.entry().identity()) else {
         return Err(RequestError::invalid(
             "no entity associated with the request's token; log in with an auth method",
         ));
     };
+
     let now = request.stable_now().as_seconds();
     let claims = template::render(&role.template, &entity, now)
         .map_err(|problem| RequestError::invalid(format!("the role's template {problem}")))?;
@@ -76,6 +78,7 @@ fn issue(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     claims["aud"] = json!(role.client_id);
     claims["iat"] = json!(now);
     claims["exp"] = json!(now.saturating_add(role.ttl));
+
     let token = key.current()?.sign(request, &claims.to_string())?;
     let data = json!({"token": token, "client_id": role.client_id, "ttl": role.ttl});
     Ok(Reply::json(data.to_string()))
@@ -102,6 +105,7 @@ fn why_inactive(request: &Request<'_>) -> Result<Option<&'static str>, RequestEr
     let Some(claims) = token.verify_with_jwks(&published(request)?.0) else {
         return Ok(Some("unable to validate the token signature"));
     };
+
     let audience = request.text(&CLIENT_ID)?.unwrap_or_default();
     let now = request.context.now.as_seconds();
     let is_reached = |time: &Value| time.as_f64().is_some_and(|time| time <= now as f64);
@@ -109,6 +113,7 @@ fn why_inactive(request: &Request<'_>) -> Result<Option<&'static str>, RequestEr
         Some(id) => identity::read(request.context, &id)?,
         None => None,
     };
+
     Ok(Some(match entity {
         _ if claims["iss"] != issuer => "error validating claims: invalid issuer claim (iss)",
         _ if !audience.is_empty() && claims["aud"] != audience => {

@@ -62,6 +62,7 @@ impl CredentialChain {
         if let Some(resolved) = cached.as_ref().filter(is_fresh) {
             return Ok(resolved.keys.clone());
         }
+
         let resolved = match self.resolve().await {
             Ok(resolved) => resolved,
             // If the refresh fails, use the cached credentials until they expire.
@@ -76,6 +77,7 @@ impl CredentialChain {
                     .ok_or(problem);
             }
         };
+
         *cached = Some(resolved.clone());
         Ok(resolved.keys)
     }
@@ -125,6 +127,7 @@ impl CredentialChain {
         if let Some(resolved) = self.try_environment()? {
             return Ok(resolved);
         }
+
         let profile = self.profile().await;
         profile.check()?;
         if let Some(resolved) = self.try_web_identity(&profile).await? {
@@ -136,6 +139,7 @@ impl CredentialChain {
         if let Some(resolved) = self.try_container().await? {
             return Ok(resolved);
         }
+
         self.try_imds().await.map_err(|problem| {
             format!(
                 "no AWS credentials found in the environment, shared files, web identity or \

@@ -31,12 +31,14 @@ pub fn login(
             zeroizing(header_value),
         ));
     }
+
     headers.extend(signature(
         keys,
         ("sts", &endpoint),
         &headers,
         BODY.as_bytes(),
     )?);
+
     let headers: BTreeMap<_, _> = headers
         .iter()
         .map(|(name, value)| (name, value.as_str()))

@@ -43,6 +43,7 @@ fn sign_request(
 ) -> Result<Vec<(String, Zeroizing<String>)>, String> {
     // The signing library assumes that the URL has a host.
     HttpUrl::parse(&endpoint.url).map_err(|problem| format!("invalid endpoint: {problem}"))?;
+
     let token = keys.session_token.as_ref();
     let identity = Credentials::new(
         &keys.id,
@@ -52,6 +53,7 @@ fn sign_request(
         PROVIDER,
     );
     let identity = identity.into();
+
     let parameters = v4::SigningParams::builder()
         .identity(&identity)
         .region(&endpoint.region)
@@ -60,11 +62,13 @@ fn sign_request(
         .settings(settings)
         .build()
         .map_err(|error| error.to_string())?;
+
     let headers = headers.iter();
     let headers = headers.map(|(name, value)| (name.as_str(), value.as_str()));
     let signed = SignableRequest::new(method, &endpoint.url, headers, SignableBody::Bytes(body));
     let signed = signed.and_then(|signed| sign(signed, &parameters.into()));
     let (instructions, _) = signed.map_err(|error| error.to_string())?.into_parts();
+
     let headers = instructions.headers();
     Ok(headers
         .map(|(name, value)| (name.to_owned(), Zeroizing::new(value.to_owned())))

@@ -139,6 +139,7 @@ pub fn parse_response(status: u16, body: &[u8]) -> Result<AwsValues, AwsError> {
         )
     });
     let values = AwsValues::new(values.collect());
+
     match status {
         200 if parsed.is_ok() => Ok(values),
         200 => Err(AwsError::OutcomeUnknown(

@@ -81,11 +81,13 @@ impl Bucket {
                 ..Call::default()
             };
             let page = self.send_for_xml(&call).await?;
+
             for (key, size) in page.all("Key").zip(page.all("Size")) {
                 let size = size.parse();
                 let size = size.map_err(|_| "S3 ListObjectsV2 returned an invalid size")?;
                 objects.push((key.to_owned(), size));
             }
+
             match page.get("NextContinuationToken") {
                 None | Some("") => return Ok(objects),
                 Some(next) if Some(next) == token.as_deref() => {
@@ -229,6 +231,7 @@ impl Bucket {
         };
         let client = HttpClient::shared(&endpoint.url, &self.ca_certs, EgressPolicy::AllowHttp);
         let client = client.map_err(AwsError::NotSent)?;
+
         let mut headers: Vec<_> = call
             .headers
             .iter()
@@ -242,6 +245,7 @@ impl Bucket {
             &call.body,
         );
         headers.extend(signed.map_err(AwsError::NotSent)?);
+
         let request = build_request(call.method, &endpoint.url, &headers, call.body.clone());
         let mut request = request.map_err(AwsError::NotSent)?;
         // Some servers require a length even for an empty body.
@@ -250,6 +254,7 @@ impl Bucket {
                 .headers_mut()
                 .insert(header::CONTENT_LENGTH, call.body.len().into());
         }
+
         let time_limit = Duration::from_millis(if call.is_transfer {
             S3_TRANSFER_MS_MAX
         } else {
@@ -263,6 +268,7 @@ impl Bucket {
         );
         let response = response.await?;
         let response = response.map(|body| body.to_bytes());
+
         if !response.status().is_success() {
             // This returns an error for every status but 200.
             query::parse_response(response.status().as_u16(), response.body())?;

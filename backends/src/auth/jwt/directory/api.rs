@@ -97,6 +97,7 @@ impl<'r, 'a> Api<'r, 'a> {
                  {JWT_DIRECTORY_ROUNDS_MAX} pages and levels, to list the user's groups"
             )));
         }
+
         for query in &mut queries {
             query.headers.push(header("user-agent", "tenure"));
         }
@@ -108,6 +109,7 @@ impl<'r, 'a> Api<'r, 'a> {
                 self.name
             )));
         };
+
         self.bytes += responses.iter().map(|one| one.body.len()).sum::<usize>();
         if self.bytes > JWT_DIRECTORY_BYTES_MAX {
             return Err(self.error(&format!(
@@ -117,6 +119,7 @@ impl<'r, 'a> Api<'r, 'a> {
         if self.bytes >= SLOW_BYTES_MIN {
             self.request.begin_slow_plan()?;
         }
+
         let responses = responses.iter().map(|response| Response {
             status: response.status,
             body: serde_json::from_slice(&response.body).unwrap_or_default(),

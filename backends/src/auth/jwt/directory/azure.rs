@@ -65,6 +65,7 @@ impl Azure {
                  distributed_claim_access_token with a JWT, or use the OIDC code or device flow",
             ));
         };
+
         let urls = config.urls().map(|(_, url)| url);
         let default = default_endpoint(urls.chain([&config.bound_issuer]));
         let mut graph = Graph {
@@ -73,6 +74,7 @@ impl Azure {
             token,
             ca_certs: &config.discovery_ca_pem,
         };
+
         let subject = match access_token {
             AccessToken::Presented(_) => graph.subject_path(claims)?,
             _ => "me".to_owned(),
@@ -111,6 +113,7 @@ impl Graph<'_, '_> {
         if claims.text("idtyp") == Some("app") || claims.text("sub") == Some(id) {
             return Ok(format!("servicePrincipals/{id}"));
         }
+
         let url = format!("{}/v1.0/me?$select=id", self.endpoint);
         let me = self.api.send(self.query(url, None))?;
         let owner = me.body["id"].as_str().filter(|_| me.status == 200);
@@ -133,6 +136,7 @@ impl Graph<'_, '_> {
             let url = format!("{base}/transitiveMemberOf?$select=id&$top=999");
             response = self.api.send(self.query(url, None))?;
         }
+
         let mut groups = Groups::default();
         loop {
             let page = self.api.accept(response)?;
@@ -140,6 +144,7 @@ impl Graph<'_, '_> {
             for item in items.ok_or_else(|| self.api.malformed())? {
                 groups.insert(self.api.text(item.get("id").unwrap_or(item))?)?;
             }
+
             let Some(link) = self.api.next_page(&page["@odata.nextLink"])? else {
                 return Ok(groups);
             };

@@ -70,6 +70,7 @@ impl KeyFile {
         let fields = fields.ok_or_else(|| {
             invalid_key("must be the JSON content of a key file; a path on the server is not read")
         })?;
+
         let text = |name: &str| {
             let text = fields.get(name).and_then(|value| json::string(value));
             text.unwrap_or_default().into_owned()
@@ -83,6 +84,7 @@ impl KeyFile {
                 uri => uri,
             },
         };
+
         if text("type") != "service_account" || key.account.is_empty() {
             return Err(invalid_key(
                 "must have the type service_account and a client_email",
@@ -146,6 +148,7 @@ fn obtain_as_node(
             "{KEY} is not set, and the node failed to obtain Google credentials; see the server log"
         )));
     };
+
     let origin = identity.api_endpoint.as_deref();
     let mut iam = Api::new(request, "Google's IAM Credentials API", IAM_ADVICE);
     let mut call_iam = |method: &str, body: Value, result: &str| {
@@ -156,6 +159,7 @@ fn obtain_as_node(
         let text = iam.text(&response[result]);
         text.map(|text| Zeroizing::new(text.to_owned()))
     };
+
     let token = if principal.is_empty() {
         identity.token.clone()
     } else if admin.is_empty() {
@@ -171,6 +175,7 @@ fn obtain_as_node(
             &call_iam("signJwt", body, "signedJwt")?,
         )?
     };
+
     let endpoint = origin.unwrap_or(DIRECTORY_ENDPOINT).to_owned();
     Ok(DirectoryAccess { token, endpoint })
 }

@@ -138,6 +138,7 @@ impl Directory<'_, '_> {
             });
             let queries = queries.collect();
             let responses = self.api.send_all(queries)?;
+
             for ((member, _), response) in std::mem::take(&mut pages).into_iter().zip(responses) {
                 let page = self.api.accept(response)?;
                 let items = match &page["groups"] {
@@ -150,10 +151,12 @@ impl Directory<'_, '_> {
                         added.push(address.to_owned());
                     }
                 }
+
                 let next = self.api.next_page(&page["nextPageToken"])?;
                 pages.extend(next.map(|page_token| (member, page_token.to_owned())));
             }
         }
+
         Ok(added)
     }
 }

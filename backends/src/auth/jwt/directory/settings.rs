@@ -129,6 +129,7 @@ impl Directory {
             }
             _ => return Err(invalid("provider", "must be azure or gsuite")),
         };
+
         // A misspelled name could lift the domain restriction, or make a key readable.
         let unknown = Vec::from_iter(members.0.keys());
         match unsupported::list_names(&unknown) {
@@ -167,6 +168,7 @@ impl ProviderConfig {
             _ if key.is_empty() => return Ok(Vec::new()),
             _ => return Err(invalid("provider", &format!("must be gsuite to use {KEY}"))),
         };
+
         if !key.is_empty() {
             check_key(key)?;
         } else if gsuite.directory_endpoint.is_some() {
@@ -176,6 +178,7 @@ impl ProviderConfig {
             );
             return Err(invalid("directory_endpoint", &problem));
         }
+
         let has_key = !key.is_empty();
         let has_principal = !gsuite.principal.is_empty();
         let warnings = [
@@ -193,6 +196,7 @@ impl ProviderConfig {
                 "user_custom_schemas has no effect without fetch_user_info",
             ),
         ];
+
         let warnings = warnings.into_iter().filter(|(applies, _)| *applies);
         Ok(warnings
             .map(|(_, text)| format!("{NAME}: {text}"))

@@ -59,6 +59,7 @@ fn post(
                 "the provider failed or did not respond",
             ));
         };
+
         let rejects_client = match body["error"].as_str() {
             Some("invalid_client" | "invalid_request" | UNAUTHORIZED_CLIENT) => true,
             // Once the login has begun, this is the user's decision.
@@ -69,11 +70,13 @@ fn post(
         if !rejects_client {
             return Ok((index, status, body));
         }
+
         // A provider may report a disabled grant only to a client that has authenticated.
         if index == first || body["error"] == UNAUTHORIZED_CLIENT {
             rejection = (index, status, body);
         }
     }
+
     Ok(rejection)
 }
 
@@ -104,12 +107,14 @@ pub(super) fn start(
     let client_nonce = client_nonce.ok_or_else(|| {
         RequestError::invalid("missing client_nonce, which the role's device flow requires")
     })?;
+
     let endpoint = Provider::cached(request, config).endpoint(DEVICE_ENDPOINT)?;
     let scope = scope(role);
     let max_age = role.max_age.to_string();
     let mut parameters = vec![("scope", scope.as_str())];
     parameters.extend((role.max_age > 0).then_some(("max_age", max_age.as_str())));
     let form = encode_parameters(&parameters);
+
     let (client_auth, status, body) = post(request, config, &endpoint, &form, None)?;
     match status {
         200 if body["error"].is_null() => {}
@@ -123,11 +128,13 @@ pub(super) fn start(
             ));
         }
     }
+
     // A client prints these values on a terminal, and may open the URL.
     let text = |name: &str| {
         let text = body[name].as_str();
         text.filter(|text| !text.is_empty() && !text.contains(char::is_control))
     };
+
     // Google writes `url` for `uri`.
     let names = ["uri_complete", "url_complete", "uri", "url"];
     let url = names
@@ -143,6 +150,7 @@ pub(super) fn start(
             "the provider's response lacks a valid device_code, user_code or verification_uri",
         ));
     };
+
     let suggested = &body["interval"];
     let suggested = suggested
         .as_u64()
@@ -150,6 +158,7 @@ pub(super) fn start(
     let mut intervals = [Some(role.poll_interval), suggested].into_iter().flatten();
     let interval = intervals.find(|seconds| *seconds > 0);
     let interval = interval.unwrap_or(OIDC_POLL_SECONDS_DEFAULT);
+
     let grant = DeviceGrant {
         code: Zeroizing::new(code.to_owned()),
         client_auth,
@@ -173,10 +182,12 @@ pub(crate) fn poll(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let (Some(grant), None) = (state.device_grant(config), state.record(request)?) else {
         return Err(invalid_state());
     };
+
     let endpoint = Provider::cached(request, config).endpoint(TOKEN_ENDPOINT)?;
     let parameters = [("grant_type", GRANT_TYPE), ("device_code", &*grant.code)];
     let form = Zeroizing::new(encode_parameters(&parameters));
     let (_, status, body) = post(request, config, &endpoint, &form, Some(grant.client_auth))?;
+
     // Providers report these errors under various statuses. Clients match the first two exactly.
     let tokens = match (body["error"].as_str(), status) {
         (Some("authorization_pending"), _) => Err(RequestError::invalid("authorization_pending")),
@@ -195,6 +206,7 @@ pub(crate) fn poll(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         _ => Tokens::from_response(status, &body)
             .ok_or_else(|| rejection(request, "redeeming the device code", status, &body)),
     };
+
     let user = login.verify(request, &tokens?)?;
     login.complete(request, user)
 }

@@ -110,6 +110,7 @@ pub(super) fn redeem_code(
         )),
         Some(response) => Ok(response),
     };
+
     let (mut status, mut body) = post(ClientAuth::Basic)?;
     // A provider can require a client to send its credentials in the form instead, and providers
     // report that in many ways. Unless it has issued a token, the code is still valid.
@@ -121,6 +122,7 @@ pub(super) fn redeem_code(
             (status, body) = retried;
         }
     }
+
     Tokens::from_response(status, &body)
         .ok_or_else(|| exchange_error("exchanging the OIDC code", status, &body))
 }
@@ -157,6 +159,7 @@ pub(super) fn add_user_info(
         body: Zeroizing::default(),
         ca_certs: config.discovery_ca_pem.clone(),
     };
+
     let problem = match send(request, outgoing)? {
         None => "did not respond".to_owned(),
         Some((200, body)) => {
@@ -170,6 +173,7 @@ pub(super) fn add_user_info(
                     }
                 }
             };
+
             match user_info {
                 Some(user_info) if user_info.text("sub") == claims.text("sub") => {
                     claims.merge_user_info(&user_info);
@@ -180,5 +184,6 @@ pub(super) fn add_user_info(
         }
         Some((status, _)) => format!("responded {status}"),
     };
+
     Ok(Some(format!("the provider's UserInfo endpoint {problem}")))
 }

@@ -141,6 +141,7 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
     if role.uses_device_flow {
         return device::start(request, &config, name, &role);
     }
+
     let redirect_uri = non_empty(request, &REDIRECT_URI)?;
     let problem = "this field is required, because the role's callback_mode is not device";
     let redirect_uri =
@@ -153,6 +154,7 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
             ..Reply::json(json!({"auth_url": ""}).to_string())
         });
     }
+
     let endpoint = Provider::cached(request, &config).endpoint(AUTHORIZATION_ENDPOINT)?;
     let client_nonce = request.text(&CLIENT_NONCE)?.unwrap_or_default();
     let state = LoginState::new(request, &config, name, redirect_uri, &client_nonce);
@@ -176,6 +178,7 @@ fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> Stri
     let nonce = state.nonce(config);
     let parameter = state.to_parameter(config);
     let max_age = role.max_age.to_string();
+
     let mut parameters = vec![
         ("client_id", config.client_id.as_str()),
         ("redirect_uri", state.redirect_uri.as_str()),
@@ -198,6 +201,7 @@ fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> Stri
     if role.max_age > 0 {
         parameters.push(("max_age", max_age.as_str()));
     }
+
     encode_parameters(&parameters)
 }
 
@@ -250,12 +254,14 @@ impl Callback {
                 "the provider ended the login with {error}"
             )));
         }
+
         let provider = Provider::cached(request, config);
         let discovery = provider.discovery()?;
         if non_empty(request, &ISSUER)?.is_some_and(|issuer| issuer != discovery.issuer()) {
             let problem = "the response comes from another provider";
             return Err(RequestError::argument(ISSUER.name, problem));
         }
+
         let tokens = match (
             config.uses_implicit_flow(),
             non_empty(request, &CODE)?,
@@ -272,6 +278,7 @@ impl Callback {
             }
             _ => return Err(RequestError::invalid("no code or id_token received")),
         };
+
         self.verify(request, &tokens)
     }
 
@@ -284,9 +291,11 @@ impl Callback {
         let config = &self.config;
         let provider = Provider::cached(request, config);
         let discovery = provider.discovery()?;
+
         let mut claims = provider.verify(&tokens.id_token)?;
         claims.check_issuer(discovery.issuer())?;
         self.check_id_token(request, &claims)?;
+
         let mut warning = None;
         if let Some(access_token) = &tokens.access_token {
             UnverifiedToken::parse(&tokens.id_token, &[])?.check_at_hash(access_token)?;
@@ -296,10 +305,12 @@ impl Callback {
                 Err(problem) => Some(problem),
             };
         }
+
         let access_token = tokens.access_token.as_ref();
         let access_token = access_token.map_or(AccessToken::None, |one| AccessToken::Issued(one));
         directory::add_claims(request, (config, &self.role), access_token, &mut claims)
             .map_err(without_retry)?;
+
         let warning =
             warning.map(|problem| format!("{problem}, so only the ID token's claims were used"));
         Ok(AuthenticatedUser {
@@ -313,6 +324,7 @@ impl Callback {
     fn check_id_token(&self, request: &Request<'_>, claims: &Claims) -> Result<(), RequestError> {
         let config = &self.config;
         let now = request.context.now;
+
         claims.check_issuer(&config.bound_issuer)?;
         let is_for_other_party = claims.text("azp").is_some_and(|id| id != config.client_id);
         if !claims.has_audience(&config.client_id) || is_for_other_party {
@@ -320,12 +332,14 @@ impl Callback {
                 "the audience (aud) or authorized party (azp) claim is not oidc_client_id",
             ));
         }
+
         // The device flow has no nonce. Its ID token comes straight from the provider.
         if !self.state.is_device_login()
             && claims.text("nonce") != Some(self.state.nonce(config).as_str())
         {
             return Err(invalid_token("the nonce belongs to another login"));
         }
+
         if claims.text("sub").is_none() || claims.time("exp")?.is_none() {
             return Err(invalid_token("an ID token must have sub and exp claims"));
         }

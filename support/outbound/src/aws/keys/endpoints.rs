@@ -33,16 +33,19 @@ impl CredentialChain {
             AwsService::S3 => ("S3", AwsEndpoint::s3),
             AwsService::Sts => ("STS", AwsEndpoint::sts),
         };
+
         let region = match region {
             Some(region) => Some(region),
             None => self.region().await,
         };
         let url = url.or_else(|| self.url_from_env(name));
         let is_fips = url.is_none() && self.uses_fips().await;
+
         // Only STS has a global endpoint, and that has no FIPS variant.
         let is_global = service == AwsService::Sts && !is_fips;
         let region = region.as_deref();
         let region = region.unwrap_or(if is_global { "" } else { DEFAULT_REGION });
+
         let mut endpoint = build(region, &url.unwrap_or_default());
         // In GovCloud, the ordinary STS endpoints are the FIPS ones.
         if is_fips && !(service == AwsService::Sts && region.starts_with("us-gov-")) {

@@ -79,6 +79,7 @@ impl Profile {
         {
             self.reject("credential_process")?;
         }
+
         let token = self
             .get("aws_session_token")
             .or_else(|| self.get("aws_security_token"));
@@ -119,6 +120,7 @@ fn section(text: &str, name: &str) -> Option<Section> {
         if indent > setting_indent || line.starts_with(['#', ';']) {
             continue;
         }
+
         if let Some((header, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             let words = header.split_whitespace().map(|word| word.trim_matches('"'));
             (in_section, setting_indent) = (words.eq(name.split_whitespace()), usize::MAX);
@@ -135,6 +137,7 @@ fn section(text: &str, name: &str) -> Option<Section> {
             }
         }
     }
+
     found
 }
 

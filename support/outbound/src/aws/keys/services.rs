@@ -79,6 +79,7 @@ async fn fetch_metadata(
         body: Zeroizing::default(),
         ca_certs: String::new(),
     };
+
     let time_limit = Duration::from_millis(AWS_METADATA_MS_MAX);
     let result = request(
         &outgoing,
@@ -109,6 +110,7 @@ impl CredentialChain {
         let token = tokio::fs::read_to_string(&file).await.map(Zeroizing::new);
         let token = token.map_err(|error| format!("failed to read {file}: {error}"))?;
         let session = setting("AWS_ROLE_SESSION_NAME", "role_session_name");
+
         let sts = self.endpoint(AwsService::Sts, None, None).await;
         let body = encode_form(
             [
@@ -130,6 +132,7 @@ impl CredentialChain {
             body: Zeroizing::new(body.as_bytes().to_vec()),
             ca_certs: self.ca_certs().await?,
         };
+
         let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
         let result = request(
             &outgoing,
@@ -139,6 +142,7 @@ impl CredentialChain {
         )
         .await;
         let (status, body) = result.map_err(|error| error.problem)?;
+
         let values = parse_response(status, &body).map_err(AwsError::into_message)?;
         let required_value = |name| {
             values
@@ -168,6 +172,7 @@ impl CredentialChain {
                  or EKS address";
             return Err(problem.to_owned());
         }
+
         let token = match self.env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
             Some(file) => {
                 let token = tokio::fs::read_to_string(&file).await;
@@ -179,6 +184,7 @@ impl CredentialChain {
                 .env("AWS_CONTAINER_AUTHORIZATION_TOKEN")
                 .map(Zeroizing::new),
         };
+
         let token = token.as_ref().map(|token| ("authorization", token.trim()));
         parse_credentials(&fetch_metadata("GET", &url, token).await?).map(Some)
     }
