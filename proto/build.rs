@@ -180,6 +180,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             "#[derive(zeroize::Zeroize, zeroize::ZeroizeOnDrop)]",
         );
     }
+
     builder.compile_fds(all)?;
     Ok(())
 }
@@ -198,6 +199,7 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
     let mut impls = String::new();
     let mut list = String::new();
     let mut typed = String::new();
+
     for file in &public.file {
         for service in &file.service {
             for method in &service.method {
@@ -207,6 +209,7 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
                 let message = |full: &str| full.rsplit('.').next().unwrap_or(full).to_owned();
                 let request = message(method.input_type());
                 let answer = message(method.output_type());
+
                 impls += &format!(
                     "impl crate::Rpc for {request} {{
                         const METHOD: &'static str = \"/{package}.{service}/{method_name}\";
@@ -214,6 +217,7 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
                         type Answer = {answer};
                     }}\n"
                 );
+
                 if !method.client_streaming() && !method.server_streaming() {
                     let list = if is_typed(service, method_name) {
                         &mut typed
@@ -225,6 +229,7 @@ fn generate_rpc_impls(public: &FileDescriptorSet) -> String {
             }
         }
     }
+
     format!(
         "{impls}
         /// Invokes the macro `$with` with the request types of all unary methods but typed calls.

@@ -130,9 +130,11 @@ async fn run_logged(
         what: "failed to install signal handlers".to_owned(),
         source,
     })?;
+
     let client = config.cluster.client().map_err(RunError::Cluster)?;
     let _pid_file = config.pid_file.as_deref().map(PidFile::write).transpose()?;
     banner::print(&config);
+
     let (publish_client, clients) = watch::channel(client);
     let (publish_session, sessions) = watch::channel(None);
     let (publish_sink_token, sink_tokens) = watch::channel(None);
@@ -148,6 +150,7 @@ async fn run_logged(
         what: "failed to create the cache".to_owned(),
         source,
     })?;
+
     // Cancelled by a request to the quit endpoint.
     let quit = CancellationToken::new();
     let listeners = Listeners::bind(&config.proxy, &proxy, metrics, &quit).await?;
@@ -169,6 +172,7 @@ async fn run_logged(
                 sinks.run(exit_after_auth).await;
                 Ok(())
             }));
+
         let handler = AuthHandler {
             method: auto_auth.method.clone(),
             sinks: auto_auth.sinks.clone(),
@@ -225,9 +229,11 @@ async fn run_logged(
     let mut result = tasks
         .until_stopped(&mut signals, &quit, &mut reload, exit_after_auth)
         .await;
+
     tracing::info!(target: "tenure_agent::agent", "shutting down");
     stop.cancel();
     systemd::notify_stopping();
+
     let finished = async {
         while let Some(finished) = tasks.writing.join_next().await {
             if let Ok(Err(error @ RunError::Exited(_))) = finished {
@@ -241,6 +247,7 @@ async fn run_logged(
     if tokio::time::timeout(limit, finished).await.is_err() {
         tracing::warn!(target: "tenure_agent::agent", "an agent task did not stop in time; exiting anyway");
     }
+
     result
 }
 
@@ -268,6 +275,7 @@ impl Tasks {
                 tracing::info!(target: "tenure_agent::agent", "all sinks and templates are written; exiting because exit_after_auth is set");
                 return Ok(());
             }
+
             tokio::select! {
                 () = quit.cancelled() => return Ok(()),
                 _ = certificate_ticks.tick() => reload.check_certificates(),

@@ -97,6 +97,7 @@ impl Client {
         let read_error: Arc<Mutex<Option<String>>> = Arc::default();
         let error_slot = Arc::clone(&read_error);
         let open = Arc::new(open);
+
         let response = self
             .for_snapshots()
             .call(
@@ -116,6 +117,7 @@ impl Client {
                         });
                         ReceiverStream::new(queue)
                     });
+
                     async move {
                         BackupServiceClient::new(channel)
                             .restore_snapshot(request)
@@ -124,6 +126,7 @@ impl Client {
                 },
             )
             .await;
+
         // A read error truncates the stream, so report it instead of the server's resulting error.
         let read_error = read_error
             .lock()

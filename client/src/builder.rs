@@ -174,11 +174,13 @@ impl Builder {
         if let Some(token) = &self.token {
             authorization(token)?;
         }
+
         let nodes = self
             .addresses
             .iter()
             .map(|address| self.build_node(address).map(Arc::new))
             .collect::<Result<Vec<_>, _>>()?;
+
         Ok(Client::new(
             nodes,
             Settings {
@@ -206,6 +208,7 @@ impl Builder {
         };
         let url = HttpUrl::parse(address).and_then(HttpUrl::require_no_path);
         let url = url.map_err(invalid)?;
+
         let mut endpoint = Endpoint::from(url.uri().clone())
             .user_agent(USER_AGENT)
             .map_err(|error| invalid(&error.to_string()))?
@@ -213,6 +216,7 @@ impl Builder {
             .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_millis(KEEP_ALIVE_INTERVAL_MS))
             .keep_alive_timeout(Duration::from_millis(KEEP_ALIVE_TIMEOUT_MS));
+
         if url.is_tls() {
             endpoint = endpoint
                 .tls_config_with_verifier(self.tls_config()?, Arc::new(self.verifier()?))
@@ -225,6 +229,7 @@ impl Builder {
                     None => invalid(&format_error_chain(&error)),
                 })?;
         }
+
         Ok(Node::new(
             address.trim_end_matches('/').to_owned(),
             endpoint,
@@ -256,9 +261,11 @@ impl Builder {
                 without_byte_order_marks(key.expose().as_bytes()),
             ));
         }
+
         if let Some(name) = &self.tls_server_name {
             config = config.domain_name(name);
         }
+
         Ok(config)
     }
 }

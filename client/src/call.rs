@@ -195,6 +195,7 @@ impl Client {
             Scope::Cluster => (self.preferred.load(Ordering::Relaxed), self.nodes.len()),
             Scope::FirstNode => (0, 1),
         };
+
         let mut attempt = 0;
         let mut resends = 0;
         let mut round = Round::default();
@@ -203,12 +204,14 @@ impl Client {
         // one.
         let mut token = self.valid_token(expires_at).await?;
         let mut has_new_token = false;
+
         loop {
             let index = (first + attempt) % count;
             // Cannot fail: `count` is 1 or the number of nodes.
             let Some(node) = self.node(index) else {
                 return Err(Error::config("no server address is configured"));
             };
+
             let remaining = expires_at.saturating_duration_since(Instant::now());
             // An earlier error is more informative than a timeout.
             if remaining.is_zero() {
@@ -216,6 +219,7 @@ impl Client {
                 let error = last_failure.unwrap_or_else(timed_out);
                 return Err(error.with_time_limit(self.settings.deadline));
             }
+
             let attempt_timeout = match idempotency {
                 Idempotency::Repeatable => remaining.min(self.settings.read_attempt),
                 Idempotency::Once => remaining,
@@ -243,11 +247,13 @@ impl Client {
                 Ok(Err(status)) => Error::from_status(&status, &node.address),
                 Err(_) => Error::deadline(attempt_timeout, &node.address),
             };
+
             if scope == Scope::Cluster && may_retry(Idempotency::Repeatable, &error) {
                 self.fail_over_after(&error);
             }
             let is_retryable = may_retry(idempotency, &error);
             let error = error.after(last_failure.as_ref());
+
             if self.will_replace(token.as_ref(), &error)
                 && !has_new_token
                 && error.applied() == Applied::No
@@ -255,12 +261,14 @@ impl Client {
                 (token, has_new_token) = (self.valid_token(expires_at).await?, true);
                 continue;
             }
+
             if !is_retryable {
                 return Err(error.with_time_limit(self.settings.deadline));
             }
             round
                 .record(&error, count)
                 .map_err(|untrusted| untrusted.after(Some(&error)))?;
+
             attempt += 1;
             // Try the next address immediately, and back off only after a full round.
             if attempt % count == 0 {

@@ -288,10 +288,12 @@ impl Error {
         );
         let id = status.metadata().get(REQUEST_ID);
         error.0.request_id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
+
         let details = status.get_error_details();
         let Some(info) = details.error_info().filter(|info| info.domain == DOMAIN) else {
             return error;
         };
+
         error.0.reason = Some(info.reason.clone());
         match info.metadata.get(APPLIED).map(String::as_str) {
             Some("no") => error.0.applied = Applied::No,
@@ -303,6 +305,7 @@ impl Error {
             .iter()
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
+
         error
     }
 }

@@ -44,6 +44,7 @@ impl Client {
             )
             .await
             .and_then(decode::<HealthCheckResponse>);
+
         match response {
             Ok(response) => Ok(match response.status() {
                 ServingStatus::Serving => Health::Serving,

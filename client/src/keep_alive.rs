@@ -78,6 +78,7 @@ impl KeepAlive {
     ) -> Result<Vec<v1::LeaseRenewed>, Error> {
         let end = Instant::now() + deadline;
         let mut results: Vec<v1::LeaseRenewed> = Vec::with_capacity(renewals.len());
+
         while let Some(remaining) = renewals
             .get(results.len()..)
             .filter(|remaining| !remaining.is_empty())
@@ -90,6 +91,7 @@ impl KeepAlive {
                     .collect(),
                 tokens: Vec::new(),
             };
+
             let remaining = end.saturating_duration_since(Instant::now());
             // Leases that did not fit are sent again in the next message.
             let attempted = self
@@ -97,6 +99,7 @@ impl KeepAlive {
                 .await?
                 .results
                 .into_iter();
+
             let previous_len = results.len();
             results.extend(attempted.take_while(|result| result.reason != NOT_TRIED));
             if results.len() == previous_len {
@@ -105,6 +108,7 @@ impl KeepAlive {
                 ));
             }
         }
+
         Ok(results)
     }
 
@@ -122,6 +126,7 @@ impl KeepAlive {
         let retry_cutoff = Instant::now() + deadline;
         let mut failures = 0;
         let mut round = Round::default();
+
         loop {
             let remaining = retry_cutoff.saturating_duration_since(Instant::now());
             let error = match self.send_message(message.clone(), remaining).await {
@@ -133,13 +138,16 @@ impl KeepAlive {
                 }
                 Err(error) => error,
             };
+
             self.stream = None;
             let gives_up = !self.retry_when_full && error.reason() == Some(TOO_MANY_STREAMS);
             if gives_up || !may_retry(Idempotency::Repeatable, &error) {
                 return Err(error);
             }
+
             self.client.fail_over_after(&error);
             round.record(&error, self.client.addresses().count())?;
+
             let next = Instant::now() + backoff(failures);
             failures += 1;
             if next >= retry_cutoff {
@@ -160,9 +168,11 @@ impl KeepAlive {
             Some(stream) => stream,
             None => self.reopen(remaining).await?,
         };
+
         let wait = Duration::from_millis(KEEP_ALIVE_RESPONSE_MS).min(remaining);
         // If the stream has closed, reading the response reports why.
         let _ = stream.sender.send(message).await;
+
         match timeout(wait, stream.responses.message()).await {
             Ok(Ok(Some(response))) => {
                 self.stream = Some(stream);

@@ -169,6 +169,7 @@ impl Client {
         let mut count = 0u64;
         let mut page_token = String::new();
         let mut groups = BTreeMap::<String, v1::LeaseGroup>::new();
+
         loop {
             let request = v1::CountLeasesRequest {
                 prefix: prefix.to_owned(),
@@ -177,6 +178,7 @@ impl Client {
                 irrevocable: false,
             };
             let page = self.invoke(Idempotency::Repeatable, request).await?;
+
             count = count.saturating_add(page.count);
             for group in page.groups {
                 let key = group.key.clone();
@@ -186,6 +188,7 @@ impl Client {
                 });
                 total.count = total.count.saturating_add(group.count);
             }
+
             if page.next_page_token.is_empty() {
                 let mut groups: Vec<_> = groups.into_values().collect();
                 groups.sort_by_key(|group| Reverse(group.count));

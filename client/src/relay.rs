@@ -108,6 +108,7 @@ impl Client {
         } else {
             Idempotency::Once
         };
+
         // Save the last error response, to return it if no other node succeeds.
         let last_error_response = Mutex::new(None);
         let attempts = AtomicUsize::new(0);
@@ -128,10 +129,12 @@ impl Client {
                 }
             }
         };
+
         let client = self.for_relay(deadline);
         let relayed = client.call(Scope::Cluster, idempotency, (), send).await;
         let mut relayed =
             relayed.or_else(|error| take_from_slot(&last_error_response).ok_or(error))?;
+
         if repeatable && attempts.load(Ordering::Relaxed) > 1 && relayed.is_denial() {
             let maybe = HeaderValue::from_static("maybe");
             relayed.headers.insert(APPLIED_HEADER, maybe);
@@ -150,6 +153,7 @@ impl Client {
         let head = Request::from_parts(head, ());
         let shared_body = RetryableBody::new(body);
         let last_error_response = Mutex::new(None);
+
         let send = |channel: Channel, call: tonic::Request<()>| {
             let body = shared_body.for_attempt();
             let head = &head;
@@ -161,6 +165,7 @@ impl Client {
                         "cannot retry the request because part of its body was already sent",
                     ));
                 };
+
                 drop(take_from_slot(last_error_response));
                 let mut outgoing = build_outgoing_request(head, call.into_parts().0, body);
                 // A stream is limited by its own client's timeout, not by the attempt's.
@@ -168,6 +173,7 @@ impl Client {
                 if let Some(client_timeout) = client_timeout {
                     outgoing.headers_mut().insert(GRPC_TIMEOUT, client_timeout);
                 }
+
                 let response = send_request(channel, outgoing).await?;
                 match error_status_from_head(response.status(), response.headers()) {
                     None => Ok(tonic::Response::new(response)),
@@ -178,6 +184,7 @@ impl Client {
                 }
             }
         };
+
         let client = self.for_relay(Duration::from_millis(SNAPSHOT_DEADLINE_MS));
         let result = client
             .call(Scope::Cluster, Idempotency::Once, (), send)
@@ -186,6 +193,7 @@ impl Client {
             // The next attempt goes to another node.
             self.fail_over_after(error);
         }
+
         result.or_else(|error| take_from_slot(&last_error_response).ok_or(error))
     }
 
@@ -239,6 +247,7 @@ pub fn remove_connection_headers(headers: &mut HeaderMap) {
     for name in listed_in_connection {
         headers.remove(name);
     }
+
     for name in HOP_BY_HOP_HEADERS {
         headers.remove(name);
     }
@@ -286,6 +295,7 @@ async fn read_response(response: Response<Body>) -> Result<Relayed, Status> {
         trailers: None,
         rest: None,
     };
+
     let mut buffer = BytesMut::new();
     while let Some(frame) = body.frame().await {
         // The response had started, so the request may have been applied.
@@ -299,11 +309,13 @@ async fn read_response(response: Response<Body>) -> Result<Relayed, Status> {
             Ok(data) => buffer.extend_from_slice(&data),
             Err(frame) => relayed.trailers = frame.into_trailers().ok(),
         }
+
         if buffer.len() > RELAY_BYTES_MAX {
             relayed.rest = Some(body);
             break;
         }
     }
+
     relayed.body = buffer.freeze();
     Ok(relayed)
 }

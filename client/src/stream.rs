@@ -57,6 +57,7 @@ impl ResumingStream {
         let mut retry_cutoff = Instant::now() + deadline;
         let mut failures = 0;
         let mut round = Round::default();
+
         loop {
             let is_first = !self.open.as_ref().is_some_and(|open| open.has_delivered);
             if self.open.is_none() {
@@ -66,22 +67,26 @@ impl ResumingStream {
                 Ok(message) => return Ok(Received { message, is_first }),
                 Err(error) => error,
             };
+
             self.open = None;
             if !is_first {
                 // Waiting on a working stream does not count against the time to resume it.
                 retry_cutoff = Instant::now() + deadline;
             }
+
             if self.client.will_replace(self.token.as_ref(), &error) {
                 continue;
             }
             if !may_retry(Idempotency::Repeatable, &error) {
                 return Err(error);
             }
+
             self.client.fail_over_after(&error);
             if !self.retries {
                 return Err(error);
             }
             round.record(&error, self.client.addresses().count())?;
+
             // A node closes all its streams at once, so even the first retry has jitter.
             let next = Instant::now() + backoff(failures);
             failures += 1;

@@ -137,6 +137,7 @@ impl AutoAuth {
     pub fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with_table(&AUTO_AUTH);
         let reauth_on_new_credentials = section.flag("enable_reauth_on_new_credentials")?;
+
         let mut methods = section.stanzas("method", true)?.into_iter();
         let Some((kind, method_section)) = methods.next() else {
             return Err(section.error("method", "is required"));
@@ -144,16 +145,19 @@ impl AutoAuth {
         if let Some((_, duplicate)) = methods.next() {
             return Err(duplicate.error("method", "only one method is allowed"));
         }
+
         let mut method = MethodConfig::read(&kind, method_section, warnings)?;
         // A cert login's token stops being renewable when the replaced certificate expires.
         method.reauth_on_new_credentials =
             reauth_on_new_credentials || matches!(method.method, Method::Cert(_));
+
         let mut sinks = Vec::new();
         let mut sink_sections = section.stanzas("sink", true)?;
         sink_sections.extend(section.stanzas("sinks", true)?);
         for (kind, sink_section) in sink_sections {
             sinks.push(SinkConfig::read(&kind, sink_section, warnings)?);
         }
+
         if method.wrap_ttl.is_some() {
             if sinks.len() != 1 {
                 let problem = "exactly one sink is required when the method sets wrap_ttl, because a \
@@ -165,6 +169,7 @@ impl AutoAuth {
                 return Err(section.error("sink: wrap_ttl", problem));
             }
         }
+
         section.finish(warnings)?;
         Ok(Self { method, sinks })
     }
@@ -189,11 +194,13 @@ impl MethodConfig {
         let mount = section.parse("mount_path", |value| parse_mount_path(&as_string(value)?))?;
         let config = section.block("config")?;
         let method = Method::read(kind, &section, config, warnings)?;
+
         let mut duration = |key| section.duration(key);
         let min_backoff = duration("min_backoff")?;
         let max_backoff = duration("max_backoff")?;
         let wrap_ttl = section.lenient_duration("wrap_ttl")?;
         let exit_on_err = section.flag("exit_on_err")?;
+
         let max_backoff_origin = max_backoff
             .as_ref()
             .map(|configured| configured.origin.clone());
@@ -208,6 +215,7 @@ impl MethodConfig {
                 "must not be less than min_backoff",
             ));
         }
+
         section.finish(warnings)?;
         Ok(Self {
             mount: mount.map_or_else(|| kind.to_owned(), |configured| configured.value),

@@ -77,11 +77,13 @@ impl AuthHandler {
     /// A login failed and `exit_on_err` is set, or a required first login failed.
     pub(crate) async fn run(mut self) -> Result<Infallible, String> {
         tracing::info!("starting auth handler");
+
         let min = self.method.min_backoff;
         let max = self.method.max_backoff;
         let mut backoff = Backoff::new(min, max);
         let mut previous = None;
         let mut rejected = RejectedCredentials::default();
+
         loop {
             let withdraw =
                 renew_previous_token(self.sessions.clone(), self.relogin.clone(), previous.take());
@@ -89,6 +91,7 @@ impl AuthHandler {
                 login = self.log_in(&mut rejected) => login?,
                 never = withdraw => match never {},
             };
+
             let started = Instant::now();
             match login {
                 // The `token_file` method may return the same token again. The sinks already have
@@ -112,6 +115,7 @@ impl AuthHandler {
                     continue;
                 }
             }
+
             // Back off if tokens become invalid right after login, as use-limited ones do.
             if previous.is_some() || started.elapsed() > max {
                 backoff = Backoff::new(min, max);
@@ -125,6 +129,7 @@ impl AuthHandler {
     async fn log_in(&mut self, rejected: &mut RejectedCredentials) -> Result<Login, String> {
         let mut backoff = Backoff::new(self.method.min_backoff, self.method.max_backoff);
         let reloads = Arc::clone(&self.reloads);
+
         loop {
             let reloaded = reloads.notified();
             tracing::info!("authenticating");
@@ -133,11 +138,13 @@ impl AuthHandler {
                 Ok(login) => return Ok(login),
                 Err(problem) => problem,
             };
+
             // Waiting requests get the cluster's error, instead of waiting through the backoff.
             self.relogin.fail();
             if self.requires_first_login && self.sink_tokens.borrow().is_none() {
                 return Err(problem);
             }
+
             // Before the first successful login, a sink may hold a valid token from a previous run.
             if self.sink_tokens.borrow().is_none()
                 && self.method.wrap_ttl.is_none()
@@ -150,10 +157,12 @@ impl AuthHandler {
                 );
                 return Ok(Login::Unwrapped(token));
             }
+
             if self.method.exit_on_err {
                 tracing::error!(error = problem, "error authenticating");
                 return Err(problem);
             }
+
             let mut wait = backoff.next();
             if !rejected.is_empty() {
                 wait = wait.min(Duration::from_millis(REJECTED_LOGIN_POLL_MS_MAX));
@@ -181,6 +190,7 @@ impl AuthHandler {
                 return Ok(Login::Unwrapped(Token::from_lookup(authenticated, found)));
             }
         };
+
         let path = format!("{}/{path}", self.method.mount);
         let client = self.method.method.connect(client)?;
         let hash = rejected.hash(&path, data.as_slice());
@@ -192,6 +202,7 @@ impl AuthHandler {
                 delay.as_secs()
             ));
         }
+
         let is_first_login = self.sink_tokens.borrow().is_none();
         let has_lockout = self.method.method.has_lockout();
         let mut error_text = |error: Error| {
@@ -200,6 +211,7 @@ impl AuthHandler {
             }
             error.to_string()
         };
+
         if let Some(ttl) = self.method.wrap_ttl {
             let login = async |client: Client| client.login(&path, &data).await;
             let info = client.wrap(ttl, login).await.map_err(&mut error_text)?;
@@ -214,11 +226,13 @@ impl AuthHandler {
                 Arc::new(issued),
             ));
         }
+
         let login = client.login(&path, &data).await.map_err(error_text)?;
         for warning in &login.auth.warnings {
             tracing::warn!(warning, "the server returned a warning for the login");
         }
         tracing::info!("authentication successful, sending token to sinks");
+
         let auth = login.auth;
         // `tenure run` warns only if it goes on using the token.
         if auth.num_uses.is_some() && !self.requires_first_login {
@@ -227,6 +241,7 @@ impl AuthHandler {
                  token_num_uses=0"
             );
         }
+
         let session = Session {
             client: login.client,
             token: Secret::new(auth.client_token),
@@ -271,6 +286,7 @@ impl AuthHandler {
             mut session,
             mut expires_at,
         } = token;
+
         loop {
             let client = match self.renew(&session, &mut expires_at, true).await {
                 RenewalExit::Relogin(previous) => return Some(previous),
@@ -279,6 +295,7 @@ impl AuthHandler {
                         reason,
                         "the token has expired or was revoked, re-authenticating"
                     );
+
                     // Stop other tasks from using the invalid token.
                     self.relogin.begin();
                     self.sessions.send_replace(None);
@@ -322,6 +339,7 @@ impl AuthHandler {
         let mut relogin_at = expires_at.map(relogin_time);
         let revoked = wait_until_revoked(&session.client, &session.accessor);
         tokio::pin!(revoked);
+
         loop {
             tokio::select! {
                 (_, event) = renewer.next() => match event {
@@ -351,6 +369,7 @@ impl AuthHandler {
                 },
             }
         }
+
         RenewalExit::Relogin(PreviousToken {
             renewer,
             expires_at: *expires_at,
@@ -362,6 +381,7 @@ impl AuthHandler {
     async fn wait_for_unwrap(&mut self, token: Secret, ttl: Duration) {
         let expires = Instant::now() + ttl;
         sleep(ttl * 9 / 10).await;
+
         while Instant::now() < expires {
             let client = self.clients.borrow_and_update().clone();
             match client.lookup_wrapped(token.clone()).await {
@@ -380,6 +400,7 @@ impl AuthHandler {
                 Err(_) => sleep(Duration::from_millis(UNWRAP_POLL_MS)).await,
             }
         }
+
         tracing::info!("the wrapping token was not unwrapped within its TTL, re-authenticating");
     }
 }
@@ -439,6 +460,7 @@ async fn renew_previous_token(
     else {
         return pending().await;
     };
+
     loop {
         tokio::select! {
             (_, event) = renewer.next() => match event {
@@ -450,6 +472,7 @@ async fn renew_previous_token(
             () = until(expires_at) => break,
         }
     }
+
     tracing::error!("the token has expired or was revoked, and no new token is available yet");
     relogin.begin();
     sessions.send_replace(None);

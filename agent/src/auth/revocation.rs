@@ -16,11 +16,13 @@ pub(super) async fn wait_until_revoked(client: &Client, accessor: &str) {
     if accessor.is_empty() {
         return pending().await;
     }
+
     let mut watch = client.watch(WatchRequest {
         accessor: accessor.to_owned(),
         ..WatchRequest::default()
     });
     let is_agent_token = |subject: &Option<Subject>| matches!(subject, Some(Subject::TokenAccessor(subject_accessor)) if subject_accessor == accessor);
+
     loop {
         match watch.next().await {
             Ok(response)

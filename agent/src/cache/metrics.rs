@@ -40,6 +40,7 @@ impl CacheMetrics {
                 "Cache evictions, by reason",
                 cache.evictions.clone(),
             );
+
             let entries = cache.entries.clone();
             registry.register("agent_cache_entries", "Number of cached responses", entries);
             registry.register(
@@ -48,6 +49,7 @@ impl CacheMetrics {
                 cache.bytes.clone(),
             );
         });
+
         cache
     }
 

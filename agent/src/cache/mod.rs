@@ -172,6 +172,7 @@ impl Cache {
                 (CachedCredential::Token(token_hash, accessor.clone()), owner)
             }
         };
+
         let now = Instant::now();
         let expires_at = now.checked_add(info.ttl).unwrap_or(now);
         debug!(target: LOG, path, method, "storing response into the cache");
@@ -184,6 +185,7 @@ impl Cache {
             expires_at,
             fresh_until: fresh_until(expires_at, info.ttl),
         };
+
         let mut store = self.store();
         // Identical requests may have run concurrently, and each caller uses its own response.
         // Serve the first response from the cache. Store later and non-renewable responses under a
@@ -198,6 +200,7 @@ impl Cache {
         };
         let removed = store.insert(key, entry);
         drop(store);
+
         // Evicting an entry to make room does not revoke its lease. The holder can use the lease
         // until it expires.
         self.finish_eviction(&removed, "room");
@@ -229,6 +232,7 @@ impl Cache {
             Revocation::Lease(id) => self.store().remove_lease(id),
             Revocation::Prefix(prefix) => self.remove_prefix(prefix, own_token),
         };
+
         // Log even if nothing was removed, because the watch may have reported the revocation
         // first.
         match revocation {
@@ -241,6 +245,7 @@ impl Cache {
         }
         debug!(target: LOG, "successfully cleared matching cache entries");
         debug!(target: LOG, "triggered caching eviction from revocation request");
+
         self.finish_eviction(&removed, "revoked");
     }
 
@@ -289,6 +294,7 @@ impl Cache {
             ClearTarget::Accessor(accessor) => self.remove_accessor(accessor),
             ClearTarget::All => self.store().remove_all(|_| true),
         };
+
         if !removed.is_empty() {
             match clear {
                 ClearTarget::Lease(_) | ClearTarget::Accessor(_) => {
@@ -301,6 +307,7 @@ impl Cache {
             }
         }
         debug!(target: LOG, "successfully cleared matching cache entries");
+
         self.finish_eviction(&removed, "cleared");
     }
 

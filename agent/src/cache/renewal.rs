@@ -61,6 +61,7 @@ impl Cache {
         };
         let path = request.path;
         let method = request.method;
+
         let tracked = match (&info.leased, &request.accessor) {
             (
                 Leased::Token {
@@ -73,6 +74,7 @@ impl Cache {
             }
             (Leased::Lease { .. }, None) => return,
         };
+
         match tracked {
             Ok(()) => debug!(target: LOG, path, method, "initiating renewal"),
             // The revocation of an untracked lease or token would go unnoticed, so the response

@@ -61,6 +61,7 @@ impl SingleFlight {
             return FlightRole::Unshared;
         }
         drop(uncacheable);
+
         let mut running = self
             .0
             .running
@@ -72,6 +73,7 @@ impl SingleFlight {
         if running.len() >= SHARED_CALLS_MAX {
             return FlightRole::Unshared;
         }
+
         let (sender, receiver) = watch::channel(None);
         running.insert(key, receiver);
         FlightRole::First(FlightGuard {

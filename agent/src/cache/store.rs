@@ -117,6 +117,7 @@ impl Store {
     /// Inserts an entry, and returns those that it replaced or evicted.
     pub fn insert(&mut self, key: Key, entry: Entry) -> Vec<RemovedEntry> {
         let mut removed: Vec<RemovedEntry> = self.remove(&key).into_iter().collect();
+
         // If the same lease or token is cached under another key, the newer entry wins.
         let duplicate_key = match &entry.credential {
             CachedCredential::Lease(id) => self.by_lease.get(id),
@@ -125,6 +126,7 @@ impl Store {
         if let Some(duplicate_key) = duplicate_key.copied() {
             removed.extend(self.remove(&duplicate_key));
         }
+
         match &entry.credential {
             CachedCredential::Lease(id) => drop(self.by_lease.insert(id.clone(), key)),
             CachedCredential::Token(token_hash, accessor) => {
@@ -135,6 +137,7 @@ impl Store {
         if let Some(owner) = entry.owner {
             self.by_owner.entry(owner).or_default().insert(key);
         }
+
         let bytes = entry.response.bytes();
         self.bytes += bytes;
         self.use_counter += 1;
@@ -148,12 +151,14 @@ impl Store {
                 bytes,
             },
         );
+
         while self.slots.len() > self.entries_max || self.bytes > self.bytes_max {
             let Some(oldest) = self.by_last_use.values().next().copied() else {
                 break;
             };
             removed.extend(self.remove(&oldest));
         }
+
         removed
     }
 
@@ -166,6 +171,7 @@ impl Store {
         } = self.slots.remove(key)?;
         self.by_last_use.remove(&last_use);
         self.bytes -= bytes;
+
         match &entry.credential {
             CachedCredential::Lease(id) => drop(self.by_lease.remove(id)),
             CachedCredential::Token(token_hash, accessor) => {
@@ -173,6 +179,7 @@ impl Store {
                 self.by_accessor.remove(accessor);
             }
         }
+
         if let Some(owner) = entry.owner
             && let Some(keys) = self.by_owner.get_mut(&owner)
         {
@@ -181,6 +188,7 @@ impl Store {
                 self.by_owner.remove(&owner);
             }
         }
+
         Some((*key, entry))
     }
 

@@ -56,6 +56,7 @@ impl Draft {
         if let Some(configured) = section.parse("address", parse_addresses)? {
             self.addresses = Some(configured.value);
         }
+
         for (key, slot) in [
             ("ca_cert", &mut self.ca_cert),
             ("ca_path", &mut self.ca_path),
@@ -65,16 +66,19 @@ impl Draft {
             let path = section.parse(key, |value| as_string(value).map(PathBuf::from))?;
             override_with(slot, path.map(|configured| configured.value));
         }
+
         let name = section.parse("tls_server_name", as_string)?;
         override_with(
             &mut self.tls_server_name,
             name.map(|configured| configured.value),
         );
+
         let skip_verify = section.parse("tls_skip_verify", as_bool)?;
         override_with(
             &mut self.skip_verify,
             skip_verify.map(|configured| configured.value),
         );
+
         if let Some(retry) = section.block("retry")? {
             let mut retry = retry.with_table(&keys::RETRY);
             let retries = retry.parse("num_retries", parse_never_retry)?;
@@ -84,6 +88,7 @@ impl Draft {
             );
             retry.finish(warnings)?;
         }
+
         section.finish(warnings)
     }
 
@@ -109,6 +114,7 @@ impl Draft {
                 .unwrap_or_default()
                 .then_some("vault: tls_skip_verify"),
         };
+
         let client_cert = options.client_cert.clone().or(path("CLIENT_CERT")?);
         let client_key = options.client_key.clone().or(path("CLIENT_KEY")?);
         let client_identity = match (
@@ -124,6 +130,7 @@ impl Draft {
                 });
             }
         };
+
         let overridden = match &options.address {
             Some(text) => {
                 let overridden = parse_address_list(text);
@@ -134,6 +141,7 @@ impl Draft {
             }
             None => from_env(env, "ADDR", parse_address_list)?,
         };
+
         let default_addresses = || {
             let host = HostPort::new("127.0.0.1", defaults::API_PORT);
             host.map(|host| vec![ApiUrl::new(true, host)])
@@ -142,6 +150,7 @@ impl Draft {
         let addresses = overridden
             .or(self.addresses)
             .unwrap_or_else(default_addresses);
+
         match skip_verify {
             Some(key) if addresses.iter().any(ApiUrl::is_tls) => {
                 return Err(ConfigError::Missing {
@@ -152,6 +161,7 @@ impl Draft {
             Some(key) => warnings.push(format!("{key}: ignored: no server address uses TLS")),
             None => {}
         }
+
         let parse_string = |text: &str| Ok(text.to_owned());
         let tls_server_name = options.tls_server_name.clone();
         Ok(ClusterConfig {
@@ -260,6 +270,7 @@ impl ClusterConfig {
         if let Some(file) = &self.ca_cert {
             ca_bundle.extend(read(file)?);
         }
+
         if let Some(dir) = &self.ca_path {
             let unreadable = |error| format!("{}: {error}", dir.display());
             for entry in std::fs::read_dir(dir).map_err(unreadable)? {
@@ -270,17 +281,20 @@ impl ClusterConfig {
                 }
             }
         }
+
         if let (true, Some(pem)) = (ca_bundle.is_empty(), &self.ca_pem) {
             ca_bundle.extend(pem.bytes());
         }
         if !ca_bundle.is_empty() {
             builder = builder.ca_pem(ca_bundle);
         }
+
         if let Some((certificate, key)) = &self.client_identity {
             let key = String::from_utf8(read(key)?)
                 .map_err(|_| format!("{}: not a PEM file", key.display()))?;
             builder = builder.client_certificate(read(certificate)?, Secret::new(key));
         }
+
         Ok(match &self.tls_server_name {
             Some(name) => builder.tls_server_name(name),
             None => builder,

@@ -123,6 +123,7 @@ impl Draft {
     fn read(&mut self, file: Arc<Path>, document: Document) -> Result<(), ConfigError> {
         let mut top = Section::top_level(file, document, &keys::TOP).without_empty_strings();
         let path = |value: &_| as_string(value).map(PathBuf::from);
+
         let level = top.parse("log_level", |value| LogLevel::parse(&as_string(value)?))?;
         override_with(&mut self.log_level, level);
         let format = top.parse("log_format", |value| LogFormat::parse(&as_string(value)?))?;
@@ -130,17 +131,20 @@ impl Draft {
         override_with(&mut self.pid_file, top.parse("pid_file", path)?);
         let exit = top.parse("exit_after_auth", as_bool)?;
         override_with(&mut self.exit_after_auth, exit);
+
         for name in ["vault", "tenure"] {
             if let Some(section) = top.block(name)? {
                 self.cluster.read(section, &mut self.warnings)?;
             }
         }
+
         if let Some(section) = top.block("auto_auth")? {
             if self.auto_auth.is_some() {
                 return Err(section.error("auto_auth", "is already defined in another file"));
             }
             self.auto_auth = Some(AutoAuth::read(section, &mut self.warnings)?);
         }
+
         self.proxy.read(&mut top, &mut self.warnings)?;
         self.template.read(&mut top, &mut self.warnings)?;
         top.finish(&mut self.warnings)
@@ -174,10 +178,12 @@ impl Draft {
                 problem: "is required to render templates",
             });
         }
+
         let level = options::from_env(env, "LOG_LEVEL", LogLevel::parse)?;
         let format = options::from_env(env, "LOG_FORMAT", LogFormat::parse)?;
         let format = options.log_format.or(format);
         let format = format.or(self.log_format.map(|configured| configured.value));
+
         let cluster = self.cluster.finish(options, env, &mut self.warnings)?;
         if let Some(auto_auth) = &mut self.auto_auth
             && let Method::Cert(method) = &mut auto_auth.method.method
@@ -186,6 +192,7 @@ impl Draft {
         }
         self.template
             .set_command_environment(&cluster.environment());
+
         let exit_after_auth = options.exit_after_auth
             || self
                 .exit_after_auth
@@ -196,6 +203,7 @@ impl Draft {
                 problem: "requires auto_auth or a template",
             });
         }
+
         let listeners = self.proxy.addresses();
         let is_agent_listener = |address: &ApiUrl| {
             let host_suffix = format!("//{}", address.host_port());
@@ -210,6 +218,7 @@ impl Draft {
                      Set it to the servers' address, or unset TENURE_ADDR and VAULT_ADDR",
             });
         }
+
         Ok(AgentConfig {
             log: LogConfig {
                 level: options

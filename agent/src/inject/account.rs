@@ -62,6 +62,7 @@ pub(super) fn find(
             .flatten()
             .filter_map(|mount| Some((mount["name"].as_str()?, mount["mountPath"].as_str()?)))
     };
+
     if let Some(name) = annotations.non_empty(&table::ACCOUNT_TOKEN_VOLUME) {
         let reject =
             |problem: String| Err(annotations.error(&table::ACCOUNT_TOKEN_VOLUME, None, problem));
@@ -69,22 +70,26 @@ pub(super) fn find(
         let Some(volume) = volumes.find(|volume| volume["name"] == name) else {
             return reject(format!("the pod has no volume {name:?}"));
         };
+
         let sources = volume["projected"]["sources"].as_array();
         let mut sources = sources.into_iter().flatten();
         let Some(file) = sources.find_map(|item| item["serviceAccountToken"]["path"].as_str())
         else {
             return reject(format!("volume {name:?} has no service account token"));
         };
+
         let mounted = mounts().find(|(volume, _)| *volume == name);
         let dir = mounted.map_or(TOKEN_DIR, |(_, dir)| dir);
         return Ok(Some(AccountToken::new(name, dir, file)));
     }
+
     if let Some((name, dir)) = mounts().find(|(_, path)| is_standard_token_dir(path)) {
         return Ok(Some(AccountToken::new(name, dir, "token")));
     }
     if annotations.text(&table::AUTH_TYPE) != KUBERNETES_AUTH {
         return Ok(None);
     }
+
     let source = json!({ "path": "token", "expirationSeconds": TOKEN_SECONDS });
     Ok(Some(AccountToken {
         volume: Some(json!({

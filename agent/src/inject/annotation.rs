@@ -198,6 +198,7 @@ impl ValueType {
                 Err(format!("{value:?} is not {what}"))
             }
         };
+
         match self {
             Self::Text => Ok(()),
             Self::Flag => ensure(flag(value).is_some(), "true or false"),

@@ -26,6 +26,7 @@ pub(super) fn generate(
     }
     let sinks = sinks.into_iter();
     let sinks = sinks.map(|path| json!({ "type": "file", "config": { "path": path } }));
+
     let mut config = json!({
         "exit_after_auth": role == Role::Init,
         "pid_file": format!("{HOME}/.pid"),
@@ -37,6 +38,7 @@ pub(super) fn generate(
         let templates = files.iter().map(|file| file.template(annotations));
         config["template"] = templates.collect();
     }
+
     let cache = annotations.flag(&table::CACHE_ENABLE);
     let quit = annotations.flag(&table::ENABLE_QUIT);
     if role == Role::Sidecar && (cache || quit) {
@@ -48,6 +50,7 @@ pub(super) fn generate(
                 format!("{port} is not a valid port"),
             ));
         }
+
         let address = format!("127.0.0.1:{port}");
         let mut listener = json!({ "type": "tcp", "address": address, "tls_disable": true });
         if quit {
@@ -60,6 +63,7 @@ pub(super) fn generate(
             json!({})
         };
     }
+
     Ok(config)
 }
 
@@ -118,10 +122,12 @@ fn method(
     if let Some((key, role)) = role_key(kind).zip(annotations.non_empty(&table::ROLE)) {
         config.insert(key.to_owned(), role.into());
     }
+
     if kind == KUBERNETES_AUTH && !config.contains_key("role") {
         let problem = "is required for the kubernetes auth method";
         return Err(annotations.error(&table::ROLE, None, problem));
     }
+
     let mut method = json!({
         "type": kind,
         "mount_path": annotations.configured(&table::AUTH_PATH).map_or(format!("auth/{kind}"), str::to_owned),
@@ -138,6 +144,7 @@ fn method(
     if annotations.flag(&table::EXIT_ON_ERR) {
         method["exit_on_err"] = true.into();
     }
+
     Ok(method)
 }
 

@@ -70,6 +70,7 @@ pub(super) fn agent(
              runs `tenure`";
         annotations.error(&table::IMAGE, None, problem)
     })?;
+
     let mut mounts = vec![json!({ "name": role.home(), "mountPath": HOME })];
     mounts.extend(token.map(|token| token.mount.clone()));
     mounts.extend_from_slice(secret_mounts);
@@ -115,6 +116,7 @@ pub(super) fn agent(
         let command = ["/usr/local/bin/tenure", "token", "revoke", "-self", &after];
         container["lifecycle"] = json!({ "preStop": { "exec": { "command": command } } });
     }
+
     apply_json_patch(container, annotations, role)
 }
 
@@ -129,6 +131,7 @@ fn environment(annotations: &Annotations<'_>) -> Vec<Value> {
         |(name, path)| json!({ "name": name, "valueFrom": { "fieldRef": { "fieldPath": path } } }),
     );
     let home = json!({ "name": "HOME", "value": HOME });
+
     let from_annotations = [
         ("VAULT_LOG_LEVEL", &table::LOG_LEVEL),
         ("VAULT_LOG_FORMAT", &table::LOG_FORMAT),
@@ -144,11 +147,13 @@ fn environment(annotations: &Annotations<'_>) -> Vec<Value> {
         .filter_map(|(name, annotation)| {
             Some(json!({ "name": name, "value": annotations.non_empty(annotation)? }))
         });
+
     let ca_certificate = annotations.non_empty(&table::CA_PEM).map(|text| {
         let decoded = STANDARD.decode(text.trim()).ok();
         let pem = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
         json!({ "name": "VAULT_CACERT_BYTES", "value": pem.as_deref().unwrap_or(text) })
     });
+
     let base_variables = from_pod.into_iter().chain([home]);
     base_variables
         .chain(from_annotations)
@@ -165,6 +170,7 @@ fn copy_volume_mounts(
     let Some(name) = annotations.non_empty(&table::COPY_VOLUME_MOUNTS) else {
         return Ok(());
     };
+
     let mut all = list(pod, "containers")
         .iter()
         .chain(list(pod, "initContainers"));
@@ -172,6 +178,7 @@ fn copy_volume_mounts(
         let problem = format!("the pod has no container {name:?}");
         return Err(annotations.error(&table::COPY_VOLUME_MOUNTS, None, problem));
     };
+
     for mount in source_container["volumeMounts"]
         .as_array()
         .into_iter()
@@ -182,6 +189,7 @@ fn copy_volume_mounts(
             add_mount(mounts, mount);
         }
     }
+
     Ok(())
 }
 
@@ -227,6 +235,7 @@ fn resources(annotations: &Annotations<'_>) -> Value {
         });
         Value::Object(chosen.collect())
     };
+
     json!({
         "requests": quantities([
             ("cpu", &table::REQUESTS_CPU),
@@ -255,6 +264,7 @@ fn security_context(pod: &Value, annotations: &Annotations<'_>) -> Result<Value,
             annotations.error(&table::RUN_AS_SAME_USER, None, problem)
         })?;
     }
+
     Ok(json!({
         "runAsUser": user,
         "runAsGroup": annotations.count(&table::RUN_AS_GROUP),
@@ -280,9 +290,11 @@ fn apply_json_patch(
     let Some(text) = annotations.non_empty(annotation) else {
         return Ok(container);
     };
+
     let reject = |problem: String| annotations.error(annotation, None, problem);
     let patch: Patch = serde_json::from_str(text)
         .map_err(|error| reject(format!("is not a valid JSON patch: {error}")))?;
+
     let is_bounded = |step: &PatchOperation| match step {
         PatchOperation::Copy(_) | PatchOperation::Move(_) => false,
         _ => step.path().count() <= CONTAINER_PATCH_DEPTH_MAX,
@@ -295,6 +307,7 @@ fn apply_json_patch(
         );
         return Err(reject(problem));
     }
+
     json_patch::patch(&mut container, &patch).map_err(|error| reject(error.to_string()))?;
     Ok(container)
 }

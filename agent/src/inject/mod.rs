@@ -78,6 +78,7 @@ pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
             "unsupported apiVersion {version:?}; expected {API_VERSION}"
         ));
     }
+
     let request = review.request;
     let mut warnings = Vec::new();
     let mut response = json!({ "uid": request.uid, "allowed": true });
@@ -89,6 +90,7 @@ pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
                 pod = name(&request.object),
                 "injecting an agent into a pod"
             );
+
             response["patchType"] = "JSONPatch".into();
             response["patch"] = STANDARD.encode(patch).into();
         }
@@ -100,6 +102,7 @@ pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
                 refusal = refusal.to_string(),
                 "rejected a pod"
             );
+
             response["allowed"] = false.into();
             response["status"] = json!({
                 "status": "Failure",
@@ -109,11 +112,13 @@ pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
             });
         }
     }
+
     if !warnings.is_empty() {
         let truncate = |text: String| text.chars().take(WARNING_CHARS_MAX).collect::<String>();
         let warnings = warnings.into_iter().take(WARNINGS_MAX).map(truncate);
         response["warnings"] = warnings.collect();
     }
+
     Ok(json!({ "apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response }))
 }
 
@@ -128,6 +133,7 @@ fn patch(
     if !is_pod || request.operation != "CREATE" {
         return Ok(None);
     }
+
     let pod = &request.object;
     let no_annotations = Map::new();
     let annotations = pod["metadata"]["annotations"]
@@ -136,6 +142,7 @@ fn patch(
     if !values::requests_injection(annotations)? {
         return Ok(None);
     }
+
     let annotations = Annotations::read(annotations, defaults, warnings)?;
     if SYSTEM_NAMESPACES.contains(&request.namespace.as_str()) {
         let problem = format!(
@@ -144,6 +151,7 @@ fn patch(
         );
         return Err(annotations.error(&table::INJECT, None, problem));
     }
+
     let changed = pod::inject(pod, &annotations, warnings)?;
     Ok(Some(json_patch::diff(pod, &changed).to_string()))
 }

@@ -31,6 +31,7 @@ pub(super) fn inject(
     if !is_pod(pod) {
         return Err(annotations.error(&table::INJECT, None, "the object is not a valid pod"));
     }
+
     let files = secrets::read(annotations, warnings)?;
     warnings.extend(super::config::unused_role_warning(annotations));
     let roles = roles(annotations)?;
@@ -48,6 +49,7 @@ pub(super) fn inject(
     }));
     volumes.extend(container::volumes(annotations));
     volumes.extend(account.as_ref().and_then(|token| token.volume.clone()));
+
     for volume in &volumes {
         if list(pod, "volumes")
             .iter()
@@ -90,6 +92,7 @@ pub(super) fn inject(
             append(&mut patched, "containers", vec![agent])
         }
     }
+
     if !agent_init_containers.is_empty() {
         let existing = list(&patched, "initContainers");
         let init_containers = if annotations.flag(&table::INIT_FIRST) {
@@ -99,6 +102,7 @@ pub(super) fn inject(
         };
         patched["spec"]["initContainers"] = init_containers.into();
     }
+
     share_processes(&mut patched, annotations)?;
     patched["metadata"]["annotations"][format!("{}{}", PREFIXES[0], table::STATUS.name)] =
         "injected".into();
@@ -184,6 +188,7 @@ fn add_secret_mounts(
         .as_array()
         .cloned()
         .unwrap_or_default();
+
     for mount in mounts {
         if volume_mounts
             .iter()
@@ -197,6 +202,7 @@ fn add_secret_mounts(
         }
         volume_mounts.push(mount.clone());
     }
+
     container["volumeMounts"] = volume_mounts.into();
     Ok(())
 }

@@ -33,6 +33,7 @@ pub(super) fn read<'a>(
             names.entry(name).or_insert(source);
         }
     }
+
     for (annotation, name) in annotations.secret_annotations() {
         if !names.contains_key(name) {
             warnings.push(format!(
@@ -41,6 +42,7 @@ pub(super) fn read<'a>(
             ));
         }
     }
+
     let mut files: Vec<SecretFile<'_>> = Vec::new();
     for (name, source) in names {
         let file = SecretFile::read(annotations, name)?;
@@ -53,6 +55,7 @@ pub(super) fn read<'a>(
         }
         files.push(file);
     }
+
     Ok(files)
 }
 
@@ -67,11 +70,13 @@ impl<'a> SecretFile<'a> {
         let file = annotations
             .pod_value(&table::FILE, Some(name))
             .unwrap_or(&default_name);
+
         let mut parts = file.split('/');
         if parts.any(|part| part == "..") {
             let problem = format!("{file:?} escapes {dir}");
             return Err(annotations.error(&table::FILE, Some(name), problem));
         }
+
         if let Some(mode) = annotations.pod_value(&table::PERMS, Some(name)) {
             let number = u32::from_str_radix(mode, 8);
             if number.is_err() || number.is_ok_and(|number| number > MODE_MAX) {
@@ -79,6 +84,7 @@ impl<'a> SecretFile<'a> {
                 return Err(annotations.error(&table::PERMS, Some(name), problem));
             }
         }
+
         Ok(Self {
             name,
             dir,
@@ -108,6 +114,7 @@ impl<'a> SecretFile<'a> {
                 false
             }
         };
+
         for (key, annotation, applies) in [
             ("left_delimiter", &table::LEFT_DELIMITER, is_custom),
             ("right_delimiter", &table::RIGHT_DELIMITER, is_custom),
@@ -121,6 +128,7 @@ impl<'a> SecretFile<'a> {
         if annotations.flag_for_secret(&table::ERROR_ON_MISSING_KEY, self.name) {
             template["error_on_missing_key"] = true.into();
         }
+
         template
     }
 }

@@ -83,17 +83,21 @@ pub fn serve(options: InjectorOptions) -> Result<(), InjectorError> {
     let io = |what| move |source| InjectorError::Io { what, source };
     let runtime =
         tokio::runtime::Runtime::new().map_err(io("failed to start the async runtime"))?;
+
     runtime.block_on(async {
         let metrics = Arc::new(Metrics::new());
         let logs = install_logs(options.log, &metrics).map_err(io("failed to set up logging"))?;
         let mut signals = Signals::listen().map_err(io("failed to install signal handlers"))?;
+
         let listener = bind(&options).await?;
         tracing::info!(address = %listener.address(), "the injector is listening");
         let stop = CancellationToken::new();
         let served = serve_clients(listener, service(defaults), edge(metrics), stop.clone());
         let served = tokio::spawn(served);
+
         // There is no configuration to reload.
         while let Signal::Reload = signals.next().await {}
+
         tracing::info!("shutting down");
         stop.cancel();
         let _ = served.await;
@@ -161,6 +165,7 @@ async fn respond(request: Request<Body>, defaults: &ReloadingDefaults) -> Respon
                 Ok(body) => body.to_bytes(),
                 Err(error) => return error_response(&error),
             };
+
             let defaults = tokio::task::block_in_place(|| defaults.reload());
             match review(&body, &defaults) {
                 Ok(review) => {

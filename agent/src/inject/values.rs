@@ -58,12 +58,14 @@ pub(super) fn requests_injection(
             .filter(|(value, _)| !value.is_empty())
             .collect::<Vec<_>>()
     };
+
     if find(super::table::STATUS.name)
         .iter()
         .any(|(value, _)| *value == "injected")
     {
         return Ok(false);
     }
+
     let mut requested = false;
     for (value, annotation) in find(super::table::INJECT.name) {
         requested |= flag(value).ok_or_else(|| AnnotationError {
@@ -71,6 +73,7 @@ pub(super) fn requests_injection(
             problem: format!("{value:?} is not true or false"),
         })?;
     }
+
     Ok(requested)
 }
 
@@ -87,6 +90,7 @@ impl<'a> Annotations<'a> {
             let Some(name) = prefixes.find_map(|prefix| full_name.strip_prefix(prefix)) else {
                 continue;
             };
+
             let to_error = |problem: String| AnnotationError {
                 annotation: full_name.clone(),
                 problem,
@@ -94,6 +98,7 @@ impl<'a> Annotations<'a> {
             let value = value
                 .as_str()
                 .ok_or_else(|| to_error("is not a string".into()))?;
+
             let Some((annotation, suffix)) = Annotation::find(name) else {
                 warnings.push(format!("annotation {full_name} is unknown and is ignored"));
                 continue;
@@ -102,6 +107,7 @@ impl<'a> Annotations<'a> {
             if value.is_empty() || is_root {
                 continue;
             }
+
             match annotation.unsupported {
                 None => {}
                 Some(Unsupported::Ignored(reason)) => {
@@ -113,12 +119,14 @@ impl<'a> Annotations<'a> {
                     return Err(to_error(reason.into()));
                 }
             }
+
             annotation.value_type.check(value).map_err(to_error)?;
             let previous = given.insert((annotation.name, suffix), (full_name.as_str(), value));
             if let Some((other, _)) = previous.filter(|(_, other)| *other != value) {
                 return Err(to_error(format!("conflicts with {other}")));
             }
         }
+
         Ok(Self { given, defaults })
     }
 

@@ -65,6 +65,7 @@ impl Login {
             let config = AgentConfig::parse("-login", &document.to_string(), options, env);
             config.map_err(|error| error.to_string())
         };
+
         let (kind, mount, settings) = match self {
             Self::Token(token) => {
                 let config = load(json!({"log_level": "warn"}))?;
@@ -76,6 +77,7 @@ impl Login {
                 settings,
             } => (kind, mount, settings),
         };
+
         let mut keys = Map::new();
         for (_, key, name) in VARIABLES.iter().filter(|(method, ..)| method == kind) {
             // `Environment::get` omits tokens.
@@ -90,6 +92,7 @@ impl Login {
         for (_, key) in REMOVAL_KEYS.iter().filter(|(method, _)| method == kind) {
             keys.insert((*key).to_owned(), json!(false));
         }
+
         for setting in settings {
             let (key, value) = setting.split_once('=').ok_or("-login must be KEY=VALUE")?;
             if matches!(key, "secret_key" | "session_token") {
@@ -103,6 +106,7 @@ impl Login {
         if kind == "aws" {
             keys.entry("type").or_insert(json!("iam"));
         }
+
         let mount = mount.as_deref().unwrap_or(kind);
         let method = json!({"type": kind, "mount_path": mount, "config": keys});
         let mut config = load(json!({"log_level": "warn", "auto_auth": {"method": [method]}}))?;

@@ -77,8 +77,10 @@ pub fn run(launch: Launch) -> Result<u8, LaunchError> {
     if launch.splay.is_some() && !launch.restart {
         return Err(invalid("-splay requires -restart"));
     }
+
     let default_splay = Duration::from_millis(RUN_SPLAY_MS_DEFAULT);
     let splay = watch::Sender::new(launch.splay.unwrap_or(default_splay));
+
     let hidden_variables = launch.login.credential_variables();
     let inherited = std::env::vars_os()
         .map(|(name, _)| name)
@@ -89,6 +91,7 @@ pub fn run(launch: Launch) -> Result<u8, LaunchError> {
         })
         .collect();
     let bindings = Bindings::parse(&launch.env, &launch.env_all, inherited).map_err(invalid)?;
+
     let program = Program {
         path: program::resolve(
             launch
@@ -105,16 +108,19 @@ pub fn run(launch: Launch) -> Result<u8, LaunchError> {
         stdout: None,
         stderr: None,
     };
+
     let configured = launch
         .login
         .configure(&launch.options, &Environment::from_process());
     let (config, method) = configured.map_err(invalid)?;
+
     let metrics = Metrics::new();
     let logs = install_logs(config.log, &metrics).map_err(invalid)?;
     process::harden();
     for warning in &config.warnings {
         tracing::warn!(target: LOG, "{warning}");
     }
+
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().map_err(invalid)?;
     let exit = runtime.block_on(run_and_revoke(
@@ -122,6 +128,7 @@ pub fn run(launch: Launch) -> Result<u8, LaunchError> {
     ));
     runtime.shutdown_background();
     logs.flush();
+
     let exit = exit?;
     exit.propagate_interrupt();
     Ok(u8::try_from(exit.code).unwrap_or(1))
@@ -141,6 +148,7 @@ async fn run_and_revoke(
     let proxy = Proxy::new(&config.proxy, clients.clone(), sessions.clone(), metrics);
     let proxy = proxy.map_err(invalid)?;
     let ledger = Ledger::new(sessions.clone(), method.method.issues_tokens());
+
     let handler = AuthHandler {
         method,
         sinks: Vec::new(),
@@ -152,6 +160,7 @@ async fn run_and_revoke(
         // SIGHUP belongs to the program.
         reloads: Arc::default(),
     };
+
     let needs_token = Arc::new(Notify::new());
     let restarts = program.restart_on_change;
     let authenticating = async {
@@ -161,6 +170,7 @@ async fn run_and_revoke(
             handler.run_single_login(&needs_token).await
         }
     };
+
     let environment = EnvironmentSource {
         bindings,
         upstream: ledger.record(proxy.clone()),
@@ -171,6 +181,7 @@ async fn run_and_revoke(
         splay,
         needs_token: Arc::clone(&needs_token),
     };
+
     // Signals go to the program, and only its exit ends the other futures.
     let never = CancellationToken::new();
     let result = tokio::select! {
@@ -190,6 +201,7 @@ async fn run_and_revoke(
             )
         } => match never {},
     };
+
     // No login follows, so no request may wait for one.
     proxy.relogin().fail();
     // This stops the renewals.

@@ -22,10 +22,12 @@ pub(super) fn resolve(name: &OsStr) -> Result<PathBuf, LaunchError> {
         let files = directories.map(|directory| directory.join(name));
         files.filter(|file| !file.is_dir()).collect()
     };
+
     let is_executable = |file: &&PathBuf| file.is_file() && access(*file, Access::EXEC_OK).is_ok();
     if let Some(file) = candidates.iter().find(is_executable) {
         return Ok(file.clone());
     }
+
     Err(match candidates.iter().find(|file| file.exists()) {
         Some(file) => {
             LaunchError::NotExecutable(format!("{}: not an executable file", file.display()))

@@ -49,6 +49,7 @@ impl Upstream for RecordingUpstream {
         struct Leased {
             lease_id: String,
         }
+
         let Self(proxy, ledger) = self.clone();
         // In its own task, the request outlives a failure of another secret.
         let response = self.1.requests.spawn(async move {
@@ -62,6 +63,7 @@ impl Upstream for RecordingUpstream {
             }
             response
         });
+
         response.await.unwrap_or_else(|_| {
             let mut aborted = Response::default();
             *aborted.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
@@ -138,6 +140,7 @@ impl Ledger {
 
     async fn revoke_recorded(&self) {
         let Issued { mut leases, logins } = std::mem::take(&mut *self.issued());
+
         // A batch token has no accessor, and cannot be revoked.
         for login in logins
             .iter()
@@ -151,6 +154,7 @@ impl Ledger {
                 }
             }
         }
+
         join_all(leases.iter().map(async |(lease, owner)| {
             if let Err(error) = unless_gone(revoke_lease(&owner.client, lease).await) {
                 tracing::warn!(target: LOG, lease, %error, "failed to revoke a lease; it expires with its TTL");

@@ -97,6 +97,7 @@ impl Lifetimes {
             // starts.
             Duration::from_millis(LIFETIMES_WATCH_WAIT_MS)
         };
+
         renewer.keep_lease_of(
             accessor,
             lease_id,
@@ -107,6 +108,7 @@ impl Lifetimes {
             // The token's watch started concurrently and did not trigger this lease's renewal.
             renewer.renew_leases_of(accessor);
         }
+
         Ok(())
     }
 

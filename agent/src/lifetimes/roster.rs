@@ -54,6 +54,7 @@ impl Roster {
             group.accessors.insert(accessor.to_owned());
             group.added_count += 1;
         }
+
         let tracked = TrackedToken {
             token,
             watch_index: watch,
@@ -61,6 +62,7 @@ impl Roster {
         };
         state.tokens.insert(accessor.to_owned(), tracked);
         drop(state);
+
         self.changes.send_modify(|changes| *changes += 1);
     }
 

@@ -24,6 +24,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut clients: Clients, mut sessions:
     let stream_clients = watch::Sender::new(clients.borrow().without_token());
     let mut changes = shared.roster.changes();
     let mut watches = JoinSet::new();
+
     loop {
         let client = clients.borrow_and_update().without_token();
         let stream_client = match &*sessions.borrow_and_update() {
@@ -32,6 +33,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut clients: Clients, mut sessions:
         };
         shared.renewer.set_client(stream_client.clone());
         stream_clients.send_replace(stream_client);
+
         loop {
             changes.borrow_and_update();
             while watches.len() < shared.roster.watch_count() {
@@ -45,6 +47,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut clients: Clients, mut sessions:
                 };
                 watches.spawn(group_watch.run());
             }
+
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
                 Ok(()) = sessions.changed() => break,
@@ -89,6 +92,7 @@ impl GroupWatch {
                 }
                 continue;
             }
+
             changes.borrow_and_update();
             match self.watch(tokens, &mut changes, started_at).await {
                 Restart::Changed => {}
@@ -101,6 +105,7 @@ impl GroupWatch {
                         let accessors = self.accessors.iter().map(String::as_str);
                         self.shared.roster.set_watched(accessors, false);
                     }
+
                     if is_compacted {
                         tracing::warn!("lease events may have been missed; rechecking all leases");
                     } else {
@@ -128,8 +133,10 @@ impl GroupWatch {
             start_revision: self.revision.map(|seen| seen.saturating_add(1)),
             ..WatchRequest::default()
         };
+
         self.stream_clients.borrow_and_update();
         let mut stream_client = self.stream_clients.borrow().clone();
+
         // Without a valid session, open the stream with any of the watched tokens.
         let mut fallback_tokens = tokens.into_iter();
         let (mut watch, message) = loop {
@@ -147,11 +154,13 @@ impl GroupWatch {
                 Err(error) => return Restart::Failed(error),
             }
         };
+
         self.handle_message(message);
         let accessors = self.accessors.iter().map(String::as_str);
         for accessor in self.shared.roster.set_watched(accessors, true) {
             self.shared.renewer.renew_leases_of(accessor);
         }
+
         self.receive_events(&mut watch, changes, started_at).await
     }
 
@@ -167,6 +176,7 @@ impl GroupWatch {
                 .shared
                 .roster
                 .has_new_tokens(self.index, self.added_count);
+
             tokio::select! {
                 biased;
                 message = watch.next() => match message {
@@ -195,6 +205,7 @@ impl GroupWatch {
 
     fn handle_message(&mut self, message: WatchResponse) {
         self.revision = Some(message.revision);
+
         for token in message.tokens {
             let accessor = self.accessors.get(token.position as usize);
             match accessor {
@@ -210,6 +221,7 @@ impl GroupWatch {
                 None => {}
             }
         }
+
         for event in message.events {
             let reason = match event.kind() {
                 LeaseEventKind::Expired => "EXPIRED",

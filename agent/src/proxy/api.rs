@@ -71,6 +71,7 @@ fn parse_clear_request(body: &[u8]) -> Result<ClearTarget, String> {
     let request: CacheClearRequest = serde_json::from_slice(body).map_err(|_| {
         "the body must be a JSON object with the string fields type and value".to_owned()
     })?;
+
     let kind = request.kind.as_str();
     let is_secret = matches!(kind, "token" | "token_accessor");
     let value = if is_secret { "…" } else { &request.value };
@@ -91,6 +92,7 @@ fn parse_clear_request(body: &[u8]) -> Result<ClearTarget, String> {
             Ok(request.value.clone())
         }
     };
+
     Ok(match kind {
         "all" => ClearTarget::All,
         "request_path" => {
@@ -121,6 +123,7 @@ fn metrics_response(request: &Request<Bytes>, metrics: &Metrics) -> Relayed {
         let message = "failed to encode the metrics";
         return json(StatusCode::INTERNAL_SERVER_ERROR, message);
     };
+
     let accepted = request.headers().get("accept");
     let accepted = accepted.and_then(|accepted| accepted.to_str().ok());
     let is_scraper = accepted.is_some_and(|accepted| accepted.contains("openmetrics"));
@@ -134,6 +137,7 @@ fn metrics_response(request: &Request<Bytes>, metrics: &Metrics) -> Relayed {
         }
         Some(_) => return json(StatusCode::BAD_REQUEST, "format must be json or prometheus"),
     }
+
     let kind = HeaderValue::from_static(OPEN_METRICS);
     response.headers.insert(CONTENT_TYPE, kind);
     response.body = text.into();

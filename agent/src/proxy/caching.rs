@@ -21,6 +21,7 @@ impl Proxy {
         if headers.contains_key(WRAP_TTL) {
             return None;
         }
+
         let token = match &exchange.caller {
             // A login's result does not depend on the agent's current token.
             RequestToken::Agent(_) | RequestToken::Anonymous if exchange.plan.is_login => "",
@@ -28,6 +29,7 @@ impl Proxy {
             RequestToken::Own(token) if self.is_known(token) => token.expose(),
             RequestToken::Own(_) | RequestToken::Anonymous => return None,
         };
+
         let header = |name: &str| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
         // The same bytes mean different things as a form and as JSON.
         let content_type = if body.is_empty() {
@@ -42,6 +44,7 @@ impl Proxy {
             Protocol::Http => b"http",
         };
         let method = exchange.request.method().as_str().as_bytes();
+
         let cache = &self.0.cache;
         let key = cache.request_key(&[
             protocol,
@@ -51,6 +54,7 @@ impl Proxy {
             content_type,
             body,
         ]);
+
         // Use the request's full key as the path key for gRPC, whose path is in the message, and
         // for auth paths, whose result depends on the credentials.
         let path_key = match exchange.protocol {
@@ -59,6 +63,7 @@ impl Proxy {
             }
             Protocol::Grpc | Protocol::Http => key,
         };
+
         Some((key, path_key))
     }
 
@@ -87,6 +92,7 @@ impl Proxy {
         if !is_success(exchange.protocol, response) {
             return FlightOutcome::Failed;
         }
+
         let info = match (exchange.protocol, &response.rest) {
             (_, Some(_)) => None,
             (Protocol::Grpc, None) => grpc::lease_info(exchange.request.uri().path(), response),
@@ -95,6 +101,7 @@ impl Proxy {
         let Some(info) = info.filter(|info| info.renewable || exchange.mode.is_internal) else {
             return FlightOutcome::Uncacheable;
         };
+
         let accessor = match &exchange.caller {
             // The agent may have logged in again since. The lease belongs to the session that
             // requested it.
@@ -107,6 +114,7 @@ impl Proxy {
         if !exchange.plan.is_login && accessor.is_none() {
             return FlightOutcome::Failed;
         }
+
         let path = exchange.path.as_str();
         let method = exchange.method.as_str();
         let kind = match &info.leased {
@@ -114,6 +122,7 @@ impl Proxy {
             cache::response::Leased::Token { .. } => "processing auth response",
         };
         debug!(target: cache::LOG, path, method, "{kind}");
+
         let request = CacheableRequest {
             key,
             path,
@@ -127,6 +136,7 @@ impl Proxy {
         } else {
             FlightOutcome::Uncacheable
         };
+
         let copy = match exchange.protocol {
             Protocol::Grpc => grpc::without_token_expiry(exchange.request.uri().path(), response),
             Protocol::Http => None,

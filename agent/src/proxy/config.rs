@@ -137,6 +137,7 @@ impl AgentListener {
                 return Err(section.error("type", problem));
             }
         };
+
         let requires_header = section.flag("require_request_header")?;
         let role = |value: &Value| match as_string(value)?.as_str() {
             "" | "default" => Ok(false),
@@ -144,12 +145,14 @@ impl AgentListener {
             other => Err(format!("{other:?} is not one of default, metrics_only")),
         };
         let metrics_only = section.parse("role", role)?;
+
         let mut enable_quit = false;
         if let Some(api) = section.block("agent_api")? {
             let mut api = api.with_table(&keys::AGENT_API);
             enable_quit = api.flag("enable_quit")?;
             api.finish(warnings)?;
         }
+
         section.finish(warnings)?;
         Ok(Self {
             edge: draft.build(None),

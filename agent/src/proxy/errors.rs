@@ -40,12 +40,14 @@ pub fn from_status(protocol: Protocol, status: &Status) -> Relayed {
         Protocol::Http => {
             let info = status.get_details_error_info();
             let mut relayed = json(http_status(status), status.message());
+
             // Tell the caller whether the failed request may have taken effect.
             let applied = info.and_then(|info| info.metadata.get(APPLIED_KEY).cloned());
             let applied = applied.and_then(|applied| HeaderValue::from_str(&applied).ok());
             if let Some(applied) = applied.filter(|_| relayed.status.is_server_error()) {
                 relayed.headers.insert(APPLIED_HEADER, applied);
             }
+
             relayed
         }
     }

@@ -21,12 +21,14 @@ pub fn plan(request: &mut Request<Bytes>) -> RequestPlan {
         return RequestPlan::default();
     };
     let path = path.trim_end_matches('/').to_owned();
+
     let is_read = !matches!(
         *request.method(),
         Method::POST | Method::PUT | Method::PATCH | Method::DELETE
     );
     let is_write = matches!(*request.method(), Method::POST | Method::PUT);
     let is_get = *request.method() == Method::GET;
+
     let headers = request.headers_mut();
     if !headers.contains_key(REQUEST_ID_HEADER)
         && (is_get || is_write && paths::creates_credential(&path))
@@ -34,6 +36,7 @@ pub fn plan(request: &mut Request<Bytes>) -> RequestPlan {
     {
         headers.insert(REQUEST_ID_HEADER, id);
     }
+
     let has_id = headers.contains_key(REQUEST_ID_HEADER);
     let is_cacheable = (is_get || is_write) && paths::is_cacheable(&path);
     RequestPlan {
@@ -85,6 +88,7 @@ pub fn lease_info(response: &Relayed) -> Option<LeaseInfo> {
     if envelope.wrap_info.is_some() {
         return None;
     }
+
     let (leased, renewable, seconds) = match envelope.auth {
         Some(auth) => {
             let auth: Auth<'_> = serde_json::from_str(auth.get()).ok()?;
@@ -93,6 +97,7 @@ pub fn lease_info(response: &Relayed) -> Option<LeaseInfo> {
             if auth.num_uses != 0 || token.is_empty() || auth.accessor.is_empty() {
                 return None;
             }
+
             let leased = Leased::Token {
                 token,
                 accessor: auth.accessor,
@@ -110,6 +115,7 @@ pub fn lease_info(response: &Relayed) -> Option<LeaseInfo> {
         }
         None => return None,
     };
+
     let ttl: u64 = seconds.get().parse().ok().filter(|ttl| *ttl > 0)?;
     // `seconds` borrows from the body, so the pointer difference is its offset.
     let start = (seconds.get().as_ptr() as usize).checked_sub(response.body.as_ptr() as usize)?;

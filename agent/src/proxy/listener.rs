@@ -72,12 +72,14 @@ impl Listeners {
         if config.token != TokenUse::Never {
             debug!(target: LOG, "auto-auth token is allowed to be used; configuring inmem sink");
         }
+
         for listener in &config.listeners {
             let gate = Arc::new(Gate::new(listener, proxy, metrics, quit));
             let service = tower::service_fn(move |request| {
                 let gate = Arc::clone(&gate);
                 async move { Ok::<_, Infallible>(gate.handle(request).await) }
             });
+
             let socket = ClientListener::bind(&listener.edge).await?;
             info!(target: LOG, addr = %socket.address(), "starting listener");
             bound.push((socket, BoxedService::new(service)));
@@ -85,6 +87,7 @@ impl Listeners {
                 health.push(HealthListener::bind(address).await?);
             }
         }
+
         Ok(Self {
             bound,
             health,
@@ -113,12 +116,14 @@ impl Listeners {
             let sessions = self.proxy.0.sessions.clone();
             tasks.spawn(Arc::clone(cache).follow_sessions(sessions, stop.clone()));
         }
+
         for (listener, service) in self.bound {
             let serving = serve_clients(listener, service, self.edge.clone(), stop.clone());
             tasks.spawn(async move {
                 serving.await;
             });
         }
+
         for listener in self.health {
             let (reporter, service) = tonic_health::server::health_reporter();
             let sessions = self.proxy.0.sessions.clone();
@@ -127,12 +132,14 @@ impl Listeners {
             tasks.spawn(async move {
                 stopped.run_until_cancelled(reports).await;
             });
+
             let service = BoxedService::new(tonic::service::Routes::new(service));
             let serving = serve_health(listener, service, self.edge.clone(), stop.clone());
             tasks.spawn(async move {
                 serving.await;
             });
         }
+
         while tasks.join_next().await.is_some() {}
     }
 }
@@ -221,6 +228,7 @@ impl Gate {
             let status = error_status(Code::FailedPrecondition, reason, message, Applied::No);
             return reply::response(protocol, reply::from_status(protocol, &status));
         }
+
         let path = request.uri().path();
         let is_agent_api = protocol == Protocol::Http && path.starts_with("/agent/");
         if self.metrics_only && path != api::METRICS {
@@ -228,9 +236,11 @@ impl Gate {
             let status = error_status(Code::Unimplemented, "METRICS_ONLY", message, Applied::No);
             return reply::response(protocol, reply::from_status(protocol, &status));
         }
+
         if !is_agent_api && self.is_stream(protocol, &request) {
             return self.proxy.stream(request).await;
         }
+
         let request = match read_body(request).await {
             Ok(request) => request,
             Err(status) => return reply::response(protocol, reply::from_status(protocol, &status)),
@@ -240,6 +250,7 @@ impl Gate {
             let response = api::handle(&request, cache, &self.metrics, self.quit.as_ref());
             return reply::response(protocol, response);
         }
+
         self.proxy.serve(request).await
     }
 

@@ -158,6 +158,7 @@ impl Proxy {
             is_internal: true,
         };
         let response = self.execute(request, mode).await.into_response();
+
         let (head, body) = response.into_parts();
         match Limited::new(body, TEMPLATE_RESPONSE_BYTES_MAX)
             .collect()
@@ -189,6 +190,7 @@ impl Proxy {
         self.wait_for_session(&request, self.0.default_mode.token)
             .await;
         self.select_token(&mut request, self.0.default_mode.token, (&path, &method));
+
         info!(target: PROXY_LOG, path, %method, "forwarding request");
         let client = self.0.clients.borrow().clone();
         match client.relay_stream(request).await {
@@ -220,6 +222,7 @@ impl Proxy {
             (TokenUse::Never, _) | (TokenUse::IfMissing, Some(_)) => None,
             (TokenUse::IfMissing, None) | (TokenUse::Always, _) => self.0.sessions.borrow().clone(),
         };
+
         match (session, client_token) {
             (Some(session), _) => {
                 debug!(target: LOG, path, %method, "using auto auth token");
@@ -240,6 +243,7 @@ impl Proxy {
         // Disable compression, because the proxy inspects responses.
         request.headers_mut().remove("accept-encoding");
         request.headers_mut().remove("grpc-accept-encoding");
+
         let plan = match protocol {
             Protocol::Grpc => match grpc::plan(&mut request) {
                 Some(plan) => plan,
@@ -247,6 +251,7 @@ impl Proxy {
             },
             Protocol::Http => http::plan(&mut request),
         };
+
         let (path, method) = match &plan.http_equivalent {
             Some((method, path)) => (paths::redact_for_log(path), method.clone()),
             None => (
@@ -259,6 +264,7 @@ impl Proxy {
             // Unwrapping the response would reveal the agent's token.
             request.headers_mut().remove(WRAP_TTL);
         }
+
         let mut exchange = Exchange {
             protocol,
             requested_at: Instant::now(),
@@ -274,6 +280,7 @@ impl Proxy {
         if mode.caches {
             exchange.keys = self.cache_keys(&exchange);
         }
+
         self.resolve(exchange).await
     }
 
@@ -290,11 +297,13 @@ impl Proxy {
             }
             return self.forward(&exchange).await;
         };
+
         for _ in 0..SHARED_WAITS_MAX {
             if let Some(relayed_response) = self.0.cache.find(&key) {
                 debug!(target: cache::LOG, path = exchange.path, "returning cached response");
                 return relayed_response;
             }
+
             match self.0.cache.single_flight.join(key, path_key) {
                 FlightRole::First(flight) => {
                     return self.run_detached(exchange, CallGuard::Flight(flight)).await;
@@ -308,6 +317,7 @@ impl Proxy {
                 FlightRole::Unshared => break,
             }
         }
+
         let relayed_response = self.forward(&exchange).await;
         self.cache_response(&exchange, &relayed_response);
         relayed_response
@@ -327,6 +337,7 @@ impl Proxy {
             }
             relayed_response
         };
+
         let relayed_response = tokio::spawn(call.instrument(Span::current())).await;
         relayed_response.unwrap_or_else(|_| {
             let message = "the request was aborted";
@@ -348,12 +359,14 @@ impl Proxy {
             debug!(target: cache::LOG, path, %method, "forwarding request");
         }
         info!(target: PROXY_LOG, path, %method, "forwarding request");
+
         let client = self.0.clients.borrow().clone();
         let remaining = exchange.deadline.saturating_duration_since(Instant::now());
         let relayed = client.relay(&exchange.request, exchange.plan.repeatable, remaining);
         let to_response =
             |error| errors::from_status(exchange.protocol, &errors::cluster_unreachable(&error));
         let mut relayed_response = relayed.await.unwrap_or_else(to_response);
+
         if let Some(revocation) = &exchange.plan.revocation
             && may_be_applied(exchange.protocol, &relayed_response)
         {
@@ -361,6 +374,7 @@ impl Proxy {
                 .cache
                 .evict_revoked(revocation, exchange.caller.token());
         }
+
         if exchange.plan.returns_own_token
             && !exchange.mode.is_internal
             && exchange.caller.leaks_agent_token(&relayed_response.body)
@@ -372,10 +386,12 @@ impl Proxy {
                 Protocol::Http => http::redact_token(&mut relayed_response),
             }
         }
+
         if exchange.mode.caches {
             let miss = HeaderValue::from_static("MISS");
             relayed_response.headers.insert(X_CACHE, miss);
         }
+
         relayed_response
     }
 }

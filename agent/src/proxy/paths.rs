@@ -61,6 +61,7 @@ pub fn revocation(path: &str, body: &[u8]) -> Option<Revocation> {
         let fields: Value = serde_json::from_slice(body).ok()?;
         Some(fields.get(name)?.as_str()?.to_owned())
     };
+
     // Also accept the legacy paths directly under `sys/`.
     let leases = path
         .strip_prefix("sys/leases/")
@@ -76,6 +77,7 @@ pub fn revocation(path: &str, body: &[u8]) -> Option<Revocation> {
             _ => None,
         };
     }
+
     match path.strip_prefix("auth/token/")? {
         "revoke" => field("token").map(|token| Revocation::Token(Secret::new(token))),
         "revoke-self" => Some(Revocation::OwnToken),
@@ -95,6 +97,7 @@ pub fn redact_for_log(path: &str) -> String {
     };
     let may_hold_token =
         path.starts_with("/v1/auth/token/") && !path.starts_with("/v1/auth/token/create");
+
     let segments =
         path.split('/')
             .take(LOGGED_PATH_BYTES_MAX)
@@ -107,6 +110,7 @@ pub fn redact_for_log(path: &str) -> String {
                     segment
                 }
             });
+
     let mut redacted = segments.collect::<Vec<_>>().join("/");
     redacted.truncate(redacted.floor_char_boundary(LOGGED_PATH_BYTES_MAX));
     redacted

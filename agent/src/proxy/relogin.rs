@@ -21,10 +21,12 @@ impl Proxy {
         let Some(session) = self.wait_for_session(&request, mode.token).await else {
             return self.execute_once(request, mode).await;
         };
+
         let response = self.execute_once(request.clone(), mode).await;
         if !response.is_denial() || !is_invalid(&session, deadline(&request)).await {
             return response;
         }
+
         let is_rejected = |current: &Session| current.has_same_token(&session);
         // The borrow keeps a new session from being published in between.
         if let Some(current) = self.0.sessions.borrow().as_deref()
@@ -32,10 +34,12 @@ impl Proxy {
         {
             self.0.relogin.begin();
         }
+
         let applied = response.headers.get(APPLIED_HEADER);
         if applied.is_some_and(|applied| applied == "maybe") {
             return response;
         }
+
         match self.wait_for_session(&request, mode.token).await {
             Some(next) if !is_rejected(&next) => self.execute_once(request, mode).await,
             _ => response,

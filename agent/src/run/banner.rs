@@ -24,6 +24,7 @@ fn text(config: &AgentConfig) -> String {
         LogLevel::Warn => "warn",
         LogLevel::Error => "error",
     };
+
     let addresses = config.proxy.addresses().into_iter().enumerate();
     let mut fields: Vec<_> = addresses
         .map(|(index, address)| (format!("Api Address {}", index + 1), address))
@@ -31,6 +32,7 @@ fn text(config: &AgentConfig) -> String {
     fields.push(("Log Level".to_owned(), level.to_owned()));
     let version = concat!("Tenure v", env!("CARGO_PKG_VERSION"));
     fields.push(("Version".to_owned(), version.to_owned()));
+
     let fields = fields.iter();
     let fields: String = fields
         .map(|(name, value)| format!("{name:>NAME_WIDTH$}: {value}\n"))

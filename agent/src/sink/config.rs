@@ -167,12 +167,14 @@ impl SinkConfig {
         if kind != "file" {
             return Err(section.error("type", format!("must be \"file\", not {kind:?}")));
         }
+
         let Some(config) = section.block("config")? else {
             return Err(section.error("config", "is required"));
         };
         let file = FileConfig::read(config, warnings)?;
         let wrap_ttl = section.lenient_duration("wrap_ttl")?;
         let encryption = EncryptionConfig::read(&mut section)?;
+
         section.finish(warnings)?;
         Ok(Self {
             file,
@@ -197,6 +199,7 @@ impl FileConfig {
         if path.value.file_name().is_none() {
             return Err(section.error_at(path.origin, "path", "must name a file"));
         }
+
         let mode = section.mode("mode", PERMISSION_BITS)?;
         // The key table limits these to the range of `u32`.
         let mut id = |key| -> Result<_, ConfigError> {
@@ -204,6 +207,7 @@ impl FileConfig {
         };
         let owner = id("owner")?;
         let group = id("group")?;
+
         section.finish(warnings)?;
         Ok(Self {
             path: path.value,
@@ -221,6 +225,7 @@ impl EncryptionConfig {
         let derives_key = section.flag("derive_key")?;
         let aad = section.parse("aad", as_string)?;
         let variable = section.parse("aad_env_var", as_string)?;
+
         let (public_key, kind) = match (path, kind) {
             (None, None) if aad.is_none() && variable.is_none() && !derives_key => return Ok(None),
             (Some(path), Some(kind)) => (path.value, kind),
@@ -233,6 +238,7 @@ impl EncryptionConfig {
             let problem = format!("must be \"curve25519\", not {:?}", kind.value);
             return Err(section.error_at(kind.origin, "dh_type", problem));
         }
+
         let aad = match variable {
             Some(configured) => std::env::var(&configured.value).map_err(|_| {
                 let problem = format!("environment variable {} is not set", configured.value);
@@ -240,6 +246,7 @@ impl EncryptionConfig {
             })?,
             None => aad.map(|configured| configured.value).unwrap_or_default(),
         };
+
         Ok(Some(Self {
             public_key,
             derives_key,

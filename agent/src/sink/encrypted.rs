@@ -30,11 +30,13 @@ pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret
     let reader_public = public_key(&config.public_key)
         .map_err(|problem| format!("{}: {problem}", config.public_key.display()))?;
     let failed = |_| "failed to encrypt the token".to_owned();
+
     // Use a new ephemeral key each time, so that a later compromise of the agent cannot decrypt
     // earlier files.
     let private = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(failed)?;
     let public = private.compute_public_key().map_err(failed)?;
     let public = public.as_ref();
+
     let peer = UnparsedPublicKey::new(&X25519, reader_public.as_slice());
     let key = agree_ephemeral(private, peer, "invalid public key", |secret| {
         Ok(if config.derives_key {
@@ -44,6 +46,7 @@ pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret
         })
     })
     .map_err(|problem| format!("{}: {problem}", config.public_key.display()))?;
+
     let mut nonce = [0; NONCE_LEN];
     fill(&mut nonce).map_err(failed)?;
     let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.as_slice()).map_err(failed)?);
@@ -53,6 +56,7 @@ pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret
     cipher
         .seal_in_place_append_tag(aead_nonce, aad, &mut *payload)
         .map_err(failed)?;
+
     let envelope = json!({
         "curve25519_public_key": STANDARD.encode(public),
         "nonce": STANDARD.encode(nonce),

@@ -59,11 +59,13 @@ impl SinkServer {
     /// Writes each new token. If `exit_after_write` is set, returns after the first.
     pub(crate) async fn run(mut self, exit_after_write: bool) {
         tracing::info!("starting sink server");
+
         let mut sequence = 0;
         while self.sink_tokens.changed().await.is_ok() {
             let Some(issued) = self.sink_tokens.borrow_and_update().clone() else {
                 continue;
             };
+
             sequence += 1;
             let mut writing = JoinSet::new();
             for sink in &self.sinks {
@@ -73,6 +75,7 @@ impl SinkServer {
                     sequence,
                 ));
             }
+
             tokio::select! {
                 () = async { while writing.join_next().await.is_some() {} } => {
                     if exit_after_write {
@@ -120,12 +123,14 @@ async fn write(sink: &Arc<Sink>, issued: &SinkToken, sequence: u64) -> Result<()
         }
         _ => issued.text.clone(),
     };
+
     let sink = Arc::clone(sink);
     let written = tokio::task::spawn_blocking(move || {
         let text: Secret = match &sink.config.encryption {
             Some(encryption) => encrypted::encrypt(encryption, &text)?,
             None => text,
         };
+
         let mut newest_sequence = sink
             .newest_sequence
             .lock()
@@ -133,9 +138,11 @@ async fn write(sink: &Arc<Sink>, issued: &SinkToken, sequence: u64) -> Result<()
         if *newest_sequence > sequence {
             return Ok(());
         }
+
         *newest_sequence = sequence;
         file::write(&sink.config.file, text.expose()).map_err(|error| error.to_string())
     });
+
     written
         .await
         .unwrap_or_else(|_| Err("the write was interrupted".to_owned()))

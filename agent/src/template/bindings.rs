@@ -41,6 +41,7 @@ impl Bindings {
     ) -> Result<Self, String> {
         let mut fields = Vec::<(String, _, _)>::new();
         let mut secrets = Vec::new();
+
         for text in env {
             let usage = "-env must be NAME=PATH#FIELD, such as DB_PASSWORD=secret/app#password";
             let (name, source) = text.split_once('=').ok_or(usage)?;
@@ -48,6 +49,7 @@ impl Bindings {
             let query = parse_path(path)
                 .filter(|_| !field.is_empty())
                 .ok_or(usage)?;
+
             if !is_name(name) {
                 return Err(format!(
                     "-env: {name:?} is not a valid variable name; {NAME_RULE}"
@@ -56,8 +58,10 @@ impl Bindings {
             if fields.iter().any(|(other, ..)| other == name) {
                 return Err(format!("-env: {name} is set twice"));
             }
+
             fields.push((name.to_owned(), query, field.to_owned()));
         }
+
         for text in env_all {
             let usage = "-env-all must be PREFIX=PATH, such as APP_=secret/app. The prefix is \
                  required, so that the writer of a secret cannot set arbitrary variables";
@@ -65,16 +69,20 @@ impl Bindings {
             let query = parse_path(path)
                 .filter(|_| !prefix.is_empty())
                 .ok_or(usage)?;
+
             if !is_name(prefix) {
                 return Err(format!(
                     "-env-all: {prefix:?} is not a valid prefix; {NAME_RULE}"
                 ));
             }
+
             secrets.push((prefix.to_owned(), query));
         }
+
         if fields.is_empty() && secrets.is_empty() {
             return Err("specify at least one secret with -env or -env-all".to_owned());
         }
+
         Ok(Self {
             fields,
             secrets,
@@ -95,6 +103,7 @@ impl Bindings {
             Some(Value::Map(data)) => data.entries(),
             _ => Default::default(),
         };
+
         let mut variables = Variables::new();
         for (prefix, query) in &self.secrets {
             for (field, value) in data(query)
@@ -124,6 +133,7 @@ impl Bindings {
                 ));
             }
         }
+
         for (name, query, field) in &self.fields {
             let data = data(query);
             let value = data
@@ -134,6 +144,7 @@ impl Bindings {
             let value = to_value(name, value).map_err(|problem| format!("{query}: {problem}"))?;
             variables.insert(name.clone(), value);
         }
+
         Ok(variables)
     }
 }

@@ -138,12 +138,14 @@ pub(super) fn from_response(response: &Value) -> Result<Fetched, String> {
             blocks.add(text.as_bytes());
         }
     }
+
     let leaf = blocks.leaves.first().ok_or(
         "the response contains no PEM end-entity certificate; use the issue or sign path of a PKI \
          engine, with the default format",
     )?;
     let key = blocks.keys.first().map_or("", |key| key.as_str());
     let fetched = blocks.to_fetched(leaf, key, true);
+
     match fetched.validity {
         Validity::Certificate(lifetime) if lifetime.remaining.is_zero() => {
             Err("the new certificate has already expired; check this machine's clock".to_owned())
@@ -163,6 +165,7 @@ pub(super) async fn from_files(
     for file in files {
         blocks.add(&Zeroizing::new(tokio::fs::read(file).await.ok()?));
     }
+
     let mut matching = blocks
         .leaves
         .iter()
@@ -174,6 +177,7 @@ pub(super) async fn from_files(
         Some(csr) => is_for_csr(&leaf.fields, csr).then_some("")?,
         None => blocks.key_of(leaf)?,
     };
+
     let fetched = blocks.to_fetched(leaf, key, false);
     let is_current = matches!(
         fetched.validity,
@@ -189,11 +193,13 @@ fn has_names(certificate: &TbsCertificate, parameters: &Parameters) -> bool {
         Ok(address) => address.to_canonical().to_string(),
         Err(_) => to_punycode(&name.to_lowercase()),
     };
+
     let attributes = certificate.subject.0.iter().flat_map(|set| set.0.iter());
     let common_names: Vec<_> = attributes
         .filter(|attribute| attribute.oid == COMMON_NAME)
         .map(|attribute| normalize(&String::from_utf8_lossy(attribute.value.value())))
         .collect();
+
     let alternative_names = certificate.get::<SubjectAltName>().ok().flatten();
     let alternative_names = alternative_names.into_iter().flat_map(|(_, names)| names.0);
     let found: Vec<_> = alternative_names
@@ -201,6 +207,7 @@ fn has_names(certificate: &TbsCertificate, parameters: &Parameters) -> bool {
         .map(|name| normalize(&name))
         .chain(common_names.iter().cloned())
         .collect();
+
     let common_name = parameters.get("common_name").map(|name| normalize(name));
     let common_name = common_name.filter(|name| !name.is_empty());
     let lists = ["alt_names", "ip_sans", "uri_sans"].map(|key| parameters.get(key));
@@ -212,6 +219,7 @@ fn has_names(certificate: &TbsCertificate, parameters: &Parameters) -> bool {
         .filter(|name| !name.is_empty())
         .chain(common_name.clone())
         .collect();
+
     common_name.is_none_or(|name| common_names.contains(&name))
         && requested.iter().all(|name| found.contains(name))
         && (parameters.contains_key("csr") || found.iter().all(|name| requested.contains(name)))

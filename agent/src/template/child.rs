@@ -99,6 +99,7 @@ pub(crate) async fn supervise(
     let splay = program.restart_on_change.then_some(&splay);
     let mut supervisor = Supervisor::new(program)
         .map_err(|error| format!("failed to install signal handlers: {error}"))?;
+
     let mut is_first = true;
     loop {
         let current = tokio::select! {
@@ -114,9 +115,11 @@ pub(crate) async fn supervise(
         };
         variables.mark_unchanged();
         is_first = false;
+
         let mut child = supervisor.start(&current)?;
         tracing::info!(target: LOG, "started the child process: pid={}", child.id().unwrap_or_default());
         let group = process_group_id(&child);
+
         loop {
             let changed = wait_for_change(&mut variables, &current, splay);
             if let Some(exit) = supervisor
@@ -125,6 +128,7 @@ pub(crate) async fn supervise(
             {
                 return Ok(exit);
             }
+
             // A program that is shutting down must not come back.
             match supervisor.terminating {
                 None => break,
@@ -139,6 +143,7 @@ pub(crate) async fn supervise(
                 }
             }
         }
+
         tracing::info!(target: LOG, "an environment variable changed; restarting the child process");
         if let Some(signal) = supervisor.stop_for_restart(&mut child, group).await? {
             let mut exit = Exit::from_signal(signal);

@@ -69,6 +69,7 @@ impl Command {
         let Some((program, arguments)) = self.words.split_first() else {
             return Ok(());
         };
+
         let mut process = Process::new(program);
         process.args(arguments).process_group(0).kill_on_drop(true);
         process.envs(self.environment.iter().cloned());
@@ -76,11 +77,13 @@ impl Command {
         // Do not use a pipe: it would be closed when the command exits, which would kill any daemon
         // that the command started and that still writes to it.
         process.stderr(Stdio::null());
+
         let child = process
             .spawn()
             .map_err(|error| format!("failed to start: {error}"))?;
         let group = process_group_id(&child);
         let mut running = Running { child, group };
+
         let result = tokio::time::timeout(self.timeout, running.child.wait()).await;
         let status = result.map_err(|_| {
             format!(
@@ -88,6 +91,7 @@ impl Command {
                 self.timeout.as_secs()
             )
         })?;
+
         // Leave any daemons that it started running.
         running.group = None;
         match status {

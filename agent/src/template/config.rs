@@ -142,11 +142,13 @@ impl TemplateConfig {
         for section in top.blocks("template_config")? {
             self.settings = parse_settings(section, warnings)?;
         }
+
         for (name, section) in top.named_stanzas("env_template")? {
             if name.is_empty() || name.contains(['=', '\0']) {
                 let problem = "requires a valid variable name: env_template \"NAME\" { … }";
                 return Err(section.error("env_template", problem));
             }
+
             let mut section = section
                 .with_table(&keys::ENV_TEMPLATE)
                 .without_empty_strings();
@@ -154,12 +156,14 @@ impl TemplateConfig {
             section.finish(warnings)?;
             self.variables.push((name, body));
         }
+
         if let Some(section) = top.block("exec")? {
             if self.exec.is_some() {
                 return Err(section.error("exec", "is already defined in another file"));
             }
             self.exec = Some(parse_exec(section, warnings)?);
         }
+
         Ok(())
     }
 
@@ -232,6 +236,7 @@ fn parse_body(section: &mut Section) -> Result<TemplateBody, ConfigError> {
         (None, None) => return Err(section.error("source", "is required unless contents is set")),
         _ => return Err(section.error("source", "cannot be combined with contents")),
     };
+
     let left = value(section.parse("left_delimiter", as_string)?);
     let right = value(section.parse("right_delimiter", as_string)?);
     let rules = TemplateOptions {
@@ -243,6 +248,7 @@ fn parse_body(section: &mut Section) -> Result<TemplateBody, ConfigError> {
         destination: None,
     };
     let fatal = flag(section, "error_fatal", true)?;
+
     Ok(TemplateBody {
         text,
         options: rules,
@@ -258,6 +264,7 @@ fn parse_file_template(
     let mut body = parse_body(&mut section)?;
     let denied = value(section.parse("function_blacklist", name_list)?);
     body.options.denied.extend(denied.unwrap_or_default());
+
     let destination = value(section.parse("destination", path)?);
     let user = value(section.parse("user", as_user)?);
     let group = value(section.parse("group", as_group)?);
@@ -270,6 +277,7 @@ fn parse_file_template(
         group: group.or(value(section.parse("gid", as_group)?)),
         backup: section.flag("backup")?,
     };
+
     let command = parse_template_command(&mut section, warnings)?;
     let wait = if section.has_string("wait") {
         value(section.parse("wait", parse_wait_string)?)
@@ -279,6 +287,7 @@ fn parse_file_template(
             .map(|wait| parse_wait_range(wait, warnings))
             .transpose()?
     };
+
     section.finish(warnings)?;
     Ok(FileTemplate {
         body,
@@ -295,6 +304,7 @@ fn parse_template_command(
 ) -> Result<Option<Command>, ConfigError> {
     let mut words = value(section.parse("command", parse_command)?).flatten();
     let mut timeout = value(section.lenient_duration("command_timeout")?);
+
     if let Some(exec) = section.block("exec")? {
         let mut exec = exec
             .with_table(&keys::TEMPLATE_EXEC)
@@ -305,11 +315,13 @@ fn parse_template_command(
         }
         words = exec_words.or(words);
         timeout = value(exec.lenient_duration("timeout")?).or(timeout);
+
         if !flag(&mut exec, "enabled", true)? {
             return Err(exec.error("enabled", "cannot be false; remove the command instead"));
         }
         exec.finish(warnings)?;
     }
+
     let timeout = timeout.unwrap_or(Duration::from_millis(TEMPLATE_COMMAND_MS));
     Ok(words.map(|words| Command::new(words, timeout)))
 }
@@ -373,6 +385,7 @@ fn parse_settings(section: Section, warnings: &mut Vec<String>) -> Result<Settin
     };
     let connections = section.lenient_number("max_connections_per_host")?;
     let connections = connections.and_then(|number| usize::try_from(number).ok());
+
     let settings = Settings {
         exit_on_failure: section.flag("exit_on_retry_failure")?,
         render_interval: value(section.lenient_duration("static_secret_render_interval")?)
@@ -382,6 +395,7 @@ fn parse_settings(section: Section, warnings: &mut Vec<String>) -> Result<Settin
             .unwrap_or(default_value.renewal_threshold),
         watch_secrets: flag(&mut section, "watch_secrets", default_value.watch_secrets)?,
     };
+
     section.finish(warnings)?;
     Ok(settings)
 }
@@ -397,6 +411,7 @@ fn parse_exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, Conf
             "is required: a list of the program and its arguments",
         ));
     }
+
     let restarts = section.parse("restart_on_secret_changes", |value| {
         match as_string(value)?.as_str() {
             "always" => Ok(true),
@@ -404,6 +419,7 @@ fn parse_exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, Conf
             _ => Err("must be always or never".to_owned()),
         }
     })?;
+
     let signal = section.parse("restart_stop_signal", |value| {
         let name = as_string(value)?;
         let signal = SIGNALS.iter().find(|(known, _)| {
@@ -414,8 +430,10 @@ fn parse_exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, Conf
             .map(|(_, signal)| *signal)
             .ok_or_else(|| format!("{name:?} is not a supported stop signal"))
     })?;
+
     let stdout = value(section.parse("child_process_stdout", path)?);
     let stderr = value(section.parse("child_process_stderr", path)?);
+
     section.finish(warnings)?;
     Ok(Exec {
         stdout,

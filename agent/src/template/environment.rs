@@ -62,12 +62,14 @@ impl<U: Upstream> EnvironmentSource<U> {
             return pending().await;
         };
         let mut session = Some(Arc::clone(&first));
+
         let queries = self.bindings.queries();
         let mut store = Store::new(self.upstream.clone(), Settings::default());
         store.watcher = self
             .follows_changes
             .then(|| Watcher::new(self.sessions.clone()));
         store.set_tracked_queries(&queries, Instant::now());
+
         while self.follows_changes || !self.has_published() {
             let next_fetch = store.start_due_fetches(Instant::now());
             tokio::select! {
@@ -107,6 +109,7 @@ impl<U: Upstream> EnvironmentSource<U> {
                 () = until(next_fetch) => {}
             }
         }
+
         self.report_terminations(&store.fetched_values()).await;
         pending().await
     }
@@ -122,10 +125,12 @@ impl<U: Upstream> EnvironmentSource<U> {
             let ttl = lookup(value, &["LeaseDuration"]).to_string();
             ttl.parse::<u64>().ok().filter(|seconds| *seconds > 0)
         });
+
         let variables = self.variables.borrow();
         let mut passed = variables.iter().flat_map(Variables::values);
         let depend_on_token =
             leased().next().is_some() || passed.any(|value| value == session.token.expose());
+
         // The old credential must outlast the delay, and so must its token.
         let token_ttl = session
             .initial_ttl
@@ -134,6 +139,7 @@ impl<U: Upstream> EnvironmentSource<U> {
             let longest = ttl / RUN_SPLAY_TTL_DIVISOR;
             self.splay.send_modify(|splay| *splay = longest.min(*splay));
         }
+
         if self.follows_changes || depend_on_token {
             self.needs_token.notify_one();
             if session.is_use_limited {

@@ -158,10 +158,12 @@ impl<U: Upstream> Fetcher<U> {
     async fn list(&self, path: &str) -> Result<Fetched, String> {
         let (path, parameters) = path.split_once('?').unwrap_or((path, ""));
         let path = clean_path(path);
+
         // A path of the wrong kv version would look like an empty directory, so check it each time.
         self.mounts()
             .retain(|mount, _| !format!("{path}/").starts_with(mount.as_str()));
         let path = self.find_mount(&path).await?.list_path();
+
         let target = format!("{path}?list=true&{parameters}");
         let reply = self
             .send(Method::GET, target.trim_end_matches('&'), Vec::new())
@@ -176,6 +178,7 @@ impl<U: Upstream> Fetcher<U> {
             }
             _ => reply.into_body()?,
         };
+
         Ok(Fetched {
             value: list(lookup(&body, &["data", "keys"])),
             validity: Validity::Static(None),
@@ -192,6 +195,7 @@ impl<U: Upstream> Fetcher<U> {
             .upstream
             .execute(request.map_err(|_| "invalid path")?)
             .await;
+
         let status = response.status();
         let body = match json::parse_response(response.body()) {
             Some(body) => body,
@@ -200,6 +204,7 @@ impl<U: Upstream> Fetcher<U> {
                 return Err("the response is not valid JSON, or is nested too deeply".to_owned());
             }
         };
+
         let reply = Reply { status, body };
         let warnings = reply.messages("warnings");
         if !warnings.is_empty() {
@@ -218,6 +223,7 @@ impl<U: Upstream> Fetcher<U> {
         if cached.is_some() || path.starts_with("auth/") || path.starts_with("sys/") {
             return Ok(cached.unwrap_or_else(unknown));
         }
+
         let lookup_path = format!("sys/internal/ui/mounts/{path}");
         let reply = self.send(Method::GET, &lookup_path, Vec::new()).await?;
         // The path is used unchanged if the token may not see its mount. After a transient failure
@@ -225,6 +231,7 @@ impl<U: Upstream> Fetcher<U> {
         if matches!(reply.status.as_u16(), 400 | 403 | 404) {
             return Ok(unknown());
         }
+
         let data = lookup(&reply.into_body()?, &["data"]);
         let engine = match (
             lookup(&data, &["type"]).as_str(),
@@ -235,6 +242,7 @@ impl<U: Upstream> Fetcher<U> {
             (Some("database"), _) => Engine::Database,
             _ => Engine::Other,
         };
+
         let mount = lookup(&data, &["path"]).as_str().map(str::to_owned);
         self.mounts()
             .extend(mount.clone().map(|mount| (mount, engine)));

@@ -29,6 +29,7 @@ pub(super) fn write(destination: &Destination, text: &[u8]) -> io::Result<bool> 
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
+
     let is_same = existing.is_some() && fs::read(&destination.path)? == text;
     if is_same
         && existing
@@ -37,6 +38,7 @@ pub(super) fn write(destination: &Destination, text: &[u8]) -> io::Result<bool> 
     {
         return Ok(false);
     }
+
     if destination.create_dirs
         && existing.is_none()
         && let Some(dir) = destination.path.parent()
@@ -46,6 +48,7 @@ pub(super) fn write(destination: &Destination, text: &[u8]) -> io::Result<bool> 
             .mode(DIRECTORY_MODE)
             .create(dir)?;
     }
+
     let mode = destination
         .mode
         .or(existing.as_ref().map(permission_bits))
@@ -58,6 +61,7 @@ pub(super) fn write(destination: &Destination, text: &[u8]) -> io::Result<bool> 
             Ok(())
         }
     })?;
+
     Ok(!is_same)
 }
 
@@ -80,6 +84,7 @@ pub(super) fn write_extra(files: Vec<ExtraFile>) -> Result<bool, String> {
             group: resolve(&file.group, group_id)?,
             backup: false,
         };
+
         let mut content = match file.appends.then(|| fs::read(&file.path)) {
             Some(Ok(existing)) => existing,
             Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => {
@@ -90,6 +95,7 @@ pub(super) fn write_extra(files: Vec<ExtraFile>) -> Result<bool, String> {
         content.extend(&file.content);
         changed |= write(&destination, &content).map_err(failed)?;
     }
+
     Ok(changed)
 }
 

@@ -71,12 +71,14 @@ fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, Stri
             (name, to_text(&text))
         }
     };
+
     let options = TemplateOptions {
         destination: matches!(target, Target::File(_)).then(|| to.to_owned()),
         ..body.options.clone()
     };
     let program = Program::parse(&name, &text, &options);
     let program = program.map_err(|problem| format!("{problem} (for {})", to.display()))?;
+
     Ok(Job {
         name: format!("{name:?} => {:?}", to.display().to_string()),
         program: Arc::new(program),

@@ -129,6 +129,7 @@ pub(super) fn to_secret(response: &Value) -> Fetched {
             .as_str()
             .is_some_and(|text| !text.is_empty())
     };
+
     let validity = if has(&["lease_id"]) {
         Validity::Leased(ttl(&["lease_duration"]).unwrap_or_default())
     } else if let Some(ttl) = ttl(&["auth", "lease_duration"]) {
@@ -144,6 +145,7 @@ pub(super) fn to_secret(response: &Value) -> Fetched {
     } else {
         Validity::Static(ttl(&["lease_duration"]))
     };
+
     Fetched {
         value: to_struct("*dependency.Secret", SECRET, response),
         validity,

@@ -86,6 +86,7 @@ pub async fn run<U: Upstream>(
 ) -> Result<RenderExit, TemplateError> {
     let config = config_updates.borrow_and_update().clone();
     let jobs = build_jobs(&config).map_err(TemplateError::Failed)?;
+
     let (variables_sender, variables) = watch::channel(None);
     let stop_child = stop.child_token();
     let exec = config.exec.clone();
@@ -98,6 +99,7 @@ pub async fn run<U: Upstream>(
             None => std::future::pending().await,
         }
     };
+
     let mut renderer = Renderer {
         jobs,
         config_updates,
@@ -110,6 +112,7 @@ pub async fn run<U: Upstream>(
     };
     let exits_after_render = exit_after_render && !has_exec;
     renderer.store.watcher = (!exits_after_render).then(|| Watcher::new(sessions.clone()));
+
     tokio::pin!(child);
     tracing::info!(target: LOG, "starting template server");
     let code = tokio::select! {
@@ -125,6 +128,7 @@ pub async fn run<U: Upstream>(
             code
         }
     };
+
     code.map(RenderExit::Exited).map_err(TemplateError::Exec)
 }
 
@@ -145,11 +149,13 @@ impl<U: Upstream> Renderer<U> {
                 }
             }
         }
+
         let mut current_session = sessions.borrow_and_update().clone();
         let mut terminations_open = true;
         loop {
             self.render_due().await;
             self.start_command();
+
             if let Some(failure) = self.failure.take() {
                 return Err(TemplateError::Failed(failure));
             }
@@ -157,6 +163,7 @@ impl<U: Upstream> Renderer<U> {
             if exit_after_render && all_rendered && self.running_command.is_none() {
                 return Ok(RenderExit::Rendered);
             }
+
             let next_wakeup = self.store.start_due_fetches(Instant::now());
             let due_times = self
                 .jobs
@@ -164,6 +171,7 @@ impl<U: Upstream> Renderer<U> {
                 .filter_map(|job| job.next_render_at)
                 .chain(next_wakeup);
             let next_wakeup = due_times.min();
+
             tokio::select! {
                 () = stop.cancelled() => return Ok(RenderExit::Stopped),
                 event = self.store.next_event() => self.handle_event(event, exit_after_render),
@@ -224,6 +232,7 @@ impl<U: Upstream> Renderer<U> {
             }
             FetchEvent::Failed(query, failures, problem) => {
                 tracing::warn!(target: LOG, "{query}: {problem} (attempt {failures})");
+
                 let fatal = |job: &Job| job.fatal && job.queries.contains(&query);
                 if self.store.settings.exit_on_failure
                     && failures >= TEMPLATE_FAILURES_MAX
@@ -252,6 +261,7 @@ impl<U: Upstream> Renderer<U> {
             };
             any_rendered = true;
             job.next_render_at = None;
+
             let program = Arc::clone(&job.program);
             let values = self.store.fetched_values();
             let rendering = tokio::task::spawn_blocking(move || {
@@ -272,16 +282,19 @@ impl<U: Upstream> Renderer<U> {
                 self.record_failure(job_index, "rendering was aborted");
                 continue;
             };
+
             self.store.certificate_files.extend(certificate_files);
             job.queries = rendering.queries;
             if !job.queries.iter().all(|query| self.store.has_value(query)) {
                 continue;
             }
+
             job.first_change_at = None;
             let lines = rendering.missing_value_lines;
             if !lines.is_empty() && rendering.output.is_ok() {
                 tracing::warn!(target: LOG, ?lines, "{}: a missing key is rendered as <no value>; set error_on_missing_key to make this an error", job.name);
             }
+
             let written = match rendering.output {
                 Ok(text) => {
                     self.write_output(job_index, text, rendering.extra_files)
@@ -293,6 +306,7 @@ impl<U: Upstream> Renderer<U> {
                 self.record_failure(job_index, &problem);
             }
         }
+
         if any_rendered {
             self.update_tracked_queries();
         }
@@ -324,11 +338,13 @@ impl<U: Upstream> Renderer<U> {
         let Some(job) = self.jobs.get_mut(job_index) else {
             return Ok(());
         };
+
         let mut extra_changed = false;
         if !extra_files.is_empty() {
             let written = tokio::task::spawn_blocking(move || file::write_extra(extra_files));
             extra_changed = written.await.map_err(|error| error.to_string())??;
         }
+
         match &job.target {
             Target::File(to) => {
                 let to = to.clone();
@@ -336,6 +352,7 @@ impl<U: Upstream> Renderer<U> {
                 let written = written.map_err(|error| error.to_string())?;
                 let changed =
                     written.map_err(|error| format!("failed to write the file: {error}"))?;
+
                 (job.has_rendered, job.backoff) = (true, backoff());
                 if changed || extra_changed {
                     tracing::info!(target: LOG, "rendered {}", job.name);
@@ -348,9 +365,11 @@ impl<U: Upstream> Renderer<U> {
                 if text.contains(&0) {
                     return Err("an environment variable cannot contain a NUL byte".to_owned());
                 }
+
                 (job.has_rendered, job.backoff) = (true, backoff());
                 let text = OsString::from_vec(text);
                 let before = self.variables.insert(name.clone(), text.clone());
+
                 let variables_rendered = self
                     .jobs
                     .iter()
@@ -361,6 +380,7 @@ impl<U: Upstream> Renderer<U> {
                 }
             }
         }
+
         Ok(())
     }
 

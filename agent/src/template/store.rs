@@ -121,6 +121,7 @@ impl<U: Upstream> Store<U> {
         {
             Arc::make_mut(&mut self.fetched_values).retain(|query, _| wanted.contains(query));
         }
+
         for query in wanted {
             if !self.entries.contains_key(query) {
                 let entry = Entry {
@@ -193,6 +194,7 @@ impl<U: Upstream> Store<U> {
             let Some(due) = entry.next_fetch_at else {
                 continue;
             };
+
             if due > now {
                 next = Some(next.map_or(due, |next| next.min(due)));
             } else if self.in_flight.len() < self.settings.max_connections {
@@ -213,6 +215,7 @@ impl<U: Upstream> Store<U> {
                 }));
             }
         }
+
         next
     }
 
@@ -235,6 +238,7 @@ impl<U: Upstream> Store<U> {
         };
         let during_fetch = std::mem::take(&mut entry.during_fetch);
         let was_notified = std::mem::take(&mut entry.is_notified);
+
         match (
             self.watcher
                 .as_ref()
@@ -254,11 +258,13 @@ impl<U: Upstream> Store<U> {
             (Some(_), None) if fetched.is_err() => {}
             _ => entry.watch = None,
         }
+
         let event = match fetched {
             Ok(fetched) => {
                 let now = Instant::now();
                 (entry.failures, entry.backoff) = (0, backoff());
                 entry.last_fetched_at = Some(now);
+
                 let may_be_stale = match lease_or_accessor(&fetched.value) {
                     Some(lease) => {
                         during_fetch.refresh_requested
@@ -274,6 +280,7 @@ impl<U: Upstream> Store<U> {
                 } else {
                     now + refresh_delay(fetched.validity, &self.settings)
                 });
+
                 self.store_value(query.clone(), fetched, was_notified)
             }
             Err(problem) => {
@@ -283,6 +290,7 @@ impl<U: Upstream> Store<U> {
                 FetchEvent::Failed(query.clone(), failures, problem)
             }
         };
+
         if during_fetch.changed {
             self.secret_changed(&query, Instant::now());
         }

@@ -52,6 +52,7 @@ impl Supervisor {
     pub fn new(program: Program) -> std::io::Result<Self> {
         let terminal = program.is_attached.then(Terminal::open).flatten();
         let is_init = program.is_attached && getpid().is_init();
+
         let signals = TERMINATING
             .into_iter()
             .chain(RELOADING)
@@ -64,6 +65,7 @@ impl Supervisor {
             })
             .map(|number| Ok((number, signal(SignalKind::from_raw(number.as_raw()))?)))
             .collect::<std::io::Result<_>>()?;
+
         Ok(Self {
             program,
             signals,
@@ -79,6 +81,7 @@ impl Supervisor {
     pub fn start(&mut self, variables: &Variables) -> Result<Child, String> {
         let program = &self.program;
         let (name, arguments) = program.words.split_first().ok_or("the command is empty")?;
+
         let mut command = Command::new(&program.path);
         for hidden in &program.hidden_variables {
             command.env_remove(hidden);
@@ -88,6 +91,7 @@ impl Supervisor {
         command.stderr(open_output(program.stderr.as_deref())?);
         // Use a separate process group, so that the child and its descendants get each signal once.
         command.process_group(0).kill_on_drop(true);
+
         let relay = self.terminal.as_ref().and_then(|_| {
             let relay = start_relay(&mut command).inspect_err(|error| {
                 tracing::warn!(target: LOG, %error, "failed to start a helper process; Ctrl-C will reach only the program");
@@ -98,12 +102,14 @@ impl Supervisor {
             let terminal = self.terminal.as_mut().and_then(Terminal::lend_at_start);
             os::attach(&mut command, terminal);
         }
+
         let child = command.spawn();
         let child = child.map_err(|error| format!("{}: {error}", program.path.display()))?;
         if let Some((terminal, group)) = self.terminal.as_mut().zip(process_group_id(&child)) {
             terminal.set_borrower(group);
             self.relay = relay;
         }
+
         Ok(child)
     }
 
@@ -123,6 +129,7 @@ impl Supervisor {
             () = stop.cancelled() => {}
             () = changed => return Ok(None),
         }
+
         if stop.is_cancelled() {
             // The signal that stopped the agent may not have been forwarded yet.
             self.forward_signals(group).now_or_never();
@@ -130,11 +137,13 @@ impl Supervisor {
                 self.forward(group, Signal::TERM);
             }
         }
+
         let status = match self.terminating {
             Some(_) => self.wait_for_group(child, group).await?,
             None => child.wait().await.map_err(|error| error.to_string())?,
         };
         self.finish_relay().await;
+
         let signal = status.signal().and_then(Signal::from_named_raw);
         // The signal was no reload after all, so it must not leave the program's workers behind.
         if let Some(signal) = signal.filter(|signal| RELOADING.contains(signal))
@@ -142,6 +151,7 @@ impl Supervisor {
         {
             signal_group(group, signal);
         }
+
         Ok(Some(Exit {
             code: exit_code(status),
             interrupt: signal.and_then(|signal| self.typed_interrupt(signal)),
@@ -229,6 +239,7 @@ impl Supervisor {
         if signal == Signal::CHILD && self.is_init {
             os::reap_adopted_children(group);
         }
+
         let is_for_program = self.program.is_attached
             && match signal {
                 // In the foreground, it comes from the terminal. nginx also uses it as a command.
@@ -247,6 +258,7 @@ impl Supervisor {
             _ if is_for_program => self.signal_program(group, signal),
             _ => signal_group(group, signal),
         }
+
         if TERMINATING.contains(&signal) {
             self.terminating.get_or_insert(signal);
         }

@@ -85,11 +85,13 @@ impl Terminal {
         let Some(signal) = signal.and_then(Signal::from_named_raw) else {
             return;
         };
+
         let needs_terminal = signal == Signal::TTIN || signal == Signal::TTOU;
         // If the child lacks the terminal, the sender of SIGSTOP must continue it.
         if signal == Signal::STOP && !self.is_lent {
             return;
         }
+
         self.is_wanted |= needs_terminal;
         self.reclaim();
         if !needs_terminal {
@@ -97,6 +99,7 @@ impl Terminal {
         } else if !self.is_foreground() {
             os::suspend_job(signal);
         }
+
         // In the background, the child continues with the SIGCONT that this process forwards.
         if self.is_foreground() {
             self.lend(child);

@@ -79,6 +79,7 @@ impl Context {
             tracing::info!(target: LOG, path, "already watching {TEMPLATE_WATCHES_MAX} secrets; polling this one");
         }
         let _slot = self.slots.acquire().await;
+
         let mut sessions = self.sessions.clone();
         loop {
             // The server rejects such a token, and each attempt could spend one of its uses.
@@ -90,6 +91,7 @@ impl Context {
                     None => std::future::pending().await,
                 }
             };
+
             tokio::select! {
                 () = watching => return,
                 changed = sessions.changed() => if changed.is_err() {
@@ -127,6 +129,7 @@ impl Context {
             omit_data: true,
             ..KvServiceWatchRequest::default()
         });
+
         let mut is_open = false;
         loop {
             let message = match watch.next().await {
@@ -139,6 +142,7 @@ impl Context {
                     return error;
                 }
             };
+
             if message.state_complete {
                 tracing::info!(target: LOG, path = %query, "watching the secret for changes");
                 is_open = true;
@@ -146,6 +150,7 @@ impl Context {
                 // Only a watch that lasted resets the backoff.
                 *retry = Retry::new();
             }
+
             // The secret may also have changed between the last read and the start of the watch.
             if message.state_complete || !message.events.is_empty() {
                 self.notify(query).await;

@@ -81,6 +81,7 @@ impl ClusterApi {
                 .keep_alive()
                 .fail_fast_when_full();
         }
+
         let deadline = Instant::now() + timeout;
         let response = self.keep_alive.exchange(message, timeout).await;
         let is_invalid_token = |response: &Result<_, Error>| {
@@ -90,6 +91,7 @@ impl ClusterApi {
         if !message.renewals.is_empty() || !is_invalid_token(&response) {
             return response;
         }
+
         // The client has no valid token, so try to open the stream with one of the message's
         // tokens.
         for entry in &message.tokens {
@@ -104,6 +106,7 @@ impl ClusterApi {
                 return response;
             }
         }
+
         Ok(v1::KeepAliveResponse {
             results: Vec::new(),
             tokens: message

@@ -124,6 +124,7 @@ impl RenewalPlan {
         let expiry_advanced = self
             .ends_at
             .is_none_or(|previous_expiry| expiry > previous_expiry + tolerance);
+
         let outcome = if self.capped {
             if expiry_advanced {
                 RenewalOutcome::Renewed
@@ -137,10 +138,12 @@ impl RenewalPlan {
         } else {
             RenewalOutcome::ReachedMax
         };
+
         self.capped = outcome != RenewalOutcome::Renewed;
         self.granted_ttl = ttl;
         self.ends_at = Some(expiry);
         self.failures = 0;
+
         let is_last = ttl.is_zero() || (self.capped && ttl <= tolerance);
         self.next_renewal = (!is_last).then(|| {
             let wait = renewal_delay(ttl);
@@ -149,6 +152,7 @@ impl RenewalPlan {
                 due_at: sent_at + wait - jitter(wait / 10, random),
             }
         });
+
         outcome
     }
 

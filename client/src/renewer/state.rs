@@ -116,6 +116,7 @@ impl RenewerState {
             })?;
             token.leases.insert(id.clone());
         }
+
         let lease = Lease {
             owner: owner.map(str::to_owned),
             added_at: Instant::now(),
@@ -124,6 +125,7 @@ impl RenewerState {
         };
         state.leases.insert(id, lease);
         drop(state);
+
         self.schedule_changed.notify_one();
         Ok(())
     }
@@ -210,6 +212,7 @@ impl RenewerState {
         let mut expired = Vec::new();
         let mut min_ttl = None::<Duration>;
         let mut batch: Vec<(Option<Duration>, BatchItem<'_>)> = Vec::new();
+
         let tokens = state.tokens.iter();
         let tokens = tokens.map(|(name, token)| (BatchItem::Token(name), &token.plan));
         let leases = state.leases.iter();
@@ -219,6 +222,7 @@ impl RenewerState {
             // so the shortest remaining TTL of all entries limits the request's timeout.
             let remaining = plan.remaining_if_renewable(now);
             min_ttl = min_ttl.into_iter().chain(remaining).min();
+
             match plan.status_at(now) {
                 PlanStatus::Expired => expired.push(item.to_renewable()),
                 PlanStatus::Now => {
@@ -235,6 +239,7 @@ impl RenewerState {
                 PlanStatus::Later(None) => {}
             }
         }
+
         let step = if any_due {
             // Keep the most urgent. An unknown TTL sorts first, because it may run out at any time.
             if batch.len() > KEEP_ALIVE_LEASES_MAX {
@@ -250,11 +255,13 @@ impl RenewerState {
         } else {
             NextStep::Sleep(wake_at)
         };
+
         let has_events = !expired.is_empty();
         for key in expired {
             state.mark_gone(&key, EXPIRED);
         }
         drop(state);
+
         if has_events {
             self.event_ready.notify_waiters();
         }
@@ -320,6 +327,7 @@ impl State {
                 }
             }
         }
+
         let ids = |renewals: &[v1::LeaseRenewal]| {
             let ids = renewals.iter().map(|renewal| renewal.lease_id.clone());
             ids.collect::<Vec<_>>()
@@ -328,6 +336,7 @@ impl State {
             leases: ids(&own_leases),
             tokens: Vec::new(),
         };
+
         let mut token_renewals = Vec::new();
         for (name, (is_renewed, renewals)) in tokens {
             let Some(token) = self.tokens.get(name) else {
@@ -343,6 +352,7 @@ impl State {
                 renewals,
             });
         }
+
         let message = v1::KeepAliveRequest {
             renewals: own_leases,
             tokens: token_renewals,
@@ -378,6 +388,7 @@ impl State {
             },
             Renewable::Lease(id) => BTreeSet::from([id.clone()]),
         };
+
         let mut removed = Vec::new();
         if matches!(key, Renewable::NamedToken(_)) {
             removed.push(key.clone());
@@ -391,6 +402,7 @@ impl State {
             }
             removed.push(Renewable::Lease(id));
         }
+
         removed
     }
 

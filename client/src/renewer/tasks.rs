@@ -57,6 +57,7 @@ pub(super) async fn renew_own_token<D: RenewalApi>(
             PlanStatus::Later(None) => return,
             PlanStatus::Expired => return state.emit(Renewable::Token, gone_event(EXPIRED)),
         }
+
         let event = match api
             .renew_token(increment, attempt_timeout(plan.remaining(now)))
             .await
@@ -74,6 +75,7 @@ pub(super) async fn renew_own_token<D: RenewalApi>(
             }
             Err(error) => Some(handle_token_error(&mut plan, &mut api, now, error).await),
         };
+
         if let Some(event) = event {
             state.emit(Renewable::Token, event);
         }

@@ -197,6 +197,7 @@ impl AuthMethod {
                     role_id: role_id.clone(),
                     secret_id: trim(&secret_id),
                 };
+
                 // An empty secret ID would count as a failed login.
                 if request.secret_id.is_empty() {
                     let file = secret_id_file.display();
@@ -241,6 +242,7 @@ impl AuthMethod {
                     }
                     None => client.clone(),
                 };
+
                 let name = role.clone();
                 client
                     .login_cert(v1::LoginCertRequest { mount, name })

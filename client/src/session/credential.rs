@@ -161,6 +161,7 @@ impl Session {
                 obtained => break obtained?,
             }
         };
+
         Ok(Handle::start(
             self,
             credential,
@@ -217,6 +218,7 @@ impl Lease {
                 .map(to_std_duration)
                 .unwrap_or_default())
         });
+
         let revocation = async {
             wait_for_revocation(id, &mut self.invalid_leases, || {
                 owner.client.lookup_lease(id)
@@ -224,6 +226,7 @@ impl Lease {
             .await;
             self.lifetime.invalidate();
         };
+
         tokio::join!(renewals, revocation);
         pending().await
     }
@@ -274,11 +277,13 @@ async fn keep_valid<I: Issuer>(
             }
             obtain_replacement(&session, &issuer, &publisher).await
         };
+
         // The current lease is maintained for as long as its replacement takes.
         let (credential, next) = tokio::select! {
             replacement = replacement => replacement,
             never = lease.maintain() => match never {},
         };
+
         tracing::info!(
             previous = lease.id,
             lease = next.id,
@@ -308,6 +313,7 @@ async fn obtain_replacement<I: Issuer>(
                 || Error::from_reason(INVALID_TOKEN, "the session is logging in again");
             session.last_error().unwrap_or_else(logging_in)
         };
+
         tracing::warn!(%error, "failed to replace a credential");
         publisher.report(&error);
         tokio::select! {

@@ -77,6 +77,7 @@ impl Session {
         let path = format!("identity/oidc/token/{role}");
         let first = issue(&client, &path).await?;
         let mut replace_at = first.replace_at;
+
         Ok(Handle::start(
             self,
             first.token,

@@ -100,6 +100,7 @@ impl Lifetime {
                 }
                 PlanStatus::Expired => return self.invalidate(),
             }
+
             let error = match renew(attempt_timeout(plan.remaining(now))).await {
                 Ok(ttl) => {
                     let outcome = plan.record_success(now, ttl, random_u64());
@@ -108,9 +109,11 @@ impl Lifetime {
                 }
                 Err(error) => error,
             };
+
             if matches!(error.reason(), Some(INVALID_TOKEN | "LEASE_NOT_FOUND")) {
                 return self.invalidate();
             }
+
             tracing::warn!(%error, "failed to renew a token or lease");
             // The server may keep rejecting renewals, for example because a policy denies them.
             if !error.is_outage() {

@@ -80,12 +80,14 @@ impl Session {
             mount
         };
         let value = T::read(&self.client(), mount, name).await?;
+
         let request = v1::KvServiceWatchRequest {
             mount: mount.to_owned(),
             path: name.to_owned(),
             omit_data: true,
             ..v1::KvServiceWatchRequest::default()
         };
+
         Ok(Handle::start(self, value, Vec::new(), |publisher| {
             let session = self.clone();
             Tracker {
@@ -131,6 +133,7 @@ impl<T: Watchable> Tracker<T> {
                         if is_change || self.publisher.has_error() {
                             self.refresh(token).await;
                         }
+
                         // Only a watch that stays open resets the backoff.
                         if !message.state_complete {
                             backoff = Backoff::default();
@@ -139,6 +142,7 @@ impl<T: Watchable> Tracker<T> {
                     Err(error) => break error,
                 }
             };
+
             tracing::debug!(%error, path = self.request.path, "failed to watch a secret; polling it");
             self.refresh(token).await;
             backoff.wait_at_most(SECRET_POLL_MS_MAX).await;
@@ -154,6 +158,7 @@ impl<T: Watchable> Tracker<T> {
                 Ok(value) => return self.publisher.publish_if_changed(value),
                 Err(error) => error,
             };
+
             token.check_error(&error);
             let is_token_invalid = error.reason() == Some(INVALID_TOKEN);
             match self.session.last_error() {
@@ -166,6 +171,7 @@ impl<T: Watchable> Tracker<T> {
                 // The value stays while the cluster is unavailable or the session logs in again.
                 _ => self.publisher.report(&error),
             }
+
             tracing::warn!(%error, path = self.request.path, "failed to read a secret");
             backoff.wait_after(&error).await;
         }

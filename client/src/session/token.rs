@@ -56,6 +56,7 @@ impl Token {
         let auth = login.auth;
         let secret = client.token();
         let secret = secret.ok_or_else(|| Error::config("the login's client has no token"))?;
+
         if auth.num_uses.is_some() {
             return Err(Error::config(
                 "a session cannot use a token with a use limit, because its background calls \
@@ -65,6 +66,7 @@ impl Token {
         for warning in &auth.warnings {
             tracing::warn!(warning, "the server returned a warning for the login");
         }
+
         let ttl = auth.lease_duration.map(to_std_duration);
         let token = Arc::new(Self {
             secret,
@@ -73,6 +75,7 @@ impl Token {
             invalid_leases: broadcast::Sender::new(REVOCATIONS_QUEUED),
             accessor: auth.accessor,
         });
+
         // Start the watch before the token has leases, so that it misses no revocation. If that
         // fails, the session's task tries again.
         let mut watch = token.new_watch();
@@ -87,6 +90,7 @@ impl Token {
                  includes this client's address",
             ));
         }
+
         Ok((token, watch))
     }
 
@@ -142,6 +146,7 @@ impl Token {
                     return self.check_error(&error);
                 }
             }
+
             backoff.wait_at_most(SESSION_REJECTED_RETRY_MS_MAX).await;
         }
     }
@@ -181,12 +186,14 @@ async fn log_in_again(
         tracing::warn!(%error, "failed to log in again");
         state.send_modify(|state| state.error = Some(error.clone()));
     };
+
     if !method.issues_tokens() {
         report(&Error::config(
             "the token cannot be extended, and the session has no auth method to replace it",
         ));
         return pending().await;
     }
+
     let mut backoff = Backoff::default();
     loop {
         match Token::log_in(client, method).await {

@@ -28,10 +28,12 @@ impl AuthHandler {
         else {
             return Err("a wrapped token cannot be used".to_owned());
         };
+
         self.publish(&session);
         // No login follows, so no request may wait for one.
         self.relogin.fail();
         self.method.method.after_login().await;
+
         let is_reusable = !self.method.method.issues_tokens() && !session.is_use_limited;
         let mut is_needed = false;
         while !is_reusable && !is_needed {
@@ -44,6 +46,7 @@ impl AuthHandler {
             };
             session = self.move_to_client(session, client);
         }
+
         loop {
             match self.renew(&session, &mut expires_at, false).await {
                 RenewalExit::ClientChanged(client) => {
@@ -53,6 +56,7 @@ impl AuthHandler {
                 RenewalExit::Invalid(_) => break,
             }
         }
+
         if !is_needed {
             needs_token.notified().await;
         }

@@ -78,6 +78,7 @@ impl Approle {
         let Some(role_id) = role_id else {
             return Err(section.error("role_id_file_path", "is required"));
         };
+
         let remove_after_reading = section.parse("remove_secret_id_file_after_reading", as_bool)?;
         let wrapping_path = section.parse("secret_id_response_wrapping_path", as_string)?;
         if let (Some(configured), None) = (&wrapping_path, &secret_id) {
@@ -85,6 +86,7 @@ impl Approle {
             let key = "secret_id_response_wrapping_path";
             return Err(section.error_at(configured.origin.clone(), key, problem));
         }
+
         section.finish(warnings)?;
         Ok(Self {
             role_id: SecretFile::new(role_id.value),
@@ -104,6 +106,7 @@ impl Approle {
         let Some(file) = &mut self.secret_id else {
             return login("login", &[("role_id", role_id.expose())]);
         };
+
         let mut secret_id = file.read().await?;
         if let Some(path) = &self.wrapping_path {
             // A wrapping token is single-use, so cache its secret ID for later logins.
@@ -120,6 +123,7 @@ impl Approle {
                 }
             };
         }
+
         login(
             "login",
             &[
@@ -153,8 +157,10 @@ async fn unwrap_secret_id(client: &Client, token: &Secret, path: &str) -> Result
              unwrapped; it may have been tampered with"
         ));
     }
+
     let unwrapped = client.open_wrapped(token.clone()).await;
     let unwrapped = unwrapped.map_err(|error| describe("unwrap", error))?;
+
     let data = Zeroizing::new(unwrapped.data);
     let data: Result<serde_json::Value, _> = serde_json::from_slice(&data);
     let secret_id = data.ok().and_then(|data| {

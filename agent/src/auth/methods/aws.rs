@@ -126,6 +126,7 @@ impl Aws {
             }
             None => return Err(section.error("type", "is required: set type = \"iam\"")),
         }
+
         let role = required_string(&mut section, "role")?;
         let poll_interval = section.duration("credential_poll_interval")?;
         let mut optional = |key| -> Result<Option<String>, ConfigError> {
@@ -135,6 +136,7 @@ impl Aws {
         };
         let region = optional("region")?.unwrap_or_default();
         let header_value = optional("header_value")?.unwrap_or_default();
+
         let id = optional("access_key")?;
         let secret = optional("secret_key")?;
         let token = optional("session_token")?;
@@ -143,6 +145,7 @@ impl Aws {
             (None, None) if token.is_none() => None,
             _ => return Err(section.error("access_key", "must be set together with secret_key")),
         };
+
         section.finish(warnings)?;
         Ok(Self {
             role,

@@ -128,6 +128,7 @@ impl Cert {
             let found = section.parse(key, as_string)?;
             Ok::<_, ConfigError>(found.map(|configured| configured.value))
         };
+
         let role = text("name")?;
         let ca_file = text("ca_cert")?;
         let files = match (text("client_cert")?, text("client_key")?) {
@@ -135,6 +136,7 @@ impl Cert {
             (None, None) => None,
             _ => return Err(section.error("client_cert, client_key", "must be set together")),
         };
+
         if let Some(reload) = section
             .parse("reload", as_bool)?
             .filter(|reload| !reload.value)
@@ -146,6 +148,7 @@ impl Cert {
             );
         }
         let period = section.duration("reload_period")?;
+
         section.finish(warnings)?;
         Ok(Self {
             role: role.unwrap_or_default(),

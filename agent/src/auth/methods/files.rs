@@ -87,17 +87,20 @@ pub(in crate::auth) fn read(path: &Path) -> Result<Option<Secret>, String> {
         let value = Zeroizing::new(std::env::var(name).unwrap_or_default());
         return Ok(Some(Secret::new(text::trim(&value))).filter(|secret| !secret.is_empty()));
     }
+
     let file = match std::fs::File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error.to_string()),
     };
+
     let mut bytes = Zeroizing::new(Vec::new());
     let read = file.take(SECRET_FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
     read.map_err(|error| error.to_string())?;
     if bytes.len() as u64 > SECRET_FILE_BYTES_MAX {
         return Err(format!("is longer than {SECRET_FILE_BYTES_MAX} bytes"));
     }
+
     let text = text::trim(str::from_utf8(&bytes).map_err(|_| match bytes.as_slice() {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
             "starts with a UTF-16 byte order mark; save it as UTF-8"

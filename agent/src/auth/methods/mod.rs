@@ -82,6 +82,7 @@ impl Method {
                 _ => Err(section.error("config", "is required")),
             };
         };
+
         match kind {
             "approle" => Approle::read(config, warnings).map(Self::Approle),
             "aws" => Aws::read(config, warnings).map(Self::Aws),

@@ -79,6 +79,7 @@ fn plan_by_method(
     let mut set_http_path = |path: &str| {
         plan.http_equivalent = Some((Method::POST, format!("/v1/{}", path.trim_end_matches('/'))))
     };
+
     match method {
         LOGIN => {
             let call = proto::LoginRequest::decode(message)?;
@@ -147,6 +148,7 @@ fn plan_by_method(
         }
         _ => {}
     }
+
     Ok(())
 }
 

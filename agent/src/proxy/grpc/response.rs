@@ -41,6 +41,7 @@ fn lease_with_ttl(seconds: i64) -> Option<proto::CredentialLease> {
 /// Returns the renewable lease or token in a response.
 pub fn lease_info(method: &str, response: &Relayed) -> Option<LeaseInfo> {
     let message = single_message(&response.body)?;
+
     match method {
         // The typed logins, such as `LoginAppRole`, respond with the same fields.
         _ if method.starts_with(LOGIN) => {
@@ -83,6 +84,7 @@ pub fn lease_info(method: &str, response: &Relayed) -> Option<LeaseInfo> {
                     ttl_override.encode_to_vec()
                 });
             }
+
             let ttl = (response.renewable, response.lease_duration);
             lease(response.lease_id, ttl, |seconds| {
                 let ttl_override = proto::WriteResponse {
@@ -169,6 +171,7 @@ pub fn without_token_expiry(method: &str, response: &Relayed) -> Option<Relayed>
         let mut decoded = M::decode(message).ok()?;
         take(&mut decoded).map(|_| decoded.encode_to_vec())
     }
+
     let message = single_message(&response.body)?;
     let message = match method {
         READ => clear::<proto::ReadResponse>(message, |read| read.token_expire_time.take()),
@@ -184,6 +187,7 @@ pub fn without_token_expiry(method: &str, response: &Relayed) -> Option<Relayed>
         }),
         _ => None,
     }?;
+
     Some(Relayed {
         status: response.status,
         headers: response.headers.clone(),
@@ -231,6 +235,7 @@ fn redact_message(method: &str, message: &[u8]) -> Option<Vec<u8>> {
             *data = redact_json(data).unwrap_or_default();
         }
     };
+
     Some(match method {
         LOOKUP_SELF => {
             let mut response = proto::LookupSelfResponse::decode(message).ok()?;

@@ -30,11 +30,13 @@ pub(super) fn plan_typed(
             (plan.is_login, plan.cache_body) = (true, Some(request.body().clone()));
         }};
     }
+
     macro_rules! kv_write {
         ($request:ident) => {
             plan.repeatable = !proto::$request::decode(message)?.request_id.is_empty()
         };
     }
+
     match request.uri().path() {
         proto::LoginAppRoleRequest::METHOD => login!(LoginAppRoleRequest, "approle"),
         proto::LoginCertRequest::METHOD => login!(LoginCertRequest, "cert"),
@@ -59,6 +61,7 @@ pub(super) fn plan_typed(
                 call.role
             );
             plan.http_equivalent = Some((Method::GET, path));
+
             plan_issue(
                 request,
                 message,
@@ -80,6 +83,7 @@ pub(super) fn plan_typed(
                 call.role
             );
             plan.http_equivalent = Some((method, path));
+
             plan_issue(
                 request,
                 message,
@@ -96,6 +100,7 @@ pub(super) fn plan_typed(
         // Transit operations are declared idempotent.
         method => plan.repeatable |= method.starts_with("/tenure.v1.TransitService/"),
     }
+
     Ok(())
 }
 

@@ -100,6 +100,7 @@ impl Evaluator<'_> {
             Node::Break(_) => return Ok(Flow::Break),
             Node::Continue(_) => return Ok(Flow::Continue),
         }
+
         Ok(Flow::Next)
     }
 
@@ -145,6 +146,7 @@ impl Evaluator<'_> {
             Value::Map(map) => map.entries(),
             _ => Arc::default(),
         };
+
         let items: Box<dyn Iterator<Item = (Value, Value)> + '_> = match &collection {
             Value::List(list) => Box::new((0..).map(Value::Int).zip(list.iter().cloned())),
             Value::Int(count) => Box::new((0..*count).map(|at| (Value::Int(at), Value::Int(at)))),
@@ -159,10 +161,12 @@ impl Evaluator<'_> {
                 ));
             }
         };
+
         let mut else_body = branch.else_body.as_ref();
         for (key, item) in items {
             else_body = None;
             self.count_iteration()?;
+
             // A single variable receives the item; two receive the key and the item.
             for (name, value) in branch.pipe.decl.iter().rev().zip([item.clone(), key]) {
                 *self.variable(name)? = value;
@@ -171,6 +175,7 @@ impl Evaluator<'_> {
                 break;
             }
         }
+
         let flow = else_body.map_or(Ok(Flow::Next), |body| self.block(body, dot))?;
         self.variables.truncate(scope);
         Ok(flow)
@@ -258,17 +263,20 @@ impl Evaluator<'_> {
             Expr::Bool(_, value) => (Value::Bool(*value), &[]),
             Expr::Nil(_) => (Value::Nil, &[]),
         };
+
         let Some((last, path)) = fields.split_last() else {
             return match arguments {
                 [] => Ok(receiver),
                 _ => Err("cannot pass arguments to a value that is not a function".to_owned()),
             };
         };
+
         // As in Go, a chain that starts at a missing value is missing too, but a missing value in
         // the middle of a chain is an error. A secret that is not fetched yet is the former case.
         if matches!(receiver, Value::Nil) && !self.pass.options.strict {
             return Ok(Value::Nil);
         }
+
         let receiver = path
             .iter()
             .try_fold(receiver, |value, name| self.field(value, name, &[]))?;

@@ -45,10 +45,12 @@ fn write_to_file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
     {
         return Err(format!("{} is outside of sandbox_path", path.display()));
     }
+
     let mode = u32::from_str_radix(&args.text(3)?, 8)
         .ok()
         .filter(|mode| *mode <= 0o777);
     let mode = mode.ok_or("the mode must be an octal string up to \"0777\"")?;
+
     let mut content = bytes::from_text(&args.text(args.len() - 1)?);
     let mut appends = false;
     if args.len() == 6 {
@@ -61,6 +63,7 @@ fn write_to_file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
             }
         }
     }
+
     // All writes to one file become a single atomic replacement.
     let mut files = pass.extra_files.borrow_mut();
     if let Some(at) = files.iter().position(|file| file.path == path) {
@@ -69,6 +72,7 @@ fn write_to_file(pass: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
             (content, appends) = ([earlier.content, content].concat(), earlier.appends);
         }
     }
+
     check_length(content.len() + files.iter().map(|file| file.content.len()).sum::<usize>())?;
     files.push(ExtraFile {
         path,

@@ -79,10 +79,12 @@ impl Program {
                 "the template exceeds the limit of {TEMPLATE_BYTES_MAX} bytes"
             ));
         }
+
         let left = rules.left.as_deref().unwrap_or("{{");
         let right = rules.right.as_deref().unwrap_or("}}");
         let parsed = Template::new(name).delims(left, right).parse(text);
         let parsed = parsed.map_err(|error| error.to_string())?;
+
         let mut bodies = BTreeMap::from([(name.to_owned(), empty_body())]);
         for part in parsed.templates() {
             let mut body = parsed.lookup(part).cloned().unwrap_or_else(empty_body);
@@ -90,6 +92,7 @@ impl Program {
                 .map_err(|(line, problem)| format!("template: {name}:{line}: {problem}"))?;
             bodies.insert(part.to_owned(), body);
         }
+
         Ok(Self {
             name: name.to_owned(),
             bodies,
@@ -106,6 +109,7 @@ impl Program {
             fetched_values,
             now,
         );
+
         let output = match pass.execute(&self.name, &Value::Nil) {
             Ok(text) => Ok(bytes::from_text(&text)),
             Err(problem) => Err(format!(
@@ -114,6 +118,7 @@ impl Program {
                 pass.line.get()
             )),
         };
+
         Rendering {
             output,
             extra_files: pass.extra_files.take(),

@@ -28,6 +28,7 @@ pub(super) fn check(body: &mut ListNode, denied: &[String]) -> Result<(), Proble
             Node::Text(_) | Node::Break(_) | Node::Continue(_) => {}
         }
     }
+
     Ok(())
 }
 

@@ -35,6 +35,7 @@ pub(super) fn format(format: &str, values: &[Value]) -> Result<String, String> {
         next: 0,
         has_explicit_index: false,
     };
+
     let mut output = String::new();
     while let Some((literal, rest)) = parser.rest.split_once('%') {
         output.push_str(literal);
@@ -53,11 +54,13 @@ pub(super) fn format(format: &str, values: &[Value]) -> Result<String, String> {
         }
     }
     output.push_str(parser.rest);
+
     let unused = values.get(parser.next..).unwrap_or_default();
     if !unused.is_empty() && !parser.has_explicit_index {
         let unused: Vec<_> = unused.iter().map(with_type).collect();
         output.push_str(&format!("%!(EXTRA {})", unused.join(", ")));
     }
+
     Ok(output)
 }
 
@@ -158,6 +161,7 @@ impl Directive<'_> {
                 .take(self.precision.unwrap_or(usize::MAX))
                 .collect()
         };
+
         let number = value.to_numeric();
         match (self.verb, value) {
             (_, Value::Nil) | ('t' | 'v', Value::Bool(_)) => self.pad(&value.to_string()),
@@ -181,6 +185,7 @@ impl Directive<'_> {
                 .parse("{{printf (index . 0) (index . 1)}}")
                 .ok()
         });
+
         let width = if self.width > 0 {
             self.width.to_string()
         } else {
@@ -191,6 +196,7 @@ impl Directive<'_> {
             .map(|digits| format!(".{digits}"))
             .unwrap_or_default();
         let format = format!("%{}{width}{precision}{verb}", self.flags);
+
         let argument = match number {
             Value::Int(number) => gotmpl::Value::Int(*number),
             Value::Uint(number) => gotmpl::Value::Uint(*number),
@@ -198,6 +204,7 @@ impl Directive<'_> {
             other => return format!("%!{verb}({})", with_type(other)),
         };
         let arguments = gotmpl::Value::from(vec![format.into(), argument]);
+
         let text = PRINTF
             .as_ref()
             .and_then(|printf| printf.execute_to_string(&arguments).ok());

@@ -200,6 +200,7 @@ fn class(rest: &mut &str) -> Option<String> {
     if rest.starts_with('^') {
         class.extend(next(rest));
     }
+
     // The first member may be a literal `]`.
     loop {
         let member = class_member(rest)?;
@@ -210,6 +211,7 @@ fn class(rest: &mut &str) -> Option<String> {
             class.extend(next(rest));
             class.push_str(&class_member(rest)?.into_pattern());
         }
+
         if rest.starts_with(']') {
             class.extend(next(rest));
             return Some(class);

@@ -28,6 +28,7 @@ fn write_table(out: &mut String, map: &Map, path: &mut Vec<String>) {
             );
         }
     }
+
     for (key, value) in map {
         path.push(format_key(key));
         let outer = "  ".repeat(path.len() - 1);

@@ -281,6 +281,7 @@ impl Value {
             },
             _ => return scalar(self),
         };
+
         format!("{open}{}{close}", parts.join(" "))
     }
 }

@@ -24,12 +24,14 @@ fn write_node(out: &mut String, value: &Value, indent: usize, after_key: bool) {
         Value::Map(map) if !map.is_empty() => {
             let mut entries: Vec<_> = map.iter().collect();
             entries.sort_by(|(one, _), (other, _)| natural_order(one, other));
+
             for (at, (key, value)) in entries.into_iter().enumerate() {
                 if after_key || at > 0 {
                     start_line(out, indent);
                 }
                 write_scalar(out, key, indent, true);
                 out.push(':');
+
                 match value {
                     // A list's dashes align with its key.
                     Value::Map(map) if !map.is_empty() => write_node(out, value, indent + 2, true),
@@ -96,6 +98,7 @@ fn write_scalar(out: &mut String, text: &str, indent: usize, is_key: bool) {
     let first = text.chars().next();
     let last = text.chars().next_back();
     let needs_escaping = !text.chars().all(is_printable) || text.contains(" \n");
+
     if text.contains('\n') {
         if is_key || needs_escaping || last == Some(' ') {
             write_double_quoted(out, text, indent, is_key)
@@ -184,6 +187,7 @@ fn write_double_quoted(out: &mut String, text: &str, indent: usize, is_key: bool
     let count = text.chars().count();
     let mut rest = text.chars().enumerate().peekable();
     let mut previous = ' ';
+
     out.push('"');
     while let Some((at, character)) = rest.next() {
         let next = rest.peek().map(|(_, next)| *next);
@@ -227,6 +231,7 @@ fn escaped(character: char) -> String {
             };
         }
     };
+
     format!("\\{short}")
 }
 

@@ -38,6 +38,7 @@ impl Relay {
     pub fn start(program: &mut Command) -> io::Result<Self> {
         let (socket, theirs) = UnixStream::pair()?;
         let (inviting, invited) = BlockingStream::pair()?;
+
         // SAFETY: Zero is a valid signal set, and the pointers refer to local variables. The new
         // process runs only `report_signals`.
         let (pid, error) = unsafe {
@@ -46,6 +47,7 @@ impl Relay {
             let mut previous = mem::zeroed();
             libc::sigfillset(&raw mut all);
             libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, &raw mut previous);
+
             let pid = libc::fork();
             if pid == 0 {
                 drop(inviting);
@@ -53,10 +55,12 @@ impl Relay {
                 report_signals(theirs.as_raw_fd());
             }
             let error = io::Error::last_os_error();
+
             libc::pthread_sigmask(libc::SIG_SETMASK, &raw const previous, ptr::null_mut());
             (pid, error)
         };
         let pid = Pid::from_raw(pid.max(0)).ok_or(error)?;
+
         let invite = move || {
             // The helper closes its end once it has joined. Without a helper, the program runs anyway.
             let group = getpgrp().as_raw_pid().to_ne_bytes();
@@ -66,6 +70,7 @@ impl Relay {
         };
         // SAFETY: `invite` makes only async-signal-safe system calls, and does not allocate.
         unsafe { program.pre_exec(invite) };
+
         Ok(Self { pid, socket })
     }
 
@@ -119,6 +124,7 @@ fn join_group(mut socket: BlockingStream) {
 unsafe fn report_signals(socket: RawFd) -> ! {
     /// The files to close on a kernel without `close_range`.
     const FILES_MAX: RawFd = 1024;
+
     // SAFETY: Zero is a valid signal set and `signalfd_siginfo`, and the pointers refer to local
     // variables of the given sizes.
     unsafe {
@@ -126,12 +132,14 @@ unsafe fn report_signals(socket: RawFd) -> ! {
         if libc::syscall(libc::SYS_close_range, 1, libc::c_uint::MAX, 0) != 0 {
             (1..FILES_MAX).for_each(|file| _ = libc::close(file));
         }
+
         let mut relayed = mem::zeroed();
         libc::sigemptyset(&raw mut relayed);
         for signal in RELAYED {
             libc::sigaddset(&raw mut relayed, signal);
         }
         let signals = libc::signalfd(-1, &raw const relayed, libc::SFD_NONBLOCK);
+
         let mut files = [0, signals].map(|fd| libc::pollfd {
             fd,
             events: libc::POLLIN,
@@ -148,6 +156,7 @@ unsafe fn report_signals(socket: RawFd) -> ! {
                 }
             }
         }
+
         libc::_exit(0)
     }
 }

@@ -39,6 +39,7 @@ impl RenewerState {
                     // All of the token's leases are invalid, not only those in the message.
                     state.mark_gone(&Renewable::Token, INVALID_TOKEN);
                 }
+
                 let leases_of = |(_, _, leases): &(_, _, Vec<String>)| leases.clone();
                 let leases = contents.tokens.iter().flat_map(leases_of);
                 for id in contents.leases.iter().cloned().chain(leases) {
@@ -53,6 +54,7 @@ impl RenewerState {
                 }
             }
         }
+
         drop(state);
         self.event_ready.notify_waiters();
     }
@@ -93,6 +95,7 @@ impl State {
         let Some(plan) = self.current_plan(sent_at, &key) else {
             return;
         };
+
         let event = match result.reason.as_str() {
             "" => {
                 let ttl = result
@@ -125,6 +128,7 @@ impl State {
                 return self.record_failure(sent_at, key, &error);
             }
         };
+
         self.emit(key, event);
     }
 
@@ -152,9 +156,11 @@ impl State {
                 self.mark_gone(&key, INVALID_TOKEN)
             };
         }
+
         for result in response.results {
             self.apply_lease_result(sent_at, result);
         }
+
         let Some(plan) = self.current_plan(sent_at, &key).filter(|_| is_renewed) else {
             return;
         };
@@ -177,6 +183,7 @@ impl State {
                 return self.record_failure(sent_at, key, &error);
             }
         };
+
         if let Some(event) = event {
             self.emit(key, event);
         }

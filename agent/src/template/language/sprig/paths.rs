@@ -129,8 +129,10 @@ fn parse_url(url: &str) -> FunctionResult {
     if url.contains(|c: char| c.is_ascii_control()) {
         return Err("the URL contains a control character".to_owned());
     }
+
     let (rest, fragment) = url.split_once('#').unwrap_or((url, ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+
     let is_scheme = |name: &str| {
         name.starts_with(|c: char| c.is_ascii_alphabetic())
             && name
@@ -141,11 +143,13 @@ fn parse_url(url: &str) -> FunctionResult {
         .split_once(':')
         .filter(|(name, _)| is_scheme(name))
         .unwrap_or(("", rest));
+
     let ((authority, path), opaque) = match rest.strip_prefix("//") {
         Some(rest) => (rest.split_at(rest.find('/').unwrap_or(rest.len())), ""),
         None if scheme.is_empty() || rest.starts_with('/') => (("", rest), ""),
         None => (("", ""), rest),
     };
+
     let (userinfo, host) = authority.rsplit_once('@').unwrap_or(("", authority));
     let (hostname, port) = host
         .rsplit_once(':')
@@ -154,6 +158,7 @@ fn parse_url(url: &str) -> FunctionResult {
     if !port.bytes().all(|digit| digit.is_ascii_digit()) {
         return Err("the URL has an invalid port".to_owned());
     }
+
     let parts = [
         ("scheme", scheme.to_ascii_lowercase()),
         ("userinfo", normalize_userinfo(userinfo)?),
@@ -179,6 +184,7 @@ fn join_url(parts: &Map) -> FunctionResult {
         "" => String::new(),
         _ => format!("{prefix}{text}{suffix}"),
     };
+
     let scheme = part("scheme")?;
     let opaque = part("opaque")?;
     let path = encode(&part("path")?, PATH);
@@ -189,6 +195,7 @@ fn join_url(parts: &Map) -> FunctionResult {
         ("", _) | (_, "") => format!("//{authority}{path}"),
         _ => format!("//{authority}/{}", path.strip_prefix('/').unwrap_or(&path)),
     };
+
     let query = around("?", &part("query")?, "");
     let fragment = around("#", &encode(&part("fragment")?, FRAGMENT), "");
     text(format!(

@@ -220,6 +220,7 @@ fn wrap(mut rest: &[u8], width: i64, separator: &str, breaks_words: bool) -> Fun
         separator
     };
     let is_space = |byte: &u8| *byte == b' ';
+
     let mut wrapped = String::new();
     while let Some(window) = rest.get(..=width) {
         // The end of the line, and the number of spaces to drop after it.
@@ -232,11 +233,13 @@ fn wrap(mut rest: &[u8], width: i64, separator: &str, breaks_words: bool) -> Fun
                 None => break,
             },
         };
+
         if end > 0 {
             wrapped.extend([&to_text(rest.split_at(end).0), separator]);
             check_length(wrapped.len())?;
         }
         rest = rest.split_at(end + spaces).1;
     }
+
     text(wrapped + &to_text(rest))
 }

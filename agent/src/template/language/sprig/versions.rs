@@ -94,6 +94,7 @@ fn satisfies_all(version: &Version, comparisons: &str) -> Option<bool> {
         .filter(|word| !word.is_empty())
         .peekable();
     words.peek()?;
+
     let mut is_satisfied = true;
     let mut allows_prerelease = false;
     while let Some(word) = words.next() {
@@ -108,15 +109,18 @@ fn satisfies_all(version: &Version, comparisons: &str) -> Option<bool> {
         } else {
             bound
         })?;
+
         is_satisfied &= satisfies(version, operator, &bound, given)?;
         allows_prerelease |= !bound.pre.is_empty();
     }
+
     Some(is_satisfied && (allows_prerelease || version.pre.is_empty()))
 }
 
 fn satisfies(version: &Version, operator: &str, bound: &Version, given: usize) -> Option<bool> {
     let numbers = |version: &Version| [version.major, version.minor, version.patch].into_iter();
     let shares = |count: usize| numbers(version).take(count).eq(numbers(bound).take(count));
+
     let exact_order = version.cmp_precedence(bound);
     // A partial bound, such as 1.2, equals every version that starts with it.
     let order = if given < 3 && shares(given) && exact_order.is_ge() {
@@ -124,6 +128,7 @@ fn satisfies(version: &Version, operator: &str, bound: &Version, given: usize) -
     } else {
         exact_order
     };
+
     Some(match operator {
         "" | "=" => order.is_eq(),
         "!=" => order.is_ne(),

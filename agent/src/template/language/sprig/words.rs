@@ -127,6 +127,7 @@ fn separated(value: &str, connector: char) -> String {
     use Class::{Connector, Digit, Lower, Punctuation};
     let runs = runs(value);
     let class_at = |at: Option<usize>| at.and_then(|at| runs.get(at)).map(|(class, _)| *class);
+
     let mut output = String::new();
     for (at, (class, run)) in runs.iter().enumerate() {
         let starts_word = match (class_at(at.checked_sub(1)), *class) {
@@ -137,6 +138,7 @@ fn separated(value: &str, connector: char) -> String {
             (_, Digit) => class_at(Some(at + 1)) == Some(Lower),
             _ => true,
         };
+
         output.extend(starts_word.then_some(connector));
         output.extend(run.chars().map(|c| {
             if *class == Connector {
@@ -146,6 +148,7 @@ fn separated(value: &str, connector: char) -> String {
             }
         }));
     }
+
     output
 }
 
@@ -153,6 +156,7 @@ fn separated(value: &str, connector: char) -> String {
 /// of uppercase letters becomes lowercase.
 fn pascal_case(value: &str) -> String {
     let is_connector = |c: char| classify(c) == Class::Connector;
+
     let mut output = String::new();
     let mut has_word = false;
     for piece in value.split_inclusive(is_connector) {
@@ -161,15 +165,18 @@ fn pascal_case(value: &str) -> String {
             output.push_str(piece);
             continue;
         };
+
         if std::mem::replace(&mut has_word, true) {
             output.pop();
         }
         output.push(upper(first));
+
         let mut in_uppercase_run = first.is_uppercase();
         for c in characters {
             in_uppercase_run &= c.is_uppercase();
             output.push(if in_uppercase_run { lower(c) } else { c });
         }
     }
+
     output
 }
