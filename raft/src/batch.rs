@@ -182,6 +182,7 @@ impl Sequencer {
         proposed: SharedProposedCounts,
     ) -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
         let queue = Arc::new(SharedQueue {
             queue: Mutex::new(Queue::new(NEXT_ID.fetch_add(1, Ordering::Relaxed), applied)),
             wakeup: Notify::new(),
@@ -194,6 +195,7 @@ impl Sequencer {
             quiesced: CancellationToken::new(),
             done: CancellationToken::new(),
         };
+
         let task = SequencerTask {
             raft,
             leader,
@@ -202,6 +204,7 @@ impl Sequencer {
             queue,
             in_flight: FuturesOrdered::new(),
         };
+
         let stop = sequencer.stop.clone();
         let done = sequencer.done.clone();
         let quiesced = sequencer.quiesced.clone().drop_guard();
@@ -209,6 +212,7 @@ impl Sequencer {
             let _finished = done.drop_guard();
             task.run(stop, quiesced).await;
         });
+
         sequencer
     }
 

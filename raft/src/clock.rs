@@ -203,6 +203,7 @@ impl ClusterClock {
             anchor.far_ahead_since = None;
             return;
         };
+
         let mut now = anchor.rebase(boot);
         if let Continuity::Resuming(ahead_ms) = anchor.continuity {
             let ahead_ms = if median > now {
@@ -213,6 +214,7 @@ impl ClusterClock {
             now = now.max(median.saturating_add_signed(ahead_ms));
             anchor.continuity = Continuity::Running;
         }
+
         anchor.rate = RATE_NORMAL;
         // A newly started process gets the time from the active node instead of jumping.
         let running = anchor.continuity == Continuity::Running;
@@ -222,6 +224,7 @@ impl ClusterClock {
             .filter(|_| is_far_ahead)
             .unwrap_or(boot);
         anchor.far_ahead_since = is_far_ahead.then_some(far_ahead_since);
+
         if is_far_ahead {
             if millis(boot.saturating_sub(far_ahead_since)) >= JUMP_AFTER_MS {
                 now = median;
@@ -232,6 +235,7 @@ impl ClusterClock {
         } else if now > median.saturating_add(TOLERANCE_MS) {
             anchor.rate = RATE_SLOW;
         }
+
         anchor.base_ms = now;
         if running {
             anchor.ahead_ms = difference(now, median);

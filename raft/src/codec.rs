@@ -238,10 +238,12 @@ pub fn entry_to_proto(entry: &Entry) -> internal::LogEntry {
 /// Converts a message to an entry. The command stays encoded until it is applied.
 pub fn entry_from_proto(entry: internal::LogEntry) -> Result<Entry, CodecError> {
     use internal::log_entry::Payload;
+
     check_format("log entry", entry.format)?;
     let log_id = entry.log_id.ok_or(CodecError::Missing {
         what: "log id of a log entry",
     })?;
+
     let payload = match entry.payload {
         Some(Payload::Blank(_)) => EntryPayload::Blank,
         Some(Payload::Command(command)) => EntryPayload::Normal(Command(command)),
@@ -254,6 +256,7 @@ pub fn entry_from_proto(entry: internal::LogEntry) -> Result<Entry, CodecError> 
             });
         }
     };
+
     Ok(Entry {
         log_id: log_id_from_proto(&log_id),
         payload,

@@ -68,11 +68,13 @@ pub fn create_private_dir(path: &Path) -> io::Result<()> {
         }
         return Ok(());
     }
+
     if let Some(parent) = parent_of(path)
         && !parent.is_dir()
     {
         create_private_dir(parent)?;
     }
+
     match DirBuilder::new().mode(DIR_MODE).create(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}

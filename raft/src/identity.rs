@@ -132,6 +132,7 @@ impl NodeKey {
                 pem
             }
         };
+
         let certificate_pem = match read_optional(&certificate_path)? {
             Some(pem) => pem,
             // The certificate was deleted, or the node crashed between writing the two files. Only
@@ -142,6 +143,7 @@ impl NodeKey {
                 pem
             }
         };
+
         // Check the key separately, so that the error names the file to restore.
         parse_key(key_pem.as_bytes()).map_err(|e| IdentityError::damaged(&key_path, e))?;
         Self::from_pem(&certificate_pem, key_pem.as_bytes())
@@ -202,6 +204,7 @@ impl NodeIdentity {
         let Some(bytes) = read_optional(&path)? else {
             return Ok(None);
         };
+
         let identity =
             Identity::decode(bytes.as_slice()).map_err(|e| IdentityError::damaged(&path, e))?;
         if identity.format > CLUSTER_VERSION {
@@ -216,6 +219,7 @@ impl NodeIdentity {
                 "the format, node ID or name is missing",
             ));
         }
+
         let cluster_id = <[u8; 16]>::try_from(identity.cluster_id.as_ref())
             .map_err(|_| IdentityError::damaged(&path, "the cluster ID is not 16 bytes long"))?;
         Ok(Some(Self {
@@ -288,11 +292,13 @@ fn read_private(path: &Path) -> Result<Option<Zeroizing<String>>, IdentityError>
 fn write_atomically(dir: &Path, name: &str, content: &[u8]) -> Result<(), IdentityError> {
     let path = dir.join(name);
     let temporary = dir.join(format!(".{name}.new"));
+
     let write = || -> io::Result<()> {
         match fs::remove_file(&temporary) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
             _ => {}
         }
+
         let mut file = OpenOptions::new()
             .write(true)
             .create_new(true)
@@ -300,10 +306,12 @@ fn write_atomically(dir: &Path, name: &str, content: &[u8]) -> Result<(), Identi
             .open(&temporary)?;
         file.write_all(content)?;
         file.sync_all()?;
+
         fail::fail_point!("identity::before_rename");
         fs::rename(&temporary, &path)?;
         File::open(dir)?.sync_all()
     };
+
     write().map_err(|e| IdentityError::io(&path, e))
 }
 

@@ -89,6 +89,7 @@ impl Marker {
         if file.metadata()?.len() < SLOT_STRIDE_BYTES + SLOT_BYTES as u64 {
             return Err(damaged("empty or truncated"));
         }
+
         let mut newest: Option<(u64, Mark)> = None;
         for slot in 0..2 {
             let mut bytes = [0; SLOT_BYTES];
@@ -102,6 +103,7 @@ impl Marker {
         let Some((sequence, mark)) = newest else {
             return Err(damaged("corrupt in both slots"));
         };
+
         Ok(Self {
             file,
             sequence,
@@ -137,6 +139,7 @@ fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
     let mut term = 0;
     let mut vote_term = 0;
     let mut vote_node = 0;
+
     if let Some(last) = &mark.last {
         flags |= HAS_LAST;
         (index, term) = (last.index(), last.committed_leader_id().term);
@@ -145,6 +148,7 @@ fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
         flags |= HAS_VOTE | if vote.committed { VOTE_COMMITTED } else { 0 };
         (vote_term, vote_node) = (vote.leader_id.term, vote.leader_id.voted_for);
     }
+
     let mut bytes = [0; SLOT_BYTES];
     bytes[..4].copy_from_slice(&MAGIC);
     bytes[4..8].copy_from_slice(&MARKER_FORMAT.to_be_bytes());
@@ -156,6 +160,7 @@ fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
         bytes[start..start + 8].copy_from_slice(&number.to_be_bytes());
     }
     bytes[48] = flags;
+
     let checksum = crc32fast::hash(&bytes[..SLOT_BYTES - 4]);
     bytes[SLOT_BYTES - 4..].copy_from_slice(&checksum.to_be_bytes());
     bytes
@@ -169,10 +174,12 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
         part.copy_from_slice(&bytes[offset..offset + 8]);
         u64::from_be_bytes(part)
     };
+
     let (body, checksum) = bytes.split_at(SLOT_BYTES - 4);
     if crc32fast::hash(body).to_be_bytes() != checksum || bytes[..4] != MAGIC {
         return Ok(None);
     }
+
     let format = u32::from_be_bytes([bytes[4], bytes[5], bytes[6], bytes[7]]);
     if format != MARKER_FORMAT {
         return Err(io::Error::new(
@@ -183,6 +190,7 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
             ),
         ));
     }
+
     let flags = bytes[48];
     let last = (flags & HAS_LAST != 0).then(|| LogId::new(read_u64(24).into(), read_u64(16)));
     let vote = (flags & HAS_VOTE != 0).then(|| {
@@ -192,6 +200,7 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
             Vote::new(read_u64(32), read_u64(40))
         }
     });
+
     Ok(Some((read_u64(8), Mark { last, vote })))
 }
 

@@ -138,6 +138,7 @@ pub fn raft_config(timing: Timing) -> Result<Arc<Config>, openraft::ConfigError>
         reset_backoff_on_transfer_leader: Some(true),
         ..Config::default()
     };
+
     Ok(Arc::new(config.validate()?))
 }
 

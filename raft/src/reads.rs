@@ -94,6 +94,7 @@ impl ReadBatcher {
     fn start(confirmer: &Arc<ReadConfirmer>, round: Round, runtime: &Handle) -> Self {
         let confirmer = Arc::clone(confirmer);
         let (queue, mut waiting) = mpsc::unbounded_channel::<Waiter>();
+
         runtime.spawn(async move {
             while let Some(first) = waiting.recv().await {
                 // A round costs far more than a read, so let the requests that are ready to run
@@ -107,6 +108,7 @@ impl ReadBatcher {
                 if batch.is_empty() {
                     continue;
                 }
+
                 let result = match round {
                     Round::Local(consistency) => confirmer.read_point(consistency).await,
                     Round::ForMembers => confirmer.confirm_as_leader(Consistency::Quorum).await,
@@ -116,6 +118,7 @@ impl ReadBatcher {
                 }
             }
         });
+
         Self(queue)
     }
 
@@ -211,12 +214,14 @@ impl Reads {
             },
             Consistency::Quorum => self.quorum.wait(deadline).await?,
         };
+
         let clock = &self.confirmer.clock;
         if consistency == Consistency::Lease && !clock.is_known() {
             return Err(ReadError::NoLeader);
         }
         clock.advance_to(point.time_ms);
         pause_point("read confirmed").await;
+
         if self.state.applied().index < point.index {
             reached("read waits for apply");
             let mut applied = self.state.watch_applied();
@@ -226,6 +231,7 @@ impl Reads {
                 .map_err(|_| ReadError::NoLeader)?;
             pause_point("read woken by apply").await;
         }
+
         let view = self.state.view().map_err(to_read_error)?;
         let time_ms = clock.now_ms().max(point.time_ms).max(view.time_ms());
         Ok((view, time_ms))

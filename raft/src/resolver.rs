@@ -129,6 +129,7 @@ impl Resolver {
         if reads.keys.is_empty() && reads.ranges.is_empty() {
             return None;
         }
+
         let mut missed = LastWrite::default();
         let mut newest_key = None;
         let mut check = |key: Option<&Bytes>, write: LastWrite| {
@@ -139,6 +140,7 @@ impl Resolver {
                 missed.merge(write);
             }
         };
+
         let ranges = || reads.ranges.iter().filter(|(start, end)| start < end);
         let segments = [&self.current].into_iter().chain(self.older.iter().rev());
         // Only the current segment can be empty.
@@ -158,6 +160,7 @@ impl Resolver {
                 }
             }
         }
+
         let deletes = self.range_deletes.iter().rev();
         for (at, from, to) in deletes.take_while(|(at, _, _)| *at > read.applied) {
             let key = reads.keys.iter().find(|key| from <= *key && *key < to);
@@ -167,6 +170,7 @@ impl Resolver {
                 break;
             }
         }
+
         // Evicted writes may have touched any key.
         check(None, LastWrite::hidden(self.floor));
         missed.is_missed_by(read).then(|| Conflict {
@@ -185,6 +189,7 @@ impl Resolver {
             },
             Visibility::AfterCommit => LastWrite::hidden(revision),
         };
+
         for op in ops {
             match op {
                 Op::Put { key, .. } | Op::Delete(key) => {
@@ -198,6 +203,7 @@ impl Resolver {
                 }
             }
         }
+
         if self.current.keys.len() >= self.segment_keys {
             self.older_keys += self.current.keys.len();
             self.older.push_back(std::mem::take(&mut self.current));

@@ -40,6 +40,7 @@ const SIMULATED_OPTIONS: &str = "allow_fallocate=false;avoid_flush_during_shutdo
 /// Returns the options for the log database.
 pub fn log_options() -> Result<Options, rocksdb::Error> {
     let mut options = common_options()?;
+
     // `append` writes to the WAL buffer. The sync thread flushes and fsyncs it once for all queued
     // appends.
     options.set_manual_wal_flush(true);
@@ -47,9 +48,11 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
     // before the first hole, and the log's marker file then verifies that no *synced* record was
     // lost.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
+
     options.set_write_buffer_size(LOG_MEMTABLE_BYTES);
     // Absorb a burst while older memtables are flushed.
     options.set_max_write_buffer_number(4);
+
     // A purge drops whole files, but RocksDB skips level 0 when it does, so only a compaction frees
     // the purged entries there. Each one rewrites the whole log, because every file also holds the
     // commit index. This number therefore trades disk space for writes.
@@ -59,10 +62,12 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
     options.set_level_zero_stop_writes_trigger(128);
     // The log's space is reclaimed by dropping files below the purge point.
     options.set_target_file_size_base(LOG_MEMTABLE_BYTES as u64);
+
     let mut table = table_options(&Cache::new_lru_cache(LOG_CACHE_BYTES));
     // No bloom filter: entries are read in order, and lookups rarely miss.
     table.set_block_size(32 << 10);
     options.set_block_based_table_factory(&table);
+
     Ok(adapt_to_simulation(options))
 }
 
@@ -70,6 +75,7 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
 /// install does not double the memory.
 pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     let mut options = common_options()?;
+
     options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
     options.add_compact_on_deletion_collector_factory(TOMBSTONES_MAX, TOMBSTONES_MAX / 2, 0.0);
     // Most lookups are of keys that were not written recently. A filter spares them the search of
@@ -81,10 +87,12 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     // With one column family, each flush includes the `Applied` record of its batches. The state on
     // disk therefore always corresponds to one log index.
     options.set_atomic_flush(false);
+
     // Size levels from the last one, which keeps disk usage at about 1.1 times the live data.
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_target_file_size_base(64 * MIB as u64);
     options.set_max_bytes_for_level_base(256 * MIB as u64);
+
     let mut table = table_options(cache);
     table.set_block_size(8 << 10);
     // Most reads are point lookups, often of absent keys (revocation and idempotency records).
@@ -95,6 +103,7 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     table.set_partition_filters(true);
     table.set_pin_top_level_index_and_filter(true);
     options.set_block_based_table_factory(&table);
+
     Ok(adapt_to_simulation(options))
 }
 
@@ -192,6 +201,7 @@ fn common_options() -> Result<Options, rocksdb::Error> {
         static STARTED: std::sync::Once = std::sync::Once::new();
         STARTED.call_once(start_compaction_thread);
     }
+
     // The crate has no setters for these options. Parse them before setting any other: parsing
     // returns a copy of the options, which would not keep an already set logger or cache alive.
     let mut options = Options::default().get_options_from_string(if is_simulated() {
@@ -202,22 +212,26 @@ fn common_options() -> Result<Options, rocksdb::Error> {
              memtable_op_scan_flush_trigger={TOMBSTONES_MAX}"
         )
     })?;
+
     options.create_if_missing(true);
     // Verify checksums on every read, and stop writes after a background error.
     options.set_paranoid_checks(true);
     // Values are encrypted, so they do not compress.
     options.set_compression_type(DBCompressionType::None);
+
     // Flushes and compactions share two threads.
     options.set_max_background_jobs(2);
     // Write back dirty pages incrementally, so that a large flush does not delay the log's fsync on
     // the same disk.
     options.set_bytes_per_sync(MIB as u64);
+
     // Bound the number of file descriptors.
     options.set_max_open_files(512);
     // Bound the manifest's size.
     options.set_max_manifest_file_size(16 * MIB);
     // Do not read every file's statistics on open.
     options.set_skip_stats_update_on_db_open(true);
+
     // Tenure exports its own metrics.
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
@@ -229,6 +243,7 @@ fn common_options() -> Result<Options, rocksdb::Error> {
             _ => tracing::warn!(target: "rocksdb", "{message}"),
         },
     ));
+
     Ok(options)
 }
 

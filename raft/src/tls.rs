@@ -170,6 +170,7 @@ impl TlsContext {
             Some(pem) => Some(Arc::new(parse_roots(pem)?)),
             None => None,
         };
+
         let identity = Arc::new(SingleCertAndKey::from(key.certified()));
         let verifier = Arc::new(AnyKeyVerifier::new(roots.clone(), provider.clone())?);
         let mut server = ServerConfig::builder_with_provider(provider.clone())
@@ -180,6 +181,7 @@ impl TlsContext {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         server.max_early_data_size = 0;
+
         Ok(Self {
             provider,
             roots,

@@ -71,6 +71,7 @@ impl EntryRows {
                 // A transaction that deletes a range is never visible before it is applied.
                 Op::DeleteRange(..) => continue,
             };
+
             let versions = rows.entry(key.clone());
             let versions = versions.or_insert_with(|| Vec::with_capacity(1));
             versions.push((revision, record));

@@ -166,6 +166,7 @@ impl View {
     pub fn mod_revision(&self, key: &[u8]) -> Result<Option<Revision>, ViewError> {
         self.check_not_replaced()?;
         self.count_rows_read(1);
+
         if let Some(written) = self.1.as_ref().and_then(|rows| rows.get(key)) {
             return Ok(written.map(|record| record.mod_revision));
         }
@@ -175,6 +176,7 @@ impl View {
             Some(Row::Record(record)) => return Ok(Some(record.mod_revision)),
             None => {}
         }
+
         let Some(stored) = self.0.snapshot.get_pinned(key)? else {
             self.0.memo.insert(key, Row::Absent);
             return Ok(None);
@@ -209,9 +211,11 @@ impl View {
         let Some(mut written) = written.filter(|written| !written.is_empty()) else {
             return self.scan_applied(start, end, limit, bytes_max);
         };
+
         let mut scan = Scan::default();
         let mut bytes = 0;
         let mut from = start.to_vec();
+
         // Uncommitted deletions can empty a page of applied rows, so this may take several.
         loop {
             let page_rows = limit.saturating_add(written.len()).max(1);
@@ -221,6 +225,7 @@ impl View {
                 from = [last.as_ref(), &[0]].concat();
                 later = written.split_off(from.as_slice());
             }
+
             let applied = page.rows.into_iter();
             let mut rows: BTreeMap<_, _> = applied.map(|(key, row)| (key, Some(row))).collect();
             rows.extend(std::mem::replace(&mut written, later));
@@ -233,6 +238,7 @@ impl View {
                 bytes += key.len() + record.value.len();
                 scan.rows.push((key, record));
             }
+
             if !page.more {
                 return Ok(scan);
             }
@@ -251,10 +257,12 @@ impl View {
         if start >= end {
             return Ok(scan);
         }
+
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(end);
         let mut rows = self.0.snapshot.raw_iterator_opt(options);
         rows.seek(start);
+
         let mut bytes = 0;
         while let Some((key, value)) = rows.item() {
             if scan.rows.len() >= limit || bytes >= bytes_max {
@@ -267,6 +275,7 @@ impl View {
             rows.next();
         }
         rows.status()?;
+
         self.count_rows_read(scan.rows.len());
         Ok(scan)
     }
@@ -406,10 +415,12 @@ pub(crate) fn decode_record(stored: &[u8]) -> Result<Record, CodecError> {
         what: "record",
         reason: format!("{} bytes", stored.len()),
     };
+
     let (header, payload) = stored
         .split_at_checked(RECORD_HEADER_BYTES)
         .ok_or_else(undecodable)?;
     let (format, revisions) = header.split_first().ok_or_else(undecodable)?;
+
     match *format {
         RECORD_FORMAT => {}
         0 => return Err(undecodable()),
@@ -420,6 +431,7 @@ pub(crate) fn decode_record(stored: &[u8]) -> Result<Record, CodecError> {
             });
         }
     }
+
     let revision = |bytes: &[u8]| bytes.try_into().map(u64::from_be_bytes);
     let (create, modify) = revisions.split_at(8);
     Ok(Record {

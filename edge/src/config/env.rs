@@ -58,6 +58,7 @@ impl Environment {
                 }
             }
         }
+
         // This works only on Linux. Elsewhere, `node_id` must be configured.
         let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
         environment.host_name = host_name.map(|name| name.trim().to_owned());

@@ -69,6 +69,7 @@ fn local_interfaces() -> Result<Vec<Interface>, String> {
     let mut all = if_addrs::get_if_addrs()
         .map_err(|error| format!("failed to list network interfaces: {error}"))?;
     all.sort_by_key(|interface| interface.index);
+
     // This works only on Linux. Elsewhere, no interface is the default and all count as up.
     let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
     let default = routes.lines().find_map(|route| {
@@ -78,10 +79,12 @@ fn local_interfaces() -> Result<Vec<Interface>, String> {
         let mask = route.get(7)?;
         (*to == "00000000" && *mask == "00000000").then_some(*name)
     });
+
     let flags_of = |name: &str| {
         let flags = std::fs::read_to_string(format!("/sys/class/net/{name}/flags")).ok()?;
         u32::from_str_radix(flags.trim().strip_prefix("0x")?, 16).ok()
     };
+
     let interfaces = all.into_iter().map(|interface| {
         let bits = match &interface.addr {
             if_addrs::IfAddr::V4(v4) => v4.prefixlen,
@@ -94,6 +97,7 @@ fn local_interfaces() -> Result<Vec<Interface>, String> {
             name: interface.name,
         }
     });
+
     Ok(interfaces.collect())
 }
 
@@ -119,9 +123,11 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
     let mut steps = split_steps(template)?;
     let function = steps.remove(0);
     let pipeline = expand_function(&function).ok_or_else(|| unsupported_step_error(&function))?;
+
     let default_only = function == ["GetDefaultInterfaces"];
     let mut found = all.to_vec();
     found.retain(|interface| interface.is_default_route || !default_only);
+
     // The value is a list of interfaces until an `attr` or `join` step extracts the address.
     let mut is_address = false;
     for step in split_steps(&pipeline)?.iter().chain(&steps) {
@@ -140,6 +146,7 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
             step => found = apply(step, found)?,
         }
     }
+
     match found.as_slice() {
         [] => Err("no local address matches".into()),
         _ if !is_address => Err("the result is a list; append | attr \"address\"".into()),
@@ -166,6 +173,7 @@ fn split_steps(template: &str) -> Result<Vec<Vec<&str>>, String> {
     let mut steps = Vec::new();
     let mut step = Vec::new();
     let mut rest = template.trim_start();
+
     while let Some(first) = rest.chars().next() {
         let (word, after) = match first {
             '|' => {
@@ -185,6 +193,7 @@ fn split_steps(template: &str) -> Result<Vec<Vec<&str>>, String> {
         step.push(word);
         rest = after.trim_start();
     }
+
     steps.push(step);
     Ok(steps)
 }
@@ -213,6 +222,7 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
             step.join(" ")
         )
     };
+
     match step {
         ["include", selector, values] => {
             // Networks may be `|`-separated. Matches of the first one come first.
@@ -220,6 +230,7 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
                 "network" | "rfc" | "rfcs" | "RFC" => usize::MAX,
                 _ => 1,
             };
+
             let mut found = Vec::new();
             for value in values.splitn(parts, '|') {
                 let included = filter(selector, value)?;
@@ -251,6 +262,7 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
         }
         _ => return Err(unsupported_step_error(step)),
     }
+
     Ok(list)
 }
 
@@ -260,6 +272,7 @@ fn sort(list: &mut [Interface], key: &str) -> Result<(), String> {
         Some(name) => (name, true),
         None => (key.strip_prefix('+').unwrap_or(key), false),
     };
+
     let is_v6 = |interface: &Interface| interface.net.addr().is_ipv6();
     let compare: fn(&Interface, &Interface) -> Ordering = match name {
         "address" => |a, b| a.net.addr().cmp(&b.net.addr()),
@@ -273,6 +286,7 @@ fn sort(list: &mut [Interface], key: &str) -> Result<(), String> {
         "type" => |a, b| a.net.addr().is_ipv6().cmp(&b.net.addr().is_ipv6()),
         _ => return Err(format!("sort {key:?} is not supported")),
     };
+
     // These keys are not comparable across address families, so IPv4 always comes first.
     let is_by_family = matches!(name, "address" | "size");
     list.sort_by(|a, b| {
@@ -287,6 +301,7 @@ fn sort(list: &mut [Interface], key: &str) -> Result<(), String> {
             order
         }
     });
+
     Ok(())
 }
 

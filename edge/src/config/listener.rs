@@ -121,6 +121,7 @@ fn read_tls(section: &mut Section, allows_plaintext: bool) -> Result<ListenerTls
     let max_version = section.parse("tls_max_version", tls_version)?;
     let cipher_suites = read_cipher_suites(section)?;
     let reload = section.duration("tls_reload_interval")?;
+
     if disabled {
         if let Some(setting) = cert.as_ref().or(key.as_ref()).or(client_ca.as_ref()) {
             let text = "is true, so the certificate files are ignored";
@@ -131,6 +132,7 @@ fn read_tls(section: &mut Section, allows_plaintext: bool) -> Result<ListenerTls
     if allows_plaintext && cert.is_none() && key.is_none() && client_ca.is_none() {
         return Ok(ListenerTls::Disabled);
     }
+
     let missing = |key| {
         let unknown = match section.unknown_keys().as_slice() {
             [] => String::new(),
@@ -144,11 +146,13 @@ fn read_tls(section: &mut Section, allows_plaintext: bool) -> Result<ListenerTls
     };
     let cert = cert.ok_or_else(|| missing("tls_cert_file"))?;
     let key = key.ok_or_else(|| missing("tls_key_file"))?;
+
     if require && (client_certs_disabled || client_ca.is_none()) {
         let problem =
             "requires tls_client_ca_file, and cannot be combined with tls_disable_client_certs";
         return Err(section.error("tls_require_and_verify_client_cert", problem));
     }
+
     let mut files = TlsFiles::new(cert.value, key.value);
     files.client_ca_file = client_ca
         .map(|setting| setting.value)
@@ -158,6 +162,7 @@ fn read_tls(section: &mut Section, allows_plaintext: bool) -> Result<ListenerTls
     // plaintext, unlike the agent's.
     files.request_client_cert = !client_certs_disabled && !allows_plaintext;
     files.cipher_suites = cipher_suites;
+
     if let Some(setting) = min_version {
         files.min_version = setting.value;
     }
@@ -170,6 +175,7 @@ fn read_tls(section: &mut Section, allows_plaintext: bool) -> Result<ListenerTls
     if let Some(setting) = reload {
         files.reload_interval = setting.value;
     }
+
     Ok(ListenerTls::Files(files))
 }
 
@@ -189,6 +195,7 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
     let Some(setting) = section.parse(key, as_string)? else {
         return Ok(None);
     };
+
     let names = setting.value.split(',').map(str::trim);
     let names = names.filter(|name| !name.is_empty());
     let (supported, unsupported): (Vec<_>, Vec<_>) = names.partition(|name| is_supported(name));
@@ -199,6 +206,7 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
         );
         return Err(section.error_at(setting.origin, key, problem));
     }
+
     if !unsupported.is_empty() {
         let text = format!(
             "ignoring unknown or weak cipher suites: {}",
@@ -206,11 +214,13 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
         );
         section.warn(&setting.origin, key, &text);
     }
+
     Ok(Some(supported.into_iter().map(str::to_owned).collect()))
 }
 
 fn read_limits(section: &mut Section) -> Result<(EdgeLimits, bool), ConfigError> {
     let mut limits = EdgeLimits::default();
+
     // The ranges in the key table guarantee that these casts do not truncate.
     if let Some(bytes) = section.lenient_number("max_request_size")? {
         limits.request_bytes_max = bytes as usize;
@@ -228,6 +238,7 @@ fn read_limits(section: &mut Section) -> Result<(EdgeLimits, bool), ConfigError>
     if let Some(bytes) = section.number("max_header_size")? {
         limits.header_bytes_max = bytes as u32;
     }
+
     for (key, slot) in [
         ("max_connection_age", &mut limits.connection_age_max),
         ("max_connection_age_grace", &mut limits.connection_age_grace),
@@ -239,9 +250,11 @@ fn read_limits(section: &mut Section) -> Result<(EdgeLimits, bool), ConfigError>
             *slot = setting.value;
         }
     }
+
     let duration = section.lenient_duration("max_request_duration")?;
     if let Some(setting) = &duration {
         limits.request_duration_max = setting.value;
     }
+
     Ok((limits, duration.is_some()))
 }

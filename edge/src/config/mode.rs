@@ -49,6 +49,7 @@ impl Section {
 fn parse(value: &Value, max: u32) -> Result<Mode, String> {
     let text = as_string(value)?;
     let invalid = || format!("{text:?} is not a valid file mode; use octal, such as \"0640\"");
+
     let octal = u32::from_str_radix(&text, 8).ok();
     let bits = match (&value.kind, number(&text)) {
         (NodeKind::Text(_), _) => octal,
@@ -56,6 +57,7 @@ fn parse(value: &Value, max: u32) -> Result<Mode, String> {
         _ => None,
     };
     let bits = bits.ok_or_else(invalid)?;
+
     let mode = match (bits, octal) {
         // Read as decimal, these numbers would be unusual modes (from 512 on they would set the
         // sticky bit), so they are read as octal.
@@ -77,5 +79,6 @@ fn parse(value: &Value, max: u32) -> Result<Mode, String> {
             lacks_leading_zero: false,
         },
     };
+
     (mode.bits <= max).then_some(mode).ok_or_else(invalid)
 }

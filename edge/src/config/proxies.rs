@@ -44,6 +44,7 @@ fn protocol(section: &mut Section) -> Result<ProxyProtocol, ConfigError> {
     let Some(behavior) = section.parse(BEHAVIOR, as_string)? else {
         return Ok(ProxyProtocol::Off);
     };
+
     let with_addresses = |variant: fn(Cidrs) -> ProxyProtocol| match addresses {
         Some(setting) => Ok(variant(setting.value)),
         None => {
@@ -51,6 +52,7 @@ fn protocol(section: &mut Section) -> Result<ProxyProtocol, ConfigError> {
             Err(section.error_at(behavior.origin.clone(), BEHAVIOR, problem))
         }
     };
+
     match behavior.value.as_str() {
         "use_always" => Ok(ProxyProtocol::UseAlways),
         "allow_authorized" => with_addresses(ProxyProtocol::AllowAuthorized),

@@ -202,10 +202,12 @@ impl Section {
         else {
             return self.duration(key);
         };
+
         let any_duration = |value: &Value| as_duration(value, Duration::ZERO, Duration::MAX);
         let Some(mut setting) = self.parse(key, any_duration)? else {
             return Ok(None);
         };
+
         if setting.value.is_zero() {
             self.warn(&setting.origin, key, "0 selects the default");
             return Ok(None);
@@ -219,6 +221,7 @@ impl Section {
             self.warn(&setting.origin, key, &text);
             setting.value = max;
         }
+
         Ok(Some(setting))
     }
 
@@ -232,6 +235,7 @@ impl Section {
         let Some(setting) = self.parse(key, as_integer)? else {
             return Ok(None);
         };
+
         match u64::try_from(setting.value) {
             Ok(0) => {
                 self.warn(&setting.origin, key, "0 selects the default");
@@ -266,6 +270,7 @@ impl Section {
     ) -> Result<Option<Configured<T>>, ConfigError> {
         self.mark_read(key);
         let mut setting = self.take_last(key)?;
+
         let variables = self
             .variables
             .extract_if(.., |(supplied, ..)| *supplied == key);
@@ -283,6 +288,7 @@ impl Section {
                 }
             }
         }
+
         let Some((origin, value)) = setting else {
             return Ok(None);
         };
@@ -319,6 +325,7 @@ impl Section {
             "a key of {:?} is documented but never read",
             self.table.stanza
         );
+
         for label in &self.labels {
             let origin = self.origin_at(Some(label.at));
             let name = &self.name;
@@ -327,11 +334,13 @@ impl Section {
                 "{origin}: {name}: the label {text:?} has no effect"
             ));
         }
+
         for item in &self.items {
             let origin = self.origin_at(Some(item.key.at));
             let key = item.key.text.as_str();
             let mut unsupported = self.table.unsupported.iter();
             let entry = unsupported.find(|(name, _)| name.eq_ignore_ascii_case(key));
+
             match entry.map(|(_, handling)| *handling) {
                 Some(UnsupportedKey::Ignored(reason)) => {
                     warnings.push(format!(
@@ -356,6 +365,7 @@ impl Section {
                 None => return Err(self.error_at(origin, key, "unknown key")),
             }
         }
+
         warnings.extend(self.warnings);
         Ok(())
     }

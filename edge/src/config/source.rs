@@ -33,6 +33,7 @@ fn files_at(path: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     {
         return Ok(vec![path.to_owned()]);
     }
+
     let mut files = Vec::new();
     for entry in std::fs::read_dir(path).map_err(|e| unreadable(path, e))? {
         let file = entry.map_err(|e| unreadable(path, e))?.path();
@@ -46,12 +47,14 @@ fn files_at(path: &Path) -> Result<Vec<PathBuf>, ConfigError> {
             files.push(file);
         }
     }
+
     if files.is_empty() {
         return Err(ConfigError::File {
             path: path.to_owned(),
             problem: "the directory contains no .hcl or .json file".into(),
         });
     }
+
     files.sort();
     Ok(files)
 }
@@ -69,6 +72,7 @@ pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
         path: path.to_owned(),
         problem,
     };
+
     let size = std::fs::metadata(path)
         .map_err(|e| unreadable(path, e))?
         .len();
@@ -77,6 +81,7 @@ pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
             "the file is larger than {FILE_BYTES_MAX} bytes"
         )));
     }
+
     let bytes = std::fs::read(path).map_err(|e| unreadable(path, e))?;
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
         return Err(file_error("the file is UTF-16; save it as UTF-8".into()));
@@ -89,6 +94,7 @@ pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
             "line {line} is not valid UTF-8; save the file as UTF-8"
         ))
     })?;
+
     parse(path, &text)
 }
 

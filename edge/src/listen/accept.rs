@@ -86,12 +86,14 @@ where
             service,
             metrics,
         } = self;
+
         let limiter = FairLimiter::new(SlotLimits {
             // No connections are reserved for operators, because they cannot be recognized before
             // their first request.
             reserved: 0,
             ..SlotLimits::with_total(limits.connections_max)
         });
+
         let drain_max = limits.drain_max;
         let force_close = CancellationToken::new();
         let force_closed_count = AtomicUsize::new(0);
@@ -108,11 +110,13 @@ where
             force_close,
             force_closed_count,
         });
+
         let connections = TaskTracker::new();
         let tls_watcher = shared
             .tls
             .clone()
             .map(|tls| tokio::spawn(tls.watch(stop.clone())));
+
         let mut last_warning_at: Option<Instant> = None;
         loop {
             let accepted = tokio::select! {
@@ -128,6 +132,7 @@ where
                     continue;
                 }
             };
+
             let activity = Arc::new(Activity::new(Instant::now()));
             let slot = match shared.acquire_slot(remote, &activity) {
                 Ok(slot) => slot,
@@ -135,6 +140,7 @@ where
                     // Closing before the handshake is the cheapest way to reject.
                     drop(stream);
                     shared.metrics.record_rejected(full);
+
                     if last_warning_at.is_none_or(|at| at.elapsed() >= FULL_WARNING_INTERVAL) {
                         last_warning_at = Some(Instant::now());
                         let max = shared.limits.connections_max;
@@ -148,6 +154,7 @@ where
                     continue;
                 }
             };
+
             let shared = shared.clone();
             connections.spawn(async move {
                 shared
@@ -155,11 +162,13 @@ where
                     .await;
             });
         }
+
         // Close the socket before any GOAWAY is sent. A client that reconnects is then refused,
         // which it can retry, instead of being reset after it has sent a request.
         drop(socket);
         shared.draining.cancel();
         connections.close();
+
         if tokio::time::timeout(drain_max, connections.wait())
             .await
             .is_err()
@@ -170,6 +179,7 @@ where
         if let Some(tls_watcher) = tls_watcher {
             tls_watcher.abort();
         }
+
         DrainOutcome {
             force_closed: shared.force_closed_count.load(Ordering::Relaxed),
         }
@@ -225,6 +235,7 @@ where
         mut slot: Slot<ClientNetwork>,
     ) {
         let _open = self.metrics.track_connection();
+
         let mut info = ConnInfo {
             remote,
             local: None,
@@ -238,6 +249,7 @@ where
             let _ = tcp.os_socket().map(|socket| socket.set_nodelay(true));
             info.local = tcp.local_addr().ok();
         }
+
         if self.proxies.protocol != ProxyProtocol::Off
             && let (Either::Left(tcp), Some(remote)) = (&mut stream, remote)
         {
@@ -251,6 +263,7 @@ where
                     return;
                 }
             }
+
             if info.remote != Some(remote) {
                 // Charge the connection to the real client instead of the proxy.
                 match self.acquire_slot(info.remote, &activity) {
@@ -259,6 +272,7 @@ where
                 }
             }
         }
+
         let reason = match &self.tls {
             None => self.serve(stream, info).await,
             Some(tls) => {
@@ -276,11 +290,13 @@ where
                         return;
                     }
                 };
+
                 let chain = stream.get_ref().1.peer_certificates();
                 info.client_certificates = chain.and_then(verified_chain);
                 self.serve(stream, info).await
             }
         };
+
         drop(slot);
         self.record_close(reason);
     }

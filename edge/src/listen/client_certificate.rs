@@ -59,10 +59,12 @@ impl ClientCertVerifier for AnyIssuer {
         if has_weak_key(certificate) {
             return Ok(HandshakeSignatureValid::assertion());
         }
+
         let Some(key) = public_key(certificate) else {
             return crypto::verify_tls12_signature(message, certificate, signed, &self.0);
         };
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+
         // In TLS 1.2, an ECDSA scheme does not name the curve, so it has several algorithms.
         let is_valid = self
             .0

@@ -204,6 +204,7 @@ impl Drop for OpenCall {
 /// select the version.
 fn http_builder(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
+
     let head_bytes = usize::try_from(limits.header_bytes_max).unwrap_or(usize::MAX);
     let head_timeout = Duration::from_millis(limits::HTTP1_HEAD_MS_MAX);
     builder
@@ -214,6 +215,7 @@ fn http_builder(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
         .writev(true)
         .max_headers(limits::HTTP1_HEADERS_MAX)
         .max_buf_size(head_bytes.max(limits::HTTP1_BUFFER_BYTES_MIN));
+
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -227,6 +229,7 @@ fn http_builder(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
         .max_local_error_reset_streams(limits::HTTP2_ERROR_RESETS_MAX)
         .keep_alive_interval(Duration::from_millis(limits::HTTP2_PING_INTERVAL_MS))
         .keep_alive_timeout(Duration::from_millis(limits::HTTP2_PING_TIMEOUT_MS));
+
     builder
 }
 
@@ -276,6 +279,7 @@ where
     let opened = Instant::now();
     let preface_deadline = opened + limits.handshake_max;
     let max_age_at = opened + jittered(limits.connection_age_max, info.remote);
+
     let shedder = Arc::new(ConnectionShedder::new(shedding));
     let shed_delay = jittered(Duration::from_millis(limits::SHED_IDLE_MS), info.remote);
     let mut shed = pin!(shedder.due(shed_delay).fuse());
@@ -284,12 +288,14 @@ where
             .then(|()| activity.wait_for_first_request(opened))
             .fuse()
     );
+
     let upgrade = Upgrade::default();
     let service = for_connection(service, info, Arc::clone(&shedder), upgrade.clone());
     let builder = http_builder(limits);
     let io = TokioIo::new(CountingIo::new(io, activity.clone()));
     let service = TowerToHyperService::new(service);
     let mut connection = Box::pin(builder.serve_connection_with_upgrades(io, service));
+
     // Set when a graceful shutdown starts: the time at which to close forcibly.
     let mut force_close_at: Option<Instant> = None;
     loop {
@@ -305,6 +311,7 @@ where
                 () = tokio::time::sleep_until(check_at) => Event::Timer,
             }
         });
+
         let event = tokio::select! {
             biased;
             ended = after_ready_tasks(connection.as_mut(), || activity.is_http2()) => {
@@ -315,12 +322,14 @@ where
             }
             event = event => event,
         };
+
         match event {
             Event::ForceClose => return CloseReason::Forced,
             Event::Preempted => {
                 if !activity.is_authenticated() {
                     return CloseReason::Preempted;
                 }
+
                 // Shut an authenticated client down gracefully, so that it loses no request.
                 connection.as_mut().graceful_shutdown();
                 force_close_at = Some(Instant::now() + IDLE_GRACE);
@@ -337,6 +346,7 @@ where
                 if force_close_at.is_some() {
                     return CloseReason::Forced;
                 }
+
                 if activity.is_silent() {
                     if now >= preface_deadline {
                         return CloseReason::NoPreface;
@@ -354,11 +364,13 @@ where
             }
         }
     }
+
     // Dropping the connection fails an upgrade that did not complete.
     drop(connection);
     let Some(session) = upgrade.take() else {
         return CloseReason::Closed;
     };
+
     let must_close = async {
         tokio::select! {
             () = stop.cancelled() => {}
@@ -388,16 +400,19 @@ where
         local_addr: info.local,
         remote_addr: info.remote,
     };
+
     tower::service_fn(move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(tcp.clone());
         request.extensions_mut().insert(info.clone());
+
         shedder.on_request(&request);
         let shedder = Arc::clone(&shedder);
         let version = request.version();
         info.activity
             .is_http2
             .store(version == Version::HTTP_2, Ordering::Relaxed);
+
         let upgrade = upgrade.clone();
         let response = service.clone().oneshot(request);
         response.map_ok(move |mut response| {

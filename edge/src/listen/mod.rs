@@ -98,6 +98,7 @@ impl ClientListener {
                 })?)
             }
         };
+
         let (socket, address) = bind(&config.address).await?;
         if tls.is_none() && address.tcp().is_some() {
             tracing::warn!(
@@ -106,6 +107,7 @@ impl ClientListener {
                  read tokens"
             );
         }
+
         Ok(Self {
             socket,
             address,

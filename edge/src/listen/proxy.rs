@@ -74,12 +74,14 @@ pub(super) async fn read_client_address(
         }
         HeaderPolicy::Trusted | HeaderPolicy::Ignored => {}
     }
+
     let mut buffer = vec![0; PROXY_HEADER_BYTES_MAX];
     loop {
         let length = stream.peek(&mut buffer).await?;
         if length == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+
         match parse_header(&buffer[..length]) {
             ParsedHeader::None => return Ok(remote),
             ParsedHeader::Complete { client, length } => {
@@ -132,6 +134,7 @@ pub fn parse_header(bytes: &[u8]) -> ParsedHeader {
     if bytes.len() < signature.len() {
         return ParsedHeader::Incomplete;
     }
+
     let config = ParseConfig {
         include_tlvs: false,
         ..ParseConfig::default()
@@ -164,6 +167,7 @@ impl ForwardedFor {
                 Ok(remote)
             };
         }
+
         if !self.authorized.allows(Some(remote.ip())) {
             return if self.reject_not_authorized {
                 Err(
@@ -173,6 +177,7 @@ impl ForwardedFor {
                 Ok(remote)
             };
         }
+
         // The nearest hop is last, whether there is one header line or several.
         let lines = headers.get_all(FORWARDED_FOR).iter().rev();
         let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
@@ -180,6 +185,7 @@ impl ForwardedFor {
             "malformed x-forwarded-for configuration or request: there are fewer hops than \
              are to be skipped",
         )?;
+
         let address = std::str::from_utf8(hop)
             .ok()
             .and_then(|hop| parse_address(hop.trim()));

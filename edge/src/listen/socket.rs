@@ -114,6 +114,7 @@ async fn bind_unix(unix_address: &UnixAddress) -> Result<Socket> {
         path: path.to_owned(),
         id: file_id(path)?,
     };
+
     if unix_address.user.is_some() || unix_address.group.is_some() {
         chown(path, unix_address.user, unix_address.group).map_err(|error| {
             Error::new(
@@ -123,6 +124,7 @@ async fn bind_unix(unix_address: &UnixAddress) -> Result<Socket> {
         })?;
     }
     fs::set_permissions(path, fs::Permissions::from_mode(unix_address.mode))?;
+
     // Connections are refused until `listen`, so nobody connects before the permissions are set.
     Ok(Socket::Unix(socket.listen(BACKLOG)?, Arc::new(file)))
 }

@@ -59,5 +59,6 @@ pub(super) fn client_stack(
         // the error.
         .layer(MiddlewareLayer(CatchPanic))
         .service(Innermost(service));
+
     Stack(Arc::new(stack))
 }

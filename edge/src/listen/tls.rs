@@ -213,6 +213,7 @@ fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
         // Omit the parser's message, which may quote the key file.
         problem: "the file contains no PEM private key".into(),
     })?;
+
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
     if let Some(names) = &files.cipher_suites {
         let is_enabled = |suite: &SupportedCipherSuite| {
@@ -221,6 +222,7 @@ fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
         provider.cipher_suites.retain(is_enabled);
     }
     let provider = Arc::new(provider);
+
     let mut versions: Vec<&rustls::SupportedProtocolVersion> = Vec::new();
     if files.max_version == TlsVersion::Tls13 {
         versions.push(&rustls::version::TLS13);
@@ -228,6 +230,7 @@ fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
     if files.min_version == TlsVersion::Tls12 {
         versions.push(&rustls::version::TLS12);
     }
+
     let builder =
         ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&versions)?;
     let builder = match &files.client_ca_file {
@@ -242,10 +245,12 @@ fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
                 path: path.clone(),
                 problem,
             };
+
             let mut roots = RootCertStore::empty();
             for certificate in certificates("tls_client_ca_file", path)? {
                 roots.add(certificate).map_err(|e| problem(e.to_string()))?;
             }
+
             let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider);
             let verifier = if files.require_client_cert {
                 verifier
@@ -255,6 +260,7 @@ fn build(files: &TlsFiles) -> Result<LoadedTls, TlsError> {
             builder.with_client_cert_verifier(verifier.build().map_err(|e| problem(e.to_string()))?)
         }
     };
+
     let validity = chain.iter().filter_map(|der| validity(der)).collect();
     let mut config = builder.with_single_cert(chain, key)?;
     config.alpn_protocols = ALPN.iter().map(|name| name.to_vec()).collect();

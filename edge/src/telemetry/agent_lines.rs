@@ -79,6 +79,7 @@ impl EventText {
             });
             return;
         }
+
         let is_plain = |c: char| !c.is_whitespace() && !c.is_control() && c != '"';
         // A `Debug`-formatted string is already quoted.
         let is_quoted = value.starts_with('"') && !value.contains(char::is_control);

@@ -117,6 +117,7 @@ pub fn start_logs(
         written: written.clone(),
         dropped: metrics.log_lines_dropped(),
     });
+
     let output: Box<dyn Write + Send> = match target {
         LogTarget::Stderr => Box::new(io::stderr()),
         LogTarget::Stdout => Box::new(io::stdout()),
@@ -127,6 +128,7 @@ pub fn start_logs(
     std::thread::Builder::new()
         .name("logs".into())
         .spawn(move || write_lines(&receiver, output, &written, &writer_repeats))?;
+
     let (filter, level) = reload::Layer::new(filter(config.level));
     let lines = tracing_subscriber::fmt::layer()
         .with_ansi(false)
@@ -156,6 +158,7 @@ pub fn start_logs(
             })
             .boxed(),
     };
+
     let subscriber = tracing_subscriber::registry().with(filter).with(lines);
     let handle = LogHandle {
         level,
@@ -173,11 +176,13 @@ fn filter(level: LogLevel) -> Targets {
         LogLevel::Warn => (LevelFilter::WARN, LevelFilter::WARN),
         LogLevel::Error => (LevelFilter::ERROR, LevelFilter::ERROR),
     };
+
     // At WARN, these modules only repeat failed requests, which Tenure logs with the peer's name.
     let raft_request_level = match dependency_level {
         LevelFilter::WARN => LevelFilter::ERROR,
         level => level,
     };
+
     Targets::new()
         .with_default(dependency_level)
         .with_target("openraft::core::heartbeat", raft_request_level)

@@ -165,10 +165,12 @@ impl Metrics {
             tls_errors: Family::default(),
             log_lines_dropped: Counter::default(),
         };
+
         // A family without series is omitted from the output, so each reason starts at zero.
         for reason in ShedReason::ALL.map(ShedReason::as_str) {
             drop(metrics.shed.get_or_create(&ReasonLabels { reason }));
         }
+
         metrics.register(|registry| {
             registry.register(
                 "requests",
@@ -192,6 +194,7 @@ impl Metrics {
                 "Requests and streams rejected by load shedding, by reason",
                 metrics.shed.clone(),
             );
+
             registry.register(
                 "connections",
                 "Open connections",
@@ -210,6 +213,7 @@ impl Metrics {
                 "Failed TLS handshakes",
                 metrics.tls_errors.clone(),
             );
+
             let dropped = metrics.log_lines_dropped.clone();
             registry.register(
                 "log_lines_dropped",
@@ -217,6 +221,7 @@ impl Metrics {
                 dropped,
             );
         });
+
         metrics
     }
 

@@ -107,10 +107,12 @@ impl Repeats {
         let Some(limit) = repeat_limit(metadata) else {
             return Some(0);
         };
+
         let mut text = EventText(String::new());
         event.record(&mut text);
         let callsite = metadata.callsite();
         let key = (callsite.clone(), fingerprint(&text.0));
+
         let mut recent = self.lock();
         let RecentLines {
             messages,
@@ -121,6 +123,7 @@ impl Repeats {
             // Evict expired messages. The call site limit still applies to untracked ones.
             messages.retain(|_, message| !message.count.is_expired(now));
         }
+
         let suppressed_for_message = if known || messages.len() < LOG_REPEATS_TRACKED_MAX {
             let message = messages.entry(key).or_insert_with(|| Message {
                 count: WindowCount::new(now),
@@ -130,6 +133,7 @@ impl Repeats {
         } else {
             0
         };
+
         let callsite = callsites
             .entry(callsite)
             .or_insert_with(|| WindowCount::new(now));

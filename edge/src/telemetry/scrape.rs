@@ -58,6 +58,7 @@ pub fn serve_metrics(
 async fn serve(listener: MetricsListener, metrics: Arc<Metrics>, stop: CancellationToken) {
     let limiter = FairLimiter::new(SlotLimits::with_total(METRICS_CONNECTIONS_MAX));
     let time_limit = Duration::from_millis(METRICS_REQUEST_MS_MAX);
+
     loop {
         let accepted = tokio::select! {
             biased;
@@ -68,6 +69,7 @@ async fn serve(listener: MetricsListener, metrics: Arc<Metrics>, stop: Cancellat
             tokio::time::sleep(Duration::from_millis(ACCEPT_BACKOFF_MS)).await;
             continue;
         };
+
         // A real scraper sends its request immediately, so the oldest connection is the one to
         // preempt.
         let signal = Arc::new(PreemptionSignal::default());
@@ -76,6 +78,7 @@ async fn serve(listener: MetricsListener, metrics: Arc<Metrics>, stop: Cancellat
         else {
             continue;
         };
+
         let metrics = metrics.clone();
         let stop = stop.clone();
         tokio::spawn(async move {
@@ -88,6 +91,7 @@ async fn serve(listener: MetricsListener, metrics: Arc<Metrics>, stop: Cancellat
                 .header_read_timeout(time_limit)
                 .keep_alive(false)
                 .serve_connection(TokioIo::new(stream), service);
+
             // Connection errors are ignored; the scraper reports its own failures.
             tokio::select! {
                 () = stop.cancelled() => {}
@@ -120,6 +124,7 @@ fn respond<B>(request: &Request<B>, metrics: &Metrics) -> Response<Full<Bytes>> 
             "not found; use /metrics\n".to_owned(),
         ),
     };
+
     let mut response = Response::new(Full::from(body));
     *response.status_mut() = status;
     let headers = response.headers_mut();
@@ -131,5 +136,6 @@ fn respond<B>(request: &Request<B>, metrics: &Metrics) -> Response<Full<Bytes>> 
         header::CACHE_CONTROL,
         header::HeaderValue::from_static("no-store"),
     );
+
     response
 }

@@ -22,6 +22,7 @@ pub fn summary(text: &str, now: SystemTime) -> Value {
     let mut gauges = Vec::new();
     let mut counters = Vec::new();
     let mut samples: BTreeMap<(&str, &str), Sample> = BTreeMap::new();
+
     for line in text.lines() {
         if let Some(declared) = line.strip_prefix("# TYPE ") {
             kinds.extend(declared.split_once(' '));
@@ -30,6 +31,7 @@ pub fn summary(text: &str, now: SystemTime) -> Value {
         let Some((name, labels, value)) = parse_sample(line) else {
             continue;
         };
+
         let base_name = |suffix: &str, kind: &str| {
             let name = name.strip_suffix(suffix)?;
             (kinds.get(name) == Some(&kind)).then_some(name)
@@ -49,6 +51,7 @@ pub fn summary(text: &str, now: SystemTime) -> Value {
             samples.entry((name, labels)).or_default().sum = value;
         }
     }
+
     let samples = samples
         .into_iter()
         .map(|((name, labels), Sample { count, sum })| {

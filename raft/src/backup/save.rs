@@ -94,6 +94,7 @@ fn send_all(
         let sent = frames.send(frame, Some(idle_timeout));
         sent.map_err(|_| StopReason::ReceiverGone)
     };
+
     let header = BackupHeader {
         cluster_id: Bytes::copy_from_slice(&cluster_id),
         revision: view.revision(),
@@ -102,6 +103,7 @@ fn send_all(
     };
     let (mut encoder, first) = Encoder::begin(view.cluster_version(), &header);
     send(first)?;
+
     let mut records = Vec::new();
     let mut bytes = 0;
     view.for_each_record(&[RECORDS_TAG], &[RECORDS_TAG + 1], |key, record| {
@@ -118,6 +120,7 @@ fn send_all(
         }
         Ok::<(), StopReason>(())
     })?;
+
     if !records.is_empty() {
         send(encoder.records(records))?;
     }

@@ -204,6 +204,7 @@ impl Queue {
         self.time_ms = self.time_ms.max(time_ms);
         let bytes = proposal.txn.size_bytes();
         self.check(&proposal, bytes, now)?;
+
         let Proposal {
             txn,
             basis,
@@ -211,6 +212,7 @@ impl Queue {
             restore,
             deadline,
         } = proposal;
+
         if let Some(restore) = &restore {
             // Revisions only grow, so continue above those of the restored records.
             let first = first_restored_revision(self.next_revision.max(restore.revision));
@@ -219,6 +221,7 @@ impl Queue {
         }
         let revision = self.next_revision;
         self.next_revision += 1;
+
         let mut ops = txn.ops;
         // The state machine assigns the same revision when it applies the entry, because the entry
         // carries its first revision.
@@ -244,9 +247,11 @@ impl Queue {
                 started: now,
             }
         });
+
         if let (Visibility::Immediate, Some(rows)) = (visibility, self.rows.back()) {
             rows.record(revision, &ops);
         }
+
         batch.time_ms = self.time_ms;
         batch.load.add(txn.lane, bytes);
         self.load.add(txn.lane, bytes);
@@ -259,6 +264,7 @@ impl Queue {
             visibility,
             deadline,
         });
+
         self.batches.push_back(batch);
         self.queued += 1;
         Ok(starts_batch || self.queued == self.wake_at)
@@ -267,6 +273,7 @@ impl Queue {
     fn check(&self, proposal: &Proposal, bytes: usize, now: Instant) -> Result<(), Rejection> {
         let txn = &proposal.txn;
         let basis = proposal.basis;
+
         if bytes > TRANSACTION_BYTES_MAX {
             return Err(SubmitError::TooLarge { bytes }.into());
         }
@@ -280,6 +287,7 @@ impl Queue {
         if proposal.deadline <= now {
             return Err(SubmitError::Expired.into());
         }
+
         if txn
             .valid_until_ms
             .is_some_and(|until| until <= self.time_ms)
@@ -291,6 +299,7 @@ impl Queue {
                 newest_hidden: None,
             }));
         }
+
         if let Some(restore) = &proposal.restore {
             let (at, chunks) = &restore.staged;
             if self
@@ -301,6 +310,7 @@ impl Queue {
                 return Err(Rejection::StagedChanged);
             }
         }
+
         let read_at = ReadRevisions {
             applied: basis.map_or(txn.read_revision, |basis| basis.applied),
             uncommitted: txn.read_revision,
@@ -325,15 +335,18 @@ impl Queue {
             if batch.is_dependent || self.in_flight.len() >= ENTRIES_IN_FLIGHT_MAX {
                 return Step::Wait(None);
             }
+
             let due = batch.started + FILL_TIME_MAX;
             if self.batches.len() == 1 && self.queued < self.recent_size && now < due {
                 self.wake_at = self.recent_size;
                 return Step::Wait(Some(due));
             }
         }
+
         let Some(batch) = self.batches.pop_front() else {
             return Step::Wait(None);
         };
+
         let size = batch.transactions.len();
         self.queued -= size;
         self.in_flight.push_back(InFlight {

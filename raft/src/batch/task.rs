@@ -61,6 +61,7 @@ impl SequencerTask {
                 }
                 Step::Wait(due) => due,
             };
+
             tokio::select! {
                 biased;
                 () = stop.cancelled() => {}
@@ -82,6 +83,7 @@ impl SequencerTask {
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             }
         }
+
         drop(quiesced);
         pause_point("sequencer stopped").await;
         self.queue.lock().close();
@@ -118,6 +120,7 @@ impl SequencerTask {
             time_ahead_ms: self.clock.recorded_offset_ms(),
         };
         let restores = command.swap_in.is_some();
+
         let mut replies = Vec::with_capacity(batch.transactions.len());
         let now = Instant::now();
         {
@@ -132,6 +135,7 @@ impl SequencerTask {
                     command.swap_in = None;
                     continue;
                 }
+
                 proposed.add_transaction(&queued.ops);
                 command.format = command
                     .format
@@ -140,10 +144,12 @@ impl SequencerTask {
                 replies.push((queued.reply, revision));
             }
         }
+
         // If Raft has stopped, the replies are dropped, which submitters take as an unknown outcome.
         let Some(outcome) = propose(&self.raft, &self.leader, &command).await else {
             return false;
         };
+
         self.in_flight.push_back(Box::pin(async move {
             let applied = outcome.await;
             for (reply, revision) in replies {
@@ -151,6 +157,7 @@ impl SequencerTask {
             }
             applied
         }));
+
         !restores
     }
 }
@@ -194,6 +201,7 @@ pub async fn propose(
 
 pub(crate) fn encode(ops: Vec<Op>) -> wire::Transaction {
     use wire::operation::Operation;
+
     let operations = ops
         .into_iter()
         .map(|op| wire::Operation {
@@ -214,6 +222,7 @@ pub(crate) fn encode(ops: Vec<Op>) -> wire::Transaction {
             }),
         })
         .collect();
+
     wire::Transaction { operations }
 }
 

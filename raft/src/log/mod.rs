@@ -161,10 +161,12 @@ impl LogStore {
                 ));
             }
             expected = Some(index + 1);
+
             let bytes = codec::encode_entry(entry);
             batch.put(keys::entry(index), &bytes);
             sizes.push(bytes.len());
         }
+
         if !entries.is_empty() {
             self.inner
                 .db
@@ -175,6 +177,7 @@ impl LogStore {
         self.inner
             .appended_bytes
             .fetch_add(appended as u64, Ordering::Relaxed);
+
         let mut memory = self.inner.memory();
         for (entry, bytes) in entries.into_iter().zip(sizes) {
             memory.push(entry, bytes);

@@ -92,6 +92,7 @@ impl LogStore {
         files::create_private_dir(data_dir)?;
         let marker_path = data_dir.join(MARKER_FILE);
         let log_path = data_dir.join(LOG_DIR);
+
         // Create the marker first, so that a crash cannot leave a log without one.
         let marker = if marker_path.exists() {
             Marker::open(&marker_path)?
@@ -100,9 +101,11 @@ impl LogStore {
         } else {
             Marker::create(&marker_path)?
         };
+
         files::create_private_dir(&log_path)?;
         let db = DB::open(&rocks::log_options()?, &log_path)?;
         files::sync_dir(&log_path)?;
+
         check_or_write_format(&db, &marker)?;
         let mut memory = load(&db)?;
         check_against_marker(&db, &memory, marker.mark())?;
@@ -119,6 +122,7 @@ impl LogStore {
             let purged = memory.purged.map_or(0, |purged| purged.index());
             memory.sizes.add_evenly(purged, last.index(), bytes);
         }
+
         let inner = Arc::new(Inner {
             db,
             memory: Mutex::new(memory),
@@ -126,9 +130,11 @@ impl LogStore {
             sync_timer: SyncTimer::default(),
             synced_at_open: marker.mark().last,
         });
+
         let (jobs, queue) = job_queue();
         let worker = SyncThread::new(Arc::clone(&inner), marker, queue);
         let thread = spawn_worker("raft-log-sync", worker.run())?;
+
         Ok(Self {
             inner,
             sync: Arc::new(SyncHandle {
@@ -209,6 +215,7 @@ fn load(db: &DB) -> Result<LogCache, LogError> {
         let id = codec::decode::<internal::LogId>("log id", bytes.as_slice())?;
         Ok(Some(codec::log_id_from_proto(&id)))
     };
+
     let vote = match db.get(keys::VOTE)? {
         Some(bytes) => {
             let vote = codec::decode::<internal::Vote>("vote", bytes.as_slice())?;
@@ -217,12 +224,14 @@ fn load(db: &DB) -> Result<LogCache, LogError> {
         None => None,
     };
     let purged = log_id(keys::PURGED)?;
+
     let mut entries = db.raw_iterator();
     entries.seek_for_prev(keys::ENTRIES_END);
     let newest = current_entry(&entries)?.map(|entry| entry.log_id);
     entries.seek(keys::entry(purged.map_or(0, |purged| purged.index() + 1)));
     let first = entries.key().and_then(keys::parse_index);
     entries.status()?;
+
     Ok(LogCache::new(
         vote,
         log_id(keys::COMMITTED)?,
@@ -253,6 +262,7 @@ fn check_against_marker(db: &DB, memory: &LogCache, mark: Mark) -> Result<(), Lo
                 found,
             });
         }
+
         let purged = memory.purged.map(|purged| purged.index());
         if purged.is_none_or(|purged| purged < marker_value.index()) {
             let bytes = db
@@ -271,6 +281,7 @@ fn check_against_marker(db: &DB, memory: &LogCache, mark: Mark) -> Result<(), Lo
             }
         }
     }
+
     match (mark.vote, memory.vote) {
         (None, _) => Ok(()),
         (Some(marker_value), Some(found)) if found >= marker_value => Ok(()),

@@ -151,6 +151,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
             ))),
         };
         let first = stream::iter(check_leader().err().map(Err));
+
         // The log is truncated only after a leader change, so a chunk is valid if the leader is
         // unchanged after reading it.
         let chunks = self
@@ -159,6 +160,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
             .map(move |chunk| check_leader().and(chunk))
             .map_ok(|chunk| stream::iter(chunk.into_iter().map(Ok)))
             .try_flatten();
+
         let mut ended = false;
         first
             .chain(chunks)
@@ -194,6 +196,7 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
         if range.is_empty() {
             return Ok(Vec::new());
         }
+
         let first_cached = memory.first_cached_index();
         if range.start >= first_cached {
             return Ok(memory.cached_entries(range, bytes_max));
@@ -203,6 +206,7 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
         } else {
             Vec::new()
         };
+
         // Create the iterator under the lock, so that it is consistent with the cache.
         (
             inner.db.raw_iterator(),
@@ -210,6 +214,7 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
             in_memory,
         )
     };
+
     let mut entries = Vec::new();
     let mut bytes = 0;
     on_disk.seek(keys::entry(range.start));
@@ -221,6 +226,7 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
         if keys::parse_index(key) != Some(expected) {
             return Err(missing_entry_error(expected));
         }
+
         bytes += value.len();
         if !entries.is_empty() && bytes > bytes_max {
             break;
@@ -228,6 +234,7 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
         entries.push(codec::decode_entry(Bytes::copy_from_slice(value))?);
         on_disk.next();
     }
+
     entries.extend(in_memory);
     Ok(entries)
 }

@@ -131,10 +131,12 @@ impl SyncThread {
                 Job::Sync { done } => batch.waiters.push(done),
                 other => return (batch, Some(other)),
             }
+
             if batch.appends.len() + batch.waiters.len() < LOG_SYNC_JOBS_MAX {
                 next = self.queue.try_recv();
             }
         }
+
         (batch, None)
     }
 
@@ -163,6 +165,7 @@ impl SyncThread {
                 .map_err(io::Error::other)?;
             fail::fail_point!("vote::before_sync");
         }
+
         if !batch.appends.is_empty() {
             fail::fail_point!("append::before_sync");
         }
@@ -176,6 +179,7 @@ impl SyncThread {
         if !batch.appends.is_empty() {
             fail::fail_point!("append::after_sync");
         }
+
         if let Some(vote) = batch.vote {
             // A node's vote in a term must never change. Crash tests check this using this log
             // line.
@@ -186,11 +190,13 @@ impl SyncThread {
                 "vote saved"
             );
             fail::fail_point!("vote::after_sync");
+
             let mut memory = self.inner.memory();
             memory.vote = Some(vote);
             // Record when the vote became durable, and how long that took.
             memory.vote_sync = Some((Instant::now(), began.elapsed()));
         }
+
         Ok(())
     }
 
@@ -257,12 +263,15 @@ impl SyncThread {
         {
             return Ok(());
         }
+
         fail::fail_point!("truncate::before");
         reached("log truncated");
+
         let mark = self.marker.mark();
         if mark.last.is_some_and(|last| last.index() >= next) {
             self.set_marker(Mark { last: keep, ..mark }).await?;
         }
+
         let mut batch = WriteBatch::default();
         batch.delete_range(keys::entry(next).as_slice(), keys::ENTRIES_END);
         // Hold the lock, so that readers see the database and the cache change together.

@@ -58,11 +58,13 @@ where
     let Some(first) = input.next().await else {
         return Ok(stream::empty().boxed());
     };
+
     let vote = first.vote;
     let needed_commit = network.peers.progress().watch_needed_commit(network.target);
     let input = merge_commit_notices(stream::iter([first]).chain(input).boxed(), needed_commit);
     let stall_timeout = (option.hard_ttl() * 4).max(Duration::from_millis(APPEND_STALL_MS));
     let mut client = network.client(network.append_class)?;
+
     let (sent, watch_sent) = watch::channel(0);
     let (record_send_time, send_times) = mpsc::channel(limit!(APPEND_WINDOW_REQUESTS));
     let source = Arc::new(Mutex::new(Some(Source {
@@ -72,6 +74,7 @@ where
     })));
     // From here on, the input is dropped with the response stream or when this call fails.
     let guard = SourceGuard(source.clone());
+
     let opening = client.append(RequestStream(source));
     let responses = match tokio::time::timeout(stall_timeout, opening).await {
         Ok(Ok(response)) => response.into_inner(),
@@ -84,6 +87,7 @@ where
                 .into());
         }
     };
+
     let session = Session {
         network,
         vote,
@@ -94,6 +98,7 @@ where
         stall_timeout,
         _guard: guard,
     };
+
     let responses = stream::unfold(Some(session), |session| async {
         let mut session = session?;
         match session.next().await {
@@ -131,10 +136,12 @@ impl Stream for RequestStream {
         let Some(source) = guard.as_mut() else {
             return Poll::Ready(None);
         };
+
         // Wait for room first, because openraft chooses a request's entries when it is polled.
         if ready!(source.send_times.poll_reserve(cx)).is_err() {
             return Poll::Ready(None);
         }
+
         match source.input.poll_next_unpin(cx) {
             Poll::Ready(Some(request)) => {
                 let _ = source.send_times.send_item(SendTime::now());
@@ -194,6 +201,7 @@ impl Session<'_> {
                     }
                 };
             }
+
             tokio::select! {
                 // Prefer a response over a change of the sent count.
                 biased;
@@ -262,6 +270,7 @@ impl Network {
         let result =
             wire::append_response_from_proto(response).map_err(|e| malformed_response(&e))?;
         progress.record_state(target, response.follower);
+
         let problem = match &result {
             Ok(matched) if self.append_class == TrafficClass::Log => {
                 progress.acknowledge(target, vote, *matched);
@@ -273,6 +282,7 @@ impl Network {
                 .then_some("the follower has lost entries that it acknowledged"),
             _ => None,
         };
+
         match problem {
             Some(problem) => {
                 self.log_failure(problem);

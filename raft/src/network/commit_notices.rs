@@ -59,6 +59,7 @@ struct Merger {
 impl Merger {
     async fn next(&mut self) -> Option<Request> {
         let mut request = self.requests.next().await?;
+
         let due = Instant::now() + DELAY_MAX;
         let sent_commit = self.sent_commit;
         while self.is_busy && request.entries.is_empty() {
@@ -72,6 +73,7 @@ impl Merger {
             reached("commit notice merged");
             request = later;
         }
+
         if !request.entries.is_empty() {
             let previous = self.entries_sent_at.replace(Instant::now());
             self.is_busy = previous.is_some_and(|at| at.elapsed() < BUSY_GAP_MAX);

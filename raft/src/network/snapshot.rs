@@ -53,6 +53,7 @@ pub(super) async fn send(
         progress,
         read_error: read_error.clone(),
     };
+
     let mut client = network.client(TrafficClass::Snapshot)?;
     let outcome = {
         // Without the box and explicit lifetime, the compiler cannot prove that this is `Send`.
@@ -65,6 +66,7 @@ pub(super) async fn send(
             limit = stalled(watch_progress) => Err(SendFailure::Stalled(limit)),
         }
     };
+
     // A local read error ends the stream early. Report it instead of the target's resulting error.
     let read_error = read_error
         .lock()
@@ -77,6 +79,7 @@ pub(super) async fn send(
         )
         .into());
     }
+
     to_raft_result(network, outcome)
 }
 
@@ -106,6 +109,7 @@ fn begin_transfer(
             tracing::info!(node, index, bytes, attempt, "sending a Raft snapshot");
         }
     });
+
     chunks.boxed()
 }
 
@@ -180,6 +184,7 @@ impl Stream for Chunks {
         let Some(inner) = self.inner.as_mut() else {
             return Poll::Ready(None);
         };
+
         match inner.poll_next_unpin(cx) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Some(Ok(chunk))) => {

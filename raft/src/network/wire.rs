@@ -80,6 +80,7 @@ pub(crate) fn append_request_from_proto(
         .into_iter()
         .map(entry_from_proto)
         .collect::<Result<Vec<_>, _>>()?;
+
     let mut last = prev_log_id;
     for entry in &entries {
         let follows = match &last {
@@ -95,6 +96,7 @@ pub(crate) fn append_request_from_proto(
         }
         last = Some(entry.log_id);
     }
+
     Ok(AppendEntriesRequest {
         vote: vote(rpc.vote.as_ref())?,
         prev_log_id,

@@ -53,6 +53,7 @@ impl Node {
         if self.shared.transferring.load(Ordering::Acquire) {
             return Err(ActivateError::NotLeader);
         }
+
         self.deactivate();
         if let Some(last) = &*last {
             // Once the old sequencer has quiesced, all its entries precede the opening entry in the
@@ -62,6 +63,7 @@ impl Node {
                 .await
                 .map_err(|_| ActivateError::NotCommitted)?;
         }
+
         // Cluster time is corrected from the voters' wall clocks, which may be unknown after a
         // restart. Fetch them first, so that tokens and leases that expired during the downtime are
         // never briefly valid.
@@ -79,10 +81,12 @@ impl Node {
                 .map_err(|_| ActivateError::NotCommitted)?
                 .map_err(|_| ActivateError::NotLeader)?;
         }
+
         let applied = core.state.applied();
         core.clock.advance_to(applied.time_ms);
         core.clock.on_become_leader(applied.time_ahead_ms);
         self.correct_clock(core);
+
         let opening = wire::Command {
             format: FORMAT,
             time_ms: core.clock.now_ms(),
@@ -91,6 +95,7 @@ impl Node {
             swap_in: None,
             time_ahead_ms: core.clock.recorded_offset_ms(),
         };
+
         let deadline = Instant::now() + OPENING_TIMEOUT;
         loop {
             let outcome = propose(&core.raft, &leader, &opening)
@@ -106,12 +111,14 @@ impl Node {
                 Ok(false) | Err(_) => return Err(ActivateError::NotCommitted),
             }
         }
+
         if core.leadership() != Some(leader)
             || !self.shared.unsealed.load(Ordering::Acquire)
             || self.shared.transferring.load(Ordering::Acquire)
         {
             return Err(ActivateError::NotLeader);
         }
+
         let applied = core.state.applied();
         core.clock.advance_to(applied.time_ms);
         let sequencer = Sequencer::start(
@@ -121,12 +128,14 @@ impl Node {
             Arc::clone(&core.clock),
             Arc::clone(&self.shared.proposed),
         );
+
         *last = Some(sequencer.clone());
         self.shared.active.store(Some(Arc::new(Active {
             term: leader.term,
             since_ms: core.clock.now_ms(),
             sequencer,
         })));
+
         self.clear_staging();
         Ok(())
     }

@@ -97,6 +97,7 @@ impl Node {
         if moved.is_empty() {
             return false;
         }
+
         let ids: Vec<NodeId> = moved.keys().copied().collect();
         // Nodes identify each other by key, and keys do not change, so this cannot split the
         // cluster.
@@ -105,6 +106,7 @@ impl Node {
             Ok(()) => tracing::info!(nodes = ?ids, "updated member addresses"),
             Err(error) => tracing::warn!(%error, "failed to update member addresses"),
         }
+
         true
     }
 }

@@ -42,30 +42,35 @@ impl Node {
         let core = self
             .core()
             .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
+
         let forwarded = !request.forwarded_public_key.is_empty();
         if forwarded && from_member.is_none() {
             return Err(Status::permission_denied(
                 "only members may forward a join request",
             ));
         }
+
         if core.leadership().is_none() {
             if forwarded {
                 return Err(Status::unavailable("the leader has changed; try again"));
             }
             return self.forward_join(core, peer_key, request).await;
         }
+
         if request.format > Role::from_non_voter(request.non_voter).join_format() {
             return Err(Status::failed_precondition(format!(
                 "the joining node uses peer protocol version {}, but this cluster uses {FORMAT}",
                 request.format
             )));
         }
+
         let public_key = if forwarded {
             request.forwarded_public_key.clone()
         } else {
             peer_key
         };
         let member = joining_member(&request, public_key)?;
+
         // Check the credentials before the name, so that unauthenticated callers cannot discover
         // member names. Do not use up the token yet, so that it still works after a name conflict.
         let token = match &request.proof {
@@ -86,11 +91,13 @@ impl Node {
                 ));
             }
         };
+
         check_joining_node(core, &request)?;
         core.check_role_is_supported(member.role)
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         self.check_name(core, &member).await?;
         let id = self.allocate(&member, token).await?;
+
         let _guard = self.shared.membership_lock.lock().await;
         // The cluster version may have been raised while this call waited for the lock.
         check_joining_node(core, &request)?;
@@ -100,6 +107,7 @@ impl Node {
         if stored.membership().voter_ids().any(|voter| voter == id) {
             return Err(Status::unavailable("the membership has changed; try again"));
         }
+
         // Store the current addresses: the node may have joined earlier from another address.
         let add = ChangeMembers::SetNodes(BTreeMap::from([(id, member.clone())]));
         // A non-voter gets a new ID for each attempt, so drop those of its earlier ones.
@@ -114,6 +122,7 @@ impl Node {
         core.commit_change(&stored, change, false)
             .await
             .map_err(failed)?;
+
         if let Some(Proof::Challenge(proof)) = &request.proof {
             self.shared.join_gate.admitted(&member, proof);
         }
@@ -131,6 +140,7 @@ impl Node {
         let stored = Arc::clone(&metrics.borrow_watched().membership_config);
         let mut membership = codec::membership_to_proto(stored.membership());
         membership.nodes.insert(id, codec::member_to_proto(&member));
+
         let cluster_id = core.identity.cluster_id;
         let cluster_proof = match proof {
             Some(Proof::Challenge(proof)) => self
@@ -145,6 +155,7 @@ impl Node {
                 .ok_or_else(|| Status::unavailable("this node was sealed during the join"))?,
             _ => Bytes::new(),
         };
+
         Ok(wire::JoinResponse {
             cluster_id: Bytes::copy_from_slice(&cluster_id),
             node_id: id,
@@ -207,6 +218,7 @@ impl Node {
         let metrics = core.raft.metrics();
         let stored = Arc::clone(&metrics.borrow_watched().membership_config);
         let mut known = stored.membership().nodes();
+
         // A known key means a retry after a lost response. A voter's ID is never handed out again,
         // because a node that lost its log must not vote under its old ID. Neither is a non-voter's,
         // which may have been a voter.
@@ -219,10 +231,12 @@ impl Node {
         {
             return Ok((None, *id));
         }
+
         let last = view.get(LAST_NODE_ID).map_err(unavailable)?;
         let allocated = last.as_ref().map_or(0, decode_node_id);
         let in_use = stored.membership().nodes().map(|(id, _)| *id).max();
         let id = allocated.max(in_use.unwrap_or(0)) + 1;
+
         let mut reads = ReadSet {
             keys: vec![Bytes::from_static(LAST_NODE_ID)],
             ranges: Vec::new(),
@@ -232,6 +246,7 @@ impl Node {
             value: Bytes::copy_from_slice(&id.to_be_bytes()),
             create_revision: last.map(|record| record.create_revision),
         }];
+
         if let Some(key) = token {
             let record = view
                 .get(key)
@@ -249,6 +264,7 @@ impl Node {
                 Some(_) => return Err(invalid_token_error()),
                 None => {}
             }
+
             token.node_id = Some(id);
             token.public_key = member.public_key.clone();
             reads.keys.push(key.clone());
@@ -258,6 +274,7 @@ impl Node {
                 create_revision: Some(record.create_revision),
             });
         }
+
         let txn = Txn {
             read_revision: view.revision(),
             reads,
@@ -296,9 +313,11 @@ fn joining_member(request: &wire::JoinRequest, public_key: Bytes) -> Result<Memb
             )))
         }
     };
+
     validate("name", &request.name)?;
     validate("peer_address", &request.peer_address)?;
     validate("api_address", &request.api_address)?;
+
     Ok(Member {
         name: request.name.clone(),
         peer_address: request.peer_address.clone(),

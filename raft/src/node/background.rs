@@ -54,6 +54,7 @@ impl Node {
             |node| Box::pin(async move { node.replace_stale_snapshots().await }),
             |node| Box::pin(async move { node.run_periodic_tasks().await }),
         ];
+
         for task in tasks {
             let node = self.clone();
             let stop = self.shared.stop.clone();
@@ -75,8 +76,10 @@ impl Node {
     async fn watch_raft_metrics(self) {
         let Some(core) = self.core() else { return };
         let mut metrics = core.raft.server_metrics();
+
         loop {
             self.trust_members();
+
             let leadership = {
                 let now = metrics.borrow_and_update();
                 Leadership {
@@ -89,16 +92,19 @@ impl Node {
             if leadership.is_leader {
                 report_leader(leadership.term);
             }
+
             let active_term = self.shared.active.load().as_ref().map(|active| active.term);
             if active_term.is_some_and(|term| !leadership.is_leader || term != leadership.term) {
                 self.deactivate();
             }
+
             // Only this task writes the value.
             if *self.shared.leadership.borrow() != leadership {
                 pause_point("leadership change seen").await;
                 self.shared.leadership.send_replace(leadership);
                 pause_point("leadership published").await;
             }
+
             if metrics.changed().await.is_err() {
                 // During shutdown, Raft may stop before this task does.
                 if !self.shared.stop.is_cancelled() {
@@ -220,6 +226,7 @@ impl Node {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut leaderless_since = Instant::now();
         let mut last_skew_transfer: Option<Instant> = None;
+
         loop {
             ticks.tick().await;
             // Called for its side effect: it records when the leader last had a quorum, which can
@@ -233,6 +240,7 @@ impl Node {
                 self.campaign_as_last_resort(core).await;
                 leaderless_since = Instant::now();
             }
+
             if core.leadership().is_none() {
                 continue;
             }
@@ -246,6 +254,7 @@ impl Node {
                 let _ = self.transfer_leadership(None).await;
                 continue;
             }
+
             let skewed = core.clock.skew_ms().unsigned_abs() > SKEW_STEP_DOWN_MS;
             if skewed && last_skew_transfer.is_none_or(|at| at.elapsed() > SKEW_TRANSFER_INTERVAL) {
                 last_skew_transfer = Some(Instant::now());
@@ -257,6 +266,7 @@ impl Node {
                 let _ = self.transfer_leadership(None).await;
                 continue;
             }
+
             let _ = timeout(MEMBERSHIP_CHANGE_TIMEOUT, self.reconcile_membership(core)).await;
         }
     }

@@ -78,9 +78,11 @@ impl Node {
     ) -> Result<RaisedVersion, RaiseError> {
         let core = self.core().filter(|_| self.is_active());
         let core = core.ok_or(SubmitError::NotActive)?;
+
         // No node may join between the check and the commit.
         let membership = timeout_at(deadline, self.shared.membership_lock.lock()).await;
         let membership = membership.map_err(|_| SubmitError::Expired)?;
+
         let previous = core.state.cluster_version();
         if previous < CLUSTER_VERSION {
             let statuses = self.poll_members(core, deadline, |_| true).await;
@@ -91,6 +93,7 @@ impl Node {
             if !problems.is_empty() {
                 return Err(RaiseError::MembersNotReady(problems));
             }
+
             let txn = Txn {
                 raise_cluster_version: Some(CLUSTER_VERSION),
                 ..writes
@@ -103,6 +106,7 @@ impl Node {
             );
         }
         drop(membership);
+
         let has_applied =
             |status: &wire::PeerStatusResponse| status.cluster_version >= CLUSTER_VERSION;
         let statuses = self.poll_members(core, deadline, has_applied).await;
@@ -125,6 +129,7 @@ impl Node {
         let now = Instant::now();
         let wait = deadline.saturating_duration_since(now) / 2;
         let end = now + wait.min(Duration::from_millis(RAISE_MEMBER_WAIT_MS));
+
         let metrics = core.raft.server_metrics();
         let stored = metrics.borrow_watched().membership_config.clone();
         // Raft's metrics can lag behind a join that has just been applied.
@@ -137,6 +142,7 @@ impl Node {
             .filter(|(id, _)| **id != core.identity.node_id)
             .map(|(id, member)| (*id, member.name.clone()))
             .collect();
+
         join_all(others.into_iter().map(|(id, name)| async move {
             (
                 name,

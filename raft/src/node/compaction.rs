@@ -47,6 +47,7 @@ impl Retention {
         } else {
             PURGE_BATCH_ENTRIES
         };
+
         let by_count = self.snapshot_index.saturating_sub(self.trailing_entries);
         let mut wanted = purge_point(TRAILING_LOG_BYTES).min(self.snapshot_index);
         if by_count >= self.purged + batch {
@@ -100,6 +101,7 @@ impl Node {
                 scheduled = plan.upto;
                 scheduled_at = Instant::now();
             }
+
             self.shared.peers.progress().set_overdue_purge(plan.overdue);
         }
     }

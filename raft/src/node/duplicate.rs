@@ -80,6 +80,7 @@ impl Node {
             .chain([&member.peer_address])
             .filter(|address| **address != config.peer_address && is_valid_name_or_address(address))
             .collect();
+
         let probes = addresses.into_iter().map(async |address| {
             let wait = Duration::from_millis(PEER_CONNECT_TIMEOUT_MS);
             let other = timeout(wait, self.status_of_same_key(address))
@@ -89,6 +90,7 @@ impl Node {
             (other.started_ns < own_start).then_some(address)
         });
         let original = join_all(probes).await.into_iter().flatten().next()?;
+
         Some(format!(
             "member {} is already running at {original}, from another copy of this data directory. \
              To add a node, start it with an empty data directory",

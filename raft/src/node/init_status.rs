@@ -60,17 +60,20 @@ impl Node {
         } else {
             self.init_state()
         };
+
         if state == InitState::Uninitialized {
             let gate = &self.shared.join_gate;
             let name = &self.shared.config.name;
             let response = gate.prove_uninitialized(&caller_key, &own_key, name, &request);
             let response = response.await?;
+
             // The proof takes time, in which a join may have started.
             state = self.init_state();
             if state == InitState::Uninitialized {
                 return Ok(response);
             }
         }
+
         Ok(InitStatusResponse {
             state: state.into(),
             ..InitStatusResponse::default()

@@ -140,6 +140,7 @@ impl Node {
                     continue;
                 }
             };
+
             let mut client = JoinServiceClient::new(channel);
             match client
                 .challenge(with_join_timeout(wire::ChallengeRequest {}))
@@ -152,6 +153,7 @@ impl Node {
                 Err(status) => last_error = last_error.most_informative(to_join_error(status)),
             }
         }
+
         Err(last_error)
     }
 
@@ -192,11 +194,13 @@ impl Node {
             Some(token) => JoinPin::Fingerprints(token.fingerprints.clone()),
             None => JoinPin::Unpinned,
         };
+
         let connect = self.shared.peers.join_channel(address, pin);
         let (channel, _key) = connect
             .await
             .map_err(|error| JoinError::Unreachable(format!("{address}: {error}")))?;
         let mut client = JoinServiceClient::new(channel);
+
         let (proof, answer) = match credential {
             JoinCredential::Token(_) => {
                 let secret = token.as_ref().map(|token| token.secret.to_vec());
@@ -208,6 +212,7 @@ impl Node {
                     .await
                     .map_err(to_join_error)?
                     .into_inner();
+
                 let answer = solver
                     .solve(&self.public_key(), &response.challenge)
                     .await?;
@@ -218,6 +223,7 @@ impl Node {
                 (Proof::Challenge(proof), Some(answer))
             }
         };
+
         let member = self.shared.own_member();
         let request = wire::JoinRequest {
             format: role.join_format(),
@@ -229,9 +235,11 @@ impl Node {
             forwarded_public_key: Bytes::new(),
             supported_cluster_version: CLUSTER_VERSION,
         };
+
         let joined = client.join(with_join_timeout(request)).await;
         let joined = joined.map_err(|status| explain_rejection(status, role))?;
         let joined = joined.into_inner();
+
         if let Some(token) = &token
             && joined.cluster_id != token.cluster_id.as_slice()
         {
@@ -239,6 +247,7 @@ impl Node {
                 "the cluster ID does not match the join token".to_owned(),
             ));
         }
+
         if let (JoinCredential::Quorum(solver), Some(answer)) = (credential, answer) {
             let cluster_id = cluster_id(&joined)?;
             let membership = joined.membership.clone().unwrap_or_default();
@@ -252,6 +261,7 @@ impl Node {
                 return Err(JoinError::WrongQuorum);
             }
         }
+
         Ok(joined)
     }
 
@@ -263,6 +273,7 @@ impl Node {
             node_id: joined.node_id,
             name: self.shared.config.name.clone(),
         };
+
         // The log has no membership yet. Persist the members, so that they are still trusted after
         // a restart.
         let dir = &self.shared.config.data_dir;
@@ -274,6 +285,7 @@ impl Node {
             },
         )?;
         identity.save(dir).map_err(StartError::from)?;
+
         self.shared.peers.set_initial_members(&members);
         self.start_core(identity).await?;
         Ok(())

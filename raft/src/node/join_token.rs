@@ -76,6 +76,7 @@ impl Node {
         deadline: Instant,
     ) -> Result<Zeroizing<String>, SubmitError> {
         let core = self.core().ok_or(SubmitError::NotActive)?;
+
         let mut secret = Zeroizing::new([0; SECRET_BYTES]);
         tenure_platform::fill_random(secret.as_mut()).map_err(|_| SubmitError::NotActive)?;
         let now_ms = core.clock.now_ms();
@@ -86,6 +87,7 @@ impl Node {
             node_id: None,
             public_key: Bytes::new(),
         };
+
         let view = core.state.view().map_err(|_| SubmitError::NotActive)?;
         let mut txn = Txn {
             read_revision: view.revision(),
@@ -94,6 +96,7 @@ impl Node {
         let stored_tokens = view
             .scan(JOIN_TOKENS, JOIN_TOKENS_END, JOIN_TOKENS_MAX)
             .map_err(|_| SubmitError::NotActive)?;
+
         let expired = stored_tokens.iter().filter(|(_, record)| {
             wire::JoinToken::decode(record.value.clone()).is_ok_and(|t| t.expires_ms <= now_ms)
         });
@@ -102,12 +105,14 @@ impl Node {
         if stored_tokens.len() - txn.ops.len() >= JOIN_TOKENS_MAX {
             return Err(SubmitError::Overloaded);
         }
+
         txn.ops.push(Op::Put {
             key: token_key(secret.as_ref()),
             value: record.encode_to_vec().into(),
             create_revision: None,
         });
         self.submit(txn, deadline).await?;
+
         let metrics = core.raft.metrics();
         let fingerprints = metrics
             .borrow_watched()
@@ -131,6 +136,7 @@ impl Node {
         let stored_tokens = view
             .scan(JOIN_TOKENS, JOIN_TOKENS_END, JOIN_TOKENS_MAX)
             .map_err(|_| SubmitError::NotActive)?;
+
         let used_by_node = |record: &Record| {
             wire::JoinToken::decode(record.value.clone())
                 .is_ok_and(|token| token.node_id == Some(id))
@@ -143,6 +149,7 @@ impl Node {
         if ops.is_empty() {
             return Ok(());
         }
+
         let txn = Txn {
             ops,
             ..Txn::default()

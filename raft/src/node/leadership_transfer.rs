@@ -82,11 +82,13 @@ impl Node {
         if let Some(active) = self.shared.active.swap(None) {
             let _ = timeout(DRAIN_TIMEOUT, active.sequencer.stop()).await;
         }
+
         let mut outcome = TransferLeadershipError::NoTarget;
         for candidate in self.transfer_candidates(core, target) {
             if !self.wait_for_catch_up(core, candidate).await {
                 continue;
             }
+
             tracing::info!(to = candidate, "transferring leadership");
             if core
                 .raft
@@ -97,6 +99,7 @@ impl Node {
             {
                 return Err(TransferLeadershipError::NotLeader);
             }
+
             if self.wait_for_next_term(core, leadership).await {
                 self.wait_for_successor(core).await;
                 return Ok(candidate);
@@ -107,6 +110,7 @@ impl Node {
             );
             outcome = TransferLeadershipError::Failed;
         }
+
         if outcome == TransferLeadershipError::Failed {
             self.step_down(core, leadership).await;
         }

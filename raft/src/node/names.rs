@@ -35,6 +35,7 @@ impl Node {
                     joining.name
                 )));
             }
+
             self.sample_peers(core, [id]).await;
             sleep(POLL_INTERVAL).await;
         }

@@ -102,6 +102,7 @@ impl PeerHandler for Node {
         let (last_log_index, applied_index) = self.core().map_or((0, 0), |core| {
             (core.log.last_index(), core.state.applied().index)
         });
+
         wire::PeerStatusResponse {
             wall_clock_ms: self.shared.config.clock.wall_ms(),
             unsealed: self.shared.unsealed.load(Ordering::Acquire),

@@ -102,6 +102,7 @@ impl Node {
             peer_address: self.address_to_announce(core, id),
             omit_non_voters: true,
         };
+
         let response = timeout(POLL_TIMEOUT, client.status(request)).await;
         let response = response.map_err(|_| {
             // Heartbeats to a frozen peer are cancelled by openraft, so nothing else logs this.
@@ -109,8 +110,10 @@ impl Node {
             tracing::warn!(node, "a Raft peer did not respond within {POLL_TIMEOUT:?}");
             Status::deadline_exceeded("the peer did not respond")
         })??;
+
         let response = response.into_inner();
         self.shared.peers.record_address_hints(&response.found);
+
         Ok(PeerSample {
             own_addresses: self.own_addresses_in(&response),
             disk_stalled: response.disk_stalled,

@@ -43,6 +43,7 @@ impl Node {
         if self.is_removed() {
             return Quorum::Removed;
         }
+
         let now = core.clock.boottime();
         let mut seen_at = lock(&self.shared.quorum_seen_at);
         *seen_at = (*seen_at).max(self.leader_quorum_seen_at(core));
@@ -109,6 +110,7 @@ impl Node {
     fn leader_quorum_seen_at(&self, core: &Core) -> Option<Duration> {
         let leader = core.raft.server_metrics().borrow_watched().current_leader?;
         let now = core.clock.boottime();
+
         if leader != core.identity.node_id {
             // This node's own requests do not show that the leader can reach it.
             let silence = self.shared.peers.progress().leader_silence(leader)?;
@@ -120,6 +122,7 @@ impl Node {
             let confirmed_at = polled_at.max(*lock(&self.shared.read_confirmed_at))?;
             return Some(confirmed_at.min(now.saturating_sub(silence)));
         }
+
         if core.is_single_voter() {
             return Some(now);
         }

@@ -131,12 +131,14 @@ impl Node {
         if !self.is_active() {
             return Err(RestoreError::NotActive);
         }
+
         // The previous restore may still be deleting its chunks.
         let guard = timeout(
             LOCK_TIMEOUT,
             Arc::clone(&self.shared.restoring).lock_owned(),
         )
         .await;
+
         let mut id = RestoreId::default();
         tenure_platform::fill_random(&mut id)
             .map_err(|_| RestoreError::Failed("failed to generate random bytes".to_owned()))?;
@@ -148,6 +150,7 @@ impl Node {
             buffer: Vec::new(),
             guard: Some(guard.map_err(|_| RestoreError::Busy)?),
         };
+
         // Delete any chunks left by an earlier restore.
         delete_staged_chunks(self).await?;
         Ok(restore)
@@ -210,6 +213,7 @@ impl Restore {
         if self.chunks.is_multiple_of(CHUNKS_PER_SPACE_CHECK) {
             self.check_disk_space().await?;
         }
+
         let chunk = Bytes::from(std::mem::take(&mut self.buffer));
         let deadline = Instant::now() + CHUNK_TIMEOUT;
         loop {
@@ -222,6 +226,7 @@ impl Restore {
                 ops: vec![put],
                 ..Txn::default()
             };
+
             match self.node.submit(txn, deadline).await {
                 Ok(_) => break,
                 Err(SubmitError::Overloaded) if Instant::now() + CHUNK_RETRY_DELAY < deadline => {
@@ -231,6 +236,7 @@ impl Restore {
                 Err(error) => return Err(RestoreError::Lost(error.to_string())),
             }
         }
+
         self.chunks += 1;
         Ok(())
     }
@@ -265,6 +271,7 @@ impl Restore {
             self.stage().await?;
         }
         self.check_disk_space().await?;
+
         let failed = |error: String| RestoreError::Failed(error);
         let view: View = self
             .node
@@ -272,21 +279,25 @@ impl Restore {
             .map_err(|error| failed(error.to_string()))?;
         let id = self.id;
         let chunks = self.chunks;
+
         let read = spawn_blocking(move || {
             let summary = staging::read::<StagedError>(&view, &id, chunks, |frame| {
                 inspect(&frame);
                 Ok(())
             })?;
+
             let snapshot = summary.cluster_version;
             let cluster = view.cluster_version();
             if snapshot > cluster {
                 return Err(RestoreError::ClusterVersionTooLow { snapshot, cluster });
             }
+
             Ok(VerifiedBackup {
                 summary,
                 read_revision: view.revision(),
             })
         });
+
         read.await.map_err(|error| failed(error.to_string()))?
     }
 
@@ -304,6 +315,7 @@ impl Restore {
         deadline: Instant,
     ) -> Result<Revision, RestoreError> {
         let writer = self.node.writer().ok_or(RestoreError::NotActive)?;
+
         let start = staging::key(&self.id, 0);
         let end = staging::key(&self.id, u64::MAX);
         let chunks = ReadSet {
@@ -320,6 +332,7 @@ impl Restore {
             // The chunks must be unchanged since they were verified.
             staged: (verified.read_revision, chunks),
         };
+
         let proposal = Proposal {
             txn,
             basis: None,
@@ -327,12 +340,14 @@ impl Restore {
             restore: Some(activation),
             deadline,
         };
+
         match writer.active.sequencer.sequence(proposal).await {
             Ok(outcome) => {
                 // After a timeout, or if the task died, the entry may still be in flight.
                 let outcome = tokio::time::timeout_at(deadline, outcome).await;
                 let outcome = outcome.ok().and_then(Result::ok);
                 let revision = outcome.unwrap_or(Err(SubmitError::MaybeApplied))?;
+
                 // The chunks were discarded with the old state, so no cleanup is needed.
                 self.guard = None;
                 Ok(revision)

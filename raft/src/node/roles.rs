@@ -86,6 +86,7 @@ impl Node {
     pub async fn set_role(&self, id: NodeId, role: Role) -> Result<(), ChangeMemberError> {
         let (core, _guard, stored) = self.begin_change().await?;
         core.check_role_is_supported(role)?;
+
         let membership = stored.membership();
         let member = membership.get_node(&id).ok_or(ChangeMemberError::Unknown)?;
         if membership
@@ -94,6 +95,7 @@ impl Node {
         {
             return Err(ChangeMemberError::NameInUse);
         }
+
         let mut voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         let changes_voters = match role {
             Role::Voter => voters.insert(id),
@@ -104,15 +106,18 @@ impl Node {
             // Only a leader that a quorum still follows knows the current membership.
             return self.confirm_membership(core, &stored).await;
         }
+
         if changes_voters {
             if role == Role::Voter {
                 self.check_can_vote(core, id).await?;
             }
             self.check_quorum_of(core, membership, &voters).await?;
         }
+
         // A token that is used again would give the member its ID and its first role back.
         let deleted = self.delete_join_tokens(id).await;
         deleted.map_err(|error| ChangeMemberError::Failed(error.to_string()))?;
+
         // One entry stores the role and begins the change of voters, so that a later leader knows how
         // to complete it.
         let name = &member.name;
@@ -124,6 +129,7 @@ impl Node {
             ChangeMembers::SetNodes(BTreeMap::from([(id, member)])),
             ChangeMembers::ReplaceAllVoters(voters),
         ]);
+
         reached("role change proposed");
         core.commit_change(&stored, change, true).await?;
         tracing::info!(node = id, name, ?role, "changed a member's role");

@@ -68,6 +68,7 @@ impl Node {
                 what: format!("failed to listen for peers on {}", config.peer_listen),
                 source,
             })?;
+
         let identity = NodeIdentity::load(&config.data_dir)?;
         let node = Self {
             shared: Arc::new(Shared {
@@ -105,6 +106,7 @@ impl Node {
                 stop: CancellationToken::new(),
             }),
         };
+
         if let Some(identity) = identity {
             node.start_core(identity).await?;
         }
@@ -147,6 +149,7 @@ impl Node {
             )
             .await
             .map_err(|error| StartError::Raft(error.to_string()))?;
+
             let reads = Reads::start(
                 raft.clone(),
                 log.clone(),
@@ -156,6 +159,7 @@ impl Node {
                 shared.config.timing,
                 &shared.request_runtime,
             );
+
             let core = Core {
                 identity,
                 raft,
@@ -168,13 +172,16 @@ impl Node {
             if shared.core.set(core).is_err() {
                 return Err(StartError::Initialized);
             }
+
             self.trust_initial_members();
             self.trust_members();
+
             // Check for a duplicate before the other members learn this process's address.
             if let Some(problem) = self.find_older_duplicate(&[]).await {
                 self.shutdown().await;
                 return Err(StartError::Duplicate(problem));
             }
+
             self.start_background_tasks();
             Ok(())
         };
@@ -190,6 +197,7 @@ impl Node {
     pub async fn bootstrap(&self) -> Result<(), StartError> {
         let _guard = self.shared.initializing.lock().await;
         let failed = |error: &dyn std::fmt::Display| StartError::Raft(error.to_string());
+
         match self.core() {
             // The node may have crashed between saving its identity and writing the first
             // membership.
@@ -213,6 +221,7 @@ impl Node {
                 self.start_core(identity).await?;
             }
         }
+
         let members = BTreeMap::from([(FIRST_NODE_ID, self.shared.own_member())]);
         let core = self.core().ok_or(StartError::Initialized)?;
         core.raft

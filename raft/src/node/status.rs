@@ -150,9 +150,11 @@ impl Node {
         let applied = core.state.applied();
         let membership = metrics.membership_config.membership();
         let voters: Vec<NodeId> = membership.voter_ids().collect();
+
         let quorum = self.quorum();
         // Raft keeps reporting a leader that has died or lost its quorum.
         let leader = metrics.current_leader.filter(|_| quorum == Quorum::Held);
+
         let members = membership
             .nodes()
             .map(|(id, member)| {
@@ -190,9 +192,11 @@ impl Node {
                 }
             })
             .collect();
+
         let active = self.is_active();
         let since = self.shared.active.load();
         let since = since.as_deref().map(|active| active.since_ms);
+
         Some(NodeStatus {
             id: core.identity.node_id,
             term: metrics.current_term,
@@ -265,6 +269,7 @@ impl Node {
             "this node".to_owned(),
             local_space.map_err(io::Error::other)??.free,
         )];
+
         let Some(core) = self.core() else {
             return Ok(free);
         };

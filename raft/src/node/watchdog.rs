@@ -100,6 +100,7 @@ impl Node {
         let mut quorum_timer = StallTimer::new();
         let mut commit_timer = StallTimer::new();
         let mut lag = LagMonitor::new(self.shared.config.timing.lag_limit());
+
         loop {
             sleep(TICK).await;
             self.update_elections_enabled();
@@ -113,10 +114,12 @@ impl Node {
             let acked = metrics.last_quorum_acked.map(|at| *at);
             let unacknowledged_for =
                 quorum_timer.tick(leadership.map(|leadership| (leadership, acked)));
+
             let next_commit_index = metrics.cluster_committed.map_or(0, |id| id.index()) + 1;
             let is_blocked =
                 leadership.is_some() && self.is_replication_blocked(core, next_commit_index);
             let blocked_for = commit_timer.tick(is_blocked.then_some(next_commit_index));
+
             let Some(leadership) = leadership else {
                 continue;
             };

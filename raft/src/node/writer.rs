@@ -124,6 +124,7 @@ impl<'a> Writer<'a> {
             restore: None,
             deadline,
         });
+
         let give_up = async {
             let now = Instant::now();
             let wait = Duration::from_millis(BACKLOG_WAIT_MS_MAX).min((deadline - now) / 2);
@@ -133,11 +134,13 @@ impl<'a> Writer<'a> {
                 SubmitError::NotActive
             }
         };
+
         let outcome = tokio::select! {
             biased;
             outcome = sequenced => outcome?,
             error = give_up => return Err(error.into()),
         };
+
         Ok(Sequenced {
             node: self.node,
             outcome,

@@ -67,6 +67,7 @@ async fn accept_all(
     let non_members = FairLimiter::new(SlotLimits::with_total(
         limits::PEER_NON_MEMBER_CONNECTIONS_MAX,
     ));
+
     loop {
         let tcp = tokio::select! {
             () = ready.closed() => return,
@@ -80,6 +81,7 @@ async fn accept_all(
                 continue;
             }
         };
+
         let network = ClientNetwork::from_address(Some(from.ip()));
         let is_member_network = peers.inbound().is_member_network(network);
         let slot_class = if is_member_network {
@@ -87,6 +89,7 @@ async fn accept_all(
         } else {
             SlotClass::Common
         };
+
         let pending = Arc::new(PendingConnection {
             signal: PreemptionSignal::default(),
             is_member_network,
@@ -97,6 +100,7 @@ async fn accept_all(
             tracing::debug!(?from, "too many handshakes on the peer port");
             continue;
         };
+
         let handshake = Handshake {
             peers: peers.clone(),
             non_members: non_members.clone(),
@@ -108,6 +112,7 @@ async fn accept_all(
                 admitted = handshake.admit(tcp, network, &pending) => admitted,
             };
             drop(permit);
+
             match admitted {
                 // If the server has stopped, the connection is dropped.
                 Ok(stream) => drop(ready.send(Ok(stream)).await),
@@ -176,12 +181,14 @@ impl Handshake {
             .and_then(<[_]>::first)
             .ok_or_else(|| io::Error::other("the client presented no certificate"))?;
         let key = tls::certificate_public_key(certificate).map_err(io::Error::other)?;
+
         let member = peers.member_by_key(&key);
         let full = || io::Error::other("too many connections from this peer");
         let slot = match peers.inbound().admit(&key, member, from) {
             Admission::Admitted(slot) => slot,
             Admission::Full => return Err(full()),
         };
+
         let mut permit = None;
         if member.is_none() {
             let non_member = Arc::new(NonMember {
@@ -193,12 +200,14 @@ impl Handshake {
                 .non_members
                 .acquire_preemptible(from, SlotClass::Common, non_member);
             permit = Some(taken.map_err(|_| full())?);
+
             tokio::spawn(close_unless_joined(
                 peers.clone(),
                 key.clone(),
                 slot.close_signal().clone(),
             ));
         }
+
         Ok(PeerStream {
             io: tls,
             caller: PeerCaller {

@@ -114,8 +114,10 @@ impl GuardLayer {
                 "the connection has no authenticated key",
             ));
         };
+
         let headers = MetadataMap::from_headers(request.headers().clone());
         check_format(&headers)?;
+
         let identity = self
             .peers
             .member_by_key(&key.0)
@@ -123,6 +125,7 @@ impl GuardLayer {
         if is_join(request.uri().path()) {
             return Ok((key.clone(), identity));
         }
+
         if identity.is_none() {
             self.peers.record_rejection();
             return Err(self.reject_non_member(&headers));

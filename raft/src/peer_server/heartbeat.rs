@@ -36,18 +36,21 @@ pub(super) async fn handle(
         entries: Vec::new(),
         ..request
     };
+
     let mut response = pin!(raft.append_entries(request));
     let renewed = raft.with_raft_state(move |state| {
         *state.vote_ref() == vote
             && state.vote_last_modified() >= Some(received)
             && state.log_ids.last().copied() >= previous
     });
+
     // Polled in this order, so that openraft handles the heartbeat before the query.
     let response = tokio::select! {
         biased;
         response = &mut response => response?,
         Ok(true) = renewed => return Ok(Ok(previous)),
     };
+
     Ok(match (response, previous) {
         (AppendEntriesResponse::HigherVote(vote), _) => Err(StreamAppendError::HigherVote(vote)),
         (AppendEntriesResponse::Conflict, Some(acknowledged)) => {

@@ -84,6 +84,7 @@ impl JoinService for Service {
             .extensions()
             .get::<PeerIdentity>()
             .map(|identity| identity.node_id);
+
         let request = request.into_inner();
         let role = Role::from_non_voter(request.non_voter);
         if request.format == 0 || request.format > role.join_format() {
@@ -93,12 +94,14 @@ impl JoinService for Service {
                 request.format
             )));
         }
+
         // Only a member may act for another key.
         if member.is_none() && !request.forwarded_public_key.is_empty() {
             return Err(Status::permission_denied(
                 "only members may forward a join request",
             ));
         }
+
         let joined = self.handler.join(key, member, request).await?;
         Ok(Response::new(joined))
     }

@@ -83,6 +83,7 @@ pub async fn serve(
         peers.inbound().close_all();
         std::future::pending::<()>().await;
     };
+
     tokio::select! {
         served = serving => served?,
         () = draining => {}

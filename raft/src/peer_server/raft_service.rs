@@ -163,6 +163,7 @@ fn accepted_requests(
             if !rpc.vote.committed {
                 return Err(Status::invalid_argument("only a leader may append entries"));
             }
+
             caller.record_leader_contact();
             if is_stalled() {
                 Err(disk_stalled_status())
@@ -170,6 +171,7 @@ fn accepted_requests(
                 Ok(rpc)
             }
         };
+
         let next = match inbound.message().await {
             Ok(Some(message)) => accept(message),
             Ok(None) => return None,
@@ -200,11 +202,13 @@ impl RaftService for Service {
             caller.record_leader_contact();
             return Err(disk_stalled_status());
         }
+
         let is_heartbeat = request.metadata().contains_key(HEARTBEAT_HEADER);
         let (failure, failed) = tokio::sync::oneshot::channel();
         let handler = Arc::clone(&self.handler);
         let is_stalled = move || is_heartbeat && handler.disk_stalled();
         let requests = accepted_requests(request.into_inner(), caller, is_stalled, failure);
+
         let results = if is_heartbeat {
             let handler = Arc::clone(&self.handler);
             let handle = move |rpc| heartbeat::handle(raft.clone(), Arc::clone(&handler), rpc);
@@ -214,6 +218,7 @@ impl RaftService for Service {
                 .map(|result| Ok(result?))
                 .boxed()
         };
+
         let handler = Arc::clone(&self.handler);
         let responses = results.map(move |result| match result {
             Ok(result) => Ok(AppendResponse {
@@ -224,6 +229,7 @@ impl RaftService for Service {
         });
         // Send the error after the responses to all accepted requests.
         let reason = stream::once(failed).filter_map(async |status| status.ok().map(Err));
+
         let mut response = Response::new(responses.chain(reason).boxed());
         if is_heartbeat {
             let yes = MetadataValue::from_static("yes");

@@ -55,10 +55,12 @@ impl SnapshotReceiver {
                 ));
             }
         };
+
         let (vote, meta) = check_header(&header, cluster_id, caller)?;
         if let Some(higher) = check_against_local_state(raft, vote, &meta).await? {
             return Ok(higher);
         }
+
         let superseded = self.begin(vote)?;
         let staged = tokio::select! {
             staged = stage(data_dir, cluster_id, header, chunks, caller) => staged?,
@@ -66,6 +68,7 @@ impl SnapshotReceiver {
                 return Err(Status::aborted("superseded by a newer snapshot transfer"));
             }
         };
+
         // Check again, because the vote or commit index may have changed during the transfer.
         match check_against_local_state(raft, vote, &meta).await {
             Ok(None) => {}
@@ -75,6 +78,7 @@ impl SnapshotReceiver {
                 return rejected.map(|higher| higher.unwrap_or(vote));
             }
         }
+
         let response = raft
             .install_full_snapshot(vote, staged)
             .await
@@ -127,6 +131,7 @@ fn check_header(
             "the snapshot belongs to another cluster",
         ));
     }
+
     let vote = header
         .vote
         .as_ref()
@@ -134,6 +139,7 @@ fn check_header(
         .ok_or(CodecError::Missing { what: "vote" })
         .map_err(codec_error_status)?;
     caller.check_owns_vote(&vote)?;
+
     let meta = snapshot_meta_from_proto(header).map_err(codec_error_status)?;
     let covers_nothing = meta.last_log_id.is_none();
     let newer_than_sender_term = meta
@@ -144,6 +150,7 @@ fn check_header(
             "the snapshot's vote and log ID cannot come from a leader",
         ));
     }
+
     Ok((vote, meta))
 }
 
@@ -185,6 +192,7 @@ async fn stage(
     let import = begun
         .map_err(|_| Status::internal("the snapshot import task failed"))?
         .map_err(import_error_status)?;
+
     let mut incoming = Incoming(Some(import));
     loop {
         let chunk = next_chunk(&mut chunks, caller).await?;
@@ -198,6 +206,7 @@ async fn stage(
             break;
         }
     }
+
     let import = incoming.0.take().ok_or_else(abandoned_error)?;
     let (_, meta, snapshot) = import.finish().await.map_err(import_error_status)?;
     Ok(Snapshot { meta, snapshot })

@@ -110,6 +110,7 @@ async fn connect_to_any(
     let mut remaining = addresses.into_iter();
     let mut attempts = FuturesUnordered::new();
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
+
     loop {
         match remaining.next() {
             Some(address) => {
@@ -119,6 +120,7 @@ async fn connect_to_any(
             None if attempts.is_empty() => return Err(failure),
             None => {}
         }
+
         let pause = Duration::from_millis(limits::PEER_NEXT_ADDRESS_MS);
         tokio::select! {
             Some((result, address)) = attempts.next() => match result {

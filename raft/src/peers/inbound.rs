@@ -72,11 +72,13 @@ impl Inbound {
         if let Some(member) = member {
             lock(&self.networks).insert(member, from);
         }
+
         let mut connections = lock(&self.connections);
         let same_key = connections.values().filter(|c| c.public_key == *public_key);
         if member.is_some() && same_key.count() >= limits::PEER_MEMBER_CONNECTIONS_MAX {
             return Admission::Full;
         }
+
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let close_signal = CancellationToken::new();
         connections.insert(
@@ -87,6 +89,7 @@ impl Inbound {
                 close_signal: close_signal.clone(),
             },
         );
+
         Admission::Admitted(InboundSlot {
             inbound: self.clone(),
             id,

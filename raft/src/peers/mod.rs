@@ -185,6 +185,7 @@ impl Peers {
         let changed = change(&mut sources, &self.shared.own_key);
         let now = Arc::new(sources.trust());
         let before = self.shared.trust.swap(now.clone());
+
         lock(&self.shared.channels).retain(|(id, _), cached| {
             let member = now.members.get(id);
             member.is_some_and(|member| cached.matches_member(member))
@@ -193,12 +194,14 @@ impl Peers {
         inbound.retain_networks(|id| now.members.contains_key(&id));
         self.progress().retain(|id| now.members.contains_key(&id));
         self.shared.book.retain(|key| now.by_key.contains_key(key));
+
         for (key, id) in &before.by_key {
             // Also reconnect a key that moved to another ID, because open streams carry the old ID.
             if now.by_key.get(key) != Some(id) {
                 inbound.close(key);
             }
         }
+
         changed
     }
 
@@ -271,11 +274,13 @@ impl Peers {
             .get(&id)
             .or(fallback)
             .ok_or(PeerError::Unknown(id))?;
+
         if let Some(cached) = channels.get(&(id, traffic_class))
             && cached.matches_member(member)
         {
             return Ok(cached.channel.clone());
         }
+
         let config = self
             .shared
             .tls
@@ -297,6 +302,7 @@ impl Peers {
             dial::lazy_channel(target, config, traffic_class),
             self.header_interceptor(),
         );
+
         let cached = CachedChannel {
             address: member.peer_address.clone(),
             public_key: member.public_key.clone(),
@@ -323,6 +329,7 @@ impl Peers {
                 address: address.to_owned(),
                 source,
             })?;
+
         let config = self.shared.tls.client(Pin::Key(public_key.clone()))?;
         let channel = dial::lazy_channel(
             DialTarget::Address(address.into()),

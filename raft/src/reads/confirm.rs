@@ -79,6 +79,7 @@ impl ReadConfirmer {
             .peers
             .raft_client(leader)
             .map_err(|_| ReadError::NoLeader)?;
+
         let mut metrics = self.raft.server_metrics();
         let leader_changed = async {
             while metrics.borrow_and_update().current_leader == Some(leader) {
@@ -93,6 +94,7 @@ impl ReadConfirmer {
             // A leader that hangs must not delay the reads that its successor can confirm.
             () = leader_changed => return Err(ReadError::NoLeader),
         };
+
         match result {
             Ok(Ok(response)) => {
                 let response = response.into_inner();
@@ -174,6 +176,7 @@ impl ReadConfirmer {
         if !pair_is_quorum() {
             return None;
         }
+
         // This proves that this node still leads. openraft also wants an acknowledgement within the
         // lease, which the proof does not depend on.
         let option = read_option(self.timing.lease(), self.timeout());
@@ -181,6 +184,7 @@ impl ReadConfirmer {
         let Ok(Ok(linearizer)) = tokio::time::timeout(self.timeout() * 2, linearizer).await else {
             return Some(Err(ReadError::NoLeader));
         };
+
         let read_log_id = linearizer.read_log_id();
         let is_same_term = read_log_id.committed_leader_id().term == vote.leader_id.term;
         (is_same_term && pair_is_quorum()).then(|| {
@@ -212,6 +216,7 @@ impl ReadConfirmer {
     async fn confirm(&self, age: Duration) -> Result<ReadPoint, ReadError> {
         let since = SendTime::now().earlier_by(age);
         let wait = self.timeout();
+
         let rounds = async {
             let mut option = read_option(age, wait);
             loop {
@@ -224,10 +229,12 @@ impl ReadConfirmer {
                 option = read_option(Duration::ZERO, wait);
             }
         };
+
         // openraft's own timeout does not fire while its core waits for the disk.
         let Ok(Some(index)) = tokio::time::timeout(wait * 2, rounds).await else {
             return Err(ReadError::NoLeader);
         };
+
         Ok(ReadPoint {
             index,
             time_ms: self.clock.now_ms(),

@@ -91,6 +91,7 @@ fn send_file(dir: &Path, file: SnapshotFile, chunks: &ChunkSender) -> Result<(),
     let mut source = File::open(dir.join(&file.name))?;
     let mut remaining = file.size_bytes;
     send(chunks, Part::File(file))?;
+
     let mut file_checksum = crc32fast::Hasher::new();
     while remaining > 0 {
         let size = remaining.min(SNAPSHOT_CHUNK_BYTES as u64);
@@ -106,6 +107,7 @@ fn send_file(dir: &Path, file: SnapshotFile, chunks: &ChunkSender) -> Result<(),
         )?;
         remaining -= size;
     }
+
     send(
         chunks,
         Part::FileEnd(wire_checksum(file_checksum.finalize())),

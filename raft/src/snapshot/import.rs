@@ -151,15 +151,18 @@ impl Staging {
         if header.file_count > SNAPSHOT_FILES_MAX {
             return Err(ImportError::Size("too many files"));
         }
+
         let vote = header.vote.as_ref().ok_or(CodecError::Missing {
             what: "vote of a snapshot",
         })?;
         let meta = codec::snapshot_meta_from_proto(header)?;
+
         let dir = data_dir
             .join(INCOMING_DIR)
             .join(next_dir_number().to_string());
         files::remove_dir_if_exists(&dir)?;
         files::create_private_dir(&dir)?;
+
         Ok(Self {
             dir,
             cluster_id,
@@ -196,6 +199,7 @@ impl Staging {
         if !is_snapshot_file(&file.name) {
             return Err(ImportError::FileName);
         }
+
         self.files_left = self
             .files_left
             .checked_sub(1)
@@ -204,6 +208,7 @@ impl Staging {
             .bytes_left
             .checked_sub(file.size_bytes)
             .ok_or(ImportError::Size("more bytes than declared"))?;
+
         self.receiving = Some(PartialFile {
             // A second file of the same name fails here.
             file: files::create_private_file(&self.dir.join(&file.name))?,

@@ -209,6 +209,7 @@ pub(crate) fn keep_newest(
             files::remove_dir_if_exists(&path)?;
             continue;
         }
+
         match read_meta(&path, cluster_id) {
             Ok(meta) => {
                 let found = SnapshotDir::new(path, meta);
@@ -229,6 +230,7 @@ pub(crate) fn keep_newest(
             }
         }
     }
+
     Ok(newest)
 }
 

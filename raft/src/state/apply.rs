@@ -42,10 +42,12 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
     for entry in entries {
         replica::report_entry(entry.log_id.index(), || codec::encode_entry(entry));
     }
+
     let mut remaining = entries;
     while !remaining.is_empty() {
         let before = *inner.current.load().applied_record();
         let (group, activation) = plan(&before, remaining)?;
+
         let version = group.after.cluster_version;
         if version > before.cluster_version {
             let dir = inner.dirs.data.clone();
@@ -54,6 +56,7 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
                 .map_err(io::Error::other)?
                 .map_err(io::Error::other)?;
         }
+
         let group_len = group.effects.len();
         match activation {
             Some(activation) => apply_restore_entry(inner, group, activation).await?,
@@ -61,6 +64,7 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
         }
         remaining = remaining.get(group_len..).unwrap_or_default();
     }
+
     Ok(())
 }
 
@@ -95,6 +99,7 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
     if entries.len() > 1 {
         reached("several entries applied in one write");
     }
+
     let current = View::clone(&inner.current.load());
     let generation = Arc::clone(current.generation());
     let WritePlan {
@@ -122,6 +127,7 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
         }
         Err(error) => return Err(io::Error::other(error)),
     }
+
     let view = View::pin(generation).map_err(StateError::from)?;
     if *view.applied_record() != after {
         return Err(io::Error::new(
@@ -130,6 +136,7 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
         ));
     }
     replica::report_state(&view);
+
     let mut derived = current.clone_derived();
     for effect in &effects {
         let applied = AppliedBatch {
@@ -141,6 +148,7 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
         inner.observer.applied(applied, &mut derived);
     }
     pause_point("apply notified the observer").await;
+
     view.set_derived(derived);
     if let Some(membership) = membership {
         *inner.membership() = membership;
@@ -150,6 +158,7 @@ async fn write(inner: &Arc<Inner>, group: WritePlan, entries: &[Entry]) -> io::R
     pause_point("apply published the view").await;
     inner.applied.send_replace(applied);
     pause_point("apply published the applied index").await;
+
     fail::fail_point!("apply::after");
     Ok(())
 }
@@ -167,6 +176,7 @@ fn plan(
         membership: None,
         effects: Vec::with_capacity(entries.len()),
     };
+
     for entry in entries {
         let command = decode_command(entry)?;
         let activation = command.as_ref().and_then(|command| command.swap_in.clone());
@@ -180,12 +190,14 @@ fn plan(
         }
         plan.add(entry, command)?;
     }
+
     plan.flush_rows();
     plan.batch.put(keys::APPLIED, plan.after.encode());
     if let Some(membership) = &plan.membership {
         let bytes = codec::stored_membership_to_proto(membership).encode_to_vec();
         plan.batch.put(keys::MEMBERSHIP, bytes);
     }
+
     Ok((plan, None))
 }
 
@@ -236,12 +248,14 @@ impl WritePlan {
                 }
             }
         }
+
         // A command's format is the cluster version that it requires. A binary that does not
         // support the version stops at this entry, so it never sees what later entries write.
         self.after.cluster_version = self.after.cluster_version.max(command.format);
         // Cluster time never runs backwards, whatever a leader proposed.
         self.after.time_ms = self.after.time_ms.max(command.time_ms);
         self.after.time_ahead_ms = command.time_ahead_ms;
+
         let transactions = command.transactions.iter();
         changes.reserve(transactions.map(|txn| txn.operations.len()).sum());
         for transaction in command.transactions {
@@ -256,6 +270,7 @@ impl WritePlan {
             }
             self.after.revision = revision;
         }
+
         Ok(())
     }
 
@@ -265,6 +280,7 @@ impl WritePlan {
         revision: Revision,
     ) -> io::Result<Change> {
         use internal::operation::Operation;
+
         match operation.operation {
             Some(Operation::Put(put)) => {
                 check_key(&put.key)?;

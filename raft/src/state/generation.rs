@@ -46,6 +46,7 @@ impl Generation {
     ) -> Result<Self, StateError> {
         files::create_private_dir(&dir)?;
         let db = DB::open(&rocks::state_options(cache)?, &dir)?;
+
         match db.get(keys::CLUSTER)? {
             Some(found) => check_cluster(&found, cluster_id)?,
             None => {
@@ -56,6 +57,7 @@ impl Generation {
                 db.put_opt(keys::CLUSTER, cluster_id, &rocks::state_write_blocking())?;
             }
         }
+
         files::sync_dir(&dir)?;
         Ok(Self {
             number,

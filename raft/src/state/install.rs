@@ -20,9 +20,11 @@ pub(super) fn install(
     let old = Arc::clone(inner.current.load().generation());
     let number = old.number() + 1;
     let dir = inner.dirs.state.join(open::generation_name(number));
+
     let installed = prepare(inner, meta, &snapshot, &dir, number).and_then(|new| {
         identity::require_cluster_version(&inner.dirs.data, new.0.cluster_version())
             .map_err(std::io::Error::other)?;
+
         // Store the snapshot before switching generations. If a crash leaves the old state with the
         // new snapshot, openraft just installs the snapshot again. If it left the new state with
         // the old snapshot, there could be a gap between the snapshot and the log, and openraft
@@ -32,6 +34,7 @@ pub(super) fn install(
         open::set_current(&inner.dirs.state, number)?;
         Ok(new)
     });
+
     let (view, membership) = match installed {
         Ok(new) => new,
         Err(error) => {
@@ -45,6 +48,7 @@ pub(super) fn install(
         }
     };
     fail::fail_point!("install::after_swap");
+
     // Until the new view is published, only the `ApplyObserver` can read the state. It rebuilds its
     // derived data first, so no reader sees the two disagree.
     old.retire();
@@ -77,6 +81,7 @@ fn prepare(
 ) -> Result<(View, crate::types::StoredMembership), StateError> {
     files::remove_dir_if_exists(dir)?;
     files::create_private_dir(dir)?;
+
     for name in snapshot::list_files(snapshot.path())? {
         let from = snapshot.path().join(&name);
         let to = dir.join(&name);
@@ -89,6 +94,7 @@ fn prepare(
         }
     }
     files::sync_dir(dir)?;
+
     let new = Generation::open(
         dir.to_path_buf(),
         number,
@@ -97,10 +103,12 @@ fn prepare(
         inner.rows_read.clone(),
         inner.closer.clone(),
     )?;
+
     let membership = generation::read_membership(new.db()?)?;
     let view = View::pin(Arc::new(new))?;
     if view.applied_record().log_id != meta.last_log_id || membership != meta.last_membership {
         return Err(StateError::SnapshotMismatch);
     }
+
     Ok((view, membership))
 }

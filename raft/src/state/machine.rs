@@ -47,6 +47,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut bytes = size_bytes(&entry);
             let mut group = vec![entry];
             let mut responders = vec![responder];
+
             // Batch the entries that are already available, without waiting for more.
             while group.len() < limit!(APPLY_ENTRIES_MAX) && bytes < APPLY_BYTES_MAX {
                 let Some(Some(next)) = entries.next().now_or_never() else {
@@ -57,11 +58,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 group.push(entry);
                 responders.push(responder);
             }
+
             apply::apply(&self.inner, &group).await?;
             for responder in responders.into_iter().flatten() {
                 responder.send(());
             }
         }
+
         Ok(())
     }
 
@@ -106,6 +109,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let built = spawn_blocking(move || {
             let generation = Arc::clone(inner.current.load().generation());
             let built = snapshot::build(&generation, &inner.dirs.snapshots, &inner.cluster_id)?;
+
             let mut current = inner.snapshot();
             match &*current {
                 // A newer snapshot was installed during this build.
@@ -122,6 +126,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         })
         .await
         .map_err(io::Error::other)??;
+
         Ok(with_meta(built))
     }
 }

@@ -37,10 +37,12 @@ impl State {
         for dir in [data_dir, &dirs.state, &dirs.snapshots, &dirs.incoming] {
             files::create_private_dir(dir)?;
         }
+
         // Interrupted transfers restart from the beginning.
         for name in files::names_in(&dirs.incoming)? {
             files::remove_dir_if_exists(&dirs.incoming.join(name))?;
         }
+
         let number = current_generation(&dirs.state)?;
         remove_other_generations(&dirs.state, number)?;
 
@@ -57,9 +59,11 @@ impl State {
             closer.clone(),
         )?;
         let generation = Arc::new(generation);
+
         // This deletes snapshots with another cluster ID, so it must run after opening the
         // generation has verified that the data directory belongs to this cluster.
         let newest_snapshot = snapshot::keep_newest(&dirs.snapshots, &cluster_id)?;
+
         let membership = generation::read_membership(generation.db()?)?;
         let view = View::pin(generation)?;
         let state = Self {
@@ -77,6 +81,7 @@ impl State {
             }),
             unpublished_view: None,
         };
+
         // Flushed entries are not replayed, so the observer must load them from the state.
         state.inner.reset_observer(&view);
         Ok(state)

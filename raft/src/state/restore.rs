@@ -43,6 +43,7 @@ pub(super) fn replace_state(
     let number = before.generation().number() + 1;
     let dir = inner.dirs.state.join(open::generation_name(number));
     let tables = inner.dirs.incoming.join(TABLES_DIR);
+
     let prepared =
         prepare(inner, &before, activation, batch, &dir, &tables, number).and_then(|view| {
             if view.applied_record() != after {
@@ -52,10 +53,12 @@ pub(super) fn replace_state(
             open::set_current(&inner.dirs.state, number)?;
             Ok(view)
         });
+
     // The SST files have been ingested, or the restore failed.
     if let Err(error) = files::remove_dir_if_exists(&tables) {
         tracing::warn!(%error, "failed to remove temporary restore files; they will be removed at the next start");
     }
+
     let view = match prepared {
         Ok(view) => view,
         Err(error) => {
@@ -68,12 +71,14 @@ pub(super) fn replace_state(
         }
     };
     fail::fail_point!("swap::after_current");
+
     // As in a snapshot install, only the observer can read until it has loaded the new state.
     before.generation().retire();
     inner.reset_observer(&view);
     let applied = view.applied();
     inner.current.store(Arc::new(view));
     inner.applied.send_replace(applied);
+
     tracing::info!(revision = applied.revision, "restored a backup");
     Ok(())
 }
@@ -92,8 +97,10 @@ fn prepare(
         files::remove_dir_if_exists(fresh)?;
         files::create_private_dir(fresh)?;
     }
+
     let tables = write_tables(inner, before, activation, tables)?;
     fail::fail_point!("swap::tables");
+
     let new = Generation::open(
         dir.to_path_buf(),
         number,
@@ -110,6 +117,7 @@ fn prepare(
         new.db()?.ingest_external_file_opts(&options, tables)?;
     }
     fail::fail_point!("swap::ingested");
+
     before.for_each_record(CLUSTER_RECORDS.0, CLUSTER_RECORDS.1, |key, record| {
         let mut stored = Vec::new();
         view::encode_record(
@@ -124,6 +132,7 @@ fn prepare(
     if let Some(membership) = before.get_raw(keys::MEMBERSHIP)? {
         batch.put(keys::MEMBERSHIP, &membership);
     }
+
     new.db()?.write_opt(batch, &rocks::state_write_blocking())?;
     new.flush()?;
     Ok(View::pin(Arc::new(new))?)
@@ -140,6 +149,7 @@ fn write_tables(
 ) -> Result<Vec<PathBuf>, StateError> {
     let id = activation.restore_id.as_ref().try_into();
     let id = id.map_err(|_| StateError::Staged("invalid restore ID".to_owned()))?;
+
     let options = rocks::state_options(&inner.cache)?;
     let mut tables = TableWriter {
         options: &options,
@@ -148,6 +158,7 @@ fn write_tables(
         paths: Vec::new(),
         buffer: Vec::new(),
     };
+
     let summary = staging::read::<StateError>(before, &id, activation.pieces, |frame| {
         if let BackupFrame::Records(records) = frame {
             for record in &records {
@@ -156,11 +167,13 @@ fn write_tables(
         }
         Ok(())
     })?;
+
     if summary.sha256.as_slice() != activation.sha256.as_ref() {
         return Err(StateError::Staged(
             "its digest does not match the log entry".to_owned(),
         ));
     }
+
     tables.finish()
 }
 
@@ -179,6 +192,7 @@ impl TableWriter<'_> {
             is_backed_up(&record.key),
             "the decoder rejects all other keys"
         );
+
         let full = |open: &SstFileWriter<'_>| open.file_size() >= RESTORE_TABLE_BYTES;
         if self.writer.as_ref().is_some_and(full) {
             self.close()?;
@@ -193,6 +207,7 @@ impl TableWriter<'_> {
                 none.insert(writer)
             }
         };
+
         view::encode_record(
             &mut self.buffer,
             record.create_revision,

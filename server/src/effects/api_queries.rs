@@ -52,10 +52,12 @@ pub async fn send(
 async fn send_one(query: &HttpsRequest, deadline: Instant) -> HttpResult {
     let last_start = deadline.min(Instant::now() + Duration::from_millis(RETRY_WINDOW_MS_MAX));
     let mut backoff = Backoff::new(API_QUERY_RETRIES, last_start);
+
     loop {
         let policy = EgressPolicy::AllowHttp;
         let time_limit = request_timeout(deadline);
         let sent = request_with_headers(query, policy, Delivery::Repeatable, time_limit).await;
+
         let (problem, retry_after) = match sent {
             Err(error) if error.is_too_large => return Err(HttpError::unusable(error.problem)),
             Err(error) => (error.problem, None),
@@ -65,12 +67,14 @@ async fn send_one(query: &HttpsRequest, deadline: Instant) -> HttpResult {
                 if !is_transient(status, &body) {
                     return Ok(HttpResponse::new(status, body));
                 }
+
                 let retry_after = head.headers.get("retry-after");
                 let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
                 let problem = format!("the API is throttling or failing: it responded {status}");
                 (problem, seconds.map(Duration::from_secs))
             }
         };
+
         let not_before = Instant::now().checked_add(retry_after.unwrap_or_default());
         match not_before.filter(|time| *time < last_start) {
             Some(time) if backoff.wait().await => sleep_until(time).await,

@@ -125,16 +125,19 @@ impl DocumentCache {
     ) -> HttpResult {
         let timed_out = || HttpError::outage("the request timed out");
         let document = |copy, is_cached| HttpResponse { is_cached, ..copy };
+
         let Some(scope) = options.cache else {
             let fetched = timeout_at(deadline, fetch()).await;
             return fetched.map_err(|_| timed_out())?;
         };
+
         let key = CacheKey {
             scope,
             kind: options.kind.name,
             url: url.to_owned(),
         };
         let entry = self.entry(key, fetch);
+
         let fetches_before = {
             let status = lock(&entry.status);
             let cached = match &status.error {
@@ -148,6 +151,7 @@ impl DocumentCache {
                 None => status.fetches,
             }
         };
+
         // If the server is slow, leave the caller time to continue with an older copy.
         let now = Instant::now();
         let halfway = now + deadline.saturating_duration_since(now) / 2;
@@ -175,6 +179,7 @@ impl DocumentCache {
                 return Arc::clone(entry);
             }
         }
+
         entries.retain(|other, entry| {
             let is_superseded = other.scope.mount == scope.mount && other.scope != scope;
             !is_superseded && !lock(&entry.status).is_idle()
@@ -186,6 +191,7 @@ impl DocumentCache {
             let oldest = oldest.clone();
             entries.remove(&oldest);
         }
+
         let entry = Arc::new(Entry {
             fetch,
             status: Mutex::new(Status {
@@ -197,6 +203,7 @@ impl DocumentCache {
             }),
             fetching: Arc::default(),
         });
+
         tokio::spawn(keep_fresh(Arc::downgrade(&entry)));
         entries.insert(key, Arc::clone(&entry));
         entry
@@ -237,12 +244,14 @@ impl Entry {
                 return;
             }
         }
+
         // The fetch has its own task. Otherwise callers could spend the budget and disconnect, and
         // no fetch would ever finish.
         let task = tokio::spawn(async move {
             let _guard = guard;
             let requested_at = Instant::now();
             let fetched = (self.fetch)().await;
+
             let mut status = lock(&self.status);
             status.fetches += 1;
             status.error = match fetched {

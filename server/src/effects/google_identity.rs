@@ -26,6 +26,7 @@ pub async fn fetch(scopes: &'static [&'static str], deadline: Instant) -> Option
 
 async fn try_fetch(scopes: &'static [&'static str]) -> Result<GoogleIdentity, String> {
     let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
+
     let api_endpoint = variable(API_ENDPOINT).map(|text| {
         let url = HttpUrl::parse(&text).and_then(HttpUrl::require_no_path)?;
         if url.is_tls() || url.is_loopback() {
@@ -36,12 +37,14 @@ async fn try_fetch(scopes: &'static [&'static str]) -> Result<GoogleIdentity, St
     });
     let api_endpoint = api_endpoint.transpose();
     let api_endpoint = api_endpoint.map_err(|problem| format!("{API_ENDPOINT} {problem}"))?;
+
     let file = variable("GOOGLE_APPLICATION_CREDENTIALS").map(|path| KeySource::File(path.into()));
     let metadata_endpoint = match variable("GCE_METADATA_HOST") {
         Some(url) if url.contains("://") => url,
         Some(host) => format!("http://{host}"),
         None => METADATA_ENDPOINT.to_owned(),
     };
+
     let credentials = GoogleCredentials::new(file, metadata_endpoint).with_scopes(scopes);
     Ok(GoogleIdentity {
         token: credentials.fetch_token().await?.value,

@@ -47,6 +47,7 @@ pub async fn send(call: &OutboundCall, deadline: Instant) -> HttpResult {
         }
         _ => (deadline, HTTPS_RETRIES),
     };
+
     let mut backoff = Backoff::new(retries, deadline);
     let error = loop {
         let time_limit = match call.mode {
@@ -61,6 +62,7 @@ pub async fn send(call: &OutboundCall, deadline: Instant) -> HttpResult {
             break failure.error;
         }
     };
+
     let problem = error.problem.as_str();
     match call.mode {
         HttpMode::Download(download) => {
@@ -87,6 +89,7 @@ pub(super) async fn attempt(
         HttpMode::Download(download) => download.bytes_max,
         _ => OUTBOUND_RESPONSE_BYTES_MAX,
     };
+
     match request_up_to(&call.request, policy, delivery, bytes_max, time_limit).await {
         Ok(response) => accept(call, response).map_err(|error| Failure {
             error,
@@ -127,6 +130,7 @@ fn accept(call: &OutboundCall, (status, body): StatusAndBody) -> HttpResult {
             return Err(HttpError { problem, is_outage });
         }
     };
+
     Ok(HttpResponse::new(status, body))
 }
 

@@ -19,12 +19,14 @@ pub(crate) async fn mock_server(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let received: Arc<Mutex<Vec<String>>> = Arc::default();
+
     let recorder = Arc::clone(&received);
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; 8_192];
             let length = stream.read(&mut request).await.unwrap();
             let request = String::from_utf8_lossy(&request[..length]).to_lowercase();
+
             let body = respond(&request);
             let status = match &body {
                 body if body.contains("ServiceFailure") => "500 Internal Server Error",
@@ -35,9 +37,11 @@ pub(crate) async fn mock_server(
                 "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
+
             recorder.lock().await.push(request);
             stream.write_all(respond.as_bytes()).await.unwrap();
         }
     });
+
     (url, received)
 }

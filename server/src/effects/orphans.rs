@@ -72,6 +72,7 @@ impl OrphanSearch {
     async fn run(&self, problems: &Problems) {
         let mut searched = BTreeSet::new();
         let mut backoff_ms = ORPHANS_RETRY_MS_MIN;
+
         loop {
             match self.search_all(&mut searched).await {
                 Ok(SearchOutcome::Complete) => return,
@@ -93,6 +94,7 @@ impl OrphanSearch {
                     );
                 }
             }
+
             sleep(Duration::from_millis(backoff_ms)).await;
         }
     }
@@ -115,6 +117,7 @@ impl OrphanSearch {
             ControlFlow::Break(outcome) => return Ok(outcome),
             ControlFlow::Continue(mounts) => mounts,
         };
+
         let mut outcome = SearchOutcome::Complete;
         for mount in mounts {
             let mut after = None;
@@ -136,12 +139,14 @@ impl OrphanSearch {
                         }
                     }
                 }
+
                 if next_page.is_none() {
                     break;
                 }
                 after = next_page;
             }
         }
+
         Ok(outcome)
     }
 
@@ -150,6 +155,7 @@ impl OrphanSearch {
         let driver = self.credentials.drivers.database(server)?;
         let mut after = String::new();
         let mut problem = None;
+
         loop {
             let deadline = Instant::now() + STEP_TIMEOUT;
             let cluster = self.state.node.cluster_id();
@@ -159,11 +165,13 @@ impl OrphanSearch {
                 return problem.map_or(Ok(()), Err);
             };
             after = last.name.clone();
+
             // A lease is committed before its user is created, so a new user is never mistaken for
             // an orphan.
             let orphans =
                 self.read_state(|context| without_lease(context, &server.connection, marked));
             let orphans = orphans.await.map_err(|error| error.message)?;
+
             for users in orphans.chunks(CREDENTIAL_REVOCATION_BATCH) {
                 let results = driver.drop_users(server, users).await?;
                 let dropped = results.iter().filter(|refused| refused.is_none()).count();
@@ -171,6 +179,7 @@ impl OrphanSearch {
                     users_dropped = dropped,
                     "dropped database users without a lease"
                 );
+
                 let timed_out = (results.len() < users.len())
                     .then(|| "timed out before all users were dropped".to_owned());
                 problem = results
@@ -209,11 +218,13 @@ fn without_lease(
     if context.view.peek_row::<ExpirationHolds>(&())?.is_some() {
         return Ok(orphans);
     }
+
     let leased_names = if marked.iter().any(|user| user.lease.is_none()) {
         leased_names(context, connection)?
     } else {
         BTreeSet::new()
     };
+
     for user in marked {
         let has_lease = match &user.lease {
             Some(lease) => context.view.peek_revision::<Records>(lease)?.is_some(),
@@ -234,6 +245,7 @@ fn without_lease(
             });
         }
     }
+
     Ok(orphans)
 }
 

@@ -140,6 +140,7 @@ impl PasswordRotator {
                 }
             }
         }
+
         // After a restore, the cluster that the snapshot came from may still be using these
         // passwords. Do not rotate them until an operator resumes lease expiration, which the
         // restore paused.
@@ -151,6 +152,7 @@ impl PasswordRotator {
                 Ok(mounts_with_passwords(context)?)
             }
         });
+
         for mount in mounts.await? {
             let mut after = None;
             loop {
@@ -166,18 +168,21 @@ impl PasswordRotator {
                     if due.targets.is_empty() {
                         continue;
                     }
+
                     if self.busy_connections.len() < PASSWORD_CONNECTIONS_MAX
                         && self.busy_connections.insert(connection)
                     {
                         self.tasks.spawn(self.deps.clone().rotate_all(due));
                     }
                 }
+
                 if next_page.is_none() {
                     break;
                 }
                 after = next_page;
             }
         }
+
         Ok(())
     }
 }
@@ -208,6 +213,7 @@ impl RotationDeps {
             .into_iter()
             .map(|target| (target, false))
             .collect();
+
         for (target, is_changed) in &mut attempts {
             let login = drivers
                 .call_database(&call, Instant::now() + STEP_TIMEOUT)
@@ -215,6 +221,7 @@ impl RotationDeps {
             if login != DatabaseOutcome::Done {
                 break;
             }
+
             let changed = self.rotate_due(target).await;
             *is_changed = changed.is_ok();
             if let Err(error) = changed {
@@ -225,6 +232,7 @@ impl RotationDeps {
                 );
             }
         }
+
         (connection, attempts)
     }
 
@@ -238,6 +246,7 @@ impl RotationDeps {
                 .unwrap_or_else(PoisonError::into_inner)
                 .take()
         };
+
         let begin: TxnPlanner<'_> = &|context, random| {
             drop(take_planned());
             let Some((txn, rotation)) = begin_rotation(context, target, random)? else {
@@ -247,6 +256,7 @@ impl RotationDeps {
             Ok(txn)
         };
         commit(&self.state, begin).await?;
+
         match take_planned() {
             Some(rotation) => rotate(&self.state, &self.credentials, &rotation).await,
             None => Ok(()),
@@ -269,12 +279,14 @@ pub async fn rotate(
         .drivers
         .database(server)
         .map_err(Error::internal)?;
+
     // A rotation attempt has the same time limits as issuing a credential: one for starting the
     // statements, and one for the whole attempt.
     let start_deadline_ms = rotation.started_at.get() + DATABASE_ISSUE_BEGIN_MS_MAX;
     // Send the statements only while this node is active and the start deadline has not passed.
     // Otherwise another node may have resumed the rotation.
     let may_start = || node.is_active() && node.cluster_time_ms() <= start_deadline_ms;
+
     // The attempt, including the verification logins, must finish before another attempt may start.
     let attempt_deadline = rotation
         .started_at
@@ -284,6 +296,7 @@ pub async fn rotate(
         + Duration::from_millis(attempt_deadline.saturating_sub(node.cluster_time_ms()));
     let statement_deadline =
         Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
+
     // There are no statements if the operation is `LogIn`. Such an attempt sets no password, and
     // only determines the outcome of an earlier attempt.
     let statements = rotation.call.operation.statements();
@@ -300,6 +313,7 @@ pub async fn rotate(
         DatabaseOutcome::Done | DatabaseOutcome::PartlyDone(_)
     );
     let is_partly_done = is_done && result != DatabaseOutcome::Done;
+
     // `probes` is set if only logging in with the old and the new password can show which one is in
     // effect.
     let outcome = match (&rotation.probes, statement_outcome) {
@@ -314,6 +328,7 @@ pub async fn rotate(
             verified_outcome(was_set, accepts_old, accepts_new)
         }
     };
+
     let is_recorded = AtomicBool::new(false);
     let finish: TxnPlanner<'_> = &|context, random| {
         let attempt = (&rotation.target, rotation.started_at);
@@ -321,6 +336,7 @@ pub async fn rotate(
         let is_changed = outcome == RotationOutcome::Changed && recorded.is_some();
         is_recorded.store(recorded.is_some(), Ordering::Relaxed);
         let mut txn = recorded.unwrap_or_default();
+
         match &rotation.request {
             Some(request) if is_changed && !is_partly_done => {
                 let result = request.response.clone();
@@ -331,6 +347,7 @@ pub async fn rotate(
         }
         Ok(txn)
     };
+
     commit(state, finish).await.map_err(Error::after_commit)?;
     if !is_recorded.load(Ordering::Relaxed) {
         return Err(Error::new(
@@ -340,6 +357,7 @@ pub async fn rotate(
              effect; try again later",
         ));
     }
+
     let rejected = |problem: &str| {
         let message = format!("the external system rejected the request: {problem}");
         Err(Error::new(

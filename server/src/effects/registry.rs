@@ -130,6 +130,7 @@ impl Drivers {
             }
             CreateCredential::Database(call) => call,
         };
+
         let (result, created) = match (self.database(&call.server), call.operation.statements()) {
             (Ok(driver), Some(user)) => {
                 let creation = driver.create_user(&call.server, user, marker, is_in_time, deadline);
@@ -144,6 +145,7 @@ impl Drivers {
                 ChangeOutcome::NoEffect,
             ),
         };
+
         let result = match result {
             DatabaseOutcome::Done => CreationResult::Done(None),
             DatabaseOutcome::Refused(problem) | DatabaseOutcome::PartlyDone(problem) => {
@@ -175,6 +177,7 @@ impl Drivers {
                 }
             }
         }
+
         match servers.last() {
             Some(server) => self.drop_users(server, &users).await,
             None => self.aws.revoke(&aws_users).await,

@@ -150,6 +150,7 @@ impl<S: Poolable> Pool<S> {
             session,
             _permit: permit,
         };
+
         while let Some(mut session) = self.take_idle() {
             // The database may have disappeared or become read-only since the session was last
             // used.
@@ -163,6 +164,7 @@ impl<S: Poolable> Pool<S> {
                 lock(&self.idle).clear();
             }
         }
+
         let backoff = self.check_backoff()?;
         match S::open(&self.server, &self.cursor, deadline).await {
             Ok(session) => {

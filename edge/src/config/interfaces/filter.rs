@@ -35,6 +35,7 @@ pub(super) type Filter<'a> = Box<dyn Fn(&Interface) -> bool + 'a>;
 /// Builds a filter from a selector and its value.
 pub(super) fn filter<'a>(selector: &str, value: &'a str) -> Result<Filter<'a>, String> {
     let unknown = || format!("{selector:?} {value:?} is not a supported address filter");
+
     Ok(match (selector, value.to_ascii_lowercase().as_str()) {
         ("name", _) => {
             if value
@@ -43,6 +44,7 @@ pub(super) fn filter<'a>(selector: &str, value: &'a str) -> Result<Filter<'a>, S
             {
                 return Err(unknown());
             }
+
             Box::new(move |candidate| {
                 value
                     .split('|')
@@ -92,6 +94,7 @@ fn by_flags(names: &str) -> Option<Filter<'static>> {
             _ => return None,
         }
     }
+
     Some(Box::new(move |interface| {
         let has_all = flags != 0 && interface.flags & flags == flags;
         has_all

@@ -62,15 +62,18 @@ impl Section {
         allows_optional_label: bool,
     ) -> Result<Vec<(String, Section)>, ConfigError> {
         self.mark_read(key);
+
         let mut stanzas = Vec::new();
         let mut found = self.take_all(key);
         if labelled {
             found = found.into_iter().flat_map(split_typed_list).collect();
         }
+
         for mut item in found {
             if labelled {
                 type_to_label(&mut item);
             }
+
             let unlabelled = item.labels.is_empty();
             let empty = matches!(&item.node.kind, NodeKind::Object(items, _) if items.is_empty());
             let problem = if labelled {
@@ -82,6 +85,7 @@ impl Section {
             if labelled && unlabelled && empty {
                 return Err(self.error_at(origin, key, problem));
             }
+
             // JSON expresses labels as nested objects.
             let has_label =
                 labelled || allows_optional_label && unlabelled && contains_only_blocks(&item.node);
@@ -93,6 +97,7 @@ impl Section {
                 Err(_) => return Err(self.error_at(origin, key, problem)),
             }
         }
+
         Ok(stanzas)
     }
 
@@ -135,6 +140,7 @@ impl Section {
             Some(kind) => format!("{key} {kind:?}"),
             None => key.to_owned(),
         };
+
         let section = Section {
             source: self.source.clone(),
             variables: Vec::new(),
@@ -157,6 +163,7 @@ fn split_typed_list(item: Item) -> Vec<Item> {
         NodeKind::Object(items, _) => items.iter().any(is_type),
         _ => false,
     };
+
     let NodeKind::List(elements, _) = &item.node.kind else {
         return vec![item];
     };
@@ -166,6 +173,7 @@ fn split_typed_list(item: Item) -> Vec<Item> {
     let NodeKind::List(elements, _) = item.node.kind else {
         return Vec::new();
     };
+
     let key = item.key;
     let to_item = |element: Element| Item {
         key: Word {

@@ -162,28 +162,33 @@ impl Middleware for Admit {
                 Err(error) => self.shed(error.into()),
             };
         }
+
         // The `in_flight` slot is released with the response headers, and the `open_calls` slot
         // with the last byte. A stream that waits for events therefore holds only the latter.
         let (in_flight, mut open_calls) = match self.acquire(&request, network) {
             Ok(slots) => slots,
             Err(error) => return self.shed(error.into()),
         };
+
         let protocol = Protocol::from_request(&request);
         let budget = self.bodies.responses(network, self.metrics.clone());
         request.extensions_mut().insert(budget.clone());
         let (ticket, write) = self.writes.ticket();
         request.extensions_mut().insert(ticket);
+
         let response = next.handle(request).await;
         drop((write, in_flight));
         if http_body::Body::is_end_stream(response.body()) {
             return response;
         }
+
         let (head, body) = response.into_parts();
         if head.extensions.get::<LimitedStream>().is_some()
             && let Ok(slot) = self.open_streams.acquire(network, SlotClass::Common)
         {
             open_calls = slot;
         }
+
         match MeteredBody::new(body, protocol, budget, open_calls).await {
             Ok(body) => Response::from_parts(head, Body::new(body)),
             Err(status) => status.into_http(),

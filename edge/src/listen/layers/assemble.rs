@@ -55,16 +55,19 @@ impl Middleware for AssembleMessages {
         if Protocol::from_request(&request) == Protocol::Http {
             return next.handle(request).await;
         }
+
         let encoding = request.headers_mut().remove("grpc-encoding");
         let gzip = match encoding.as_ref().map(HeaderValue::as_bytes) {
             None | Some(b"identity") => false,
             Some(b"gzip") => true,
             Some(_) => return unsupported_encoding(),
         };
+
         let is_stream = self.methods.is_client_streaming(request.uri().path());
         if !gzip && !is_stream {
             return next.handle(request).await;
         }
+
         let client =
             ClientNetwork::from_address(client_address(&request).map(|client| client.ip()));
         // Snapshot uploads are exempt from read-ahead: a restore needs backpressure, and only one
@@ -73,6 +76,7 @@ impl Middleware for AssembleMessages {
             let body_charge = self.bodies.new_charge(client);
             request = request.map(|body| read_ahead(body, body_charge, self.metrics.clone()));
         }
+
         // A decoded unary message outlives its body, so this clone keeps the message charged to the
         // memory budget until the response.
         let body_charge = request.extensions_mut().remove::<BodyCharge>();
@@ -88,6 +92,7 @@ impl Middleware for AssembleMessages {
                 body_charge: body_charge.clone(),
                 metrics: self.metrics.clone(),
             };
+
             let frames = futures_util::stream::try_unfold(reader, |mut reader| async move {
                 let message = reader.next().await?;
                 Ok::<_, Status>(message.map(|message| (Frame::data(message), reader)))
@@ -95,6 +100,7 @@ impl Middleware for AssembleMessages {
             // Fuse the stream, because the gRPC library polls a body again after its end.
             Body::new(StreamBody::new(futures_util::StreamExt::fuse(frames)))
         });
+
         let response = next.handle(request).await;
         drop(body_charge);
         response
@@ -132,12 +138,14 @@ impl MessageReader {
             // The handler asks for the next message, so it has finished with the previous one.
             self.charge(0)?;
         }
+
         if !self.wait_for_data().await? {
             return Ok(None);
         }
         if !self.is_stream && self.delivered > 0 {
             return Err(self.malformed("this method takes a single request message"));
         }
+
         let mut message = Vec::new();
         self.read_until(&mut message, PREFIX_BYTES).await?;
         let mut prefix = message.as_slice();
@@ -147,11 +155,13 @@ impl MessageReader {
             return Err(self.malformed("the compressed flag does not match grpc-encoding"));
         }
         self.check_size(length)?;
+
         self.read_until(&mut message, PREFIX_BYTES + length).await?;
         if flag == 1 {
             message = self.inflate(message.get(PREFIX_BYTES..).unwrap_or_default())?;
             self.charge(message.len())?;
         }
+
         self.delivered += 1;
         Ok(Some(message.into()))
     }

@@ -40,6 +40,7 @@ impl Middleware for ResolveClient {
                 }
             }
         }
+
         next.handle(request).await
     }
 }

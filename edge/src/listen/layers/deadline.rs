@@ -49,10 +49,12 @@ impl Middleware for EnforceDeadline {
                     .into_http();
             }
         };
+
         let now = Instant::now();
         if requested == Some(Duration::ZERO) {
             return expired(Applied::No).into_http();
         }
+
         let limit = if is_upload(&request) {
             Duration::from_millis(RESTORE_MS_MAX)
         } else {
@@ -60,11 +62,13 @@ impl Middleware for EnforceDeadline {
         };
         let head_deadline = now + requested.unwrap_or(Duration::MAX).min(limit);
         request.extensions_mut().insert(Deadline(head_deadline));
+
         let Ok(response) = tokio::time::timeout_at(head_deadline, next.handle(request)).await
         else {
             // The handler had started, so the call may have taken effect.
             return expired(Applied::Maybe).into_http();
         };
+
         match requested {
             Some(requested) if !http_body::Body::is_end_stream(response.body()) => {
                 // Cap the timer at about a year; a longer one serves no purpose.

@@ -57,6 +57,7 @@ impl Middleware for LimitMessages {
         if self.methods.is_client_streaming(request.uri().path()) {
             return next.handle(request).await;
         }
+
         // The decoded message outlives its body, so the charge is held until the response headers.
         let body_charge = self.new_body_charge(&request);
         // Decompression reuses this charge, so that a message is not counted twice.
@@ -67,6 +68,7 @@ impl Middleware for LimitMessages {
             body_charge: body_charge.clone(),
             metrics: self.metrics.clone(),
         };
+
         let response = next
             .handle(request.map(|inner| Body::new(limited(inner))))
             .await;
@@ -92,6 +94,7 @@ impl LimitMessages {
         {
             return too_large(max, Applied::No).into_http();
         }
+
         let body_charge = self.new_body_charge(&request);
         let limited = |inner| LimitedHttpBody {
             inner,
@@ -100,6 +103,7 @@ impl LimitMessages {
             body_charge: body_charge.clone(),
             metrics: self.metrics.clone(),
         };
+
         let response = next
             .handle(request.map(|inner| Body::new(limited(inner))))
             .await;
@@ -192,6 +196,7 @@ impl http_body::Body for LimitedHttpBody {
             };
             self.read = self.read.saturating_add(length);
             let excess = self.read.saturating_sub(self.max);
+
             if matches!(frame, Some(Err(_))) {
                 return Poll::Ready(frame);
             }

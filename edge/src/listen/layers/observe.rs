@@ -92,6 +92,7 @@ impl Middleware for Observe {
             ),
             None => tracing::info_span!("request", %id, method = method.as_str()),
         };
+
         let mut open = conn.map(|conn| conn.activity.begin_call());
         request.extensions_mut().insert(id);
         let inflight = self.metrics.inflight();
@@ -102,12 +103,14 @@ impl Middleware for Observe {
             since: Instant::now(),
             done: false,
         };
+
         let mut response = next.handle(request).instrument(span).await;
         if let Ok(mut value) = HeaderValue::from_str(&id.to_string()) {
             // Keeps a value that never repeats out of HTTP/2's header compression table.
             value.set_sensitive(true);
             response.headers_mut().insert(ID_HEADER, value);
         }
+
         // The HTTP API attaches the gRPC code as an extension, because the HTTP status is less
         // precise.
         let attached_code = response.extensions().get::<Code>().copied();
@@ -115,9 +118,11 @@ impl Middleware for Observe {
         if http_body::Body::is_end_stream(response.body()) {
             recorder.finish(head_code.unwrap_or(Code::Unknown));
         }
+
         if let Some(upgrade) = response.extensions().get::<Upgrade>() {
             upgrade.keep_open(open.take());
         }
+
         response.map(|inner| {
             Body::new(ObservedBody {
                 inner,
@@ -205,6 +210,7 @@ impl<O: Unpin> http_body::Body for ObservedBody<O> {
             }
             Poll::Pending => {}
         }
+
         polled
     }
 

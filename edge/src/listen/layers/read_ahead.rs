@@ -32,6 +32,7 @@ pub(super) fn read_ahead(body: Body, body_charge: BodyCharge, metrics: Arc<Metri
     // large.
     let (sender, mut queue) = mpsc::unbounded_channel();
     let backlog = watch::Sender::new(0);
+
     let task_backlog = backlog.clone();
     let task_charge = body_charge.clone();
     tokio::spawn(async move {
@@ -39,6 +40,7 @@ pub(super) fn read_ahead(body: Body, body_charge: BodyCharge, metrics: Arc<Metri
             let _ = sender.send(Err(status));
         }
     });
+
     let frames = futures_util::stream::poll_fn(move |cx| {
         // The queue can outlive the task, so the stream also holds the charge.
         let _charged = &body_charge;
@@ -65,6 +67,7 @@ async fn pump(
         if !body_charge.set_bytes(queued + window) {
             return Err(budget_exhausted(metrics, Applied::Maybe));
         }
+
         tokio::select! {
             () = queue.closed() => return Ok(()),
             _ = changes.changed() => {}

@@ -67,18 +67,21 @@ impl ReceiveBody {
     async fn receive(&self, network: ClientNetwork, body: Body) -> Result<Bytes, Status> {
         let arrived = AtomicUsize::new(0);
         let mut buffered = pin!(collect(body, &arrived));
+
         // Most bodies have already arrived, and so do not count against the limit on waiting
         // requests.
         let first = std::future::poll_fn(|cx| Poll::Ready(buffered.as_mut().poll(cx)));
         if let Poll::Ready(buffered) = first.await {
             return buffered;
         }
+
         let started = Instant::now();
         let signal = Arc::new(PreemptionSignal::default());
         let acquired =
             self.arriving
                 .acquire_preemptible(network, SlotClass::Common, signal.clone());
         let _slot = acquired.map_err(|_| self.overloaded())?;
+
         loop {
             let bytes = arrived.load(Ordering::Relaxed) as f64;
             let allowance = Duration::from_secs_f64(bytes / BODY_BYTES_PER_SECOND_MIN as f64);
@@ -90,6 +93,7 @@ impl ReceiveBody {
                 let reason = "DEADLINE_EXCEEDED";
                 return Err(error_status(code, reason, message, Applied::No));
             }
+
             tokio::select! {
                 biased;
                 buffered = &mut buffered => return buffered,
@@ -124,13 +128,16 @@ async fn collect(mut body: Body, arrived: &AtomicUsize) -> Result<Bytes, Status>
         let Ok(data) = frame.into_data() else {
             continue;
         };
+
         arrived.fetch_add(data.len(), Ordering::Relaxed);
         if buffered.is_empty() && body.is_end_stream() {
             return Ok(data);
         }
+
         // Copy, because a small slice would keep the connection's whole read buffer alive.
         buffered.extend_from_slice(&data);
     }
+
     Ok(buffered.freeze())
 }
 

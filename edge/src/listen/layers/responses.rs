@@ -131,6 +131,7 @@ impl MeteredBody {
             budget,
             call: Arc::new(call),
         };
+
         for _ in 0..PREFETCH_FRAMES {
             let next = std::future::poll_fn(|cx| Poll::Ready(metered.poll_inner(cx))).await;
             let Poll::Ready(Some(frame)) = next else {
@@ -142,6 +143,7 @@ impl MeteredBody {
             };
             metered.prefetched.push_back(frame);
         }
+
         Ok(metered)
     }
 

@@ -56,6 +56,7 @@ impl CloudDriver for AwsDriver {
                 }
             }
         };
+
         match result.await {
             Ok(values) => AwsOutcome::Done(values),
             Err(error) => failure(error),
@@ -94,6 +95,7 @@ impl AwsDriver {
                 found.map_err(timed_out)?.map_err(AwsError::NotSent)?
             }
         };
+
         let region = match account.region.as_str() {
             "" => self.credential_chain.region().await.unwrap_or_default(),
             region => region.to_owned(),
@@ -102,6 +104,7 @@ impl AwsDriver {
             "" => region.as_str(),
             sts_region => sts_region,
         };
+
         Ok(AwsSession {
             keys,
             iam: AwsEndpoint::iam(&region, &account.iam_endpoint),

@@ -115,12 +115,14 @@ fn sign(session: &AwsSession, action: &AwsAction) -> Result<(HttpsRequest, Deliv
         AwsService::Iam => ("iam", &session.iam, "2010-05-08"),
         AwsService::Sts => ("sts", &session.sts, "2011-06-15"),
     };
+
     let fixed = [("Action", action.name), ("Version", version)];
     let generated = action.random_parameter.0.as_ref();
     let generated = generated.map(|(name, value)| (*name, value.as_str()));
     let parameters = action.parameters.iter();
     let parameters = parameters.map(|(name, value)| (name.as_str(), value.as_str()));
     let body = encode_form(fixed.into_iter().chain(generated).chain(parameters));
+
     let mut headers = vec![(
         "content-type".to_owned(),
         Zeroizing::new(FORM_CONTENT_TYPE.to_owned()),
@@ -132,6 +134,7 @@ fn sign(session: &AwsSession, action: &AwsAction) -> Result<(HttpsRequest, Deliv
         body.as_bytes(),
     );
     headers.extend(signed.map_err(AwsError::NotSent)?);
+
     let request = HttpsRequest {
         method: "POST",
         url: endpoint.url.clone(),
@@ -139,6 +142,7 @@ fn sign(session: &AwsSession, action: &AwsAction) -> Result<(HttpsRequest, Deliv
         body: Zeroizing::new(body.as_bytes().to_vec()),
         ca_certs: session.ca_certs.clone(),
     };
+
     // Repeating a create action could create a duplicate, and AWS accepts an MFA code only once.
     let has_mfa_code = action
         .parameters

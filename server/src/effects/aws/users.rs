@@ -94,6 +94,7 @@ impl AwsDriver {
             Ok(session) => session,
             Err(error) => return (error.into(), ChangeOutcome::NoEffect),
         };
+
         let mut created = ChangeOutcome::NoEffect;
         let mut last_response = None::<AwsValues>;
         for action in &spec.actions {
@@ -101,6 +102,7 @@ impl AwsDriver {
                 let problem = "timed out creating the credential".to_owned();
                 return (CreationResult::Unreachable(problem), created);
             }
+
             let mut backoff = Backoff::new(AWS_NEW_USER_RETRIES, deadline);
             let result = loop {
                 let result = send_action(&session, action, deadline).await;
@@ -110,6 +112,7 @@ impl AwsDriver {
                     break result;
                 }
             };
+
             match result {
                 Ok(values) => (created, last_response) = (ChangeOutcome::Finished, Some(values)),
                 Err(error) => {
@@ -120,6 +123,7 @@ impl AwsDriver {
                 }
             }
         }
+
         let secrets = last_response.as_ref().and_then(spec.to_json);
         let secrets =
             secrets.map(|secrets| CreationResult::Done(Some(Zeroizing::new(secrets.into_bytes()))));
@@ -136,6 +140,7 @@ impl AwsDriver {
         let deletions: Vec<_> = users.iter().map(|user| self.revoke_user(user)).collect();
         let deletions = stream::iter(deletions).buffered(AWS_CONCURRENT_USER_DELETIONS);
         let deletions: Vec<_> = deletions.collect().await;
+
         let results = deletions.into_iter().map(|deletions| match deletions {
             Ok(()) => Ok(None),
             // An error that is not specific to this user must not count as a failed attempt to
@@ -143,6 +148,7 @@ impl AwsDriver {
             Err(error) if error.affects_all_requests() => Err(error.into_message()),
             Err(error) => Ok(Some(error.into_message())),
         });
+
         // Report only the users before the first account-wide error.
         let mut processed = Vec::with_capacity(users.len());
         for result in results {
@@ -152,6 +158,7 @@ impl AwsDriver {
                 Err(_) => break,
             }
         }
+
         Ok(processed)
     }
 
@@ -239,6 +246,7 @@ async fn remove_attachments(
             }
             found => found?,
         };
+
         for name in found.all(element) {
             let remove = match parameter {
                 "UserName" => user_action(remove),
@@ -251,6 +259,7 @@ async fn remove_attachments(
             }
         }
     }
+
     Ok(())
 }
 

@@ -73,11 +73,13 @@ impl RevocationWorker {
         // queue is checked again shortly after each wakeup.
         let mut rechecks: [Option<Duration>; 2] = [None; 2];
         let mut last_sweep = Instant::now();
+
         loop {
             if last_sweep.elapsed() >= SWEEP_INTERVAL {
                 last_sweep = Instant::now();
                 self.deps.credentials.sweep();
             }
+
             let next_due_in = match self.start_due_revocations().await {
                 Ok(next_due_in) => next_due_in,
                 Err(error) => {
@@ -88,6 +90,7 @@ impl RevocationWorker {
                     Some(Duration::from_millis(DATABASE_RETRY_MS_MIN))
                 }
             };
+
             let recheck = rechecks.iter_mut().find_map(Option::take);
             let wait = next_due_in.map_or(SLEEP_MAX, |next_due_in| next_due_in.min(SLEEP_MAX));
             let wait = recheck.map_or(wait, |recheck| recheck.min(wait));
@@ -122,9 +125,11 @@ impl RevocationWorker {
                 .await?;
             let keys = deps.state.keys.get().ok_or_else(Error::sealed)?;
             let view = View::new(&pinned.state, &keys.barrier);
+
             let unmounting = keys.cache.mounts.singleton(&view)?;
             let mut unmounting = unmounting.iter().flat_map(|mounts| mounts.iter());
             let unmounting = unmounting.any(|mount| mount.closing);
+
             let (due, next_due_in) = due_connections(
                 &view,
                 pinned.now,
@@ -133,15 +138,18 @@ impl RevocationWorker {
             )?;
             (due, next_due_in, unmounting)
         };
+
         for connection in due {
             self.busy_connections.push(connection);
             self.tasks.spawn(self.deps.clone().revoke_all(connection));
         }
+
         let finish_unmounts: TxnPlanner<'_> =
             &|context, random| Ok(mount::finish_unmounts(context, random)?);
         if unmounting && commit(&self.deps.state, finish_unmounts).await? {
             self.deps.credentials.progress.send_replace(());
         }
+
         Ok(next_due_in)
     }
 }
@@ -159,6 +167,7 @@ fn due_connections(
     let mut next_due_in = None::<Duration>;
     let mut previous_connection = None;
     let mut retries = Vec::new();
+
     while busy_connections.len() + due.len() < CREDENTIAL_CONNECTIONS_MAX {
         let Some(connection) = credential::next_connection(view, previous_connection.as_ref())?
         else {
@@ -168,6 +177,7 @@ fn due_connections(
         if busy_connections.contains(&connection) {
             continue;
         }
+
         let (rows, next_due_at) = credential::next_due(view, &connection, now, (None, 1))?;
         let wait = match (rows.is_empty(), outages.get(&connection)) {
             (false, None) => {
@@ -188,6 +198,7 @@ fn due_connections(
         };
         next_due_in = [next_due_in, wait].into_iter().flatten().min();
     }
+
     let busy_retries = busy_connections
         .iter()
         .filter(|busy_connections| outages.contains_key(busy_connections))
@@ -277,6 +288,7 @@ impl RevocationDeps {
         let Some(mut batch) = batch else {
             return Ok(false);
         };
+
         if !batch.to_revoke.is_empty() {
             let started_at = UnixMillis::new(self.state.node.cluster_time_ms());
             let errors = self.credentials.drivers.revoke(&batch.to_revoke).await?;
@@ -284,6 +296,7 @@ impl RevocationDeps {
                 *scan_cursor = Some(first_unprocessed);
             }
         }
+
         for (_, result) in &batch.results {
             if let RevocationResult::Failed(problem) = result {
                 tracing::warn!(
@@ -292,6 +305,7 @@ impl RevocationDeps {
                 );
             }
         }
+
         let results = batch.results;
         let local = batch.local;
         let record_results: TxnPlanner<'_> = &|context, random| {
@@ -301,6 +315,7 @@ impl RevocationDeps {
         };
         let committed = commit(&self.state, record_results);
         committed.await.map_err(|error| error.message)?;
+
         self.credentials.outages().remove(connection);
         self.credentials.progress.send_replace(());
         if batch.pause_after {
@@ -322,12 +337,14 @@ impl RevocationDeps {
         let view = View::new(&pinned.state, &keys.barrier);
         let ttl = self.state.ttl.load_full();
         let context = pinned.context(&view, &keys, &ttl, &(), None);
+
         let range = (scan_cursor.as_ref(), CREDENTIAL_REVOCATION_BATCH);
         let (rows, _) = credential::next_due(&view, connection, pinned.now, range)?;
         *scan_cursor = rows.last().cloned();
         if rows.is_empty() {
             return Ok(None);
         }
+
         let mut batch = RevocationBatch {
             pause_after: should_pause_after(&rows, pinned.now),
             ..RevocationBatch::default()
@@ -339,6 +356,7 @@ impl RevocationDeps {
                     .push((queued, RevocationResult::Revoked(pinned.now)));
                 continue;
             };
+
             match credential_revocation(context, &row.value) {
                 Ok(CredentialRevocation::Local(hook)) => batch.local.push((queued, hook)),
                 Ok(target) => {
@@ -351,6 +369,7 @@ impl RevocationDeps {
                 }
             }
         }
+
         Ok(Some(batch))
     }
 }

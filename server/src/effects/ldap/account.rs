@@ -26,6 +26,7 @@ pub(super) async fn add_usernames(
 ) -> Result<(), Failure> {
     let user = &account.user;
     let spelling = user.spelling(&call.user_attribute, &call.username);
+
     // With a DN that is derived from the username, no other name leads to the entry.
     if !call.user_search.is_subtree {
         // The directory may have matched a variant of the name in the DN.
@@ -37,17 +38,20 @@ pub(super) async fn add_usernames(
             .extend(name.or(first.map(|(_, value)| value)));
         return Ok(());
     }
+
     let mut names = call.possible_usernames(user);
     names.extend(spelling);
     if names.len() > LDAP_USERNAMES_MAX {
         let problem = format!("the user has more than {LDAP_USERNAMES_MAX} names");
         return Err(Failure::permanent(problem));
     }
+
     for name in names {
         if name == call.username {
             account.usernames.push(name.to_owned());
             continue;
         }
+
         let search = LdapSearch {
             filter: call.user_filter.render(&[(USERNAME, name)]),
             ..call.user_search.clone()
@@ -57,11 +61,13 @@ pub(super) async fn add_usernames(
             account.ambiguous_usernames.push(name.to_owned());
             continue;
         }
+
         Failure::check("the search under userdn", &result)?;
         if entries.iter().any(|entry| entry.dn == user.dn) {
             account.usernames.push(name.to_owned());
         }
     }
+
     Ok(())
 }
 
@@ -78,6 +84,7 @@ pub(super) async fn password_policies(
     {
         return Ok(Vec::new());
     }
+
     let search = match user.texts("pwdPolicySubentry").next() {
         Some(policy) => base_search(policy.to_owned()),
         None => {
@@ -95,6 +102,7 @@ pub(super) async fn password_policies(
             }
         }
     };
+
     let attributes = PASSWORD_POLICY_ATTRIBUTES;
     let count = LDAP_PASSWORD_POLICIES_MAX;
     let (policies, result) = connection.search(&search, attributes, 0, count).await?;

@@ -141,6 +141,7 @@ impl<'a> Connection<'a> {
         } else {
             Scope::Base
         };
+
         let mut ldap = self.ldap.clone();
         ldap.with_search_options(SearchOptions::new().deref(
             match self.server.dereference_aliases {
@@ -150,11 +151,13 @@ impl<'a> Connection<'a> {
                 _ => DerefAliases::Never,
             },
         ));
+
         let read = async {
             let base = &search.base;
             let filter = &search.filter;
             let stream = ldap.streaming_search_with(adapters, base, scope, filter, attributes);
             let mut stream = stream.await?;
+
             let mut entries = Vec::new();
             while entries.len() <= entries_max
                 && let Some(found) = stream.next().await?
@@ -164,6 +167,7 @@ impl<'a> Connection<'a> {
             }
             Ok((entries, stream.finish().await))
         };
+
         let result = timeout(self.server.request_timeout, read).await;
         result.map_err(|_| Failure::outage("a search timed out"))?
     }

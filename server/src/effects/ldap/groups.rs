@@ -37,6 +37,7 @@ pub(super) async fn find(
                 is_subtree: true,
                 filter: call.group_filter(filter, account),
             };
+
             let attributes = [attribute.as_str()];
             let found = connection.search(&search, &attributes, *page_size, LDAP_GROUPS_MAX);
             let (entries, result) = found.await?;

@@ -34,18 +34,22 @@ impl MessageReader {
         if message[0] != SEQUENCE {
             return Err(invalid("is not an LDAP message"));
         }
+
         message.resize(2 + length_bytes(message[1]), 0);
         stream.read_exact(&mut message[2..]).await?;
         let (_, length, _) = header(&message).ok_or_else(malformed)?;
+
         let size = length.saturating_add(message.len());
         self.bytes = self.bytes.saturating_add(size);
         if self.bytes > LDAP_RESPONSE_BYTES_MAX {
             return Err(invalid(&format!("exceeds {LDAP_RESPONSE_BYTES_MAX} bytes")));
         }
+
         stream.take(length as u64).read_to_end(&mut message).await?;
         if message.len() < size {
             return Err(ErrorKind::UnexpectedEof.into());
         }
+
         self.check(&message, LDAP_RESPONSE_DEPTH_MAX)?;
         Ok(message)
     }

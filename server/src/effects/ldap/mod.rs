@@ -53,14 +53,17 @@ impl LdapDriver {
         // Leave time to report an outage before the request's own deadline.
         let now = Instant::now();
         let deadline = now + deadline.saturating_duration_since(now).mul_f32(0.9);
+
         let mut urls: Vec<_> = call.server.urls.iter().collect();
         urls.sort_by_cached_key(|url| self.recent_outages().get(&url.to_string()).copied());
+
         for (index, url) in urls.iter().enumerate() {
             let attempt = Attempt::new(call);
             let started = Instant::now();
             // `ldap3` panics on some malformed responses.
             let run = AssertUnwindSafe(attempt.run(url, urls.len() - index, deadline));
             let mut run = pin!(run.catch_unwind());
+
             let result = tokio::select! {
                 biased;
                 () = abandoned.cancelled() => {
@@ -77,6 +80,7 @@ impl LdapDriver {
                 }
                 result = &mut run => result,
             };
+
             let failure = match result {
                 Ok(Ok(outcome)) => return outcome,
                 Ok(Err(failure)) => failure,
@@ -86,6 +90,7 @@ impl LdapDriver {
                 tracing::warn!(%url, problem = failure.problem, "LDAP request failed");
                 return LdapOutcome::Failed;
             }
+
             self.record_outage(url, &failure.problem);
             if attempt.is_bind_pending() {
                 return LdapOutcome::BindInterrupted;
@@ -93,6 +98,7 @@ impl LdapDriver {
                 break;
             }
         }
+
         LdapOutcome::Unreachable
     }
 
@@ -144,6 +150,7 @@ impl<'a> Attempt<'a> {
         let call = self.call;
         let now = Instant::now();
         let share = deadline.saturating_duration_since(now) / u32::try_from(replicas).unwrap_or(1);
+
         let connect = async {
             let mut connection = Connection::open(&call.server, url).await?;
             if call.server.service_account.is_some() {
@@ -157,6 +164,7 @@ impl<'a> Attempt<'a> {
         };
         let connected = timeout_at(now + share.min(call.server.connection_timeout), connect).await;
         let mut connection = connected.map_err(|_| Failure::outage("connecting timed out"))??;
+
         let outcome = timeout_at(deadline, self.look_up(&mut connection)).await;
         connection.close().await;
         outcome.map_err(|_| Failure::outage("the request's deadline has passed"))?
@@ -173,9 +181,11 @@ impl<'a> Attempt<'a> {
             );
             return Ok(LdapOutcome::Denied { exists: false });
         }
+
         let Some(user) = self.find_user(connection).await? else {
             return Ok(LdapOutcome::Denied { exists: false });
         };
+
         // A bind with a principal name that the entry lacks may have been to another account.
         let is_verified = call.bind_name.as_ref().is_some_and(|name| {
             !call.user_search.is_subtree || user.spelling("userPrincipalName", name).is_some()
@@ -187,15 +197,18 @@ impl<'a> Attempt<'a> {
         if call.is_lookup {
             return Ok(LdapOutcome::Found(account));
         }
+
         // Usernames must be confirmed with the rights of the user search. The user may see fewer
         // entries, and only a service account's rights are restored after the bind.
         let is_anonymous = call.server.service_account.is_none() && call.bind_name.is_none();
         if is_anonymous {
             account::add_usernames(connection, call, &mut account).await?;
         }
+
         if !is_verified && !self.bind_as_user(connection, &account.user.dn).await? {
             return Ok(LdapOutcome::Denied { exists: true });
         }
+
         if self.has_sent_password() {
             connection.bind_as_service().await?;
         } else {
@@ -205,6 +218,7 @@ impl<'a> Attempt<'a> {
         if !is_anonymous {
             account::add_usernames(connection, call, &mut account).await?;
         }
+
         if call.is_group_search_anonymous {
             let result = connection.bind("", "").await?;
             Failure::check("the anonymous bind", &result)?;
@@ -226,10 +240,12 @@ impl<'a> Attempt<'a> {
         if name.is_empty() || password.is_empty() {
             return Ok(false);
         }
+
         self.has_sent_password.store(true, Ordering::Relaxed);
         self.is_bind_pending.store(true, Ordering::Relaxed);
         let result = connection.bind(name, password).await?;
         self.is_bind_pending.store(false, Ordering::Relaxed);
+
         if USER_REJECTED.contains(&result.rc) {
             let code = result.rc;
             let message = result.text;
@@ -240,6 +256,7 @@ impl<'a> Attempt<'a> {
             );
             return Ok(false);
         }
+
         Failure::check("the user's bind", &result).map(|()| true)
     }
 
@@ -249,6 +266,7 @@ impl<'a> Attempt<'a> {
         let search = &self.call.user_search;
         let attributes = call.user_attributes();
         let (mut entries, result) = connection.search(search, &attributes, 0, 1).await?;
+
         let is_missing = result.rc == NO_SUCH_OBJECT && !search.is_subtree;
         if entries.len() > 1 {
             tracing::warn!("LDAP login denied: userfilter matches more than one entry");
@@ -256,6 +274,7 @@ impl<'a> Attempt<'a> {
         } else if !is_missing {
             Failure::check("the search under userdn", &result)?;
         }
+
         let user = entries.pop().filter(|user| user.mentions(&call.username));
         if user.is_none() && self.has_sent_password() {
             tracing::warn!(
@@ -269,6 +288,7 @@ impl<'a> Attempt<'a> {
                 "LDAP user not found: no entry under userdn matches userfilter and the username"
             );
         }
+
         Ok(user)
     }
 }

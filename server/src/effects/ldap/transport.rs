@@ -44,6 +44,7 @@ pub(super) async fn open(
 ) -> Result<(std::os::unix::net::UnixStream, AbortOnDropHandle<()>), Failure> {
     let tls = (url.is_tls || server.start_tls).then(|| tls_config(server));
     let tls = tls.transpose().map_err(Failure::permanent)?;
+
     let mut socket = connect(url).await?;
     let remote = match tls {
         None => Either::Left(socket),
@@ -56,6 +57,7 @@ pub(super) async fn open(
             Either::Right(connector.connect(name, socket).await?)
         }
     };
+
     let (local, for_ldap3) = UnixStream::pair()?;
     let url = url.to_string();
     let task = tokio::spawn(async move {
@@ -67,6 +69,7 @@ pub(super) async fn open(
         }
     });
     let task = AbortOnDropHandle::new(task);
+
     Ok((for_ldap3.into_std()?, task))
 }
 

@@ -55,6 +55,7 @@ pub(super) async fn open(
         .prefer_socket(false)
         .tcp_keepalive(Some(TCP_KEEPALIVE))
         .enable_cleartext_plugin(dsn.allows_cleartext_passwords);
+
     let (host, port) = match &dsn.address {
         Address::Tcp { host, port } => (host, *port),
         Address::Unix(path) => {
@@ -62,6 +63,7 @@ pub(super) async fn open(
         }
     };
     options = options.tcp_port(port);
+
     // As in Vault, certificates in the connection's fields override the `tls` parameter.
     let has_certificates =
         !server.ca_certificates.is_empty() || !server.certificate.expose().is_empty();
@@ -70,6 +72,7 @@ pub(super) async fn open(
              another name, tls_server_name, or turn TLS off with tls=false";
         return Err(problem.to_owned().into());
     }
+
     if dsn.tls == TlsMode::Verify || has_certificates {
         let tls = match cache.tls.get() {
             Some(tls) => tls,
@@ -80,6 +83,7 @@ pub(super) async fn open(
         };
         options = options.ssl_opts(tls.clone());
     }
+
     let addresses = resolve(host, deadline.min(Instant::now() + dsn.timeout)).await?;
     let mut failure: SessionError = "link-local and cloud metadata addresses are blocked"
         .to_owned()
@@ -98,11 +102,13 @@ pub(super) async fn open(
             Err(_) if failure.code().is_some() => {}
             Err(error) => failure = error,
         }
+
         if Instant::now() >= deadline {
             cache.ip.store(index + 1, Relaxed);
             break;
         }
     }
+
     Err(failure)
 }
 
@@ -141,6 +147,7 @@ fn tls_options(server: &DatabaseServer, host: &str) -> Result<SslOpts, String> {
         let roots = roots.filter(|roots| !roots.is_empty() && roots.iter().all(is_valid));
         roots.ok_or("tls_ca: expected certificates in PEM")?
     };
+
     let name = match server.tls_server_name.as_str() {
         "" => host,
         name => name,
@@ -199,6 +206,7 @@ async fn log_in(options: OptsBuilder, deadline: Instant) -> Result<Session, Sess
     let mut task = JoinSet::new();
     task.spawn(Conn::new(options));
     let joined = timeout_at(deadline, task.join_next()).await;
+
     let problem = match joined.map_err(|_| TIMED_OUT.to_owned())? {
         Some(Ok(Ok(connection))) => return Ok(Session::new(connection)),
         Some(Ok(Err(Error::Driver(DriverError::NoClientSslFlagFromServer)))) => {

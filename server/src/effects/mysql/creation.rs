@@ -40,6 +40,7 @@ pub(super) async fn create(
 ) -> (DatabaseOutcome, ChangeOutcome) {
     let name = user.name.as_str();
     let hosts = CreatedHosts::from_statements(&user.templates, session);
+
     let prepared = async {
         session
             .lock_user((server, name), IfLocked::Fail, deadline)
@@ -49,12 +50,14 @@ pub(super) async fn create(
     if let Err(error) = prepared.await {
         return (error.into(), ChangeOutcome::NoEffect);
     }
+
     if !is_in_time() {
         return (
             DatabaseOutcome::Unreachable(TOO_LATE.to_owned()),
             ChangeOutcome::NoEffect,
         );
     }
+
     let created = async {
         script::run_all(session, user, deadline).await?;
         let created = check_revocable(session, name, &hosts, deadline).await?;
@@ -66,6 +69,7 @@ pub(super) async fn create(
         )
         .await
     };
+
     match created.await {
         Ok(()) => (DatabaseOutcome::Done, ChangeOutcome::Finished),
         Err(error @ SessionError::ConnectionLost(_)) => (error.into(), ChangeOutcome::Interrupted),

@@ -75,6 +75,7 @@ impl<'a> Dsn<'a> {
         {
             return Err(format!("the URL must not have a scheme; {FORMAT}"));
         }
+
         // The password and a socket's path may contain `/`, and the password also `@`.
         let (server, rest) = url
             .rsplit_once('/')
@@ -86,6 +87,7 @@ impl<'a> Dsn<'a> {
             text => text,
         };
         let (database, parameters) = rest.split_once('?').unwrap_or((rest, ""));
+
         let mut dsn = Self {
             user: or_placeholder(user, "{{username}}"),
             password: or_placeholder(password, "{{password}}"),
@@ -96,6 +98,7 @@ impl<'a> Dsn<'a> {
             allows_cleartext_passwords: false,
             variables: Vec::new(),
         };
+
         // Go's driver skips a parameter without `=`. Writing such a URL returns a warning.
         for (name, value) in parameters
             .split('&')
@@ -107,6 +110,7 @@ impl<'a> Dsn<'a> {
             let applied = decode(&value.replace('+', " ")).and_then(|value| dsn.set(name, &value));
             applied.map_err(|problem| format!("parameter {name}: {problem}"))?;
         }
+
         Ok(dsn)
     }
 
@@ -139,6 +143,7 @@ impl<'a> Dsn<'a> {
             _ if value.contains(';') => return Err("must not contain ;".to_owned()),
             _ => self.variables.push(format!("{name} = {value}")),
         }
+
         Ok(())
     }
 }
@@ -146,6 +151,7 @@ impl<'a> Dsn<'a> {
 fn parse_address(text: &str) -> Result<Address, String> {
     let invalid =
         || format!("the URL's address is invalid; {FORMAT}, with any / in a parameter as %2F");
+
     let (protocol, address) = match text.split_once('(') {
         Some((protocol, rest)) => (protocol, rest.strip_suffix(')').ok_or_else(invalid)?),
         None => (text, ""),
@@ -166,6 +172,7 @@ fn parse_address(text: &str) -> Result<Address, String> {
         },
         _ => return Err(invalid()),
     };
+
     if host.contains(',') || address.contains(',') {
         return Err("the URL must name only one host".to_owned());
     }

@@ -62,6 +62,7 @@ pub(super) async fn add(
                 accounts::quote(name, host)
             )
         };
+
         match session.run(&sql, deadline).await {
             Err(SessionError::Rejected(Some(code::SYNTAX_ERROR), _)) => {}
             Err(SessionError::Rejected(_, problem)) => tracing::warn!(
@@ -71,6 +72,7 @@ pub(super) async fn add(
             result => drop(result?),
         }
     }
+
     Ok(())
 }
 
@@ -101,6 +103,7 @@ pub(super) async fn remove(
             }
             roles => roles?,
         };
+
         let roles = roles.into_iter().flatten();
         statements.extend(roles.map(|role| format!("DROP ROLE `{}`", role.replace('`', "``"))));
     } else if !kept_hosts.is_empty() {
@@ -109,12 +112,14 @@ pub(super) async fn remove(
             r#"ALTER USER {kept} ATTRIBUTE '{{"tenure": null}}'"#
         ));
     }
+
     for sql in statements {
         match session.run(&sql, deadline).await {
             Err(error) if error.code() == Some(code::SYNTAX_ERROR) => {}
             result => drop(result?),
         }
     }
+
     Ok(())
 }
 
@@ -130,6 +135,7 @@ pub(super) async fn list(
         "JSON_UNQUOTE(JSON_EXTRACT(User_attributes, '$.metadata.tenure'))"
     };
     let query = format!("SELECT User, Host, {markers} FROM mysql.user");
+
     match session.run(&query, deadline).await {
         Ok(rows) => Ok(marked_accounts(&rows, &prefix(cluster, connection))),
         Err(error) if error.is_one_of(&code::ACCESS_DENIED) => Err(error.map_message(|_| {

@@ -161,6 +161,7 @@ impl DatabaseDriver for MysqlDriver {
         let pool = self.pools.get(server);
         let statement_timeout = Duration::from_millis(DATABASE_STATEMENT_MS_MAX);
         let stop_at = Instant::now() + 2 * statement_timeout;
+
         let mut results = Vec::with_capacity(users.len());
         for user in users {
             // One statement timeout to wait for the lock, and two for the work.
@@ -170,6 +171,7 @@ impl DatabaseDriver for MysqlDriver {
                 Err(problem) if results.is_empty() => return Err(problem),
                 Err(_) => break,
             };
+
             let result = revocation::revoke(&mut pooled.session, server, user, deadline).await;
             match result {
                 Ok(()) => check_in(&pool, pooled, deadline).await,
@@ -178,10 +180,12 @@ impl DatabaseDriver for MysqlDriver {
                 Err(_) => drop(pooled),
             }
             results.push(result.err().map(SessionError::into_message));
+
             if Instant::now() >= stop_at {
                 break;
             }
         }
+
         Ok(results)
     }
 
@@ -228,6 +232,7 @@ impl DatabaseDriver for MysqlDriver {
         // After a failure the session is closed, as in `drop_users`.
         let accounts = accounts.await.map_err(SessionError::into_message)?;
         check_in(&pool, pooled, deadline).await;
+
         let mut users = BTreeMap::<_, Vec<_>>::new();
         for (name, host) in accounts
             .into_iter()

@@ -33,6 +33,7 @@ pub(super) async fn revoke(
     session
         .lock_user((server, name), IfLocked::KillHolder, deadline)
         .await?;
+
     let created = match user.hosts.as_slice() {
         [] => CreatedHosts::from_statements(&user.creation, session),
         hosts => CreatedHosts::from_hosts(hosts),
@@ -47,12 +48,14 @@ pub(super) async fn revoke(
             accounts::quote_all(name, &others, "")
         )));
     }
+
     // Servers before MySQL 5.7 and MariaDB 10.4 cannot lock accounts, and the user's own sessions
     // can block the statement. A failure is tolerated, because the later steps close the sessions
     // and then drop or lock the accounts.
     let is_locked = accounts::lock(session, name, &hosts, deadline)
         .await
         .is_ok();
+
     let revoked = async {
         close_sessions(session, name, &hosts, deadline).await?;
         let kept = if user.templates.is_empty() {
@@ -61,11 +64,13 @@ pub(super) async fn revoke(
         } else {
             run_statements(session, user, (&created, &hosts), deadline).await?
         };
+
         // Close sessions again: a login that was in progress when the account was locked may have
         // completed since.
         close_sessions(session, name, &[], deadline).await?;
         marker::remove(session, &server.connection, (name, &kept), deadline).await
     };
+
     revoked.await.map_err(|error| {
         if is_locked {
             error
@@ -90,6 +95,7 @@ async fn run_statements(
         sends_plaintext_password: false,
         ttl: None,
     };
+
     let statements = script::split(&user.templates, session.has_backslash_escapes);
     let may_be_uncreated = hosts.is_empty() && !user.is_retry;
     for (index, statement) in statements.iter().enumerate() {
@@ -99,8 +105,10 @@ async fn run_statements(
         }
     }
     script::commit(session, deadline).await?;
+
     let mut remaining = created.find_accounts(session, &user.name, deadline).await?;
     remaining.retain(|host| hosts.contains(host));
+
     // Statements that drop the user may name the wrong host, or only one of several.
     if statements
         .iter()
@@ -109,6 +117,7 @@ async fn run_statements(
         accounts::remove(session, &user.name, &remaining, deadline).await?;
         return Ok(Vec::new());
     }
+
     accounts::lock(session, &user.name, &remaining, deadline).await?;
     Ok(remaining)
 }
@@ -157,6 +166,7 @@ async fn close_sessions(
             result => return result,
         },
     }
+
     let closed = kill_sessions_as_user(session, name, hosts, deadline).await;
     closed.map_err(|error| {
         error.map_message(|problem| {
@@ -211,6 +221,7 @@ async fn kill_sessions(
     );
     let give_up_at = Instant::now() + Duration::from_millis(DATABASE_SESSION_EXIT_MS_MAX);
     let mut problem = "the user's sessions have not exited yet".to_owned();
+
     loop {
         let is_last_check = Instant::now() >= give_up_at;
         let rows = session.run(&query, deadline).await?;
@@ -220,12 +231,14 @@ async fn kill_sessions(
             _ => None,
         });
         let ids: Vec<u64> = ids.collect();
+
         if ids.is_empty() {
             return Ok(());
         }
         if is_last_check {
             return Err(problem.into());
         }
+
         for id in ids {
             match session.kill(id, deadline).await {
                 Err(error)
@@ -236,6 +249,7 @@ async fn kill_sessions(
                 result => result?,
             }
         }
+
         sleep(Duration::from_millis(DATABASE_SESSION_EXIT_POLL_MS)).await;
     }
 }

@@ -46,6 +46,7 @@ async fn prepare(
     let mut user = update.statements().clone();
     let admin = session.value("SELECT CURRENT_USER()", deadline).await?;
     let (admin_name, admin_host) = admin.rsplit_once('@').unwrap_or((admin.as_str(), "%"));
+
     let (name, hosts) = match update {
         PasswordUpdate::StaticRole(_) if user.name == admin_name => {
             let problem = "this is the user of the connection: rotate-root changes its password";
@@ -68,6 +69,7 @@ async fn prepare(
             ("{{name}}", hosts.unwrap_or_else(|| vec!["%".to_owned()]))
         }
     };
+
     let accounts = accounts::quote_all(name, &hosts, " IDENTIFIED BY '{{password}}'");
     user.templates.push(format!("ALTER USER {accounts}"));
     Ok(user)
@@ -85,6 +87,7 @@ async fn run(
         let problem = "the rotation statements do not contain {{password}}".to_owned();
         return (DatabaseOutcome::Refused(problem), ChangeOutcome::NoEffect);
     }
+
     let mut is_set = false;
     let mut may_be_set = false;
     let result = async {
@@ -98,6 +101,7 @@ async fn run(
         }
         script::commit(session, deadline).await
     };
+
     match result.await {
         Ok(()) => (DatabaseOutcome::Done, ChangeOutcome::Finished),
         Err(SessionError::Rejected(_, problem)) if is_set => (

@@ -28,6 +28,7 @@ fn token_length(sql: &str, has_backslash_escapes: bool) -> usize {
         let found = sql[from..].find(end);
         found.map_or(sql.len(), |index| from + index + end.len())
     };
+
     match sql.as_bytes() {
         [b'/', b'*', ..] => until("*/", 2),
         [b'#', ..] | [b'-', b'-', b' ' | b'\t' | b'\r' | b'\n', ..] => until("\n", 1),
@@ -117,6 +118,7 @@ impl Statement<'_> {
         let creates_user = self.starts_with(&["create user", "create or replace user", "grant"]);
         let is_padding = |c: char| c == ' ' || c == '\\' || QUOTES.contains(&c);
         let is_end = |c: char| is_padding(c) || c == ',';
+
         let hosts = text.split("{{name}}").skip(1).filter_map(|after| {
             let rest = after.trim_start_matches(is_padding);
             let Some(host) = rest.strip_prefix('@') else {
@@ -125,6 +127,7 @@ impl Statement<'_> {
                 let is_account = is_account && !rest.starts_with('.');
                 return (creates_user && is_account).then_some("%");
             };
+
             let host = host.trim_start_matches([' ', '\\']);
             let host = host.strip_prefix(QUOTES).unwrap_or(host);
             // A backslash within a host escapes a wildcard, and one at its end escapes the quote.
@@ -160,6 +163,7 @@ impl Statement<'_> {
         if !password.contains(QUOTES) && !password.contains('\\') {
             return Ok(Zeroizing::new(password.to_owned()));
         }
+
         for quote in ["'", "\""] {
             let literal = [quote, PASSWORD, quote].concat();
             if self
@@ -178,6 +182,7 @@ impl Statement<'_> {
                 return Ok(Zeroizing::new(escaped.replace(quote, &quote.repeat(2))));
             }
         }
+
         Err(
             "the password contains a quote or a backslash, so '{{password}}' must be a string of \
              its own; change the statement or the password policy"

@@ -245,6 +245,7 @@ impl Session {
         let name = format!("tenure:{hash:.40}");
         let get_lock = format!("SELECT GET_LOCK('{name}', {LOCK_WAIT_SECONDS})");
         let find_holder = format!("SELECT IS_USED_LOCK('{name}')");
+
         self.lock = Some(name);
         let mut is_locked = self.value(&get_lock, deadline).await? == "1";
         if !is_locked && if_locked == IfLocked::KillHolder {
@@ -253,6 +254,7 @@ impl Session {
             }
             is_locked = self.value(&get_lock, deadline).await? == "1";
         }
+
         if is_locked {
             Ok(())
         } else {

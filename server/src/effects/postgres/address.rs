@@ -170,6 +170,7 @@ impl Address {
         };
         address.config.user(username);
         address.config.application_name("tenure");
+
         let mut lists = HostLists::default();
         let mut options = Vec::new();
         // The last value of a parameter applies, and an empty value selects the default.
@@ -184,6 +185,7 @@ impl Address {
             };
         }
         parameters.retain(|key, value| !value.is_empty() || key == "search_path");
+
         for (key, value) in parameters {
             let text = String::from_utf8_lossy(&value);
             let list = text.split(',').map(str::to_owned);
@@ -197,12 +199,14 @@ impl Address {
                 key => options.extend(address.apply_parameter(key, &text)?),
             }
         }
+
         if address.tls_versions.is_empty() {
             return Err("ssl_min_protocol_version exceeds ssl_max_protocol_version".to_owned());
         }
         if !options.is_empty() {
             address.config.options(options.join(" "));
         }
+
         address.hosts = lists.into_hosts()?;
         Ok(address)
     }
@@ -274,6 +278,7 @@ impl Address {
             _ if IGNORED_TUNING_PARAMETERS.contains(&key) => {}
             _ => return server_setting(key, value).map(Some),
         }
+
         Ok(None)
     }
 
@@ -323,22 +328,26 @@ impl HostLists {
         if !self.ips.is_empty() && !self.names.is_empty() && self.ips.len() != self.names.len() {
             return Err("hostaddr must have one value for each host".to_owned());
         }
+
         let host = |index: usize| {
             let port = match self.ports.get(index).or(self.ports.first()) {
                 Some(port) if !port.is_empty() => port.parse().map_err(|_| "invalid port")?,
                 _ => DEFAULT_PORT,
             };
+
             let ip_text = self.ips.get(index).filter(|ip| !ip.is_empty());
             let ip = ip_text.map(|ip| ip.parse()).transpose();
             let ip = ip.map_err(|_| "hostaddr must be an IP address")?;
             let name = self.names.get(index).filter(|name| !name.is_empty());
             let name = name.or(ip_text).cloned().ok_or("a host is empty")?;
+
             Ok(if ip.is_none() && name.starts_with('/') {
                 Host::Unix(PathBuf::from(name).join(format!(".s.PGSQL.{port}")))
             } else {
                 Host::Tcp { name, ip, port }
             })
         };
+
         (0..count).map(host).collect()
     }
 }

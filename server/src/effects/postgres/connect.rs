@@ -118,6 +118,7 @@ pub(super) async fn open(
         address: &address,
         tls,
     };
+
     let mut failures = LoginError::default();
     for host in from_cursor(&address.hosts, &cursor.host) {
         let endpoints = match connector.resolve(host).await {
@@ -134,6 +135,7 @@ pub(super) async fn open(
             }
         }
     }
+
     // After an outage of all hosts, their configured order applies again.
     cursor.host.store(0, Ordering::Relaxed);
     Err(failures)
@@ -186,6 +188,7 @@ impl Connector<'_> {
                 )
             }
         };
+
         let allowed = addresses
             .into_iter()
             .filter(|addresses| is_allowed_address(addresses.ip()));
@@ -250,6 +253,7 @@ impl Connector<'_> {
                 (Either::Right(stream), None)
             }
         };
+
         let login_error = |error: tokio_postgres::Error| LoginError {
             problem: describe_error(&error),
             is_wrong_password: error.code() == Some(&SqlState::INVALID_PASSWORD),
@@ -259,6 +263,7 @@ impl Connector<'_> {
                 .is_some_and(|code| code.code().starts_with("28")),
             is_read_only: false,
         };
+
         let mut config = self.address.with_password(password.expose());
         let Some((tls, name)) = tls else {
             config.ssl_mode(SslMode::Disable);
@@ -269,6 +274,7 @@ impl Connector<'_> {
             let task = tokio::spawn(async move { drop(connection.await) });
             return Ok(Session::new(client, task));
         };
+
         config.ssl_mode(SslMode::Require);
         let mut tls = MakeRustlsConnect::new(tls);
         let tls = MakeTlsConnect::<Stream>::make_tls_connect(&mut tls, name);

@@ -26,10 +26,12 @@ pub(super) async fn check_new_user(
     if groups.is_empty() {
         return Ok(());
     }
+
     let denial = match timeout_at(deadline, connect::open(server, &cursor)).await {
         Ok(Err(error)) if error.is_denied => error.problem,
         _ => return Ok(()),
     };
+
     // Use the default revocation, because the role's own statements might keep the user and its
     // memberships.
     let user = DatabaseUserRevocation {
@@ -47,6 +49,7 @@ pub(super) async fn check_new_user(
             format!("drop the user {name:?} as a superuser ({problem})")
         }
     };
+
     Err(SessionError::Rejected(format!(
         "creating the user made the admin a member of {}, and the admin could no longer log in; \
          {outcome}. Create and revoke such users through SECURITY DEFINER functions. The login \

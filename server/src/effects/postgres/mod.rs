@@ -124,6 +124,7 @@ impl DatabaseDriver for PostgresDriver {
                 );
             }
         };
+
         let marker = statements::user_marker(cluster, &server.connection, Some(lease));
         let session = &mut pooled.session;
         let mut result = session
@@ -134,6 +135,7 @@ impl DatabaseDriver for PostgresDriver {
             result = lockout::check_new_user(session, login, &user.name, deadline).await;
         }
         pool.release(pooled.session);
+
         match result {
             Ok(()) => (DatabaseOutcome::Done, ChangeOutcome::Finished),
             Err(SessionError::ConnectionLost(problem)) => (
@@ -216,11 +218,13 @@ impl DatabaseDriver for PostgresDriver {
                 );
             }
         };
+
         let result = pooled
             .session
             .rotate_password(user, is_in_time, deadline)
             .await;
         pool.release(pooled.session);
+
         match result {
             Ok(()) => (DatabaseOutcome::Done, ChangeOutcome::Finished),
             Err(SessionError::ConnectionLost(problem)) => (
@@ -245,6 +249,7 @@ impl DatabaseDriver for PostgresDriver {
     ) -> Result<Vec<Option<String>>, String> {
         let pool = self.pools.get(server);
         let stop_at = Instant::now() + Duration::from_millis(2 * DATABASE_STATEMENT_MS_MAX);
+
         // One failure rolls back the whole batch, so the users are then revoked one by one.
         let mut error_after_commit = None;
         if users.len() > 1 {
@@ -255,6 +260,7 @@ impl DatabaseDriver for PostgresDriver {
                 }
             }
         }
+
         let mut results = Vec::with_capacity(users.len());
         for user in users {
             let user = DatabaseUserRevocation {
@@ -268,16 +274,19 @@ impl DatabaseDriver for PostgresDriver {
                 }
                 Err(_) => break,
             }
+
             if Instant::now() >= stop_at {
                 break;
             }
         }
+
         // The batch may already have dropped the users that the loop did not reach. Report its
         // error for them, so that their next attempt counts as a retry and checks for sessions that
         // are still open.
         if error_after_commit.is_some() {
             results.resize(users.len(), error_after_commit);
         }
+
         Ok(results)
     }
 

@@ -52,6 +52,7 @@ pub(super) async fn revoke(
         deadline,
         is_committed: false,
     };
+
     // This runs without the advisory lock, so that no holder of the lock can extend a user's
     // access.
     if let Err(error) = revocation.lock_out().await
@@ -59,8 +60,10 @@ pub(super) async fn revoke(
     {
         return Ok(Some(revocation.describe_failure(error).await));
     }
+
     let waited = revocation.run(&script::advisory_lock_sql()).await;
     waited.map_err(SessionError::into_message)?;
+
     revocation.session.revocations_attempted += users.len();
     match revocation.remove_users().await {
         Ok(()) => Ok(None),
@@ -125,11 +128,13 @@ impl Revocation<'_> {
         )
         .await?;
         self.run(&finish_logins_sql(self.users)).await?;
+
         // Sessions are found by OID, because they lose their user name when the user is dropped.
         let oids = self.role_column("oid").await?;
         if oids.len() < self.users.len() {
             return self.check_missing().await;
         }
+
         let user_condition = format!("usesysid = ANY ({})", array("oid", &oids));
         // If the admin may not terminate the sessions, continue if every user has revocation
         // statements: they may call a function that has the necessary privileges.
@@ -141,10 +146,12 @@ impl Revocation<'_> {
             Err(SessionError::Rejected(_)) if has_statements => {}
             closed => closed?,
         }
+
         let removed = self.run(&remove_users_sql(self.users)).await;
         // A connection can break after the commit.
         self.is_committed = matches!(removed, Ok(()) | Err(SessionError::ConnectionLost(_)));
         removed?;
+
         self.close_sessions(&user_condition, Wait::Always).await
     }
 
@@ -154,6 +161,7 @@ impl Revocation<'_> {
         let [user] = self.users else {
             return Err(SessionError::Rejected("a user does not exist".to_owned()));
         };
+
         let name = array("text", [&user.name]);
         let query = format!(
             "SELECT rolname FROM pg_roles WHERE lower(rolname::text) = lower(({name})[1]) LIMIT 1"
@@ -165,9 +173,11 @@ impl Revocation<'_> {
                 user.name
             )));
         }
+
         if !user.is_retry {
             return Ok(());
         }
+
         // The earlier, failed attempt may have dropped the user and left its sessions. They are
         // indistinguishable from the sessions of other dropped users, so they are reported but not
         // terminated.
@@ -191,6 +201,7 @@ impl Revocation<'_> {
     async fn close_sessions(&mut self, condition: &str, wait: Wait) -> Result<(), SessionError> {
         let give_up_at = Instant::now() + Duration::from_millis(DATABASE_SESSION_EXIT_MS_MAX);
         let mut denied = None;
+
         loop {
             let pids = self.session_pids(condition).await?;
             if pids.is_empty() {
@@ -200,6 +211,7 @@ impl Revocation<'_> {
                 let reason = denied.as_deref().unwrap_or("they did not exit in time");
                 return Err(sessions_remain_error(&pids, reason));
             }
+
             if denied.is_none() {
                 match self.run(&terminate_sessions_sql(&pids)).await {
                     Err(SessionError::Rejected(reason)) => denied = Some(reason),
@@ -285,6 +297,7 @@ fn remove_users_sql(users: &[DatabaseUserRevocation]) -> String {
         &[array_variable("names", "name", names(users))],
         "DECLARE target name; BEGIN FOREACH target IN ARRAY names LOOP\n-- include join.sql\nEND LOOP; END;",
     )];
+
     let (default_users, custom_users): (Vec<_>, Vec<_>) =
         users.iter().partition(|user| user.templates.is_empty());
     if !default_users.is_empty() {
@@ -304,6 +317,7 @@ fn remove_users_sql(users: &[DatabaseUserRevocation]) -> String {
             format!("DROP ROLE {identifiers};\n"),
         ]);
     }
+
     for user in custom_users {
         for statement in &user.templates {
             let statement = fill_user_name(&without_commit(statement), &user.name);
@@ -317,7 +331,9 @@ RAISE EXCEPTION 'revocation_statements must drop the user or set NOLOGIN'; END I
         );
         steps.push(format!("RESET ROLE;\n{check}"));
     }
+
     steps.push(do_block(&[], include_str!("sql/leave.sql")));
+
     // Limits the next statement to the rest of the transaction's time.
     let limit_statement_sql = do_block(
         &[],
@@ -326,6 +342,7 @@ RAISE EXCEPTION 'revocation_statements must drop the user or set NOLOGIN'; END I
              extract(epoch FROM clock_timestamp() - statement_timestamp()))::int::text, true);"
         ),
     );
+
     let mut sql = script::advisory_lock_sql();
     sql.push_str(&format!(
         "SET LOCAL lock_timeout = {DATABASE_TABLE_WAIT_MS_MAX};\n"

@@ -33,11 +33,13 @@ pub(super) fn do_block(variables: &[String], script: &str) -> String {
     for (name, included) in INCLUDES {
         script = script.replace(&format!("-- include {name}"), included);
     }
+
     let lines = script.lines().map(str::trim);
     let lines: Vec<_> = lines
         .filter(|line| !line.is_empty() && !line.starts_with("--"))
         .collect();
     let script = lines.join("\n");
+
     let variables = variables.concat();
     let body = format!(
         "DECLARE original_path pg_catalog.text := pg_catalog.current_setting('search_path');
@@ -46,6 +48,7 @@ DECLARE {variables}BEGIN
 {script}
 END; PERFORM set_config('search_path', original_path, true); END "
     );
+
     let mut tag = "$tenure$".to_owned();
     while body.contains(&tag) {
         tag.insert(1, '_');

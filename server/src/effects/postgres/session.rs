@@ -136,8 +136,10 @@ impl Session {
             "SET LOCAL statement_timeout = {DATABASE_STATEMENT_MS_MAX}; \
              SET LOCAL search_path = pg_catalog, pg_temp; {query}"
         );
+
         self.is_busy = true;
         let result = timeout_at(deadline, self.client.simple_query(&query)).await;
+
         let rows = self
             .finish_statement(result)?
             .into_iter()
@@ -260,6 +262,7 @@ impl Session {
         let Ok(result) = result else {
             return Err(SessionError::ConnectionLost(TIMED_OUT.to_owned()));
         };
+
         self.is_busy = false;
         result.map_err(|error| {
             let problem = describe_error(&error);
@@ -294,6 +297,7 @@ pub(super) fn describe_error(error: &tokio_postgres::Error) -> String {
             None => error.message().to_owned(),
         };
     }
+
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
@@ -303,6 +307,7 @@ pub(super) fn describe_error(error: &tokio_postgres::Error) -> String {
         }
         source = cause.source();
     }
+
     if let Some((_, hint)) = TLS_HINTS.iter().find(|(cause, _)| text.contains(cause)) {
         text = format!("{text}; {hint}");
     }

@@ -66,6 +66,7 @@ pub(super) fn create_user_sql(
         "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
 RAISE EXCEPTION '{USER_EXISTS}' USING ERRCODE = '{USER_EXISTS_CODE}'; END IF;"
     );
+
     let mark_user = execute_if_permitted(
         "format('COMMENT ON ROLE %I IS %L', username,
 concat_ws(' ', shobj_description((SELECT oid FROM pg_roles WHERE rolname = username), 'pg_authid'), mark))",
@@ -75,6 +76,7 @@ concat_ws(' ', shobj_description((SELECT oid FROM pg_roles WHERE rolname = usern
 RAISE EXCEPTION 'the statements created no user with exactly the given name: put it in double quotes'; END IF;
 {mark_user}"
     );
+
     let parts: [&str; 6] = [
         &advisory_lock_sql(),
         SET_TRANSACTION_FLAG,
@@ -217,6 +219,7 @@ fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
         }
     });
     let expiry = statements.ttl.map(expiry_by_local_clock);
+
     let mut uses_expiry = false;
     for statement in &statements.templates {
         let statement = without_commit(statement);
@@ -228,10 +231,12 @@ fn fill_placeholders(statements: &Statements) -> Zeroizing<String> {
         if let Some(password) = &password {
             *rendered = rendered.replace("{{password}}", password);
         }
+
         sql.push_str(&rendered);
         // The line break ends a trailing comment.
         sql.push_str("\n;\n");
     }
+
     if let Some((ttl, expiry)) = statements.ttl.zip(expiry).filter(|_| uses_expiry) {
         sql.push_str(&correct_expiry_sql(&statements.name, ttl, &expiry));
     }

@@ -26,6 +26,7 @@ pub(super) async fn client_config(
     if !ca.is_empty() && address.tls != TlsMode::VerifyFull {
         verifier = verifier.without_name_check();
     }
+
     let builder = client_config_builder_with_versions(verifier, &address.tls_versions)?;
     let identity = Zeroizing::new(without_byte_order_marks(
         server.certificate.expose().as_bytes(),
@@ -37,6 +38,7 @@ pub(super) async fn client_config(
         let identity = identity.map_err(|problem| format!("tls_certificate: {problem}"))?;
         builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
     };
+
     config.enable_sni = address.sends_server_name;
     if address.is_direct_tls() {
         config.alpn_protocols = vec![b"postgresql".to_vec()];

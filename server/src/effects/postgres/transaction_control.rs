@@ -34,6 +34,7 @@ fn first_statement(mut rest: &str) -> (Vec<String>, &str) {
         if token.starts_with("--") || token.starts_with("/*") || token.trim_ascii().is_empty() {
             continue;
         }
+
         let token = token.to_ascii_uppercase();
         match token.as_str() {
             ";" if depth == 0 => break,
@@ -44,6 +45,7 @@ fn first_statement(mut rest: &str) -> (Vec<String>, &str) {
         }
         tokens.push(token);
     }
+
     (tokens, rest)
 }
 
@@ -56,6 +58,7 @@ fn token_length(text: &str) -> usize {
         let found = text.get(start..).and_then(|rest| rest.find(closing));
         found.map_or(text.len(), |at| start + at + closing.len())
     };
+
     match bytes {
         [b'-', b'-', ..] => text.find(['\n', '\r']).unwrap_or(text.len()),
         [b'/', b'*', ..] => block_comment_length(bytes),
