@@ -34,6 +34,7 @@ impl Api<'_> {
             Method::Post => "write",
             Method::Delete => "delete",
         };
+
         let response = self.0.send(request).await;
         let response = response
             .map_err(|problem| Error::transient(format!("failed to {verb} {path}: {problem}")))?;
@@ -41,6 +42,7 @@ impl Api<'_> {
             [] => Ok(Value::Null),
             body => serde_json::from_slice::<Value>(body),
         };
+
         let status = response.status;
         match body {
             Ok(mut body) if (200..300).contains(&status) => Ok(Reply {

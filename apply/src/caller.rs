@@ -45,6 +45,7 @@ impl Caller {
             own.extend(groups.map(|id| Address::group(snapshot.names.name(id))));
             own.push(entity.address.clone());
         }
+
         let path = text(&token["path"]);
         if let Some(role) = path.strip_prefix("auth/token/create/") {
             let role = role.split('/').next().unwrap_or_default();
@@ -56,10 +57,12 @@ impl Caller {
                     .flatten(),
             );
         }
+
         let mut caller = Self {
             own: own.iter().map(Address::key).collect(),
             possible: BTreeSet::new(),
         };
+
         let is_own = |alias: &&Stored| {
             alias
                 .address
@@ -67,6 +70,7 @@ impl Caller {
                 .is_some_and(|owner| caller.own.contains(&owner.key()))
         };
         let aliases: Vec<_> = stored().filter(is_own).collect();
+
         let direct = snapshot.mounts.route(path).map(|(mount, ..)| mount);
         let mut logins = Vec::from_iter(direct.map(|mount| Login {
             mount,
@@ -74,11 +78,13 @@ impl Caller {
             alias: "",
             is_direct: true,
         }));
+
         for alias in &aliases {
             let mount = text(&alias.data["mount_path"]).trim_end_matches('/');
             caller
                 .own
                 .extend([alias.address.key(), Address::for_mount(mount).key()]);
+
             let meta = &alias.data["metadata"];
             let name = text(&alias.data["name"]);
             match logins.first_mut().filter(|_| direct.is_some()) {
@@ -94,9 +100,11 @@ impl Caller {
                 }),
             }
         }
+
         for login in &logins {
             caller.add_login(login, token, snapshot);
         }
+
         let values = stored()
             .filter(|one| caller.own.contains(&one.address.key()))
             .flat_map(|one| one.values.values());
@@ -111,6 +119,7 @@ impl Caller {
             .objects
             .values()
             .filter(|one| one.address.mount == login.mount && one.address.kind() == Kind::Plain);
+
         let keys = ["role", "role_name", "username", "cert_name"];
         let name = keys
             .iter()
@@ -122,6 +131,7 @@ impl Caller {
                 .flatten()
                 .any(|name| name.to_lowercase() == one.address.name.to_lowercase())
         };
+
         let mut own = Vec::new();
         let mut roles = Vec::new();
         let mut mappings = Vec::new();
@@ -139,6 +149,7 @@ impl Caller {
                 (None, _) => {}
             }
         }
+
         let held: BTreeSet<_> = strings(&token["policies"])
             .filter(|name| *name != "default")
             .map(str::to_owned)
@@ -153,6 +164,7 @@ impl Caller {
                 matching.retain(|role| {
                     policies(role).is_superset(&held) && admits_arn(role, login.meta)
                 });
+
                 // A role's policies may have changed since the login.
                 self.add_one_of(if matching.is_empty() {
                     &roles
@@ -161,6 +173,7 @@ impl Caller {
                 });
             }
         }
+
         let listed: Vec<_> = own
             .iter()
             .flat_map(|user| names(&user.values, "groups"))
@@ -168,6 +181,7 @@ impl Caller {
             .collect();
         own.extend(mappings.iter().filter(|mapping| is_named(mapping, &listed)));
         self.own.extend(own.iter().map(|one| one.address.key()));
+
         // Only the token's other policies show which groups the identity provider reported.
         let explained = own.iter().flat_map(|one| policies(one)).collect();
         let mut sources = BTreeMap::<_, Vec<_>>::new();
@@ -176,6 +190,7 @@ impl Caller {
                 sources.entry(policy).or_default().push(mapping);
             }
         }
+
         for candidates in sources.into_values() {
             let mut exact = candidates.clone();
             exact.retain(|mapping| policies(mapping).is_subset(&held));

@@ -41,6 +41,7 @@ impl Config {
         let mut objects = Objects::new();
         let mut mounts = Mounts::default();
         let mut unbound = Vec::new();
+
         let blocks = files::read_blocks(paths, &mut errors).into_iter();
         let (in_mounts, others): (Vec<_>, Vec<_>) =
             blocks.partition(|block| ["resource", "secret"].contains(&block.keyword.as_str()));
@@ -50,6 +51,7 @@ impl Config {
                 errors.collect(insert(&mut objects, object));
             }
         }
+
         for block in in_mounts {
             match errors.collect(bind(&block, &mounts)) {
                 Some(Some(object)) => drop(errors.collect(insert(&mut objects, object))),
@@ -57,6 +59,7 @@ impl Config {
                 None => {}
             }
         }
+
         errors.into_result()?;
         Ok(Self { objects, unbound })
     }
@@ -75,11 +78,14 @@ impl Config {
                 errors.collect(issuer::rehearse(object, None));
             }
         }
+
         let addresses = self.objects.values().map(|object| &object.address);
         conflicts::check_mounts(&self.objects, addresses, &mut errors);
         errors.into_result()?;
+
         let mounts = self.mounts_after(&Snapshot::for_new_cluster().mounts);
         order::sort(&self.objects, &order::dependencies(&self.objects, &mounts))?;
+
         let warning = |block: &Block| {
             let problem = format!(
                 "{:?} was not checked, because its mount is not declared",
@@ -100,12 +106,14 @@ impl Config {
         let (objects, mounts) = self.bind_all(&snapshot.mounts)?;
         let plan = Plan::new(objects, mounts, snapshot, None, &Options::default())?;
         issuer::check_ttls(&plan, None)?;
+
         let rehearser = Rehearser::new()?;
         let mut errors = Error::default();
         for change in &plan.changes {
             let Some(object) = &change.object else {
                 continue;
             };
+
             let secrets = change.secrets().map(|(field, reference)| {
                 let missing = || format!("{reference}: a new cluster has no kv secrets");
                 let secret = reference.resolve_locally(sources);
@@ -116,6 +124,7 @@ impl Config {
             let secrets = secrets.collect::<Result<_>>();
             errors.collect(secrets.and_then(|secrets| rehearser.check_secrets(object, &secrets)));
         }
+
         errors.into_result()
     }
 
@@ -183,6 +192,7 @@ fn read_block(mut block: Block) -> Result<Vec<Object>> {
         "group" => Address::group(name),
         _ => mount_address(&block)?,
     };
+
     let mut aliases = Vec::new();
     for item in mem::take(&mut block.items) {
         if matches!(address.kind(), Kind::Entity | Kind::Group) && item.key.text == "alias" {
@@ -191,6 +201,7 @@ fn read_block(mut block: Block) -> Result<Vec<Object>> {
             block.items.push(item)
         }
     }
+
     let owner = Object::new(address, &block.location, &block.items)?;
     let aliases = aliases.iter().map(|alias| read_alias(&owner, alias));
     let mut objects = aliases.collect::<Result<Vec<_>>>()?;
@@ -221,6 +232,7 @@ fn read_alias(owner: &Object, block: &Block) -> Result<Object> {
         let address = Address::new(&system::ENTITY_ALIAS, &mount.mount, name);
         return Object::new(address, &block.location, &block.items);
     }
+
     let address = Address::new(&system::GROUP_ALIAS, "", name);
     let mut alias = Object::new(address, &block.location, &block.items)?;
     if !owner.values.contains_key("type") {
@@ -229,6 +241,7 @@ fn read_alias(owner: &Object, block: &Block) -> Result<Object> {
     if alias.is_given("auth") {
         return Err(alias.error("auth: the label of the block is the auth method"));
     }
+
     alias
         .written
         .insert("auth".to_owned(), mount.name.as_str().into());

@@ -21,6 +21,7 @@ pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, e
     let stored = || snapshot.objects.values().map(|stored| &stored.address);
     let all = stored().chain(objects.values().map(|object| &object.address));
     check_mounts(objects, all, errors);
+
     let mut aliases = BTreeMap::new();
     for (key, object) in objects {
         let address = &object.address;
@@ -49,6 +50,7 @@ pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, e
             }
             _ => None,
         };
+
         if let Some(problem) = conflict {
             errors.add(object.error(&problem));
         }
@@ -113,6 +115,7 @@ pub(crate) fn check_quotas(changes: &[Change], snapshot: &Snapshot, errors: &mut
     let changes: BTreeMap<_, _> = changes
         .map(|change| (change.address.key(), change))
         .collect();
+
     let unchanged = snapshot
         .objects
         .iter()
@@ -120,6 +123,7 @@ pub(crate) fn check_quotas(changes: &[Change], snapshot: &Snapshot, errors: &mut
     let taken = unchanged
         .filter_map(|(_, one)| Some((unique_value(&one.address, &one.values)?, &one.address)));
     let mut taken: BTreeMap<_, _> = taken.collect();
+
     for change in changes.values() {
         if let (Some(object), Some(path)) =
             (&change.object, unique_value(&change.address, &change.after))
@@ -147,6 +151,7 @@ pub(crate) fn find_displaced_aliases(
     let taken: BTreeMap<_, _> = undeclared
         .map(|(_, alias)| (alias_key(&alias.address, &alias.values), &alias.address))
         .collect();
+
     for change in changes
         .iter_mut()
         .filter(|change| change.address.owner().is_some())
@@ -157,6 +162,7 @@ pub(crate) fn find_displaced_aliases(
         ) else {
             continue;
         };
+
         if change.address.kind() == Kind::EntityAlias && change.before.is_none() {
             change.displaced = Some((*other).clone());
         } else {

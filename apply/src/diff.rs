@@ -87,6 +87,7 @@ impl Change {
         let r#type = object.address.r#type;
         let before = &stored.values;
         let resource = &r#type.resource;
+
         // Some reads report whether a secret is set.
         let resend = resend
             || resource
@@ -96,6 +97,7 @@ impl Change {
                 .any(|(name, is_set)| {
                     object.secrets.contains_key(*name) && stored.data[is_set] == false
                 });
+
         let is_kept = |field: &Field| {
             let name = field.name;
             object.secrets.contains_key(name)
@@ -108,20 +110,24 @@ impl Change {
                 .filter(|field| differs(field, before, after) && !is_kept(field))
                 .collect()
         };
+
         if !resend && changed_fields(&object.values).is_empty() {
             return Ok(None);
         }
+
         let expected = rehearser.expected(object, Target::Unknown)?;
         let changed = changed_fields(&expected);
         if !resend && changed.is_empty() {
             return Ok(None);
         }
+
         let mut owned_secrets = resource.secrets.unwrap_or_default().iter();
         let lost = owned_secrets
             .find(|(name, is_set)| stored.data[is_set] == true && !object.is_given(name));
         if let (Some((name, _)), true) = (lost, resource.is_replaced && !resend) {
             return Err(object.error(&format!("{name}: is set in the cluster, and this update would clear it; add a reference, or clear it with -resend={}", object.address.flag_name())));
         }
+
         // A write that replaces a key sets every field again.
         let replaces_key = resend && resource.holds_key;
         let mut after = before.clone();
@@ -130,6 +136,7 @@ impl Change {
             if !replaces_key {
                 check_change(object, field, before, &expected)?;
             }
+
             after.remove(field.name);
             after.extend(
                 expected
@@ -139,6 +146,7 @@ impl Change {
             body.entry(field.name)
                 .or_insert_with(|| value::get(&expected, field));
         }
+
         for field in &r#type.fields {
             let name = field.name;
             if (resource.fixed.contains(&name) && !replaces_key)
@@ -154,6 +162,7 @@ impl Change {
                 body.insert(name.to_owned(), value::get(before, field));
             }
         }
+
         let is_sent = |secret: &&String| {
             let mut owners = resource.secrets.unwrap_or_default().iter();
             let has_new_owner = owners.any(|(name, owner)| {
@@ -161,6 +170,7 @@ impl Change {
             });
             r#type.kind != Kind::Issuer && (resend || resource.is_replaced || has_new_owner)
         };
+
         Ok(Some(Self {
             address: object.address.clone(),
             object: Some(object.clone()),

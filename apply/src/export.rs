@@ -57,6 +57,7 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
     let all = || snapshot.objects.values();
     let members = all().flat_map(|stored| names(&stored.values, MEMBER_ENTITIES));
     let members: BTreeSet<_> = members.collect();
+
     let mut aliases: BTreeMap<_, Vec<_>> = BTreeMap::new();
     let mut objects = Vec::new();
     for stored in all() {
@@ -66,6 +67,7 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
         }
     }
     objects.sort_by_key(|stored| order::stage(&stored.address));
+
     for stored in objects {
         let address = &stored.address;
         let values = &stored.values;
@@ -95,9 +97,11 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
                     && rehearser.initial(address).as_ref() == Some(values)
             }
         };
+
         if !is_implicit {
             let mut block = format!("{address} {{\n");
             write_fields(stored, "  ", &rehearser, &mut block, &mut export);
+
             for alias in aliases {
                 if snapshot
                     .names
@@ -115,16 +119,19 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
                     export.warnings.push(printable(&warning));
                     continue;
                 }
+
                 let mount =
                     Address::for_mount(text(&alias.data["mount_path"]).trim_end_matches('/'));
                 block += &format!("\n  alias {} {{\n", quote(&mount.name));
                 write_fields(alias, "    ", &rehearser, &mut block, &mut export);
                 block += "  }\n";
             }
+
             let file = export.files.entry(file_name(address)).or_default();
             file.extend([if file.is_empty() { "" } else { "\n" }, &block, "}\n"]);
         }
     }
+
     let skipped = snapshot.skipped.iter();
     export
         .warnings
@@ -164,6 +171,7 @@ fn write_fields(
     let mut lines = Vec::new();
     let needs_history = fields_that_need_history(stored, rehearser);
     let mut withheld = Vec::new();
+
     for field in &address.r#type.fields {
         let value = stored.values.get(field.name);
         if is_referenced(stored, field) {
@@ -197,6 +205,7 @@ fn write_fields(
                     "left out a private key in {name} of {address}; replace that key"
                 ));
             }
+
             // A read has already redacted a connection URL, but kept its `{{password}}`.
             let is_redacted = address.r#type.resource.redacted.contains(&name);
             if !is_redacted && field.content.has_secret(&value) {
@@ -209,12 +218,14 @@ fn write_fields(
             }
         }
     }
+
     let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     block.extend(
         lines
             .iter()
             .map(|(name, value)| format!("{indent}{name:width$} = {value}\n")),
     );
+
     // Applying the block would reset an omitted field, which may restrict access. An unknown field
     // prevents that.
     let reminder = |name| format!("{indent}set_{name}_before_applying = true\n");

@@ -70,6 +70,7 @@ fn find_files(
             "{path}: is a symbolic link that leads out of the configuration directory"
         )));
     }
+
     if !seen.insert(target) {
         return Ok(());
     }
@@ -77,10 +78,12 @@ fn find_files(
         files.push(path.to_owned());
         return Ok(());
     }
+
     let entries = fs::read_dir(path).map_err(failed)?;
     let entries = entries.map(|entry| Ok(entry?.path()));
     let mut entries = entries.collect::<io::Result<Vec<_>>>().map_err(failed)?;
     entries.sort();
+
     for entry in entries {
         let name = entry.file_name().unwrap_or_default().to_string_lossy();
         let name = name.to_lowercase();
@@ -89,6 +92,7 @@ fn find_files(
             find_files(&entry, root, seen, files)?;
         }
     }
+
     Ok(())
 }
 
@@ -112,12 +116,14 @@ fn parse(path: &Path) -> Result<Vec<Block>> {
     let name = path.display().to_string();
     let content = read_text(path, FILE_BYTES_MAX);
     let content = content.map_err(|problem| Error::new(format!("{name}: {problem}")))?;
+
     let file = Location {
         file: name.into(),
         line: Some(1),
     };
     let document = hcl::read(&content);
     let document = document.map_err(|error| file.at(error.at.line).error(error.kind))?;
+
     let mut blocks = Vec::new();
     for item in document.items {
         let hint = match item.key.text.as_str() {
@@ -129,9 +135,11 @@ fn parse(path: &Path) -> Result<Vec<Block>> {
             "audit" => "set audit devices in the server configuration".to_owned(),
             _ => format!("use one of {}", KEYWORDS.join(", ")),
         };
+
         let problem = format!("{}: unknown block type; {hint}", item.key.text);
         return Err(file.at(item.key.at.line).error(problem));
     }
+
     Ok(blocks)
 }
 
@@ -144,6 +152,7 @@ pub(crate) fn labelled_blocks(item: Item, file: &Location) -> Result<Vec<Block>>
             format!("{keyword}: must be a block with one label: {keyword} \"NAME\" {{ … }}");
         file.at(line).error(problem)
     };
+
     let blocks = item
         .into_blocks(1)
         .map_err(|error| invalid(error.at.line))?;

@@ -80,6 +80,7 @@ pub(crate) fn check(object: &Object) -> Result<(), String> {
     let Some(Value::Object(generate)) = object.written.get(GENERATE) else {
         return Ok(());
     };
+
     let invalid = |problem: &str| Err(format!("{GENERATE}: {problem}"));
     if object.is_given(BUNDLE) {
         return invalid("cannot be combined with pem_bundle");
@@ -87,6 +88,7 @@ pub(crate) fn check(object: &Object) -> Result<(), String> {
     if object.address.name == DEFAULT {
         return invalid("a generated issuer needs a name other than default");
     }
+
     let fields = object.address.r#type.fields_at(GENERATE_ROOT);
     for (name, value) in generate {
         let field = fields.iter().find(|field| field.name == name);
@@ -100,6 +102,7 @@ pub(crate) fn check(object: &Object) -> Result<(), String> {
             None => return invalid("signed_by: must be the path of an issuer: MOUNT/issuer/NAME"),
         }
     }
+
     if generate.contains_key("common_name") {
         Ok(())
     } else {
@@ -115,6 +118,7 @@ fn is_issuer_path(path: &str) -> bool {
 pub(crate) fn rehearse(object: &Object, bundle: Option<&str>) -> Result<()> {
     let mut settings = object.written.clone();
     settings.remove("manual_chain");
+
     let (path, source, request) = match (bundle, settings.remove(GENERATE)) {
         (Some(bundle), _) => {
             // Each label appears twice, and the server would import a second CA before this fails.
@@ -131,6 +135,7 @@ pub(crate) fn rehearse(object: &Object, bundle: Option<&str>) -> Result<()> {
         }
         (None, None) => return Ok(()),
     };
+
     let (Some(mut rehearsal), Some(pki)) = (Rehearsal::new(now()), object.address.r#type.backend)
     else {
         return Ok(());
@@ -138,6 +143,7 @@ pub(crate) fn rehearse(object: &Object, bundle: Option<&str>) -> Result<()> {
     rehearsal.computes = true;
     let request = Zeroizing::new(request.to_string());
     let settings = Value::from(settings).to_string();
+
     match rehearsal.run(
         pki,
         &[(path, &request), ("issuer/default", &settings)],
@@ -179,6 +185,7 @@ pub(crate) fn check_ttls(plan: &Plan, default_max: Option<u64>) -> Result<()> {
         let (Some(ttl), Some(object)) = (requested_ttl(change), &change.object) else {
             continue;
         };
+
         let signing = signer(object).and_then(|signer| plan.mounts.route(signer));
         let mount =
             Address::for_mount(signing.map_or(change.address.mount.as_str(), |route| route.0));
@@ -191,6 +198,7 @@ pub(crate) fn check_ttls(plan: &Plan, default_max: Option<u64>) -> Result<()> {
         let max = values
             .and_then(|values| values.get("max_lease_ttl")?.as_u64())
             .or(default_max);
+
         if let Some(max) = max.filter(|max| (1..ttl).contains(max)) {
             errors.add(object.error(&format!(
                 "{GENERATE}: ttl exceeds the maximum of {}; raise max_lease_ttl in {mount}",
@@ -198,6 +206,7 @@ pub(crate) fn check_ttls(plan: &Plan, default_max: Option<u64>) -> Result<()> {
             )));
         }
     }
+
     errors.into_result()
 }
 
@@ -233,6 +242,7 @@ pub(crate) async fn create(
                 .await?,
         );
     }
+
     let generate = body.remove(GENERATE).unwrap_or_default();
     let fields_for = |pattern| {
         let fields = address.r#type.fields_at(pattern).iter();
@@ -240,12 +250,14 @@ pub(crate) async fn create(
             fields.filter_map(|field| Some((field.name, generate.get(field.name)?.clone())));
         given.collect::<Value>()
     };
+
     let Some(signer) = generate[SIGNED_BY].as_str() else {
         let mut request = fields_for(GENERATE_ROOT);
         request["issuer_name"] = json!(name);
         let path = format!("{mount}/issuers/generate/root/internal");
         return Ok(text(&api.post(&path, &request, warnings).await?["issuer_id"]).to_owned());
     };
+
     // The key has the issuer's name, by which a later run finds what an interrupted run left.
     let keys = api.list(&format!("{mount}/keys")).await?;
     let key = details(&keys)
@@ -258,6 +270,7 @@ pub(crate) async fn create(
     if let Some((id, _)) = unnamed {
         return Ok(id.clone());
     }
+
     let (kind, field) = match key {
         Some(_) => ("existing", "key_ref"),
         None => ("internal", "key_name"),
@@ -266,10 +279,12 @@ pub(crate) async fn create(
     request[field] = json!(name);
     let path = format!("{mount}/issuers/generate/intermediate/{kind}");
     let csr = api.post(&path, &request, warnings).await?["csr"].clone();
+
     let mut request = fields_for(SIGN);
     request["csr"] = csr;
     let path = format!("{}/sign-intermediate", signer.trim_matches('/'));
     let signed = api.post(&path, &request, warnings).await?;
+
     let chain = strings(&signed["ca_chain"]);
     let chain: Vec<_> = [text(&signed["certificate"])]
         .into_iter()
@@ -278,6 +293,7 @@ pub(crate) async fn create(
     let request = json!({ "certificate": chain.join("\n") });
     let path = format!("{mount}/intermediate/set-signed");
     let imported = api.post(&path, &request, warnings).await?;
+
     // In one mount, the chain's issuers have keys too. Only the new certificate is unknown.
     let mut new = strings(&imported["imported_issuers"]);
     match new.find(|id| imported["mapping"][id] != "") {

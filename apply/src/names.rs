@@ -118,11 +118,13 @@ impl Names {
                 data.insert(field.to_owned(), names.into());
             }
         }
+
         for (field, parent) in address.r#type.resource.references {
             if let (Some(value), issuer::PARENT) = (data.get_mut(*field), *parent) {
                 for_each_string(value, &mut |id| *id = self.name(id).to_owned());
             }
         }
+
         if let Some(name) = data.get_mut("name") {
             self.name_role_id(address, name);
         }
@@ -156,6 +158,7 @@ impl Names {
                 body.insert(id_field.to_owned(), ids.collect::<Result<_, _>>()?);
             }
         }
+
         if address.kind() == Kind::GroupAlias {
             let mount = body.remove("auth").unwrap_or_default();
             let accessor = self.id(&auth_mount(text(&mount)))?;
@@ -167,6 +170,7 @@ impl Names {
         if let Some(owner) = address.owner() {
             body.insert("canonical_id".to_owned(), self.id(&owner)?.into());
         }
+
         let mut result = Ok(());
         let mut id = |named: &Address| {
             let id = self.id(named).map_err(|error| result = Err(error));

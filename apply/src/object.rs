@@ -45,6 +45,7 @@ impl Object {
             values: Values::new(),
             secrets: BTreeMap::new(),
         };
+
         let mut errors = Error::default();
         for item in items {
             if let Err(problem) = object.add(item) {
@@ -58,12 +59,14 @@ impl Object {
             }
         }
         errors.into_result()?;
+
         if matches!(object.address.kind(), Kind::Mount(_)) && object.address.r#type.can_delete {
             object.complete_mount();
         }
         if object.address.kind() == Kind::Issuer {
             issuer::normalize(&mut object);
         }
+
         object.check().map_err(|problem| object.error(&problem))?;
         Ok(object)
     }
@@ -95,6 +98,7 @@ impl Object {
             Some(field) => (field, field.name),
             None => return Err(self.unknown_field(name)),
         };
+
         let mut rejected = r#type.resource.rejected.iter();
         if let Some((_, reason)) = rejected.find(|(rejected, _)| *rejected == name) {
             return Err((*reason).to_owned());
@@ -105,28 +109,33 @@ impl Object {
         if !item.labels.is_empty() {
             return Err(format!("is a field, so write {name} = …"));
         }
+
         let value = value::from_node(&item.node, field.kind)?;
         if value.is_null() {
             return Ok(());
         }
+
         for (rejected, reason) in r#type.resource.rejected {
             let member = rejected.split_once('.').filter(|(owner, _)| *owner == name);
             if member.is_some_and(|(_, member)| value.get(member).is_some()) {
                 return Err((*reason).to_owned());
             }
         }
+
         let is_redacted = r#type.resource.redacted.contains(&name);
         if (!field.public && field.write_only) || (is_redacted && value.is_object()) {
             self.secrets
                 .insert(name.to_owned(), Reference::parse(&value)?);
             return Ok(());
         }
+
         if field.kind == FieldKind::Text && Reference::parse(&value).is_ok() {
             return Err("cannot be a reference, because a read would reveal the value".to_owned());
         }
         if is_redacted && text(&value).contains(REDACTED) {
             return Err(format!("is redacted; use a reference: {REFERENCE_FORMS}"));
         }
+
         self.set(field, value)
     }
 
@@ -173,12 +182,14 @@ impl Object {
                 name = "kv".to_owned();
             }
         }
+
         if let Some(options) = self.values.get("options") {
             self.written.insert("options".to_owned(), options.clone());
             if *options == json!({ "version": "1" }) {
                 self.values.remove("options");
             }
         }
+
         self.written.insert("type".to_owned(), json!(name));
         self.values.insert("type", json!(name));
     }
@@ -237,12 +248,14 @@ impl Object {
         let address = &self.address;
         let values = &self.values;
         let mut all = Vec::from_iter(address.owner().map(|owner| ("alias", owner)));
+
         let is_mount = matches!(address.kind(), Kind::Mount(_));
         let is_built_in =
             address.mount.starts_with("sys/") || address.mount == crate::schema::IDENTITY;
         if !is_mount && !address.mount.is_empty() && !is_built_in {
             all.push(("mount", Address::for_mount(&address.mount)));
         }
+
         type ToAddress = fn(&str) -> Address;
         let lists: &[(&str, ToAddress)] = match address.kind() {
             Kind::Group => &[
@@ -255,8 +268,10 @@ impl Object {
         for (field, to_address) in lists {
             all.extend(names(values, field).map(|name| (*field, to_address(name))));
         }
+
         let signer = issuer::signer(self).map(|path| (issuer::GENERATE, path.to_owned()));
         let mut paths = Vec::from_iter(signer);
+
         // A literal role ID does not keep its role from being pruned.
         let names_role = self
             .written
@@ -265,6 +280,7 @@ impl Object {
             .is_some();
         let role = self.aliased_role(mounts).filter(|_| names_role);
         paths.extend(role.map(|role| ("name", role)));
+
         for (field, parent) in address.r#type.resource.references {
             let is_implicit =
                 |name: &str| *parent == issuer::PARENT && [issuer::DEFAULT, "self"].contains(&name);
@@ -275,6 +291,7 @@ impl Object {
             let named = names(values, field).filter(|name| !is_implicit(name));
             paths.extend(named.map(|name| (*field, join(&parent, name))));
         }
+
         for (field, path) in paths
             .into_iter()
             .filter(|(_, path)| *path != address.path())
@@ -287,6 +304,7 @@ impl Object {
                     .map(|named| (field, named)),
             );
         }
+
         for (field, value) in values {
             all.extend(
                 named_in_templates(value)
@@ -294,6 +312,7 @@ impl Object {
                     .map(|named| (*field, named)),
             );
         }
+
         all
     }
 }

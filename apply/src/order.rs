@@ -81,6 +81,7 @@ pub(crate) fn topological<T: Copy + Ord>(
     let mut sorted = Vec::new();
     let mut done = BTreeSet::new();
     let mut open = BTreeSet::new();
+
     // Each entry is a node, and whether its dependencies have been visited.
     let mut stack: Vec<_> = roots.into_iter().rev().map(|root| (root, false)).collect();
     while let Some((node, is_visited)) = stack.pop() {
@@ -99,5 +100,6 @@ pub(crate) fn topological<T: Copy + Ord>(
             }
         }
     }
+
     Ok(sorted)
 }

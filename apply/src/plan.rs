@@ -75,6 +75,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     let mut snapshot = Snapshot::read_mounts(api).await?;
     let (objects, mounts) = config.bind_all(&snapshot.mounts)?;
     snapshot.read_objects(api, &objects).await?;
+
     let token = match api.get("auth/token/lookup-self").await {
         Err(error) if error.status == Some(403) && !options.prune => None,
         token => Some(token?),
@@ -82,21 +83,25 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     if options.prune {
         snapshot.require_complete("-prune")?;
     }
+
     let mut plan = Plan::new(objects, mounts, snapshot, token.as_ref(), options)?;
     if !plan.is_empty() {
         let status = api.get("sys/cluster-version").await.unwrap_or_default();
         plan.check_cluster_version(status["cluster_version"].as_u64().unwrap_or(u64::MAX))?;
     }
+
     for change in plan.changes.iter().filter(|change| change.object.is_none()) {
         let (address, Some(stored)) = (&change.address, &change.before) else {
             continue;
         };
+
         if !options.allows_deleting(address) && prune::holds_data(api, stored).await? {
             let name = address.flag_name();
             plan.obstacles.push(format!(
                 "deleting {address} destroys data; to allow that, add -delete={name}"
             ));
         }
+
         let field = address.r#type.resource.deletion_field;
         if let Some(field) = field.filter(|field| !stored.values.contains_key(field)) {
             plan.obstacles.push(format!(
@@ -104,6 +109,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
             ));
         }
     }
+
     if let Some(denial) = &plan.snapshot.role_id_denial {
         let written = plan
             .changes
@@ -114,6 +120,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
             plan.obstacles.push(alias.error(&problem).to_string());
         }
     }
+
     for path in &options.delete {
         let mut deletions = plan.changes.iter().filter(|change| change.object.is_none());
         if !deletions.any(|change| change.address.flag_name() == path.trim_matches('/')) {
@@ -121,6 +128,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
                 .push(format!("-delete={path} names no object that is deleted"));
         }
     }
+
     if plan
         .changes
         .iter()
@@ -133,6 +141,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
             .unwrap_or_default();
         issuer::check_ttls(&plan, tuning["max_lease_ttl"].as_u64())?;
     }
+
     plan.check_sources(&options.sources);
     Ok(plan)
 }
@@ -173,6 +182,7 @@ impl Plan {
                 secrets
             ])
         });
+
         let text = changes.collect::<Value>().to_string();
         let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
         hex::encode(&digest.as_ref()[..16])
@@ -194,12 +204,15 @@ impl Plan {
         {
             snapshot.names.roles.entry(mount.clone()).or_default();
         }
+
         normalize(&mut objects, &mounts, &snapshot);
         add_initial_objects(&objects, &mut snapshot, &rehearser);
         let dependencies = order::dependencies(&objects, &mounts);
+
         let mut errors = Error::default();
         conflicts::check(&objects, &mounts, &snapshot, &mut errors);
         let resent = resent_objects(&objects, options, &mut errors);
+
         let mut changes = Vec::new();
         let mut warnings = Vec::new();
         for (key, object) in order::sort(&objects, &dependencies)? {
@@ -212,6 +225,7 @@ impl Plan {
                 warnings.extend(stored.and_then(|stored| warnings::for_rotation(object, stored)));
                 continue;
             };
+
             for (field, address) in dependencies.get(key).into_iter().flatten() {
                 let key = address.key();
                 if !objects.contains_key(&key) && !snapshot.objects.contains_key(&key) {
@@ -220,11 +234,14 @@ impl Plan {
                     )));
                 }
             }
+
             changes.push(change);
         }
+
         conflicts::find_displaced_aliases(&mut changes, &objects, &snapshot, &mut errors);
         errors.into_result()?;
         mark_default_issuers(&mut changes);
+
         let caller = token
             .map(|token| Caller::new(token, &snapshot))
             .unwrap_or_default();
@@ -236,6 +253,7 @@ impl Plan {
             &caller,
             options,
         )?;
+
         let mut undeclared_count = undeclared.changes.len();
         let mut errors = Error::default();
         if options.prune {
@@ -250,8 +268,10 @@ impl Plan {
                     .map(|object| format!("-prune ignores {object}")),
             );
         }
+
         conflicts::check_quotas(&changes, &snapshot, &mut errors);
         errors.into_result()?;
+
         warnings.extend(schedule::sort(
             &mut changes,
             &dependencies,
@@ -264,11 +284,13 @@ impl Plan {
             &snapshot,
             &caller.own,
         ));
+
         let access = if changes.is_empty() {
             Report::default()
         } else {
             Engine::new(&snapshot, &changes).report()
         };
+
         Ok(Self {
             access,
             changes,
@@ -317,6 +339,7 @@ impl Plan {
                     &object.address,
                     &object.values,
                 ));
+
             if let Some((field, needed)) =
                 required.find(|(_, needed)| u64::from(needed.get()) > version)
             {
@@ -325,6 +348,7 @@ impl Plan {
                 )));
             }
         }
+
         errors.into_result()
     }
 }
@@ -353,6 +377,7 @@ fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
         .filter(|(address, _)| matches!(address.kind(), Kind::Mount(_)))
         .map(|(address, values)| (address.mount.clone(), values.contains_key(ALIAS_CASE)))
         .collect();
+
     for object in objects.values_mut() {
         for value in object
             .values
@@ -361,6 +386,7 @@ fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
         {
             for_each_string(value, &mut |text| snapshot.names.name_templates(text));
         }
+
         let is_role = object.aliased_role(mounts).is_some();
         if let Some(name) = object.values.get_mut("name") {
             snapshot.names.name_role_id(&object.address, name);
@@ -368,6 +394,7 @@ fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
                 *name = alias_for_role(role).into();
             }
         }
+
         let mount = &object.address.mount;
         if object.address.kind() == Kind::EntityAlias
             && keeps_case.get(mount) == Some(&false)
@@ -387,6 +414,7 @@ fn add_initial_objects(objects: &Objects, snapshot: &mut Snapshot, rehearser: &R
     // A cluster that is not initialized yet cannot be asked for its default key.
     let default_key = Mounts::default().resource("identity/oidc/key/default");
     let default_key = default_key.ok().flatten();
+
     let declared = objects.values().map(|object| &object.address);
     for address in declared
         .filter(|address| address.name.is_empty())
@@ -425,6 +453,7 @@ fn resent_objects<'o>(
                 && address.kind() != Kind::Issuer
                 && secrets::matches(pattern, &address.flag_name())
         });
+
         let matching: Vec<_> = matching.map(|(key, _)| key.as_str()).collect();
         if matching.is_empty() {
             errors.add(Error::new(format!(
@@ -433,6 +462,7 @@ fn resent_objects<'o>(
         }
         keys.extend(matching);
     }
+
     keys
 }
 

@@ -74,6 +74,7 @@ pub(crate) fn undeclared(
                 .kept
                 .push(format!("{address} is not pruned: {reason}"))
         };
+
         let mut values = stored.values.clone();
         if holder.is_login_entity() && !caller.own.contains(key) {
             // Pruning must not let a disabled entity log in again.
@@ -101,6 +102,7 @@ pub(crate) fn undeclared(
         } else {
             candidates.push(stored);
         }
+
         if values != stored.values {
             resets.push(Reset { stored, values });
         }
@@ -203,6 +205,7 @@ pub(crate) async fn holds_data(api: Api<'_>, stored: &Stored) -> Result<bool> {
     let Some(backend) = schema::backend(address, &stored.values) else {
         return Ok(true);
     };
+
     for endpoint in backend.endpoints {
         let (path, variable) = endpoint
             .path
@@ -217,6 +220,7 @@ pub(crate) async fn holds_data(api: Api<'_>, stored: &Stored) -> Result<bool> {
             }
         }
     }
+
     // The only copy of a rotated root credential is in the mount's configuration.
     let secrets: Vec<_> = backend
         .resources()
@@ -229,5 +233,6 @@ pub(crate) async fn holds_data(api: Api<'_>, stored: &Stored) -> Result<bool> {
             result => return result.map(|_| true),
         }
     }
+
     Ok(false)
 }

@@ -58,6 +58,7 @@ impl Rehearser {
         let mut body = object.written.clone();
         let references = object.secrets.keys();
         body.extend(references.map(|field| (field.clone(), PLACEHOLDER.into())));
+
         let mut values = match self.create(&object.address, body) {
             Rehearsed::Read(data) => parse(&object.address, data).unwrap_or_default(),
             Rehearsed::Rejected(problem) if is_conclusive(object, &problem, target) => {
@@ -74,6 +75,7 @@ impl Rehearser {
             }
             _ => object.values.clone(),
         };
+
         for field in object.address.r#type.readable_fields() {
             if resource.offline.contains(&format!("\"{}\"", field.name)) {
                 values.remove(field.name);
@@ -95,6 +97,7 @@ impl Rehearser {
                 )));
             }
         }
+
         Ok(values)
     }
 
@@ -106,12 +109,14 @@ impl Rehearser {
         if secrets.is_empty() || secrets.len() < object.secrets.len() {
             return Ok(());
         }
+
         let mut body = object.written.clone();
         body.extend(
             secrets
                 .iter()
                 .map(|(field, secret)| (field.clone(), secret.as_str().into())),
         );
+
         match self.create(&object.address, body) {
             Rehearsed::Rejected(problem)
                 if object

@@ -31,6 +31,7 @@ impl Change {
             return out.push(format!("{sign} {verb} {address}"));
         };
         out.push(format!("{sign} {verb} {address}  # {}", object.location));
+
         let shown = |field: &Field, value: Value| {
             if field.name == "name" && names.is_role_id(address, &value) {
                 "(a role ID)".into()
@@ -38,6 +39,7 @@ impl Change {
                 value
             }
         };
+
         if let Some(before) = &self.before {
             for field in self.changed_fields() {
                 let [old, new] =
@@ -56,6 +58,7 @@ impl Change {
                 }
             }
         }
+
         out.extend(
             self.secrets()
                 .map(|(field, source)| format!("    {field} = {source}")),
@@ -94,6 +97,7 @@ fn line_diff<'t>(old: &'t str, new: &'t str) -> Vec<(char, &'t str)> {
             .chain(new.into_iter().map(|line| ('+', line)))
             .collect();
     }
+
     // The length of the longest common subsequence of `old[i..]` and `new[j..]`.
     let mut common = vec![vec![0_u32; new.len() + 1]; old.len() + 1];
     for i in (0..old.len()).rev() {
@@ -105,6 +109,7 @@ fn line_diff<'t>(old: &'t str, new: &'t str) -> Vec<(char, &'t str)> {
             };
         }
     }
+
     let mut i = 0;
     let mut j = 0;
     let mut lines = Vec::new();
@@ -116,6 +121,7 @@ fn line_diff<'t>(old: &'t str, new: &'t str) -> Vec<(char, &'t str)> {
             (Some(old), None) => ('-', *old),
             (None, None) => return lines,
         };
+
         i += usize::from(line.0 != '+');
         j += usize::from(line.0 != '-');
         lines.push(line);
@@ -129,6 +135,7 @@ impl fmt::Display for Plan {
             change.describe(&self.snapshot.names, &mut out);
             out.push(String::new());
         }
+
         let gaps = &self.access.gaps;
         if !self.access.is_empty() || !gaps.is_empty() {
             out.push("Access changes:".to_owned());
@@ -138,6 +145,7 @@ impl fmt::Display for Plan {
         for block in self.access.blocks() {
             out.extend(block.into_iter().chain([String::new()]));
         }
+
         if let Some(gap) = gaps.first() {
             let others =
                 (gaps.len() > 1).then(|| format!(" (and {} more reasons)", gaps.len() - 1));
@@ -147,6 +155,7 @@ impl fmt::Display for Plan {
             ));
             out.push(String::new());
         }
+
         for (title, items) in [
             ("Warnings:", &self.warnings),
             ("Cannot be applied:", &self.obstacles),
@@ -157,12 +166,14 @@ impl fmt::Display for Plan {
                 out.push(String::new());
             }
         }
+
         if self.undeclared_count > 0 {
             out.push(format!(
                 "Undeclared objects that -prune would delete or reset: {}.",
                 self.undeclared_count
             ));
         }
+
         if self.is_empty() {
             out.push("No changes.".to_owned());
         } else {
@@ -176,6 +187,7 @@ impl fmt::Display for Plan {
             });
             out.push(format!("Plan {}: {}.", self.id(), counts.join(", ")));
         }
+
         f.write_str(
             &out.iter()
                 .map(|line| printable(line))

@@ -28,6 +28,7 @@ impl Snapshot {
             .filter_map(|(_, data)| data["aliases"].as_array())
             .flatten()
             .collect();
+
         let stored = aliases
             .iter()
             .copied()
@@ -44,6 +45,7 @@ impl Snapshot {
                 .get(*mount)
                 .is_some_and(|backend| backend.name == "approle")
         });
+
         let roles = found
             .iter()
             .map(|(address, _)| address)
@@ -53,11 +55,13 @@ impl Snapshot {
         for role in &roles {
             reads.push(Box::pin(role_id(api, role.path())));
         }
+
         self.names.roles.extend(
             mounts
                 .iter()
                 .map(|mount| ((*mount).to_owned(), BTreeMap::new())),
         );
+
         for (role, id) in roles.iter().zip(concurrently(reads).await?) {
             let known = self.names.roles.entry(role.mount.clone()).or_default();
             let ids = match id {
@@ -75,6 +79,7 @@ impl Snapshot {
             };
             known.extend(ids.into_iter().map(|id| (id, role.name.clone())));
         }
+
         Ok(())
     }
 }

@@ -54,6 +54,7 @@ pub(crate) fn sort(
     if changes.len() < 2 {
         return Ok(None);
     }
+
     let directions = directions(&Engine::new(snapshot, changes), callers);
     let mut phases = Vec::new();
     for (change, direction) in changes.iter_mut().zip(directions) {
@@ -65,9 +66,11 @@ pub(crate) fn sort(
         }
         phases.push(phase);
     }
+
     let engine = Engine::new(snapshot, changes);
     let edges = edges(changes, dependencies);
     let mut order = by_phase(changes, &phases, &edges)?;
+
     let last = order
         .iter()
         .rposition(|index| phases[*index] < Phase::MountDeletions);
@@ -75,6 +78,7 @@ pub(crate) fn sort(
     let (steps, others): (Vec<_>, Vec<_>) = order
         .iter()
         .partition(|index| affects_access(&changes[**index].address));
+
     engine.limit_steps(ORDER_STEPS_MAX);
     let mut search = Search {
         engine: &engine,
@@ -85,6 +89,7 @@ pub(crate) fn sort(
         rejected: BTreeSet::new(),
         found: Vec::new(),
     };
+
     let is_safe = search.run(
         last.iter()
             .any(|index| affects_access(&changes[*index].address)),
@@ -93,6 +98,7 @@ pub(crate) fn sort(
     if is_safe == Some(true) && search.found != steps {
         order = [search.found, others].concat();
     }
+
     let mut unsorted: Vec<_> = std::mem::take(changes).into_iter().map(Some).collect();
     changes.extend(
         order
@@ -100,6 +106,7 @@ pub(crate) fn sort(
             .chain(last)
             .filter_map(|index| unsorted[index].take()),
     );
+
     let warning = "during these writes, someone has access that neither the old nor the new configuration \
                    grants; to avoid that, apply the losses in a separate change first";
     Ok((is_safe == Some(false)).then(|| warning.to_owned()))
@@ -131,6 +138,7 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
     let index_of: BTreeMap<_, _> = keys.iter().map(String::as_str).zip(0_usize..).collect();
     let find = |address: &Address| index_of.get(address.key().as_str()).copied();
     let needs = |key: &str| dependencies.get(key).into_iter().flatten();
+
     let old_claims = changes.iter().enumerate().filter_map(|(index, change)| {
         Some((
             conflicts::unique_value(&change.address, &change.before.as_ref()?.values)?,
@@ -141,6 +149,7 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
     for (value, index) in old_claims {
         holders.entry(value).or_default().push(index);
     }
+
     let mut edges: Edges = vec![BTreeSet::new(); changes.len()];
     for (index, change) in changes.iter().enumerate() {
         let address = &change.address;
@@ -152,6 +161,7 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
                 edges[index].insert(other);
             }
         }
+
         // The server rejects a cycle of groups, even if a later write would break it.
         let mut pending = vec![keys[index].clone()];
         let mut seen = BTreeSet::new();
@@ -169,6 +179,7 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
                 pending.push(member.key());
             }
         }
+
         // Deleting a member would change its group.
         let old = change
             .before
@@ -181,6 +192,7 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
         {
             edges[member].insert(index);
         }
+
         let claim =
             conflicts::unique_value(address, &change.after).filter(|_| change.object.is_some());
         if let Some(claim) = claim {
@@ -199,6 +211,7 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
                     .filter(releases),
             );
         }
+
         // This LDAP setting decides how the names of mappings are stored.
         let config = index_of
             .get(format!("{}/config", address.mount).as_str())
@@ -213,8 +226,10 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
             });
         edges[index]
             .extend(config.filter(|_| address.kind() == Kind::Plain && change.object.is_some()));
+
         edges[index].remove(&index);
     }
+
     edges
 }
 
@@ -283,6 +298,7 @@ impl Search<'_> {
             {
                 continue;
             }
+
             self.is_applied[step] = true;
             self.found.push(step);
             if self.found.len() == self.steps.len()
@@ -292,14 +308,17 @@ impl Search<'_> {
             {
                 return Some(true);
             }
+
             self.rejected.insert(self.is_applied.clone());
             // The preferred order has excess access, and a better one is not in reach.
             if self.rejected.len() >= REJECTED_STATES_MAX {
                 return Some(false);
             }
+
             self.found.pop();
             self.is_applied[step] = false;
         }
+
         Some(self.steps.is_empty())
     }
 }

@@ -66,16 +66,19 @@ impl Type {
             backend: Some(backend),
             can_delete: backend.endpoint_at(Verb::Delete, resource.path).is_some(),
         };
+
         for field in new.update_fields() {
             if new.field(field.name).is_none() {
                 new.fields.push(*field);
             }
         }
+
         if backend.name == "pki" && resource.parent() == Some(issuer::PARENT) {
             new.kind = Kind::Issuer;
             new.fields.extend(issuer::CREATION_FIELDS);
             new.resource.inputs = &[issuer::GENERATE];
         }
+
         new
     }
 
@@ -166,6 +169,7 @@ impl Mounts {
         if let Some(address) = system().find_map(|one| one.match_path("", path)) {
             return Ok(Some(address));
         }
+
         let not_one_of = |types: Vec<&Type>| {
             let paths: Vec<_> = types.iter().map(|one| one.resource.path).collect();
             format!(
@@ -173,6 +177,7 @@ impl Mounts {
                 paths.join(", ")
             )
         };
+
         let Some((mount, backend, rest)) = self.route(path) else {
             let is_under = |prefix| path.starts_with(prefix);
             return match ["sys/", "auth/token/", "cubbyhole/"].map(is_under) {
@@ -181,6 +186,7 @@ impl Mounts {
                     + "; mounts, policies, entities and groups have their own block types"),
             };
         };
+
         let address = Type::all_for(backend).find_map(|one| one.match_path(mount, rest));
         match address {
             None if backend.name == "kv" => {

@@ -91,6 +91,7 @@ impl Reference {
                 (allowed.any(contains), "-allow-kv")
             }
         };
+
         let problem = || format!("{self} is not in a place that {flag} allows");
         is_allowed.then_some(()).ok_or_else(problem)
     }
@@ -125,6 +126,7 @@ impl Reference {
         let Self::Kv { path, field } = self else {
             return Ok(local.unwrap_or_default());
         };
+
         let kv = mounts
             .route(path)
             .filter(|(_, backend, _)| backend.name == "kv");
@@ -140,6 +142,7 @@ impl Reference {
                 )));
             }
         };
+
         let secret = data[field].as_str().filter(|secret| !secret.is_empty());
         let missing = || {
             Error::new(format!(

@@ -158,6 +158,7 @@ impl Snapshot {
                     "failed to read {table}: unexpected response"
                 )));
             };
+
             for (path, data) in mounts {
                 let path = join(prefix, path.trim_end_matches('/'));
                 if !["sys", "identity", "cubbyhole"].contains(&path.as_str()) {
@@ -165,6 +166,7 @@ impl Snapshot {
                 }
             }
         }
+
         snapshot.add_all(found);
         for mount in snapshot.objects.values() {
             snapshot.mounts.add(&mount.address, &mount.values);
@@ -180,6 +182,7 @@ impl Snapshot {
                 );
             }
         }
+
         Ok(snapshot)
     }
 
@@ -198,11 +201,13 @@ impl Snapshot {
             }
             is_valid
         });
+
         let mut reads: Vec<BoxFuture<'_, _>> = Vec::new();
         for address in addresses.values() {
             reads.push(Box::pin(fetch(api, address, &self.mounts)));
         }
         let results = concurrently(reads).await?;
+
         let mut found = Vec::new();
         for ((key, address), result) in addresses.into_iter().zip(results) {
             match result {
@@ -214,6 +219,7 @@ impl Snapshot {
                 }
             }
         }
+
         self.read_role_ids(api, &found, declared).await?;
         self.add_all(found);
         Ok(())
@@ -237,11 +243,13 @@ impl Snapshot {
         for (mount, backend) in &mounts.0 {
             types.extend(Type::all_for(backend).map(|one| (one, mount.as_str())));
         }
+
         let mut lists: Vec<BoxFuture<'_, _>> = Vec::new();
         for (r#type, mount) in &types {
             lists.push(Box::pin(list(api, r#type, mount)));
         }
         let results = concurrently(lists).await?;
+
         let mut addresses = Vec::new();
         let declared_in = |r#type: &'static Type, mount: Option<&str>| -> Vec<Address> {
             let addresses = declared.values().map(|object| &object.address);
@@ -251,6 +259,7 @@ impl Snapshot {
             });
             addresses.cloned().collect()
         };
+
         for ((r#type, mount), result) in types.into_iter().zip(results) {
             match result {
                 Ok(names) => {
@@ -269,6 +278,7 @@ impl Snapshot {
             }
         }
         addresses.extend(declared_in(&system::SECRET, None));
+
         let mut by_key = BTreeMap::new();
         for address in addresses {
             if let Some(other) = by_key.insert(address.key(), address) {
@@ -278,6 +288,7 @@ impl Snapshot {
                 );
             }
         }
+
         Ok(by_key)
     }
 
@@ -318,6 +329,7 @@ async fn list(
     let Some(parent) = r#type.resource.parent() else {
         return Ok(vec![Ok(String::new())]);
     };
+
     let path = join(mount, parent);
     let mut names: Vec<String> = match r#type.kind {
         Kind::Issuer => return issuer::list(api, mount).await,
@@ -330,10 +342,12 @@ async fn list(
             .map(str::to_owned)
             .collect(),
     };
+
     if r#type.kind == Kind::Policy {
         let built_in = [PolicyName::root(), PolicyName::response_wrapping()];
         names.retain(|name| !built_in.iter().any(|built_in| built_in.as_str() == name));
     }
+
     Ok(names.into_iter().map(Ok).collect())
 }
 

@@ -247,6 +247,7 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
     let number = |name| values.get(name).and_then(Value::as_u64).unwrap_or(0);
     let string = |name| values.get(name).map_or("", text);
     let require = |holds: bool, problem: &str| holds.then_some(()).ok_or(problem.to_owned());
+
     for field in &address.r#type.fields {
         let invalid = |problem: &dyn std::fmt::Display| format!("{}: {problem}", field.name);
         let Some(value) = values.get(field.name) else {
@@ -254,6 +255,7 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
             continue;
         };
         require(value != -1, &invalid(&"must not be negative"))?;
+
         if field.name.ends_with("policies") {
             let policies = PolicySet::parse(names(values, field.name));
             let is_root = policies.map_err(|error| invalid(&error))?.is_root();
@@ -262,15 +264,18 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
                 &invalid(&"must not include root"),
             )?;
         }
+
         if ["path", "rate_limit_exempt_paths"].contains(&field.name) {
             for path in names(values, field.name) {
                 QuotaPath::parse(path).map_err(|error| invalid(&error))?;
             }
         }
+
         if field.name.ends_with("metadata") {
             Meta::new(string_map(value)).map_err(|error| invalid(&error))?;
         }
     }
+
     match (address.kind(), address.r#type.resource.path) {
         (Kind::Mount(kind), _) => {
             if address.r#type.can_delete {
@@ -278,6 +283,7 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
                 check_mount(kind, backend_name(string("type")), &options)
                     .map_err(|error| error.to_string())?;
             }
+
             let max = number("max_lease_ttl");
             let fits = max == 0 || number("default_lease_ttl") <= max;
             require(fits, "default_lease_ttl: must not exceed max_lease_ttl")?;

@@ -53,6 +53,7 @@ pub(crate) fn from_node(node: &Node, kind: FieldKind) -> Result<Value, String> {
         kind,
         Text | Choice(_) | StringList | Statements | Networks | FieldKind::Map
     );
+
     Ok(match &node.kind {
         NodeKind::Null => Value::Null,
         NodeKind::Bool(value) if is_text => json!(value.to_string()),
@@ -96,16 +97,19 @@ pub(crate) fn parse(field: &Field, value: &Value) -> Result<Option<Value>, Strin
         FieldKind::StringList | FieldKind::Statements | FieldKind::Networks => value.is_array(),
         _ => false,
     };
+
     // Most values of a response are empty.
     if value.is_null() || (field.default.is_none() && (is_unset || is_typed && is_empty(value))) {
         return Ok(None);
     }
+
     let mut parsed = field
         .parse(&value.to_string())
         .map_err(|error| error.to_string())?;
     if let (FieldKind::Map, Value::Object(entries)) = (field.kind, &mut parsed) {
         entries.retain(|_, value| !value.is_null());
     }
+
     let is_default = parsed == "" || is_same(field, &parsed, &default(field));
     Ok((!is_default).then_some(parsed))
 }
@@ -150,6 +154,7 @@ fn comparable(field: &Field, value: &Value) -> Value {
             text.trim_end_matches(['\r', '\n']).replace("\r\n", "\n")
         }
     };
+
     let mut items: Vec<_> = strings(value).map(fold).collect();
     match field.kind {
         FieldKind::Text => return json!(fold(text(value))),
@@ -163,6 +168,7 @@ fn comparable(field: &Field, value: &Value) -> Value {
         }
         _ => return value.clone(),
     }
+
     items.sort_unstable();
     items.dedup();
     json!(items)
@@ -202,6 +208,7 @@ pub(crate) fn format(value: &Value) -> String {
                 let key = if is_plain { key.clone() } else { quote(key) };
                 format!("{key} = {}", format(value))
             };
+
             let entries: Vec<_> = entries.iter().map(entry).collect();
             format!("{{ {} }}", entries.join(", "))
         }

@@ -50,6 +50,7 @@ pub(crate) fn for_changes(
 ) -> Vec<String> {
     let deleted = changes.iter().filter(|change| change.object.is_none());
     let deleted: BTreeSet<_> = deleted.map(|change| change.address.key()).collect();
+
     let mut warnings = Vec::new();
     for change in changes {
         let address = &change.address;
@@ -63,6 +64,7 @@ pub(crate) fn for_changes(
         let is_moved = change.changed_fields().any(|field| {
             resource.redacted.contains(&field.name) || (field.name == "url" && has_password)
         });
+
         let is_exposed = |field: &&Field| has_password && TRANSPORT_FIELDS.contains(&field.name);
         let exposing = change
             .changed_fields()
@@ -74,6 +76,7 @@ pub(crate) fn for_changes(
                 field.name
             )
         }));
+
         let effect = match (&change.before, &change.object) {
             (None, _) => resource.on_create,
             (_, None) if is_mount => {
@@ -89,6 +92,7 @@ pub(crate) fn for_changes(
             _ => resource.on_update,
         };
         warnings.extend(effect.map(|effect| format!("{address}: {effect}")));
+
         if let Some(owner) = change.displaced.as_ref().and_then(Address::owner) {
             let whose = if callers.contains(&owner.key()) {
                 ", which is the caller's"
@@ -98,6 +102,7 @@ pub(crate) fn for_changes(
             warnings.push(format!("{address}: moves from {owner}{whose}"));
         }
     }
+
     let changed: BTreeSet<_> = changes.iter().map(|change| change.address.key()).collect();
     for (key, object) in objects {
         let values = &object.values;
@@ -116,5 +121,6 @@ pub(crate) fn for_changes(
             }
         }
     }
+
     warnings
 }

@@ -45,12 +45,14 @@ pub async fn apply(
         names: plan.snapshot.names.clone(),
         warnings: Vec::new(),
     };
+
     let mut pending = VecDeque::from_iter(0..plan.changes.len());
     let mut is_applied = vec![false; plan.changes.len()];
     while let Some(index) = pending.pop_front() {
         let change = &plan.changes[index];
         let secrets = &all_secrets[index];
         let address = &change.address;
+
         let result = writer.make(change, secrets).await;
         if result.is_ok() {
             progress(&printable(&format!("{}d {address}", change.action().1)));
@@ -61,6 +63,7 @@ pub async fn apply(
                 without_secrets(&warning, secrets)
             )));
         }
+
         is_applied[index] = result.is_ok();
         if let Err(error) = result {
             // The caller may need what it gains through a change that was kept for last.
@@ -75,6 +78,7 @@ pub async fn apply(
                 pending.push_front(gain);
                 continue;
             }
+
             let mut error = error.map(|problem| locate(change, problem, secrets));
             // Unless the server rejected it, the write may have been applied.
             let is_rejected = matches!(error.status, Some(400..500));
@@ -86,6 +90,7 @@ pub async fn apply(
             return Err(error);
         }
     }
+
     Ok(())
 }
 
@@ -114,20 +119,24 @@ fn interim_access(plan: &Plan, is_applied: Vec<bool>, uncertain: Option<usize>) 
         state[index] = true;
         (state, "If that write was applied, then until")
     });
+
     for (state, start) in [(is_applied, "Until")].into_iter().chain(with_uncertain) {
         if !state.contains(&true) || !state.contains(&false) {
             continue;
         }
+
         let report = engine.excess(&state);
         if !report.is_empty() {
             lines.push(format!("{start} the rest is applied, there is access that neither the old nor the new configuration grants:"));
             lines.extend(report.blocks().flatten());
         }
+
         let gap = report.gaps.first().map(|gap| {
             format!("The check for access that exists only in this state is incomplete: {gap}")
         });
         lines.extend(gap.filter(|gap| !lines.contains(gap)));
     }
+
     let mut error = Error::default();
     for line in lines {
         error.add(Error::new(line));
@@ -143,6 +152,7 @@ async fn prepare(plan: &Plan, api: Api<'_>, options: &Options) -> Result<Vec<Sec
         errors.add(Error::new(obstacle));
     }
     errors.into_result()?;
+
     let rehearser = Rehearser::new()?;
     let mut errors = Error::default();
     for change in &plan.changes {
@@ -163,6 +173,7 @@ async fn prepare(plan: &Plan, api: Api<'_>, options: &Options) -> Result<Vec<Sec
         }
         all.push(secrets);
     }
+
     errors.into_result()?;
     Ok(all)
 }
@@ -199,13 +210,16 @@ impl Writer<'_> {
                 "{difference} since the plan; plan again"
             )));
         }
+
         if let (None, Some(current)) = (&change.object, &current) {
             return self.delete(current).await;
         }
+
         let mut body = change.body.clone();
         self.names
             .insert_ids(address, &mut body)
             .map_err(Error::new)?;
+
         if let Some(role) = change
             .object
             .as_ref()
@@ -217,12 +231,14 @@ impl Writer<'_> {
             })?;
             body.insert("name".to_owned(), id.into());
         }
+
         body.extend(
             secrets
                 .iter()
                 .map(|(field, secret)| (field.clone(), secret.as_str().into())),
         );
         self.write(change, current.as_ref(), body).await?;
+
         let has_id = matches!(
             address.kind(),
             Kind::Mount(_) | Kind::Entity | Kind::Group | Kind::Issuer
@@ -233,6 +249,7 @@ impl Writer<'_> {
         {
             self.names.insert(address, &created.id);
         }
+
         Ok(())
     }
 
@@ -257,9 +274,11 @@ impl Writer<'_> {
                         issuer::create(self.api, address, &mut body, &mut self.warnings).await?
                     }
                 };
+
                 if address.name != issuer::DEFAULT {
                     body.insert("issuer_name".to_owned(), json!(address.name));
                 }
+
                 // The issuer's chain starts with itself, and it may have no name yet.
                 if let Some(first) = body
                     .get_mut("manual_chain")
@@ -268,6 +287,7 @@ impl Writer<'_> {
                 {
                     *first = json!("self");
                 }
+
                 self.post(
                     &format!("{}/{}/{id}", address.mount, issuer::PARENT),
                     body.into(),
@@ -306,6 +326,7 @@ impl Writer<'_> {
             .iter()
             .filter_map(|field| body.remove_entry(field.name));
         let lockout: Map<_, _> = lockout.collect();
+
         if change.before.is_none() {
             let attributes = MOUNT_ATTRIBUTES
                 .iter()
@@ -316,9 +337,11 @@ impl Writer<'_> {
         } else if !change.changed_fields().any(|field| field.name == "options") {
             body.remove("options");
         }
+
         if !lockout.is_empty() {
             body.insert("user_lockout_config".to_owned(), lockout.into());
         }
+
         if body.is_empty() {
             Ok(())
         } else {

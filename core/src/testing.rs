@@ -93,6 +93,7 @@ impl MemoryStore {
     pub fn commit(&mut self, ops: Vec<Op>) -> Vec<Change> {
         self.revision += 1;
         let revision = self.revision;
+
         let mut changes = Vec::with_capacity(ops.len());
         for op in ops {
             match op {

@@ -66,6 +66,7 @@ pub(super) fn changed(change: &Change, engine: &Engine<'_>) -> Vec<Binding> {
         effect,
         text,
     };
+
     let is_update = change.before.is_some() && change.object.is_some();
     if address.kind() == Kind::Mount(MountKind::Secrets) && is_update {
         let options = change
@@ -76,10 +77,12 @@ pub(super) fn changed(change: &Change, engine: &Engine<'_>) -> Vec<Binding> {
             .map(|_| binding(Effect::Unknown, text.to_owned()))
             .collect();
     }
+
     // The logins of a new auth method are all reported as new.
     let Some(method) = method.filter(|method| engine.before.mount(method).is_some()) else {
         return Vec::new();
     };
+
     let mut bindings = Vec::new();
     let was_limited = change
         .before
@@ -96,6 +99,7 @@ pub(super) fn changed(change: &Change, engine: &Engine<'_>) -> Vec<Binding> {
             "issues tokens with any of the caller's policies".to_owned(),
         ));
     }
+
     let mut causes = Vec::new();
     if let (Some(before), true) = (&change.before, is_update) {
         for field in change
@@ -120,6 +124,7 @@ pub(super) fn changed(change: &Change, engine: &Engine<'_>) -> Vec<Binding> {
             },
         ));
     }
+
     for (effect, verb, note) in [
         (Effect::Gain, "admits more clients", ""),
         (Effect::Loss, "admits fewer clients", ""),
@@ -134,6 +139,7 @@ pub(super) fn changed(change: &Change, engine: &Engine<'_>) -> Vec<Binding> {
             .filter(|cause| cause.0 == effect)
             .map(|cause| cause.1)
             .collect();
+
         if !fields.is_empty() {
             let mut one = binding(effect, format!("{verb}, because of {}", fields.join(", ")));
             if one.mount.is_some() {
@@ -143,6 +149,7 @@ pub(super) fn changed(change: &Change, engine: &Engine<'_>) -> Vec<Binding> {
             bindings.push(one);
         }
     }
+
     bindings
 }
 
@@ -171,6 +178,7 @@ fn includes(field: &Field, wide: &Value, narrow: &Value) -> bool {
     let is_equal: fn(&str, &str) -> bool = |one, other| one == other;
     // In these fields, an empty value is no restriction.
     let filters = |is_covered: bool| is_empty(wide) || (!is_empty(narrow) && is_covered);
+
     match field.name {
         _ if field.kind == FieldKind::Networks => filters(covers(contains_network)),
         "bound_service_account_names"
@@ -224,6 +232,7 @@ fn contains_network(outer: &str, inner: &str) -> bool {
         let length = length.map_or(Some(width), |length| length.parse().ok())?;
         Some((width, bits, width.checked_sub(length)?))
     };
+
     parse(outer)
         .zip(parse(inner))
         .is_some_and(|(outer, inner)| {

@@ -44,6 +44,7 @@ impl<'e> Comparison<'e> {
         absent: &[(Binding, usize)],
     ) -> Self {
         let principals = Principals::new(&worlds);
+
         let mut tokens = Vec::new();
         let mut templated = BTreeSet::new();
         let mut by_head = BTreeMap::<_, BTreeSet<_>>::new();
@@ -55,11 +56,13 @@ impl<'e> Comparison<'e> {
                     .filter(|one| one.1 == side && principal.role.is_login());
                 let token = engine.token(world, principal);
                 let token = token.filter(|_| !absent.any(|one| one.0.reaches(principal)));
+
                 // Between the writes, a new entity or group matters only through its aliases and members.
                 let is_unused = side > 1
                     && matches!(principal.role, Role::Entity | Role::Group)
                     && own[0].is_none();
                 let token = token.filter(|_| !is_unused);
+
                 // Only a principal with an auth method can be combined with another.
                 let names = token.iter().flat_map(|token| token.policies.keys());
                 for name in names.filter(|_| !principal.aliases.is_empty()) {
@@ -73,10 +76,13 @@ impl<'e> Comparison<'e> {
                         templated.insert(index);
                     }
                 }
+
                 own.push(token);
             }
+
             tokens.push(own);
         }
+
         Self {
             engine,
             worlds,
@@ -96,6 +102,7 @@ impl<'e> Comparison<'e> {
             if !self.engine.spend(STEPS_PER_TOKEN * tokens.len()) {
                 break;
             }
+
             let lines = self.single(principal, tokens);
             for (other, overlaps) in self.companions(index, &lines) {
                 *pairs
@@ -104,6 +111,7 @@ impl<'e> Comparison<'e> {
             }
             own.push(lines);
         }
+
         let mut combinations = BTreeMap::new();
         for ((one, other), overlaps) in pairs {
             combinations.insert(vec![one, other], overlaps);
@@ -113,14 +121,17 @@ impl<'e> Comparison<'e> {
                     .map(|parts| (parts, true)),
             );
         }
+
         let mut all = BTreeMap::<_, BTreeSet<_>>::new();
         for (parts, overlaps) in combinations {
             if !self.engine.spend(STEPS_PER_TOKEN * self.worlds.len()) {
                 break;
             }
+
             let label = self.principals.label(&parts);
             let mut lines = self.path_lines(&self.combined(&parts), &label, false);
             let known = || parts.iter().filter_map(|part| own.get(*part)).flatten();
+
             // A loss through a template already has its line, with the variable's name.
             let is_new =
                 |line: &Line| overlaps || line.effect != Effect::Loss || !known().any(has_variable);
@@ -129,11 +140,13 @@ impl<'e> Comparison<'e> {
             });
             all.entry(label).or_default().extend(lines);
         }
+
         for (principal, lines) in self.principals.all.iter().zip(own) {
             all.entry(principal.label.clone())
                 .or_default()
                 .extend(lines);
         }
+
         all
     }
 
@@ -172,6 +185,7 @@ impl<'e> Comparison<'e> {
         {
             return Vec::new();
         }
+
         let policies = |parts: &[usize]| {
             let resolved = self.resolve(&self.combined(parts)).into_iter();
             Vec::from_iter(
@@ -181,6 +195,7 @@ impl<'e> Comparison<'e> {
             )
         };
         let own = policies(&pair);
+
         let mut triples = Vec::new();
         let variables = BTreeSet::from_iter(own.iter().flat_map(|parsed| &parsed.variables));
         for third in self.principals.neighbours(&self.principals.all[pair[0]]) {
@@ -194,6 +209,7 @@ impl<'e> Comparison<'e> {
             {
                 continue;
             }
+
             let added = if entity.is_some() {
                 policies(&[third])
             } else {
@@ -205,12 +221,14 @@ impl<'e> Comparison<'e> {
                     .map(|parsed| parsed.segments.len() / 8)
                     .sum(),
             );
+
             let tokens = self.tokens[entity.unwrap_or(third)].iter().flatten();
             let mut values = tokens.flat_map(|token| {
                 variables
                     .iter()
                     .filter_map(|name| token::value(&token.identity, name))
             });
+
             if values.any(|value| {
                 own.iter()
                     .chain(&added)
@@ -219,6 +237,7 @@ impl<'e> Comparison<'e> {
                 triples.push(Vec::from_iter(BTreeSet::from([pair[0], pair[1], third])));
             }
         }
+
         triples
     }
 
@@ -227,6 +246,7 @@ impl<'e> Comparison<'e> {
         let Some((new, old)) = tokens.split_last() else {
             return lines;
         };
+
         let mut old = old.iter().flatten().peekable();
         let existed = old.peek().is_some();
         let was_disabled = existed && old.all(|token| token.is_disabled);
@@ -246,6 +266,7 @@ impl<'e> Comparison<'e> {
             }
             _ => None,
         });
+
         lines
     }
 
@@ -277,11 +298,13 @@ impl<'e> Comparison<'e> {
         let engine = self.engine;
         let resolved = self.resolve(tokens);
         let mut lines = Vec::<Line>::new();
+
         let is_changed = |(new, old): (&Resolved, &[Resolved])| {
             old.iter().all(|old| old.changed(new).next().is_some())
         };
         let has_one_entity =
             BTreeSet::from_iter(tokens.iter().flatten().map(|token| &token.entity)).len() < 2;
+
         let mut next = resolved
             .split_last()
             .is_some_and(is_changed)
@@ -294,8 +317,10 @@ impl<'e> Comparison<'e> {
             else {
                 break;
             };
+
             for difference in engine.differences(&acls, label) {
                 lines.extend(self.uncovered_templates(&acls, &difference));
+
                 let is_denial = matches!(
                     difference.kind,
                     DifferenceKind::NoLongerDenied | DifferenceKind::NewlyDenied
@@ -305,6 +330,7 @@ impl<'e> Comparison<'e> {
                 {
                     continue;
                 }
+
                 let line = engine.line(
                     difference,
                     if time == engine.now {
@@ -317,8 +343,10 @@ impl<'e> Comparison<'e> {
                     lines.push(line);
                 }
             }
+
             next = acls.iter().filter_map(Acl::expires).min();
         }
+
         lines
     }
 
@@ -331,6 +359,7 @@ impl<'e> Comparison<'e> {
             }
             _ => return Vec::new(),
         };
+
         let uncovered = rules.into_iter().filter(|rule| {
             let is_new = |name: &&str| *name != "deny" && !difference.privileges.contains(*name);
             let named = head(&difference.pattern).strip_prefix(head(&rule.path));
@@ -338,6 +367,7 @@ impl<'e> Comparison<'e> {
                 && named.is_some_and(|named| !named.is_empty())
                 && rule.capabilities.iter().any(is_new)
         });
+
         let lines = uncovered.map(|rule| {
             let [path, rule] =
                 [&difference.pattern, &rule.path].map(|text| self.engine.display(text));
@@ -366,6 +396,7 @@ impl<'e> Comparison<'e> {
         if principal.aliases.is_empty() || !self.stays(index) {
             return found;
         }
+
         let resolved = self.resolve(tokens);
         let changed = resolved.windows(2).flat_map(|two| two[0].changed(&two[1]));
         let changed: Vec<_> = changed.collect();
@@ -374,6 +405,7 @@ impl<'e> Comparison<'e> {
             && !lines
                 .iter()
                 .any(|line| line.effect == Effect::Gain && has_variable(line));
+
         if has_new_template || (self.has_new_identity(index) && !self.templated.is_empty()) {
             let neighbours = self.principals.neighbours(principal);
             self.engine.spend(neighbours.len());
@@ -385,6 +417,7 @@ impl<'e> Comparison<'e> {
                     .map(|other| (other, false)),
             );
         }
+
         for head in BTreeSet::from_iter(changed.iter().flat_map(|parsed| &parsed.heads)) {
             let shorter = (0..head.len()).filter_map(|end| self.by_head.get(head.get(..end)?));
             let later = self
@@ -393,6 +426,7 @@ impl<'e> Comparison<'e> {
             let longer = later
                 .take_while(|(other, _)| other.starts_with(head))
                 .map(|(_, holders)| holders);
+
             for holders in shorter.chain(longer) {
                 // Logins come first, and cannot be combined with each other.
                 let first = self
@@ -403,6 +437,7 @@ impl<'e> Comparison<'e> {
                 found.extend(others.map(|other| (*other, true)));
             }
         }
+
         found.retain(|other, _| self.stays(*other) && self.principals.can_combine(index, *other));
         found
     }

@@ -44,10 +44,12 @@ impl Direction {
 pub(crate) fn directions(engine: &Engine<'_>, callers: &BTreeSet<String>) -> Vec<Direction> {
     let attached = engine.before.objects.values().flat_map(Entry::policies);
     let attached: BTreeSet<_> = attached.chain([DEFAULT.to_owned()]).collect();
+
     let direction = |change: &Change| {
         let address = &change.address;
         let mut direction = Direction::default();
         let is_caller = callers.contains(&address.key());
+
         if address.kind() == Kind::Policy
             && change.before.is_none()
             && !attached.contains(&address.name)
@@ -63,6 +65,7 @@ pub(crate) fn directions(engine: &Engine<'_>, callers: &BTreeSet<String>) -> Vec
         } else {
             add_object(engine, change, callers, &mut direction);
         }
+
         for binding in bindings::changed(change, engine) {
             direction.add(
                 1,
@@ -73,8 +76,10 @@ pub(crate) fn directions(engine: &Engine<'_>, callers: &BTreeSet<String>) -> Vec
                 is_caller,
             );
         }
+
         direction
     };
+
     engine.changes.iter().map(direction).collect()
 }
 
@@ -102,6 +107,7 @@ fn add_object(
     let address = &change.address;
     let worlds = [&engine.before, &engine.after];
     let is_caller = callers.contains(&address.key());
+
     // Returns whether policies have grants, and whether they have denials.
     let rules = |world: &World<'_>, names: BTreeSet<String>| {
         let parsed = names.iter().filter_map(|name| engine.policy(world, name));
@@ -109,6 +115,7 @@ fn add_object(
             [grants || one.grants, denies || one.denies]
         })
     };
+
     let inherited = |world: &World<'_>, holder: &Address| {
         let holders = world.with_ancestors([&holder.key()]);
         let [grants, denies] = rules(world, holders.iter().flat_map(Entry::policies).collect());
@@ -120,6 +127,7 @@ fn add_object(
                     .any(|one| one.values.contains_key("disabled")),
         ]
     };
+
     if let Some(displaced) = change.displaced.as_ref().and_then(Address::owner) {
         direction.add(
             0,
@@ -127,10 +135,12 @@ fn add_object(
             callers.contains(&displaced.key()),
         );
     }
+
     for (side, world) in worlds.into_iter().enumerate() {
         let Some(entry) = world.get(address) else {
             continue;
         };
+
         let other = worlds[1 - side].get(address);
         let differs =
             |field| other.is_none_or(|other| other.values.get(field) != entry.values.get(field));
@@ -140,6 +150,7 @@ fn add_object(
         {
             direction.add(side, inherited(world, &owner), is_caller);
         }
+
         let Some(role) = Role::for_address(address) else {
             continue;
         };
@@ -150,6 +161,7 @@ fn add_object(
             direction.add(side, [true, false], is_caller);
             continue;
         }
+
         let others = other
             .map(|other| attached(worlds[1 - side], other))
             .unwrap_or_default();
@@ -158,12 +170,14 @@ fn add_object(
             rules(world, &attached(world, entry) - &others),
             is_caller,
         );
+
         if other.is_none() && side == 0 {
             direction.add(side, inherited(world, address), is_caller);
         }
         if entry.values.contains_key("disabled") && differs("disabled") {
             direction.add(side, [false, true], is_caller);
         }
+
         let members = |entry| BTreeSet::from_iter(names_of_members(entry).iter().map(Address::key));
         let moved = &members(entry) - &other.map(members).unwrap_or_default();
         if !moved.is_empty() {
@@ -182,6 +196,7 @@ fn attached(world: &World<'_>, entry: Entry<'_>) -> BTreeSet<String> {
             .filter(|name| issues(entry.values, name));
         policies = issued.map(|name| (*name).to_owned()).collect();
     }
+
     for group in names(entry.values, "groups") {
         let key = format!("{}/groups/{}", entry.address.mount, group.to_lowercase());
         policies.extend(
@@ -192,5 +207,6 @@ fn attached(world: &World<'_>, entry: Entry<'_>) -> BTreeSet<String> {
                 .flat_map(Entry::policies),
         );
     }
+
     policies
 }

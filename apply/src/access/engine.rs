@@ -110,8 +110,10 @@ impl<'a> Engine<'a> {
         for change in changes.iter().filter(|change| change.before.is_none()) {
             names.insert(&change.address, &sample_id(&change.address));
         }
+
         let before = World::new(snapshot, []);
         let after = World::new(snapshot, changes);
+
         let mut routes = Vec::from_iter(NameRoute::system());
         let identity = snapshot.mounts.0.get(schema::IDENTITY);
         routes.extend(
@@ -119,6 +121,7 @@ impl<'a> Engine<'a> {
                 .into_iter()
                 .flat_map(|one| one.name_routes(schema::IDENTITY, false)),
         );
+
         let methods = after
             .objects
             .values()
@@ -127,6 +130,7 @@ impl<'a> Engine<'a> {
             let Some(backend) = schema::backend(method.address, method.values) else {
                 continue;
             };
+
             let mount = &method.address.mount;
             routes.extend(backend.name_routes(mount, after.keeps_case(mount)));
             if backend.has_case_insensitive_lockout
@@ -141,6 +145,7 @@ impl<'a> Engine<'a> {
                 });
             }
         }
+
         Self {
             snapshot,
             changes,
@@ -210,9 +215,11 @@ impl<'a> Engine<'a> {
             .ok()?
             .named(PolicyName::parse(name).ok()?);
         let policy = policy.with_template_options(options);
+
         let variables = policy.variables();
         let identity = Token::default().identity_for(variables.iter());
         let rules = Acl::compile(&[&policy], Some(&identity), self.now).effective_rules()?;
+
         let head = |path: &str| {
             path.split(['+', '*', '<'])
                 .next()
@@ -223,6 +230,7 @@ impl<'a> Engine<'a> {
             .iter()
             .filter(|rule| rule.capabilities == ["deny"])
             .count();
+
         Some(Rc::new(Parsed {
             heads: rules.iter().map(|rule| head(&rule.path)).collect(),
             segments: rules
@@ -280,16 +288,19 @@ impl<'a> Engine<'a> {
         let Some((new, old)) = acls.split_last() else {
             return Vec::new();
         };
+
         let allowed = COMPARISON_STEPS_MAX.min(self.steps.get());
         let mut steps = allowed;
         let classes = PathClasses::between(acls, &self.routes, &mut steps);
         if !classes.is_complete && allowed == COMPARISON_STEPS_MAX {
             self.add_gap(format!("the rules of {label} overlap in too many ways"));
         }
+
         self.spend(allowed - steps);
         if !classes.is_complete && allowed < COMPARISON_STEPS_MAX {
             self.spend(usize::MAX);
         }
+
         policy::differences(&classes.paths, |path| {
             let old = old.iter().map(|acl| self.permissions(acl, path));
             [

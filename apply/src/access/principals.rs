@@ -157,6 +157,7 @@ impl Principals {
             add_moved_aliases(&mut found, world, worlds);
         }
         let all: Vec<_> = found.into_values().collect();
+
         let mut by_mount = BTreeMap::<_, BTreeSet<_>>::new();
         let mut linked = BTreeMap::<_, BTreeSet<_>>::new();
         for (index, principal) in all.iter().enumerate() {
@@ -168,12 +169,14 @@ impl Principals {
                     .extend(principal.mounts().cloned());
             }
         }
+
         if all.iter().any(|principal| principal.inherits_entity) {
             for near in linked.values_mut() {
                 near.insert(TOKEN_METHOD.to_owned());
             }
             linked.insert(TOKEN_METHOD.to_owned(), by_mount.keys().cloned().collect());
         }
+
         Self {
             all,
             by_mount,
@@ -238,6 +241,7 @@ fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>)
     let Some(role) = Role::for_address(address) else {
         return;
     };
+
     let own = world.aliases.get(key).into_iter().flatten();
     let mut aliases: BTreeSet<_> = own.map(|(alias, _)| alias.clone()).collect();
     let mut label = address.to_string();
@@ -246,6 +250,7 @@ fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>)
         aliases.extend(patterns.map(|pattern| (mount.to_owned(), pattern.to_lowercase())));
         label = address.path();
     }
+
     let groups = world.with_ancestors(world.parents(key));
     if !groups.is_empty() {
         let names: Vec<_> = groups
@@ -254,6 +259,7 @@ fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>)
             .collect();
         label += &format!(" (in {})", names.join(", "));
     }
+
     let principal = |role, policy: &str| Principal {
         role,
         address: address.clone(),
@@ -264,6 +270,7 @@ fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>)
             && !entry.values.contains_key("orphan"),
     };
     add(found, key.to_owned(), principal(role, ""));
+
     if auth_method(address) == Some(TOKEN_METHOD) {
         // A caller can leave out the policies that restrict another one.
         for (name, values) in &world.policies {
@@ -287,6 +294,7 @@ fn add_moved_aliases(found: &mut Found, world: &World<'_>, worlds: &[&World<'_>]
                 };
                 owners.get(alias) != Some(owner)
             });
+
             // The login's own token has these entities.
             let is_known = is_entity
                 && (world.method_type(mount) == "userpass" || role_of_alias(name).is_some());

@@ -85,6 +85,7 @@ impl Engine<'_> {
         let constraints = permissions
             .is_constrained()
             .then_some("has parameter or wrapping constraints");
+
         Access {
             principal: printable(&holder.label),
             rule: printable(&self.display(permissions.rule.as_deref().unwrap_or_default())),
@@ -130,6 +131,7 @@ impl Engine<'_> {
                 let is_possible = [path, path.trim_end_matches('/')]
                     .iter()
                     .any(|path| matches_glob(&glob, path));
+
                 let mut access = self.access(
                     holder,
                     path,
@@ -161,6 +163,7 @@ impl Engine<'_> {
             same.capabilities.sort();
             same.capabilities.dedup();
         }
+
         AccessReview {
             access: merged.into_values().collect(),
             incomplete: self.gaps().iter().map(|gap| printable(gap)).collect(),
@@ -184,6 +187,7 @@ pub(crate) fn who(engine: &Engine<'_>, paths: &[String]) -> AccessReview {
             .enumerate()
             .filter_map(|(index, holder)| Some((index, holder.as_ref()?)))
     };
+
     let mut found = Vec::new();
     for path in paths {
         let has_rule = |holder: &Holder| {
@@ -192,10 +196,12 @@ pub(crate) fn who(engine: &Engine<'_>, paths: &[String]) -> AccessReview {
         let deciders: Vec<_> = holders().filter(|(_, holder)| has_rule(holder)).collect();
         let first_part =
             deciders.partition_point(|(index, _)| principals.all[*index].role.is_login());
+
         for (index, holder) in holders() {
             let principal = &principals.all[index];
             let own = engine.granted(&holder.acl, path);
             let possible = engine.possible(holder, path);
+
             let neighbours = if possible.is_empty() {
                 BTreeSet::new()
             } else {
@@ -212,10 +218,12 @@ pub(crate) fn who(engine: &Engine<'_>, paths: &[String]) -> AccessReview {
                 found.extend(access.map(|(both, pair)| engine.access(&pair, path, both)));
             }
             found.extend(possible);
+
             let Some(own) = own else {
                 continue;
             };
             let mut access = engine.access(holder, path, own.clone());
+
             let others = &deciders[if principal.role.is_login() {
                 first_part
             } else {
@@ -228,6 +236,7 @@ pub(crate) fn who(engine: &Engine<'_>, paths: &[String]) -> AccessReview {
                     !own.privileges
                         .is_subset(&engine.permissions(acl, path).privileges)
                 };
+
                 // A part that allows as much on its own cannot take anything away.
                 if (is_own_login || principals.can_combine(index, *other))
                     && is_less(&part.acl)
@@ -240,9 +249,11 @@ pub(crate) fn who(engine: &Engine<'_>, paths: &[String]) -> AccessReview {
                         .push(printable(&format!("less or none with {}", part.label)));
                 }
             }
+
             found.push(access);
         }
     }
+
     engine.review(found)
 }
 
@@ -257,6 +268,7 @@ pub(crate) fn what(engine: &Engine<'_>, name: &str) -> Option<AccessReview> {
             engine.token(&engine.before, principal)?,
         )
     };
+
     let named = principals
         .all
         .iter()
@@ -264,6 +276,7 @@ pub(crate) fn what(engine: &Engine<'_>, name: &str) -> Option<AccessReview> {
         .filter(|(_, principal)| is_named(principal, name));
     let named: Vec<_> = named.collect();
     named.first()?;
+
     for (index, principal) in named {
         holders.extend(holder(principal));
         if principal.role.is_entity() {
@@ -274,6 +287,7 @@ pub(crate) fn what(engine: &Engine<'_>, name: &str) -> Option<AccessReview> {
             holders.extend(logins.filter_map(|login| engine.pair(&principals, [login, index])));
         }
     }
+
     let logins = principals
         .all
         .iter()
@@ -284,6 +298,7 @@ pub(crate) fn what(engine: &Engine<'_>, name: &str) -> Option<AccessReview> {
             .filter(|token| entities.contains(&token.entity));
         holders.extend(token.and_then(|token| engine.holder(login.label.clone(), token)));
     }
+
     let mut found = Vec::new();
     for holder in holders {
         let nothing = engine.compile(&Resolved::default(), engine.now);
@@ -296,6 +311,7 @@ pub(crate) fn what(engine: &Engine<'_>, name: &str) -> Option<AccessReview> {
             found.push(engine.access(&holder, &difference.example, permissions));
         }
     }
+
     Some(engine.review(found))
 }
 

@@ -95,6 +95,7 @@ impl Engine<'_> {
             self.snapshot,
             changes().filter(|one| one.1).map(|one| one.0),
         );
+
         // The clients that a changed binding admits have nothing before, and those it excludes nothing after.
         let mut absent = Vec::new();
         for (change, is_applied) in changes() {
@@ -110,11 +111,13 @@ impl Engine<'_> {
                     .map(|one| (one, usize::from(!is_applied))),
             );
         }
+
         let mut lines =
             Comparison::new(self, vec![&self.before, &self.after, &world], &absent).run();
         for lines in lines.values_mut() {
             lines.retain(|line| line.effect != Effect::Loss);
         }
+
         self.group(lines)
     }
 
@@ -155,10 +158,12 @@ impl Engine<'_> {
                 "has other parameter or wrapping constraints".to_owned(),
             ),
         };
+
         let mut text = format!("{what} on {}", self.display(&difference.pattern));
         if difference.example != difference.pattern {
             text += &format!(" (such as {})", self.display(&difference.example));
         }
+
         Line {
             difference: Some(difference),
             effect,

@@ -109,6 +109,7 @@ impl Token {
                 if self.is_identified && (is_custom || !identity.aliases.contains_key(accessor)) {
                     return None;
                 }
+
                 let alias = identity.aliases.entry(accessor.to_owned()).or_default();
                 let metadata = if is_custom {
                     &mut alias.custom_metadata
@@ -139,6 +140,7 @@ impl Token {
                 if self.is_identified || self.identity.groups.iter().any(is_match) {
                     return None;
                 }
+
                 if !identity.groups.iter().any(is_match) {
                     let mut group = Group::default();
                     key.clone_into(if index == "ids" {
@@ -148,9 +150,11 @@ impl Token {
                     });
                     identity.groups.push(group);
                 }
+
                 let group = identity.groups.iter_mut().find(|group| is_match(group))?;
                 (field, &mut group.id, &mut group.name, &mut group.metadata)
             };
+
         let value = match field.split_once('.') {
             Some((_, key)) => metadata.entry(key.to_owned()).or_default(),
             None if field == "id" => id,
@@ -179,6 +183,7 @@ impl Issuer<'_> {
         let address = &principal.address;
         let mut token = Token::default();
         let alias = principal.aliases.first();
+
         match principal.role {
             Role::Login => return self.log_in(address),
             Role::Request => {
@@ -201,6 +206,7 @@ impl Issuer<'_> {
             Role::GroupAlias => self.add_groups(&mut token, world.external_groups.get(alias?)),
             Role::Mapping => self.add_mapping(&mut token, &address.path()),
         }
+
         Some(token)
     }
 
@@ -213,6 +219,7 @@ impl Issuer<'_> {
             .backend
             .map_or("token", |backend| backend.name);
         world.mount(mount)?;
+
         // These methods accept users without a mapping.
         let own = world.get(address);
         let config = format!("{mount}/config");
@@ -220,6 +227,7 @@ impl Issuer<'_> {
             "ldap" | "github" => world.objects.get(&config).copied(),
             _ => Some(own?),
         };
+
         for entry in own.iter().chain(&settings) {
             token.attach(entry.policies(), &entry.address.path());
         }
@@ -231,16 +239,19 @@ impl Issuer<'_> {
                 .policies
                 .retain(|name, _| !lists_policy(role.values, "disallowed", name));
         }
+
         if method == "github" {
             self.add_mapping(&mut token, &format!("{mount}/map/teams/{DEFAULT}"));
             self.add_mapping(&mut token, &format!("{mount}/map/users/{DEFAULT}"));
         }
+
         let alias = match method {
             "approle" => alias_for_role(&address.name),
             "ldap" if is_user(address) => address.name.clone(),
             _ if is_user(address) => address.name.to_lowercase(),
             _ => return Some(token),
         };
+
         let external = |name: &str| world.external_groups.get(&group_alias_key(mount, name));
         match world
             .entities
@@ -272,10 +283,12 @@ impl Issuer<'_> {
                 token.is_identified = true;
             }
         }
+
         for group in own.iter().flat_map(|user| names(user.values, "groups")) {
             self.add_mapping(&mut token, &format!("{mount}/groups/{group}"));
             self.add_groups(&mut token, external(group));
         }
+
         Some(token)
     }
 
@@ -307,6 +320,7 @@ impl Issuer<'_> {
                 .name,
         );
         token.identity.metadata = entity.map("metadata");
+
         for ((mount, _), alias) in self.world.aliases.get(&key).into_iter().flatten() {
             let metadata = alias
                 .unchanged_alias()
@@ -331,12 +345,14 @@ impl Issuer<'_> {
                 .aliases
                 .insert(self.id(&Address::for_mount(mount)), details);
         }
+
         self.add_groups(
             token,
             self.world
                 .parents(&key)
                 .filter(|group| !left.contains(group)),
         );
+
         token.is_disabled = entity.values.contains_key("disabled");
         (token.entity, token.is_identified) = (Some(key), true);
     }

@@ -102,6 +102,7 @@ impl<'a> World<'a> {
                 },
             );
         }
+
         for change in changes {
             let address = &change.address;
             let values = &change.after;
@@ -109,6 +110,7 @@ impl<'a> World<'a> {
             if let Some(displaced) = &change.displaced {
                 objects.remove(&displaced.key());
             }
+
             if change.object.is_some() {
                 objects.insert(
                     address.key(),
@@ -124,6 +126,7 @@ impl<'a> World<'a> {
                 objects.remove(&address.key());
             }
         }
+
         let mut world = Self {
             snapshot,
             objects,
@@ -133,6 +136,7 @@ impl<'a> World<'a> {
             entities: BTreeMap::new(),
             external_groups: BTreeMap::new(),
         };
+
         for entry in Vec::from_iter(world.objects.values().copied()) {
             match entry.address.kind() {
                 Kind::Policy => drop(world.policies.insert(&entry.address.name, entry.values)),
@@ -140,6 +144,7 @@ impl<'a> World<'a> {
                 _ => world.add_alias(entry),
             }
         }
+
         world
     }
 
@@ -157,6 +162,7 @@ impl<'a> World<'a> {
         let Some(owner) = owner else {
             return;
         };
+
         let (key, index) = match alias.address.kind() {
             Kind::EntityAlias => (
                 self.alias_key(&alias.address.mount, alias.text("name")),
@@ -168,11 +174,13 @@ impl<'a> World<'a> {
             ),
         };
         index.insert(key.clone(), owner.address.key());
+
         let is_current = alias.unchanged_alias().is_some() && self.mount(&key.0).is_some();
         self.aliases
             .entry(owner.address.key())
             .or_default()
             .push((key, alias));
+
         // Logins set the members of an external group.
         if let Some(group) = owner.stored.filter(|_| is_current) {
             let ids = strings(&group.data["member_entity_ids"]);

@@ -57,17 +57,20 @@ impl CreatedRecords {
     ) -> Result<Txn, TokenError> {
         let view = context.view;
         let mut txn = Txn::default();
+
         for hash in &self.leases {
             if let Some(row) = view.get::<Leases>(hash)? {
                 let termination = lease::Termination::new(EventKind::Revoked, context.now);
                 lease::remove(view.barrier(), &mut txn, &row, termination);
             }
         }
+
         for hash in &self.tokens {
             if let Some(entry) = token::find_by_hash(context, hash)? {
                 token::revoke_token_entry(context, &mut txn, &entry, random)?;
             }
         }
+
         for hash in &self.responses {
             if let Some(row) = view.get::<Dedupes>(hash)? {
                 txn.delete::<Dedupes>(hash);
@@ -77,6 +80,7 @@ impl CreatedRecords {
                 });
             }
         }
+
         Ok(txn)
     }
 }

@@ -174,6 +174,7 @@ impl Keyring {
             dedupe_key: bytes(&self.dedupe),
         };
         let plaintext = Zeroizing::new(plaintext.encode_to_vec());
+
         let nonce: [u8; NONCE_BYTES] = array(random);
         let mut out = CiphertextHeader {
             term: ROOT_TERM,
@@ -183,6 +184,7 @@ impl Keyring {
         AeadKey::new(root.expose())
             .and_then(|key| key.seal(&nonce, KEYRING_CONTEXT, &plaintext, &mut out))
             .map_err(|_| KeyringError::Malformed)?;
+
         Ok(out)
     }
 
@@ -203,6 +205,7 @@ impl Keyring {
 
     fn from_proto(plaintext: &proto::Keyring) -> Option<Self> {
         let key = |bytes: &[u8]| -> Option<Key> { bytes.try_into().ok().map(Secret::new) };
+
         let mut barrier = BTreeMap::new();
         for entry in &plaintext.barrier {
             let created = UnixMillis::new(entry.created_ms);
@@ -221,6 +224,7 @@ impl Keyring {
         if barrier.is_empty() {
             return None;
         }
+
         Some(Self {
             barrier,
             names: key(&plaintext.names_key)?,

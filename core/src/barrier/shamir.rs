@@ -66,14 +66,17 @@ pub fn split(
     if shares == 1 {
         return Ok(vec![Secret::new(secret.to_vec())]);
     }
+
     // One row per power (x^1, x^2, ...), with one coefficient for each byte of the secret.
     let mut coefficients = Zeroizing::new(vec![0; secret.len() * (usize::from(threshold) - 1)]);
     random.fill(&mut coefficients);
     let xs = distinct_xs(usize::from(shares), random);
+
     let share = |x: u8| {
         // Allocate the full length now: reallocating would leave a copy in freed memory.
         let mut share = Vec::with_capacity(secret.len() + 1);
         share.resize(secret.len(), 0);
+
         // Horner's rule, from the highest power down.
         for row in coefficients
             .chunks_exact(secret.len())
@@ -84,9 +87,11 @@ pub fn split(
                 *y = mul(*y, x) ^ coefficient;
             }
         }
+
         share.push(x);
         Secret::new(share)
     };
+
     Ok(xs.into_iter().map(share).collect())
 }
 
@@ -115,6 +120,7 @@ pub fn combine(shares: &[Share]) -> Result<Secret<Vec<u8>>, CombineError> {
             Ok(Secret::new(first.clone()))
         };
     }
+
     if shares
         .iter()
         .any(|share| share.expose().len() != first.len())
@@ -126,6 +132,7 @@ pub fn combine(shares: &[Share]) -> Result<Secret<Vec<u8>>, CombineError> {
         .checked_sub(1)
         .filter(|&n| n > 0)
         .ok_or(CombineError::Short)?;
+
     let xs = Zeroizing::new(
         shares
             .iter()
@@ -133,6 +140,7 @@ pub fn combine(shares: &[Share]) -> Result<Secret<Vec<u8>>, CombineError> {
             .collect::<Vec<u8>>(),
     );
     check_xs(&xs)?;
+
     let mut secret = vec![0; length];
     for (i, share) in shares.iter().enumerate() {
         let weight = weight_at_zero(&xs, i);
@@ -140,6 +148,7 @@ pub fn combine(shares: &[Share]) -> Result<Secret<Vec<u8>>, CombineError> {
             *byte ^= mul(weight, y);
         }
     }
+
     Ok(Secret::new(secret))
 }
 

@@ -125,6 +125,7 @@ impl TokenCache {
                 + 2 * allocation_bytes(stored.value.len());
             self.0.insert(*hash, (stored.value, token.clone()), bytes);
         }
+
         Ok(Some((token, stored.create_revision)))
     }
 

@@ -33,18 +33,21 @@ pub fn reschedule_deletions(
     if !is_at_least(view, SECRET_EVENTS_VERSION) {
         return;
     }
+
     let key = |&(version, at): &(u64, UnixMillis)| KvDeletionKey::Version {
         at,
         mount: secret.key().0,
         version,
         name: secret.chain(),
     };
+
     for cancelled in before
         .iter()
         .filter(|entry| after.binary_search(entry).is_err())
     {
         txn.delete::<KvDeletions>(&key(cancelled));
     }
+
     for added in after
         .iter()
         .filter(|entry| before.binary_search(entry).is_err())
@@ -76,12 +79,14 @@ pub fn report_due_deletions(
         else {
             continue;
         };
+
         txn.delete::<KvDeletions>(&row.key);
         last = Some(at);
         if let Some(change) = deletion_change(view, (mount, name), version, at)? {
             record_secret_event(view, &mut txn, SecretEvent::Changed(change));
         }
     }
+
     Ok(Plan {
         txn,
         response: last,
@@ -101,12 +106,14 @@ fn deletion_change(
     let Some(metadata) = view.get::<KvMetadatas>(&(mount, hash))? else {
         return Ok(None);
     };
+
     let is_deleted = |info: &KvVersionInfo| {
         info.version == version && info.deletion == Some(at) && !info.destroyed
     };
     if !metadata.value.versions.iter().any(is_deleted) {
         return Ok(None);
     }
+
     Ok(names::resolve(view, mount, name)?.map(|name| SecretChange {
         mount,
         name,
@@ -140,6 +147,7 @@ pub fn backfill_deletions(
     {
         return Ok(None);
     }
+
     let mounts = context.cache.mounts.singleton(view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
     // A cursor without a name stands for a mount that is finished.
@@ -152,6 +160,7 @@ pub fn backfill_deletions(
             response: None,
         }));
     };
+
     let after = cursor.filter(|(at, _)| *at == mount);
     let after = after.map(|(_, name)| name.clone()).unwrap_or_default();
     let page = NamePath::new(view.barrier(), mount, &[]).walk(view, &after, rows)?;
@@ -163,6 +172,7 @@ pub fn backfill_deletions(
             reschedule_deletions(view, &mut txn, &secret, &[], &scheduled);
         }
     }
+
     Ok(Some(Plan {
         txn,
         response: Some((mount, page.next)),

@@ -79,6 +79,7 @@ impl EventTidy {
     ) -> Result<Option<(Txn, EventTidyStep)>, TokenError> {
         self.load_closed_segments(view)?;
         self.count_new_events(view, now)?;
+
         let mut txn = Txn::default();
         if self.exceeds_limits(now)
             && let Some((to, _)) = self.closed_segments.front().copied()
@@ -87,6 +88,7 @@ impl EventTidy {
             // in their number.
             let deleted = view.get::<EventFloor>(&())?.map_or(0, |row| row.value);
             txn.delete_range(Events::range_between(deleted, to));
+
             let secret_events = SecretEvents::range_between(deleted, to);
             if !view
                 .peek_keys::<SecretEvents>(secret_events.clone(), 1)?
@@ -94,10 +96,12 @@ impl EventTidy {
             {
                 txn.delete_range(secret_events);
             }
+
             txn.delete::<EventMarks>(&to);
             txn.insert::<EventFloor>(view.barrier(), &(), &to, random)?;
             return Ok(Some((txn, EventTidyStep::Deleted(to))));
         }
+
         let is_too_old =
             |since: UnixMillis| now.get().saturating_sub(since.get()) >= EVENT_SEGMENT_MS;
         if self.open_segment_bytes >= self.segment_bytes
@@ -113,6 +117,7 @@ impl EventTidy {
                 EventTidyStep::Closed(self.counted_revision, mark),
             )));
         }
+
         Ok(None)
     }
 

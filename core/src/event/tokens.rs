@@ -72,12 +72,14 @@ impl WatchedTokens {
             next: 0,
             is_unconfirmed: false,
         };
+
         for (position, id) in (0..).zip(ids) {
             let found = match id.as_ref().map(|id| identify(context, id)) {
                 Some(Ok(caller)) => Some(caller),
                 Some(Err(TokenError::InvalidToken)) | None => None,
                 Some(Err(error)) => return Err(error),
             };
+
             if let Some(caller) = &found {
                 let entry = caller.entry();
                 // A batch token records only its parent, which records the remaining ancestors.
@@ -91,6 +93,7 @@ impl WatchedTokens {
                     watched.affected.entry(*hash).or_default().push(position);
                 }
             }
+
             watched.tokens.push(WatchedToken {
                 handle: found.map(|caller| TokenHandle::new(caller.entry())),
                 delivers_leases: true,
@@ -103,6 +106,7 @@ impl WatchedTokens {
                 _ => watched.recheck(context, position)?,
             }
         }
+
         Ok(watched)
     }
 
@@ -155,12 +159,14 @@ impl WatchedTokens {
         if !self.may_match(event) {
             return Ok(false);
         }
+
         let affected = match (&event.subject, event.token) {
             // A prefix revocation invalidates every token issued under it, so recheck all.
             (EventSubject::Prefix(_), _) => (0..).take(self.tokens.len()).collect(),
             (_, Some(hash)) => self.affected.get(&hash).cloned().unwrap_or_default(),
             _ => Vec::new(),
         };
+
         let mut is_match = false;
         for position in affected {
             self.recheck(context, position)?;
@@ -171,6 +177,7 @@ impl WatchedTokens {
                     && handle.is_some_and(|watched| Some(*watched.hash()) == event.token)
             });
         }
+
         let EventSubject::Lease(id) = &event.subject else {
             return Ok(false);
         };
@@ -233,6 +240,7 @@ impl WatchedTokens {
         else {
             return Ok(());
         };
+
         match handle.entry(context)? {
             // A notice cannot be taken back.
             None if self.is_unconfirmed || context.view.pending_expiry().is_some() => {
@@ -251,10 +259,12 @@ impl WatchedTokens {
                     }
                     self.notices.push((position, TokenNotice::Denied));
                 }
+
                 token.delivers_leases = is_allowed;
                 token.checked_until = entry.authorized_until(context)?;
             }
         }
+
         Ok(())
     }
 }

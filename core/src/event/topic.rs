@@ -47,6 +47,7 @@ impl Event {
                     if let Some(owner) = self.token {
                         visit(EventTopic::LeasesOfToken { owner, ends_only });
                     }
+
                     let parents = path
                         .match_indices('/')
                         .filter_map(|(end, _)| path.get(..end));

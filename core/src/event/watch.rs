@@ -88,6 +88,7 @@ impl WatchFilter {
                 let problem = "cannot be combined with a token accessor";
                 return Err(LeaseError::argument("payloads", problem));
             }
+
             return Ok(Self {
                 prefix: action.prefix.clone(),
                 ends_only: action.ends_only,
@@ -99,6 +100,7 @@ impl WatchFilter {
                 )),
             });
         }
+
         let is_own =
             |accessor: &Accessor| caller_entry.record().accessor.as_ref() == Some(accessor);
         let (token, covers_other_tokens) = match &action.accessor {
@@ -109,6 +111,7 @@ impl WatchFilter {
                     ))
                     .into());
                 }
+
                 let target = TokenTarget::Accessor(accessor.clone());
                 let entry = token::lookup_target(permit, &target)?;
                 (Some(entry), true)
@@ -116,6 +119,7 @@ impl WatchFilter {
             None if permit.has_sudo() && !action.names_tokens => (None, true),
             _ => (Some(caller_entry.clone()), false),
         };
+
         Ok(Self {
             prefix: action.prefix.clone(),
             ends_only: action.ends_only,
@@ -163,6 +167,7 @@ impl WatchFilter {
         if self.ends_only && !matches!(event.kind, EventKind::Expired | EventKind::Revoked) {
             return false;
         }
+
         let all_paths = self.prefix.is_none();
         let prefix_satisfies =
             |predicate: &dyn Fn(&Path) -> bool| self.prefix.as_ref().is_none_or(predicate);
@@ -196,6 +201,7 @@ impl WatchFilter {
         if !self.may_match(event) {
             return Ok(false);
         }
+
         if let (Some((policies, entity)), EventSubject::Lease(id)) =
             (&self.readable_by, &event.subject)
         {
@@ -204,6 +210,7 @@ impl WatchFilter {
             let acl = acls.acl_for(context.view, policies, entity.as_ref(), context.now)?;
             return Ok(lease::is_readable(&acl, id));
         }
+
         match (&event.subject, &self.token) {
             // The event is about an ancestor. Deliver it only if the watched token is now invalid:
             // the token may have been orphaned since the watch was opened.

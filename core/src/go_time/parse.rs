@@ -33,6 +33,7 @@ pub fn parse(text: &str, layout: &str) -> Option<OffsetDateTime> {
             None => parser.rest = parser.rest.strip_prefix(piece)?,
         }
     }
+
     let date = match parser.day_of_year {
         Some(day) => Date::from_ordinal_date(parser.year, day),
         None => Date::from_calendar_date(
@@ -41,6 +42,7 @@ pub fn parse(text: &str, layout: &str) -> Option<OffsetDateTime> {
             parser.day.unwrap_or(1),
         ),
     };
+
     let hour = match parser.is_afternoon {
         Some(is_afternoon) => parser.hour % 12 + 12 * u8::from(is_afternoon),
         None => parser.hour,
@@ -50,6 +52,7 @@ pub fn parse(text: &str, layout: &str) -> Option<OffsetDateTime> {
         .with_hms_nano(hour, parser.minute, parser.second, parser.nanosecond)
         .ok()?;
     let offset = UtcOffset::from_whole_seconds(parser.offset_seconds).ok()?;
+
     parser.rest.is_empty().then(|| time.assume_offset(offset))
 }
 
@@ -58,6 +61,7 @@ impl Parser<'_> {
         if element.starts_with('_') {
             self.rest = self.rest.trim_start_matches(' ');
         }
+
         match element {
             "2006" => self.year = self.number(4, 4)?,
             "06" => self.year = (self.number::<i32>(2, 2)? + 31) % 100 + 1969,
@@ -92,6 +96,7 @@ impl Parser<'_> {
             _ if element.starts_with('.') => self.fraction(),
             _ => self.offset_seconds = self.offset(element)?,
         }
+
         Some(())
     }
 

@@ -117,8 +117,10 @@ impl Printer {
             self.out.push(']');
             return;
         }
+
         self.out.push_str("[\n");
         self.depth += 1;
+
         for (index, element) in elements.iter().enumerate() {
             let trivia = &element.trivia;
             self.comments(&trivia.before, index == 0, false);
@@ -131,6 +133,7 @@ impl Printer {
             self.out.push(',');
             self.line_end(&trivia.trailing);
         }
+
         self.comments(comments, elements.is_empty(), false);
         self.depth -= 1;
         self.line_start();

@@ -73,6 +73,7 @@ impl Parser<'_> {
             if !self.eat(':') {
                 return Err(self.expected("\":\""));
             }
+
             let node = self.node(depth + 1)?;
             items.push(Item {
                 key,
@@ -80,10 +81,12 @@ impl Parser<'_> {
                 node,
                 trivia: Trivia::default(),
             });
+
             if !self.eat(',') && self.peek() != Some('}') {
                 return Err(self.expected("\",\" or \"}\""));
             }
         }
+
         Ok(items)
     }
 
@@ -139,6 +142,7 @@ impl Parser<'_> {
         let at = self.cursor.position();
         let start = self.cursor.rest();
         self.cursor.next();
+
         let mut text = String::new();
         loop {
             let position = self.cursor.position();
@@ -154,6 +158,7 @@ impl Parser<'_> {
                 Some(c) => text.push(c),
             }
         }
+
         let raw = self.cursor.since(start).to_owned();
         Ok(Word { text, raw, at })
     }

@@ -50,10 +50,12 @@ impl<'t> Lexer<'t> {
                 None => break,
             }
         }
+
         let blank_before = self.blank_before();
         let at = self.cursor.position();
         let kind = self.token_kind()?;
         self.last_line = Some(self.cursor.position().line);
+
         Ok(Token {
             kind,
             at,
@@ -70,6 +72,7 @@ impl<'t> Lexer<'t> {
     fn comment(&mut self) -> Result<Option<Comment>, SyntaxError> {
         let at = self.cursor.position();
         let blank_before = self.blank_before();
+
         let rest = self.cursor.rest();
         let text = if rest.starts_with('#') || rest.starts_with("//") {
             let text = self.cursor.take_while(|c| c != '\n').trim_end();
@@ -88,6 +91,7 @@ impl<'t> Lexer<'t> {
         } else {
             return Ok(None);
         };
+
         let same_line = self.last_line == Some(at.line);
         self.last_line = Some(self.cursor.position().line);
         Ok(Some(Comment {
@@ -102,6 +106,7 @@ impl<'t> Lexer<'t> {
         let Some(first) = self.cursor.peek() else {
             return Ok(TokenKind::End);
         };
+
         match first {
             '{' | '}' | '[' | ']' | '=' | ',' => {
                 self.cursor.take(1);
@@ -138,6 +143,7 @@ impl<'t> Lexer<'t> {
         let start = self.cursor.rest();
         let unterminated = || Kind::Unterminated("string").at(at);
         self.cursor.take(1);
+
         let mut text = String::new();
         loop {
             match self.cursor.next().ok_or_else(unterminated)? {
@@ -151,6 +157,7 @@ impl<'t> Lexer<'t> {
                 c => text.push(c),
             }
         }
+
         let raw = self.cursor.since(start).to_owned();
         Ok(Word { text, raw, at })
     }
@@ -179,9 +186,11 @@ impl<'t> Lexer<'t> {
         };
         // A non-ASCII byte escape would not be valid UTF-8.
         let ascii = |c: char| Some(c).filter(char::is_ascii).ok_or(error);
+
         if self.cursor.peek().is_some_and(|c| c.is_digit(8)) {
             return digits(&mut self.cursor, 3, 8).and_then(ascii);
         }
+
         match self.cursor.next() {
             Some('n') => Ok('\n'),
             Some('t') => Ok('\t'),
@@ -203,6 +212,7 @@ impl<'t> Lexer<'t> {
     fn heredoc(&mut self) -> Result<Word, SyntaxError> {
         let at = self.cursor.position();
         let start = self.cursor.rest();
+
         self.cursor.take(2);
         let indented = self.cursor.eat("-");
         let delimiter = self.cursor.take_while(|c| c == '_' || c.is_alphanumeric());
@@ -211,6 +221,7 @@ impl<'t> Lexer<'t> {
             let kind = Kind::Expected("a delimiter after \"<<\", followed by a newline");
             return Err(kind.at(at));
         }
+
         let mut lines: Vec<&str> = Vec::new();
         let indentation = loop {
             let line = self.cursor.take_while(|c| c != '\n').trim_end_matches('\r');
@@ -224,17 +235,20 @@ impl<'t> Lexer<'t> {
             }
             lines.push(line);
         };
+
         let all_indented = lines.iter().all(|line| line.starts_with(indentation));
         let skipped = if indented && all_indented {
             indentation.len()
         } else {
             0
         };
+
         let mut text = String::new();
         for line in lines {
             text.push_str(line.get(skipped..).unwrap_or_default());
             text.push('\n');
         }
+
         let raw = unix_lines(self.cursor.since(start).trim_end_matches('\r'));
         Ok(Word { text, raw, at })
     }

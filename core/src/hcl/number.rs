@@ -19,6 +19,7 @@ pub fn number(text: &str) -> Option<Scalar> {
     if !digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') {
         return None;
     }
+
     let hex = digits
         .strip_prefix("0x")
         .or_else(|| digits.strip_prefix("0X"));
@@ -28,6 +29,7 @@ pub fn number(text: &str) -> Option<Scalar> {
         _ if all_digits(digits) => unsigned(digits, 10),
         _ => None,
     };
+
     match integer {
         Some(integer) if negative => Some(Scalar::Integer(-integer)),
         Some(integer) => Some(Scalar::Integer(integer)),

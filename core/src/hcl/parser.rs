@@ -108,10 +108,12 @@ impl Parser<'_> {
                 _ => return Err(self.expected("\"{\"")),
             }
         }
+
         if self.at_punct('=') {
             self.advance()?;
             self.hoist_comments(&mut trivia);
         }
+
         let node = self.node(depth)?;
         trivia.ends_line = node.ends_line();
         Ok(Item {
@@ -154,6 +156,7 @@ impl Parser<'_> {
 
     fn list(&mut self, depth: usize) -> Result<NodeKind, SyntaxError> {
         self.advance()?;
+
         let mut elements: Vec<Element> = Vec::new();
         loop {
             let mut trivia =
@@ -162,10 +165,12 @@ impl Parser<'_> {
                 self.advance()?;
                 self.hoist_comments(&mut trivia);
             }
+
             if self.at_punct(']') {
                 self.advance()?;
                 return Ok(NodeKind::List(elements, trivia.before));
             }
+
             let node = self.node(depth + 1)?;
             trivia.ends_line = node.ends_line();
             let mut element = Element { node, trivia };

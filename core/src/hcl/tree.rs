@@ -186,6 +186,7 @@ fn collect_blocks(
         }
         _ => return Err(SyntaxErrorKind::Expected("a block: { … }").at(at)),
     }
+
     Ok(())
 }
 

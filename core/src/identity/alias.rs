@@ -170,6 +170,7 @@ pub fn write_alias(
         Some((entity, alias)) => (Some(entity), alias),
         None => (None, AliasRecord::new("", "", context, random)),
     };
+
     let old_mount = current.mount.clone();
     let alias = AliasRecord {
         mount: change.mount.unwrap_or(current.mount),
@@ -178,6 +179,7 @@ pub fn write_alias(
         updated: context.now,
         ..current
     };
+
     check_name("name", &alias.name)?;
     check_mount(context, &alias.mount)?;
     let same_name = find_alias(context, EntityLookup::Alias(&alias.mount, &alias.name))?;
@@ -187,6 +189,7 @@ pub fn write_alias(
     {
         return invalid("name", "another alias at this mount already has this name");
     }
+
     let target = match (change.entity, &source) {
         (Some(id), _) => read(context, &id)?,
         (None, Some(source)) => Some(Arc::clone(source)),
@@ -195,6 +198,7 @@ pub fn write_alias(
     let Some(target) = target else {
         return invalid("canonical_id", "no entity has this ID");
     };
+
     let mut others = target.aliases.iter().filter(|other| other.id != alias.id);
     if others.any(|other| other.mount == alias.mount) {
         return invalid(
@@ -202,6 +206,7 @@ pub fn write_alias(
             "the entity already has an alias at this mount",
         );
     }
+
     let mut txn = Txn::default();
     if let Some(source) = source {
         let is_moved = source.id != target.id;
@@ -213,6 +218,7 @@ pub fn write_alias(
             save(context, &mut txn, &without_alias(&source, alias.id), random)?;
         }
     }
+
     let response = (target.id, alias.id);
     let mut target = EntityRecord::clone(&target);
     target.upsert_alias(alias);

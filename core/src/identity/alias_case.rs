@@ -49,6 +49,7 @@ pub(crate) fn reindex(
 ) -> Result<Txn, TokenError> {
     let invalid = |problem: String| Err(TokenError::argument(SETTING, problem));
     let barrier = context.view.barrier();
+
     let mut txn = Txn::default();
     let mut seen = BTreeMap::<NameHash, AliasId>::new();
     let mut rows = 0;
@@ -63,6 +64,7 @@ pub(crate) fn reindex(
                  rename one of them first"
             ));
         }
+
         if lower_case.is_none() {
             return Ok(());
         }
@@ -72,6 +74,7 @@ pub(crate) fn reindex(
                  letter and its logins might no longer match it; rename or delete it first"
             ));
         }
+
         rows += 1;
         if rows > ALIAS_REINDEX_MAX {
             return invalid(format!(
@@ -79,8 +82,10 @@ pub(crate) fn reindex(
                  mount have an upper-case letter; rename some of them to lower case first"
             ));
         }
+
         Ok(txn.insert::<EntityKeys>(barrier, &key, &entity, random)?)
     })?;
+
     Ok(txn)
 }
 

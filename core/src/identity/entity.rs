@@ -68,6 +68,7 @@ pub fn write(
         check_name("name", name)?;
         by_name = find(context, EntityLookup::Entity(name))?;
     }
+
     let found = match id {
         None => by_name,
         Some(id) if by_name.as_ref().is_some_and(|by_name| by_name.id != *id) => {
@@ -81,6 +82,7 @@ pub fn write(
             Some(found.ok_or_else(|| TokenError::argument("id", "no entity has this ID"))?)
         }
     };
+
     if change
         .policies
         .as_ref()
@@ -108,6 +110,7 @@ pub fn write(
         updated: context.now,
         ..current
     };
+
     let mut txn = Txn::default();
     save(context, &mut txn, &entity, random)?;
     Ok(Plan {

@@ -53,10 +53,12 @@ pub(super) fn refresh(
     for group in &direct {
         reported.remove(&group.id);
     }
+
     for group in reported.into_values() {
         changes.add(member, &group, random)?;
         direct.push(group);
     }
+
     txn.append(changes.finish(FIELD)?);
     Ok(ResolvedEntity::with_direct_groups(context, entity, direct)?)
 }

@@ -153,11 +153,13 @@ pub fn write_group(
     random: &mut dyn Random,
 ) -> Result<Plan<WrittenGroup>, TokenError> {
     let invalid = |field, problem: &str| Err(TokenError::argument(field, problem));
+
     let mut by_name = None;
     if let Some(name) = &change.name {
         check_name("name", name)?;
         by_name = find_group(context, GroupLookup::Name(name))?;
     }
+
     let found = match id {
         None => by_name,
         Some(id) if by_name.is_some_and(|other| other.id != id) => {
@@ -168,6 +170,7 @@ pub fn write_group(
             found => found,
         },
     };
+
     let current = match &found {
         Some(found) => GroupRecord::clone(found),
         None => new_group(context, change.external.unwrap_or(false), random)?,
@@ -175,12 +178,14 @@ pub fn write_group(
     if change.external == Some(!current.external) {
         return invalid("type", "group type cannot be changed");
     }
+
     let group = GroupRecord {
         name: change.name.unwrap_or(current.name),
         metadata: change.metadata.unwrap_or(current.metadata),
         policies: change.policies.unwrap_or(current.policies),
         ..current
     };
+
     cluster_version::require_for_policies(context.view, group.policies.items().len())?;
     if group.policies.is_root() {
         return invalid("policies", "a group cannot have the root policy");
@@ -189,6 +194,7 @@ pub fn write_group(
         let problem = format!("a group's metadata and policies exceed {GROUP_BYTES_MAX} bytes");
         return invalid("metadata", &problem);
     }
+
     let entities = change.member_entities;
     let groups = change.member_groups;
     let mut txn = group_members::replace(context, &group, entities, groups, random)?;

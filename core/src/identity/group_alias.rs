@@ -48,6 +48,7 @@ pub fn write_group_alias(
         None if id.is_some() => return invalid("id", "no group alias has this ID"),
         None => AliasRecord::new("", "", context, random),
     };
+
     let alias = AliasRecord {
         mount: change.mount.unwrap_or(current.mount),
         name: change.name.unwrap_or(current.name),
@@ -56,6 +57,7 @@ pub fn write_group_alias(
     };
     check_name("name", &alias.name)?;
     check_mount(context, &alias.mount)?;
+
     let source_id = source.as_ref().map(|group| group.id);
     let owner = find_group(context, GroupLookup::Alias(&alias.mount, &alias.name))?;
     let owner = owner.map(|group| group.id);
@@ -65,6 +67,7 @@ pub fn write_group_alias(
             "combination of mount and group alias name is already in use",
         );
     }
+
     let mut target = match change.group.or(source_id) {
         None => new_group(context, true, random)?,
         Some(id) => match find_group(context, GroupLookup::Id(id))? {
@@ -75,16 +78,19 @@ pub fn write_group_alias(
     if !target.external {
         return invalid("canonical_id", "an internal group cannot have an alias");
     }
+
     let mut txn = Txn::default();
     let mut changes = MembershipChanges::new(context);
     if let Some(source) = source.filter(|source| source.id != target.id) {
         let source = without_alias(&mut changes, &source)?;
         save(context, &mut txn, source, random)?;
     }
+
     // The members stay if the same logins match the new alias as the old one.
     if target.alias.is_some() && owner != Some(target.id) {
         target = without_alias(&mut changes, &target)?;
     }
+
     let response = (target.id, alias.id);
     target.alias = Some(alias);
     save(context, &mut txn, target, random)?;

@@ -64,6 +64,7 @@ pub(super) fn replace(
     if group.external {
         return invalid("members cannot be set on an external group: its auth method sets them");
     }
+
     let current = direct_members(context.view, group.id)?;
     let entities = compare::<Entities>(context.view, ENTITIES, current.entities, entities)?;
     let groups = compare::<Groups>(context.view, GROUPS, current.groups, groups)?;
@@ -72,6 +73,7 @@ pub(super) fn replace(
             "an internal group can have at most {GROUP_MEMBERS_MAX} direct members"
         ));
     }
+
     let members = |entities: &BTreeSet<EntityId>, groups: &BTreeSet<GroupId>| -> Vec<Member> {
         let entities = entities.iter().copied().map(Member::Entity);
         entities
@@ -87,6 +89,7 @@ pub(super) fn replace(
         ));
     }
     check_nesting(context, group.id, groups.added)?;
+
     let mut changes = MembershipChanges::new(context);
     for member in removed {
         changes.remove(member, group.id);

@@ -36,11 +36,13 @@ pub fn merge(
     random: &mut dyn Random,
 ) -> Result<Plan<()>, TokenError> {
     cluster_version::require(context.view, ClusterVersion::V4, "merging entities")?;
+
     let target = read(context, &target)?
         .ok_or_else(|| TokenError::argument("to_entity_id", "no entity has this ID"))?;
     let sources = read_sources(context, &target, sources)?;
     let aliases = choose_aliases([&target].into_iter().chain(&sources), aliases_to_keep)?;
     let mut txn = move_memberships(context, &target, &sources, &aliases, random)?;
+
     let mut merged = EntityRecord {
         aliases: Vec::new(),
         updated: context.now,
@@ -51,12 +53,14 @@ pub fn merge(
         let kept = own.filter(|alias| aliases.get(alias.mount.as_str()) == Some(&entity.id));
         merged.aliases.extend(kept.cloned());
     }
+
     // Remove the sources first: the target takes over some of their index rows.
     for source in &sources {
         remove(context, &mut txn, source)?;
         merged.merged_ids.extend(&source.merged_ids);
         merged.merged_ids.push(source.id);
     }
+
     save(context, &mut txn, &merged, random)?;
     Ok(Plan { txn, response: () })
 }
@@ -73,6 +77,7 @@ fn read_sources(
     if ids.contains(&target.id) {
         return invalid("must not include to_entity_id".to_owned());
     }
+
     let mut sources = BTreeMap::new();
     for (position, id) in (1_usize..).zip(ids) {
         let Some(source) = read(context, id)? else {
@@ -86,6 +91,7 @@ fn read_sources(
         }
         sources.insert(*id, source);
     }
+
     Ok(sources.into_values().collect())
 }
 
@@ -101,6 +107,7 @@ fn choose_aliases<'e>(
             candidates.push((entity.id, alias));
         }
     }
+
     let choose = |(mount, candidates): (&'e str, Vec<(EntityId, &AliasRecord)>)| {
         let is_only = candidates.len() == 1;
         let mut kept = candidates
@@ -109,6 +116,7 @@ fn choose_aliases<'e>(
         if let (Some((entity, _)), None) = (kept.next(), kept.next()) {
             return Ok((mount, *entity));
         }
+
         let ids = candidates.iter().map(|(_, alias)| alias.id.to_string());
         let problem = format!(
             "an entity can have only one alias at mount {mount}, so specify exactly one of {}",
@@ -119,6 +127,7 @@ fn choose_aliases<'e>(
             problem,
         ))
     };
+
     by_mount.into_iter().map(choose).collect()
 }
 

@@ -245,6 +245,7 @@ fn index_keys(
                 .map(EntityLookup::MergedId),
         );
     let mut keys: BTreeSet<_> = names.map(|name| name.key(barrier)).collect();
+
     for alias in &entity.aliases {
         if let Some(name) = alias_case::lower_case_name(alias)
             && alias_case::setting(context, &alias.mount)?.unwrap_or(which == Keys::Stored)
@@ -252,5 +253,6 @@ fn index_keys(
             keys.insert(alias_case::lower_case_key(barrier, &alias.mount, &name));
         }
     }
+
     Ok(keys)
 }

@@ -51,6 +51,7 @@ pub fn clean_up_prefix(
             response: PrefixProgress::Done,
         });
     };
+
     // Add the tombstone to the read set, so that this step conflicts if the prefix is revoked
     // again. The newer tombstone revokes leases that this pass skipped, so this pass must not
     // delete it.
@@ -61,10 +62,12 @@ pub fn clean_up_prefix(
             ..PrefixCursor::default()
         };
     }
+
     let (mut start, end) = range_of::<Leases>(prefix.as_bytes());
     if let Some(after) = &cursor.after {
         start = successor(&key_of::<Leases>(after));
     }
+
     // Large payloads can make a page shorter than `limit`, so only an empty page marks the end.
     let rows = context.view.peek::<Leases>((start, end), limit)?;
     let last = rows.last().map(|row| row.key.clone());
@@ -75,6 +78,7 @@ pub fn clean_up_prefix(
         remove(context.view.barrier(), &mut txn, row, termination);
         cursor.deleted_any = true;
     }
+
     let response = match (last, cursor.deleted_any) {
         (Some(last), _) => PrefixProgress::More(PrefixCursor {
             after: Some(last),
@@ -87,6 +91,7 @@ pub fn clean_up_prefix(
             PrefixProgress::Done
         }
     };
+
     Ok(Plan { txn, response })
 }
 
@@ -132,12 +137,14 @@ pub(crate) fn delete_batch_token_leases(
 ) -> Result<(Option<(NameChain, NameChain)>, bool), ReadError> {
     let view = context.view;
     let termination = Termination::new(EventKind::Revoked, context.now);
+
     let (mut start, end) = range_of::<BatchLeases>(path.as_bytes());
     if let Some(after) = after {
         start = successor(&key_of::<BatchLeases>(after));
     }
     let rows = view.peek::<BatchLeases>((start, end), limit)?;
     let last = rows.last().map(|row| row.key.clone());
+
     let mut deleted_any = false;
     // A batch token issued before the tombstone cannot be granted a lease after it. A lease newer
     // than the tombstone therefore belongs to an unaffected token.
@@ -151,6 +158,7 @@ pub(crate) fn delete_batch_token_leases(
         }
         deleted_any = true;
     }
+
     Ok((last, deleted_any))
 }
 
@@ -188,6 +196,7 @@ pub(crate) fn remove(
             credential::queue(txn, key, credential, (stage, termination.at));
         }
     }
+
     // A lease that is still being issued never had a grant event.
     if !record.is_issuing() {
         txn.emit(Event {
@@ -199,6 +208,7 @@ pub(crate) fn remove(
             expires: None,
         });
     }
+
     txn.delete::<Leases>(key);
     for token in record.owners() {
         txn.delete::<LeasesByToken>(&(token, key.clone()));

@@ -84,12 +84,14 @@ pub(super) fn create_lease(
     if caller.is_last_use() {
         return Err(LeasePrecondition::LastUse.into());
     }
+
     let requested_ttls = RequestedTtls {
         ttl: new.ttl,
         ..RequestedTtls::default()
     };
     let mut granted = token::grant(&new.bounds, requested_ttls, context.now);
     let mut ttl = granted.ttl.unwrap_or(new.bounds.default_ttl());
+
     let batch = owner_if_batch(caller.entry());
     let mut expires = context.now.saturating_add(ttl);
     if let Some(batch_token_expiry) = batch.as_ref().map(|batch| batch.expires)
@@ -99,6 +101,7 @@ pub(super) fn create_lease(
         ttl = batch_token_expiry.remaining(context.now);
         granted.warnings.push(batch_token_cap_warning(ttl));
     }
+
     let view = context.view;
     let barrier = context.view.barrier();
     let owner = caller.entry();
@@ -115,10 +118,12 @@ pub(super) fn create_lease(
         batch,
         credential: new.credential,
     };
+
     let is_issuing = record.is_issuing();
     if is_issuing {
         record.expires = context.now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
     }
+
     let key = barrier.name_chain(record.id.segments());
     depend_on_prefix_tombstones(context, &key);
     if view.get::<Leases>(&key)?.is_some() {
@@ -127,6 +132,7 @@ pub(super) fn create_lease(
             "the generated lease ID is already in use; retry the request",
         ));
     }
+
     let mut txn = Txn::default();
     quota::admit_lease(context, &mut txn, &key)?;
     txn.insert::<Leases>(barrier, &key, &record, random)?;
@@ -136,11 +142,13 @@ pub(super) fn create_lease(
     if let Some(source_path) = record.batch_source_path(barrier) {
         txn.insert::<BatchLeases>(barrier, &(source_path, key.clone()), &(), random)?;
     }
+
     let due = Due {
         at: record.expires,
         kind: DueKind::Lease(key.clone()),
     };
     txn.insert::<TimeIndex>(barrier, &due, &(), random)?;
+
     record.expires = expires;
     let row = Row {
         key,
@@ -156,9 +164,11 @@ pub(super) fn create_lease(
         role: owner.role.clone(),
         token_expires: caller.entry().valid_until(),
     };
+
     if !is_issuing {
         txn.emit(lease.event(EventKind::Granted, context.now));
     }
+
     Ok(Plan {
         txn,
         response: GrantedLease {

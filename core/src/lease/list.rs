@@ -100,6 +100,7 @@ pub fn list_children(
         leases: Vec::new(),
         next: after.cloned(),
     };
+
     let mut budget = limit.clamp(1, PAGE_ROWS_MAX);
     let mut step = 1;
     while budget > 0 {
@@ -112,6 +113,7 @@ pub fn list_children(
                 let barrier = permit.context.view.barrier();
                 barrier.name_chain(path.segments().take(depth + 1))
             });
+
         listing.leases.extend(page.leases);
         (listing.next, step) = match (page.next, child) {
             (Some(next), Some(child)) if next.starts_with(&child) => (Some(child.last_below()), 1),
@@ -122,6 +124,7 @@ pub fn list_children(
         }
         budget -= rows;
     }
+
     Ok(listing)
 }
 
@@ -136,6 +139,7 @@ pub fn count(
     let mut groups = BTreeMap::<String, LeaseCountGroup>::new();
     let prefix = permit.action.prefix();
     let depth = prefix.map_or(0, |prefix| prefix.segments().count());
+
     let mut visit = |lease: LeaseInfo| {
         count += 1;
         if let Some((key, name)) = group_by.map(|group_by| group_key(&lease, group_by, depth)) {
@@ -143,6 +147,7 @@ pub fn count(
             (group.name, group.count) = (name, group.count + 1);
         }
     };
+
     // Read in pages, so that the payloads are not all in memory at once.
     for _ in 0..COUNT_ROWS_MAX.div_ceil(PAGE_ROWS_MAX) {
         after = walk(permit, after.as_ref(), PAGE_ROWS_MAX, &mut visit)?;
@@ -150,6 +155,7 @@ pub fn count(
             break;
         }
     }
+
     Ok(LeaseCountPage {
         count,
         groups,
@@ -249,12 +255,14 @@ fn walk_all(
             pending_revocation::list_page(permit, prefix, after, limit)?
         }
     };
+
     let (mut start, end) = range_of::<Leases>(prefix.as_bytes());
     if let Some(after) = after {
         start = successor(&key_of::<Leases>(after));
     }
     let rows = context.view.scan::<Leases>((start, end.clone()), limit)?;
     let leases_end = context.view.last_key_if_more(&rows, end)?;
+
     let mut owners = BTreeMap::new();
     for row in rows {
         let key = row.key.clone();
@@ -262,6 +270,7 @@ fn walk_all(
             found.insert(key, LeaseInfo::new(lease, context.now));
         }
     }
+
     let mut next = match (extra_end, leases_end) {
         (Some(one), Some(other)) => Some(one.min(other)),
         (one, other) => one.or(other),
@@ -272,6 +281,7 @@ fn walk_all(
     if found.len() > limit {
         next = found.keys().nth(limit.saturating_sub(1)).cloned();
     }
+
     found.into_values().take(limit).for_each(visit);
     Ok(next)
 }
@@ -286,6 +296,7 @@ fn walk_caller_leases(
     let context = permit.context;
     let mut last = None;
     let mut owners = BTreeMap::new();
+
     let owner = permit.caller.entry().hash();
     let index_prefix = [owner.as_bytes(), prefix.as_bytes()].concat();
     let (mut start, end) = range_of::<LeasesByToken>(&index_prefix);
@@ -294,6 +305,7 @@ fn walk_caller_leases(
     }
     let rows = context.view.scan::<LeasesByToken>((start, end), limit)?;
     let is_full_page = rows.len() == limit;
+
     for row in rows {
         let (_, key) = row.key;
         // A batch token's leases are also indexed under its parent, but the parent does not own
@@ -306,5 +318,6 @@ fn walk_caller_leases(
         }
         last = Some(key);
     }
+
     Ok(last.filter(|_| is_full_page))
 }

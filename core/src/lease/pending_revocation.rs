@@ -125,10 +125,12 @@ pub fn list_irrevocable(
     let view = permit.context.view;
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
     let mounts = context.cache.mounts.singleton(view)?;
+
     let (mut start, end) = range_of::<CredentialQueue>(&[]);
     if let Some(after) = after {
         start = successor(&key_of::<CredentialQueue>(after));
     }
+
     let mut page = IrrevocablePage::default();
     // The queue is ordered by connection and then by stage, so other stages can be skipped.
     while page.leases.len() < limit {
@@ -137,6 +139,7 @@ pub fn list_irrevocable(
             page.next = None;
             break;
         };
+
         let (irrevocable_start, _) =
             CredentialQueue::stage_range(&queued.connection, RevocationStage::Irrevocable);
         start = match queued.stage {
@@ -155,11 +158,13 @@ pub fn list_irrevocable(
                         info: lease_info(value),
                     });
                 }
+
                 let after_row = successor(&key_of::<CredentialQueue>(&queued));
                 page.next = Some(queued);
                 after_row
             }
         };
     }
+
     Ok(page)
 }

@@ -26,6 +26,7 @@ pub fn revoke(
     if permit.action.0.is_token_lease() {
         return revoke_token(permit, random);
     }
+
     let id = &permit.action.0;
     let view = permit.context.view;
     let row = match resolve(permit, id) {
@@ -37,11 +38,13 @@ pub fn revoke(
         }
         lease => Some(lease?.row),
     };
+
     let mut txn = Txn::default();
     if let Some(row) = row {
         let termination = Termination::new(EventKind::Revoked, permit.context.now);
         remove(view.barrier(), &mut txn, &row, termination);
     }
+
     Ok(Plan { txn, response: () })
 }
 
@@ -96,6 +99,7 @@ pub(crate) fn write_prefix_tombstone(
     let barrier = context.view.barrier();
     let chain = barrier.name_chain(prefix.segments());
     let mut txn = Txn::default();
+
     // No tombstone is needed if there is no lease. The range enters the read set, so a concurrent
     // grant causes a conflict.
     let first = context
@@ -112,9 +116,11 @@ pub(crate) fn write_prefix_tombstone(
             expires: None,
         });
     }
+
     if token::issues_tokens(prefix) {
         token::revoke_path(context, &mut txn, &chain, random)?;
     }
+
     Ok(Plan { txn, response: () })
 }
 
@@ -132,6 +138,7 @@ fn revoke_caller_leases(
     if rows.len() > LEASES_REVOKED_AT_ONCE_MAX {
         return Err(LeasePrecondition::TooMany.into());
     }
+
     let termination = Termination::new(EventKind::Revoked, permit.context.now);
     for row in rows {
         let (_, key) = row.key;
@@ -142,5 +149,6 @@ fn revoke_caller_leases(
             remove(view.barrier(), txn, &lease, termination);
         }
     }
+
     Ok(())
 }

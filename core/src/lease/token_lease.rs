@@ -76,6 +76,7 @@ pub(super) fn page(
     }
     let rows = view.scan::<TokenLeases>((start, end.clone()), limit)?;
     let last = view.last_key_if_more(&rows, end)?;
+
     let mut found = BTreeMap::new();
     for row in rows {
         let token = find_by_hash(context, &row.value)?;
@@ -86,5 +87,6 @@ pub(super) fn page(
             found.insert(row.key, info(permit, id, &token));
         }
     }
+
     Ok((found, last))
 }

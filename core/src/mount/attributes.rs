@@ -66,6 +66,7 @@ pub(super) fn storable_attributes(
             "must be hidden or unauth",
         ));
     }
+
     for (field, names) in [
         (
             "passthrough_request_headers",
@@ -88,15 +89,18 @@ pub(super) fn storable_attributes(
             return Err(MountError::argument(field, problem));
         }
     }
+
     if cluster_version::is_at_least(view, ClusterVersion::V2) {
         return Ok(attributes);
     }
+
     // The `generic` alias and `hidden` visibility behave like the defaults. Storing them as the
     // defaults keeps such requests working during an upgrade.
     attributes.generic_alias = false;
     if attributes.listing_visibility == HIDDEN {
         attributes.listing_visibility.clear();
     }
+
     for (field, is_set) in [
         ("seal_wrap", attributes.seal_wrap),
         ("local", attributes.local),
@@ -122,5 +126,6 @@ pub(super) fn storable_attributes(
             cluster_version::require(view, ClusterVersion::V2, field)?;
         }
     }
+
     Ok(attributes)
 }

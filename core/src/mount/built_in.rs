@@ -63,6 +63,7 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
     };
     let id = built_in_id(view, path);
     let short_id = hex::encode(id.as_bytes().get(..4).unwrap_or_default());
+
     Ok(MountRecord {
         path: Path::literal(path),
         id,

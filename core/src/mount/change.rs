@@ -120,6 +120,7 @@ pub fn mount(
     if table.mounts().len() >= MOUNTS_MAX {
         return Err(MountPrecondition::TooMany.into());
     }
+
     let prefix = match new.kind {
         MountKind::Secrets => "",
         MountKind::Auth => "auth_",
@@ -143,11 +144,14 @@ pub fn mount(
         closing: false,
         case_insensitive_aliases: new.case_insensitive_aliases,
     };
+
     validate(&record, context)?;
     check_description_version(&record.description, context)?;
+
     let response = MountInfo::new(record.clone(), context.ttl);
     table.mounts_mut().push(record);
     table.check_size(context.view)?;
+
     let mut txn = Txn::default();
     table.store(context.view, &mut txn, random)?;
     Ok(Plan { txn, response })
@@ -167,6 +171,7 @@ pub fn unmount(
     if is_reserved(path) {
         return Err(MountPrecondition::BuiltIn.into());
     }
+
     let mut table = MountTable::load(context.view)?;
     let mut txn = Txn::default();
     let Some(index) = table.position(path) else {
@@ -175,6 +180,7 @@ pub fn unmount(
             response: false,
         });
     };
+
     notify_watchers(context, &mut txn, path);
     if has_credentials(context, table.mounts().get(index))? {
         if let Some(mount) = table.mounts_mut().get_mut(index) {
@@ -188,6 +194,7 @@ pub fn unmount(
             revoke_tokens(context, &mut txn, path, random)?;
         }
     }
+
     table.store(context.view, &mut txn, random)?;
     Ok(Plan {
         txn,
@@ -259,6 +266,7 @@ pub fn finish_unmounts(context: Context<'_>, random: &mut dyn Random) -> Result<
     if !known.any(|mount| mount.closing) {
         return Ok(txn);
     }
+
     let mut table = MountTable::load(context.view)?;
     let mut removed = Vec::new();
     for mount in table.mounts().iter().filter(|mount| mount.closing) {
@@ -267,12 +275,14 @@ pub fn finish_unmounts(context: Context<'_>, random: &mut dyn Random) -> Result<
             removed.push(mount.id);
         }
     }
+
     if !removed.is_empty() {
         table
             .mounts_mut()
             .retain(|mount| !removed.contains(&mount.id));
         table.store(context.view, &mut txn, random)?;
     }
+
     Ok(txn)
 }
 
@@ -286,6 +296,7 @@ pub fn tune(
     let context = permit.context;
     let mut is_upgraded = false;
     let mut alias_case_changes = false;
+
     let mut plan = edit(permit, path, random, |_, record| {
         if let Some(description) = change.description {
             if description != record.description {
@@ -293,6 +304,7 @@ pub fn tune(
             }
             record.description = description;
         }
+
         record.default_ttl = change.default_ttl.unwrap_or(record.default_ttl);
         record.max_ttl = change.max_ttl.unwrap_or(record.max_ttl);
         record.token_type = change.token_type.unwrap_or(record.token_type);
@@ -303,6 +315,7 @@ pub fn tune(
             alias_case_changes = ignores_case != record.case_insensitive_aliases;
             record.case_insensitive_aliases = ignores_case;
         }
+
         let audit = &mut record.audit;
         audit.request = change
             .audit_request
@@ -310,8 +323,10 @@ pub fn tune(
         audit.response = change
             .audit_response
             .unwrap_or(mem::take(&mut audit.response));
+
         let attributes = change.attributes.apply(mem::take(&mut record.attributes));
         record.attributes = storable_attributes(context.view, attributes)?;
+
         let version = record.version();
         record.options.extend(change.options);
         validate(record, context)?;
@@ -322,6 +337,7 @@ pub fn tune(
             Ok(())
         }
     })?;
+
     if alias_case_changes {
         let index = alias_case::reindex(context, &plan.response.mount, random)?;
         plan.txn.append(index);
@@ -329,6 +345,7 @@ pub fn tune(
     if is_upgraded {
         notify_watchers(context, &mut plan.txn, path);
     }
+
     Ok(plan)
 }
 
@@ -408,6 +425,7 @@ fn check_description_version(text: &str, context: Context<'_>) -> Result<(), Mou
 fn validate(record: &MountRecord, context: Context<'_>) -> Result<(), MountError> {
     let invalid = |field, problem: String| Err(MountError::argument(field, problem));
     let is_printable = |text: &String| !text.chars().any(char::is_control);
+
     let text = &record.description;
     // A description from a file or a heredoc has line breaks.
     let is_text = |letter: char| !letter.is_control() || letter.is_ascii_whitespace();
@@ -418,6 +436,7 @@ fn validate(record: &MountRecord, context: Context<'_>) -> Result<(), MountError
         );
         return invalid("description", problem);
     }
+
     let options = || {
         record
             .options
@@ -432,6 +451,7 @@ fn validate(record: &MountRecord, context: Context<'_>) -> Result<(), MountError
             format!("must be at most {MOUNT_OPTIONS_BYTES_MAX} bytes, without control characters");
         return invalid("options", problem);
     }
+
     for (field, names) in [
         ("audit_non_hmac_request_keys", &record.audit.request),
         ("audit_non_hmac_response_keys", &record.audit.response),
@@ -445,9 +465,11 @@ fn validate(record: &MountRecord, context: Context<'_>) -> Result<(), MountError
             return invalid(field, problem);
         }
     }
+
     if record.version() == 0 {
         return invalid("options", "version must be a positive integer".to_owned());
     }
+
     for (field, is_set) in [
         ("token_type", record.token_type != RoleTokenType::default()),
         ("user_lockout_config", record.user_lockout.is_some()),
@@ -460,10 +482,12 @@ fn validate(record: &MountRecord, context: Context<'_>) -> Result<(), MountError
     if record.case_insensitive_aliases {
         cluster_version::require(context.view, ClusterVersion::V5, alias_case::SETTING)?;
     }
+
     let max = record.max_ttl.unwrap_or(context.ttl.max_ttl());
     if record.default_ttl.is_some_and(|default| default > max) {
         let problem = "must not exceed the mount's maximum TTL".to_owned();
         return invalid("default_lease_ttl", problem);
     }
+
     Ok(())
 }

@@ -117,6 +117,7 @@ pub fn read(permit: &Permit<'_, ManageMounts>) -> Result<MountInfo, MountError> 
         let mut mounts = all_mounts(permit.context)?.into_iter();
         Ok::<_, ReadError>(mounts.find(|info| is_match(&info.mount)))
     };
+
     match &permit.action {
         ManageMounts::LookupByPath(path, _) => {
             let (mount, _) = resolve_mount(permit.context, path)?.ok_or(MountError::NotFound)?;

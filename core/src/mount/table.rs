@@ -102,6 +102,7 @@ impl MountTable {
             }
             _ => {}
         }
+
         if path.as_str().contains(['*', '+']) {
             return invalid(
                 "a mount path must not contain * or +, which are wildcards in policies",
@@ -113,6 +114,7 @@ impl MountTable {
                  authorize tuning the parent mount",
             );
         }
+
         let built_in = BUILT_IN.map(Path::literal);
         let mounts = self.mounts().iter().map(|mount| &mount.path);
         let mut taken = built_in.iter().chain(mounts);

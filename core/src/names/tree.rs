@@ -106,6 +106,7 @@ impl<'a> NamePath<'a> {
             let Some(key) = self.name_key(depth) else {
                 continue;
             };
+
             let is_secret = depth + 1 == self.steps.len();
             match view.get::<SecretNames>(&key)? {
                 None => {
@@ -125,6 +126,7 @@ impl<'a> NamePath<'a> {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -143,17 +145,20 @@ impl<'a> NamePath<'a> {
             let Some(mut row) = view.get::<SecretNames>(&key)? else {
                 break;
             };
+
             if is_secret {
                 row.value.secret = false;
             } else {
                 row.value.is_directory = false;
             }
             is_secret = false;
+
             if row.value.secret || row.value.is_directory {
                 txn.update::<SecretNames>(view.barrier(), &row, random)?;
                 break;
             }
             txn.delete::<SecretNames>(&key);
+
             // The range enters the read set, so a concurrently added name causes a conflict.
             let siblings = directory_range(self.mount, &key.directory);
             let left = view.scan::<SecretNames>(siblings, 2)?;
@@ -161,6 +166,7 @@ impl<'a> NamePath<'a> {
                 break;
             }
         }
+
         Ok(())
     }
 
@@ -176,6 +182,7 @@ impl<'a> NamePath<'a> {
         let rows = view.scan::<SecretNames>(range, limit)?;
         let next = rows.last().filter(|_| rows.len() >= limit);
         let next = next.map(|row| row.key.name);
+
         let mut names = Vec::with_capacity(rows.len());
         for row in rows {
             let SecretNameRecord {
@@ -190,6 +197,7 @@ impl<'a> NamePath<'a> {
                 names.push(name);
             }
         }
+
         Ok(NamePage { names, next })
     }
 }

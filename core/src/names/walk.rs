@@ -81,6 +81,7 @@ impl NamePath<'_> {
         let limit = limit.clamp(1, PAGE_ROWS_MAX);
         let (mount, _) = self.key();
         let mut levels = self.levels(view, after)?;
+
         let mut paths = Vec::new();
         let mut visited = 0;
         while let Some(level) = levels.last_mut().filter(|_| visited < limit) {
@@ -89,6 +90,7 @@ impl NamePath<'_> {
                 continue;
             };
             visited += 1;
+
             let path = level.child_path(&row.value.name);
             if row.value.is_directory {
                 levels.push(Level::new(row.key.name, [&path, "/"].concat()));
@@ -97,6 +99,7 @@ impl NamePath<'_> {
                 paths.push(path);
             }
         }
+
         let next = levels.iter().filter_map(|level| level.last_visited);
         Ok(PathPage {
             paths,
@@ -114,6 +117,7 @@ impl NamePath<'_> {
                 break;
             };
             level.last_visited = Some(name);
+
             let key = SecretNameKey {
                 mount,
                 directory,
@@ -123,10 +127,12 @@ impl NamePath<'_> {
             let Some(row) = row.filter(|row| row.value.is_directory) else {
                 break;
             };
+
             let path = [&level.child_path(&row.value.name), "/"].concat();
             levels.push(Level::new(name, path));
             directory = name;
         }
+
         Ok(levels)
     }
 }

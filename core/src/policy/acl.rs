@@ -172,6 +172,7 @@ impl Acl {
         if self.root {
             return true;
         }
+
         let trimmed = prefix.trim_end_matches('/');
         let prefix = [trimmed, "/"].concat();
         let grants_anything = |rule: &MergedRule| {
@@ -182,6 +183,7 @@ impl Acl {
                 && !same.any(|same| same.grant.capabilities.contains(Capability::Deny))
         };
         let mut exact_under_prefix = self.rule_sets().flat_map(|set| set.exact_under(&prefix));
+
         let is_granted = |path: &String| {
             // A list treats a trailing slash as a directory, and other operations treat it as part
             // of the path. Check both.
@@ -226,6 +228,7 @@ impl Acl {
             Some(grant) if !self.root => grant.requirements.clone(),
             _ => return Ok(None),
         };
+
         if let Some(grant) =
             underlying_list(context, &prefix)?.and_then(|path| self.grant(&path, true))
         {
@@ -234,6 +237,7 @@ impl Acl {
                 ..Requirements::default()
             });
         }
+
         let is_restricted = requirements.page_rows.is_some() || requirements.list_filter.is_some();
         Ok(is_restricted.then(|| ListRules {
             acl: self,

@@ -196,6 +196,7 @@ pub(crate) fn identity(resolved: &ResolvedEntity) -> Identity {
         let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));
         entries.collect()
     };
+
     let alias = |alias: &AliasRecord| {
         let converted = Alias {
             id: alias.id.to_string(),
@@ -205,11 +206,13 @@ pub(crate) fn identity(resolved: &ResolvedEntity) -> Identity {
         };
         (alias.mount.clone(), converted)
     };
+
     let group = |group: &Arc<GroupRecord>| Group {
         id: group.id.to_string(),
         name: group.name.clone(),
         metadata: to_map(&group.metadata),
     };
+
     let entity = resolved.record();
     Identity {
         id: entity.id.to_string(),

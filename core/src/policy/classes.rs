@@ -71,6 +71,7 @@ impl PathClasses {
             }
         }
         patterns.extend(normalized);
+
         let mut search = Search {
             patterns: patterns
                 .iter()
@@ -85,10 +86,12 @@ impl PathClasses {
             expanded: BTreeSet::new(),
             paths: Vec::new(),
         };
+
         let mut is_complete = true;
         while let Some(node) = search.pending.pop_front().filter(|_| is_complete) {
             is_complete = search.expand(&node, steps).is_some();
         }
+
         Self {
             paths: search.paths,
             is_complete,
@@ -132,6 +135,7 @@ impl Search<'_> {
                 Segment::Any => any.push(index),
             }
         }
+
         let mut segments = Vec::new();
         for prefix in prefixes.keys() {
             // None of these letters has another case.
@@ -142,6 +146,7 @@ impl Search<'_> {
             })?);
         }
         segments.extend(literals.keys().map(|text| (*text).to_owned()));
+
         for segment in segments.iter().filter(|segment| is_canonical_path(segment)) {
             let mut open = any.clone();
             open.extend(literals.get(segment.as_str()).into_iter().flatten());
@@ -149,15 +154,18 @@ impl Search<'_> {
             let starts = (0..=segment.len()).filter_map(|end| prefixes.get(segment.get(..end)?));
             matched.extend(starts.flatten());
             *steps = steps.checked_sub(1 + open.len() + matched.len())?;
+
             let is_wanted = |index: &usize| self.patterns.get(*index).is_some_and(|one| one.1);
             if !open.iter().chain(&matched).any(is_wanted) {
                 continue;
             }
+
             let path = format!("{}{segment}/", node.path);
             let depth = node.depth + 1;
             *steps = steps.checked_sub(STEPS_PER_CLASS + path.len() / 64)?;
             self.paths
                 .extend([format!("{}{segment}", node.path), path.clone()]);
+
             open.retain(|index| {
                 self.patterns
                     .get(*index)
@@ -165,6 +173,7 @@ impl Search<'_> {
             });
             open.sort_unstable();
             matched.sort_unstable();
+
             let key = (open.first().map(|_| depth), open.clone(), matched.clone());
             if self.expanded.insert(key) {
                 self.pending.push_back(Node {
@@ -175,6 +184,7 @@ impl Search<'_> {
                 });
             }
         }
+
         Some(())
     }
 }

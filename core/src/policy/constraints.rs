@@ -50,6 +50,7 @@ impl Constraints {
         if let Some(name) = self.required.iter().find(|name| !is_present(name)) {
             return Some(format!("{name} is required"));
         }
+
         let rejected = parameters
             .list
             .iter()
@@ -77,6 +78,7 @@ impl Constraints {
         if self.allowed.len() == usize::from(any_name) || parameter.origin == Origin::Derived {
             return true;
         }
+
         let find = |name: &str| self.allowed.get(lowercase_name(name).as_ref());
         let mut lists: Vec<_> = parameter
             .names
@@ -89,6 +91,7 @@ impl Constraints {
             }
             lists.extend(parameter.foreign_names.iter().filter_map(|name| find(name)));
         }
+
         // The values under all names add up. An empty list under an old name does not lift them.
         let values: Vec<_> = lists.into_iter().flatten().collect();
         let current = parameter.names.first().and_then(|name| find(name));
@@ -241,6 +244,7 @@ fn allow(values: &[&Value<'_>], parameter: &Parameter<'_>) -> bool {
     let Some(canonical) = &parameter.canonical else {
         return is_listed(sent) || (!sent_items.is_empty() && sent_items.iter().all(is_listed));
     };
+
     let rules: Vec<_> = values
         .iter()
         .filter_map(|value| RuleValue::parse(value, parameter))
@@ -255,6 +259,7 @@ fn allow(values: &[&Value<'_>], parameter: &Parameter<'_>) -> bool {
         EntryKind::Extracted => matches!(sent, Value::Text(text) if text.contains(',')),
         _ => false,
     };
+
     rules.iter().any(is_whole)
         || match canonical.entries.as_slice() {
             // Clearing any other list can remove a restriction.

@@ -137,12 +137,14 @@ impl Acl {
             }),
             sudo,
         };
+
         if !is_canonical_path(path) {
             return deny(DenyReason::Path, false);
         }
         if self.root {
             return permit(true, WrappingBounds::default());
         }
+
         // A list path is a directory, with or without its trailing slash.
         let is_list = operation.is_list();
         let lookup_path = if is_list && !path.ends_with('/') {
@@ -153,6 +155,7 @@ impl Acl {
         let Some(grant) = self.grant(&lookup_path, is_list) else {
             return deny(DenyReason::NoRule, false);
         };
+
         let sudo = grant.capabilities.contains(Capability::Sudo);
         if grant.capabilities.contains(Capability::Deny) {
             return deny(DenyReason::Denied, false);
@@ -163,12 +166,14 @@ impl Acl {
         if grant.requirements.needs_approval {
             return deny(DenyReason::Approval, sudo);
         }
+
         if operation.has_parameters() && !grant.constraints.is_empty() {
             let none = Parameters::default();
             if !grant.constraints.allows(parameters.unwrap_or(&none)) {
                 return deny(DenyReason::Parameters, sudo);
             }
         }
+
         permit(sudo, grant.wrapping)
     }
 }

@@ -50,14 +50,17 @@ impl Acl {
                 ..Permissions::default()
             };
         }
+
         if let Some(route) = names.iter().find(|route| path.starts_with(&route.prefix)) {
             let normalized = self.normalize_name(route.name, path);
             return normalized.acl.permissions(&normalized.path, &[]);
         }
+
         let is_list = path.ends_with('/');
         let Some(grant) = self.grant(path, is_list) else {
             return Permissions::default();
         };
+
         let is_denied = grant.capabilities.grants_nothing() || grant.requirements.needs_approval;
         let mut privileges = self.privileges(path);
         privileges.retain(|name| match Capability::parse(name) {
@@ -71,6 +74,7 @@ impl Acl {
             event_types: BTreeSet::new(),
             ..grant.into_owned()
         });
+
         let rule = self.deciding_rule(path);
         Permissions {
             privileges,
@@ -132,12 +136,14 @@ pub fn differences(
                 privileges: BTreeSet::new(),
                 example: path.clone(),
             });
+
             same.privileges.extend(privileges);
             if *path == same.pattern || (same.example.ends_with('/') && !path.ends_with('/')) {
                 same.example.clone_from(path);
             }
         }
     }
+
     let mut found: Vec<_> = found.into_values().collect();
     found.sort();
     found.dedup_by(|a, b| {
@@ -148,12 +154,14 @@ pub fn differences(
 
 fn compare(old: &Permissions, new: &Permissions) -> Vec<(DifferenceKind, BTreeSet<String>)> {
     use DifferenceKind::*;
+
     let mut found = Vec::new();
     for (kind, one, other) in [(Gains, new, old), (Loses, old, new)] {
         if !one.privileges.is_subset(&other.privileges) && !other.privileges.contains("root") {
             found.push((kind, &one.privileges - &other.privileges));
         }
     }
+
     let has_same_constraints = new
         .constraints
         .iter()
@@ -197,10 +205,12 @@ fn intersect(one: &str, other: &str) -> Option<String> {
             common.extend(rest.iter().skip(index + 1));
             return Some(common.join("/"));
         }
+
         common.push(match (a, b) {
             ("+", segment) | (segment, "+") => segment,
             _ => (a == b).then_some(a)?,
         });
     }
+
     (one.len() == other.len()).then(|| common.join("/"))
 }

@@ -48,6 +48,7 @@ pub fn check_draft(
     if paths.len() > EXPLAINED_PATHS_MAX {
         return Err(ManagePolicyError::Paths(EXPLAINED_PATHS_MAX));
     }
+
     let context = permit.context();
     let mut stored = others.clone();
     let mut template_values = None;
@@ -58,6 +59,7 @@ pub fn check_draft(
         template_values = entry.identity();
     }
     require_readable(permit, &stored)?;
+
     let policy = match validate(context.view, draft) {
         Ok((_, policy)) => policy,
         Err(error) => return rejection(error),
@@ -67,6 +69,7 @@ pub fn check_draft(
         at: Some(*at),
     });
     let warnings = warnings.collect();
+
     let policy = policy.with_template_options(draft.templates);
     let mut policies = vec![policy.named(draft.name.clone())];
     for name in stored.iter().filter(|name| **name != draft.name) {
@@ -76,10 +79,12 @@ pub fn check_draft(
             policies.push(parse_stored(&record)?);
         }
     }
+
     // A token's policies are merged in this order.
     policies.sort_by(|one, other| one.name().cmp(&other.name()));
     let policies: Vec<_> = policies.iter().collect();
     let acl = Acl::compile(&policies, template_values.as_ref(), context.now);
+
     Ok(DraftReport {
         error: None,
         warnings,

@@ -153,6 +153,7 @@ impl fmt::Display for PolicyError {
         if let Some(word) = &self.word {
             write!(f, " ({:?})", truncate(word))?;
         }
+
         let choices = match self.kind {
             PolicyErrorKind::UnknownCapability => {
                 "create, read, update, patch, delete, list, scan, subscribe, sudo, deny"

@@ -55,12 +55,14 @@ impl Acl {
                 ..DecidingRule::default()
             };
         }
+
         let Some(MatchedRule { pattern, grant }) = found else {
             return DecidingRule {
                 policies: sorted(self.rule_sets().flat_map(|set| &set.names)),
                 ..DecidingRule::default()
             };
         };
+
         let constraints = &grant.constraints;
         DecidingRule {
             path: Some(pattern.to_string()),
@@ -102,6 +104,7 @@ impl fmt::Display for DecidingRule {
             _ => format!("policies {names}"),
         };
         let granted: Vec<_> = self.capabilities.iter().map(Capability::as_str).collect();
+
         match &self.path {
             None if names.is_empty() => f.write_str("none of the token's policies exists"),
             None => write!(f, "no rule in {policies} matches the path"),

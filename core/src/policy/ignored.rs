@@ -26,11 +26,13 @@ impl Policy {
         if self.ignored.is_empty() {
             return Ok(());
         }
+
         let mut filled = self.clone();
         for rule in &mut filled.rules {
             rule.path = rule.path.with_sample_values();
         }
         let acl = Acl::compile(&[&filled], None, UnixMillis::new(0));
+
         let restricts = |ignored: &&IgnoredPath| {
             let path = PathTemplate::parse(&ignored.path.text).ok();
             let path = path.map(|path| path.with_sample_values().sample());
@@ -39,6 +41,7 @@ impl Policy {
             ignored.grant.has_restrictions()
                 || applied.is_some_and(|applied| ignored.grant.is_narrower_than(&applied))
         };
+
         match self.ignored.iter().find(restricts) {
             Some(ignored) => {
                 Err(PolicyError::at(ignored.path.at, ignored.cause).in_path(&ignored.path.text))

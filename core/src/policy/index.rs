@@ -31,6 +31,7 @@ impl HeadIndex {
             let same_head = || b.precedence().cmp(&a.precedence());
             a.head().cmp(b.head()).then_with(same_head)
         });
+
         let mut heads: Vec<Head> = Vec::new();
         for (pattern, rule) in patterns {
             let text = pattern.head();
@@ -40,6 +41,7 @@ impl HeadIndex {
                 last.rules.push((pattern.tail(), rule));
                 continue;
             }
+
             let mut parent = heads.len().checked_sub(1);
             while let Some(head) = parent.and_then(|index| heads.get(index)) {
                 if text.starts_with(&*head.text) {
@@ -47,6 +49,7 @@ impl HeadIndex {
                 }
                 parent = head.parent;
             }
+
             heads.push(Head {
                 text: text.into(),
                 parent,

@@ -160,6 +160,7 @@ pub fn write(
     let WritePolicy(requested) = permit.action();
     let view = permit.context().view;
     let (record, policy) = validate(view, requested)?;
+
     let barrier = view.barrier();
     let key = policy_key(barrier, &record.name);
     let mut txn = Txn::default();
@@ -180,6 +181,7 @@ pub fn write(
             txn.update::<Policies>(barrier, &row, random)?;
         }
     }
+
     Ok(Plan {
         txn,
         response: policy.warnings(),
@@ -205,11 +207,13 @@ pub(super) fn validate(
     if text.is_empty() {
         return Err(ManagePolicyError::Empty);
     }
+
     // This is unambiguous: HCL and JSON policies contain braces or quotes, so they are never valid
     // base64.
     let text = decode_base64(text).unwrap_or_else(|_| text.clone());
     let policy = parse(&text)?;
     policy.check_restrictions_apply()?;
+
     let slashes = templates
         .allow_slashes
         .then_some("allow_slashes_in_identity_templates");
@@ -225,6 +229,7 @@ pub(super) fn validate(
             cluster_version::require(view, version, feature).map_err(TokenError::from)?;
         }
     }
+
     let record = PolicyRecord {
         name: name.clone(),
         text,
@@ -260,6 +265,7 @@ pub fn delete(permit: &Permit<'_, DeletePolicy>) -> Result<Plan<()>, ManagePolic
     if *name == PolicyName::response_wrapping() {
         return Err(ManagePolicyError::BuiltIn("response-wrapping", "deleted"));
     }
+
     let view = permit.context().view;
     let key = policy_key(view.barrier(), name);
     let mut txn = Txn::default();
@@ -268,6 +274,7 @@ pub fn delete(permit: &Permit<'_, DeletePolicy>) -> Result<Plan<()>, ManagePolic
         txn.insert_plain::<RowCounts>(&Policies::ID, &rows.saturating_sub(1))?;
         txn.delete::<Policies>(&key);
     }
+
     Ok(Plan { txn, response: () })
 }
 
@@ -297,6 +304,7 @@ pub fn list(
         Some(after) => start = successor(&key_of::<Policies>(after)),
         None => names.extend([PolicyName::default_policy(), PolicyName::root()]),
     }
+
     let view = permit.context().view;
     let rows = view.scan::<Policies>((start, end.clone()), limit)?;
     // Large policies can make a page shorter than `limit`, so check whether more rows follow.
@@ -308,6 +316,7 @@ pub fn list(
             Some(last.key).filter(|_| more)
         }
     };
+
     let stored = rows.into_iter().map(|row| row.value.name);
     names.extend(stored.filter(|name| *name != PolicyName::default_policy()));
     Ok(PolicyPage { names, next })
@@ -373,6 +382,7 @@ pub(super) fn reports(
     let results = paths.iter().map(|path| {
         let Normalized { acl, path } = acl.normalize(context, path.trim_start_matches('/'))?;
         let mut capabilities = acl.capabilities(&path);
+
         let list = Capability::List.as_str();
         if capabilities.contains(&list)
             && underlying_list(context, &path)?
@@ -383,11 +393,13 @@ pub(super) fn reports(
                 capabilities.push(Capability::Deny.as_str());
             }
         }
+
         Ok(CapabilityReport {
             capabilities,
             rule: explain.then(|| acl.deciding_rule(&path)),
         })
     });
+
     results.collect()
 }
 

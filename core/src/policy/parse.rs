@@ -29,6 +29,7 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
     if text.len() > POLICY_TEXT_BYTES_MAX {
         return Err(Kind::TextTooLong.into());
     }
+
     let mut policy = Policy {
         name: None,
         root: false,
@@ -40,17 +41,20 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
             .then_some("a policy larger than 256 KiB"),
         names_subscriptions: false,
     };
+
     let json = hcl::is_json(text);
     for item in hcl::read(text)?.items {
         if item.key.text != "path" {
             parse_top_level_item(&item, &mut policy)?;
             continue;
         }
+
         // In JSON, the path is a nested key rather than a label, and rules may be wrapped in lists.
         if !json && item.labels.is_empty() {
             let kind = SyntaxErrorKind::Expected("a quoted path followed by a block");
             return Err(PolicyError::at(item.key.at, kind));
         }
+
         for block in item.into_blocks(1)? {
             let mut labels = block.labels.iter();
             if let Some(path) = labels.next() {
@@ -58,6 +62,7 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
             }
         }
     }
+
     Ok(policy)
 }
 
@@ -146,9 +151,11 @@ fn add_rule(
     if path.text.len() > POLICY_PATH_BYTES_MAX {
         return Err(PolicyError::at(path.at, Kind::PathTooLong));
     }
+
     let template = PathTemplate::parse(&path.text).map_err(|e| PolicyError::at(path.at, e));
     let rule = template.and_then(|template| parse_rule(template, path.at, items));
     let rule = rule.map_err(|error| error.in_path(&path.text))?;
+
     let unknown = rule.path.has_unknown_directive();
     let ignored = [
         second.map(|word| (word, Kind::SecondPath)),
@@ -165,6 +172,7 @@ fn add_rule(
             cause,
         });
     }
+
     let mut warnings = Vec::from_iter(rule.path.warning());
     if let Some(word) = second {
         warnings.push(format!(
@@ -179,6 +187,7 @@ fn add_rule(
         );
     }
     warnings.extend(rule.grant.subscription_warning().map(str::to_owned));
+
     policy.names_subscriptions |= items.iter().any(names_subscriptions);
     let location = format!("{}: path {:?}", path.at, path.text);
     policy.warnings.extend(
@@ -186,6 +195,7 @@ fn add_rule(
             .iter()
             .map(|note| (path.at, format!("{location}: {note}"))),
     );
+
     policy.rules.push(rule);
     if policy.rules.len() > POLICY_PATHS_V2_MAX {
         policy.v3_feature = Some("a policy with more than 4,096 paths");
@@ -193,6 +203,7 @@ fn add_rule(
     if items.iter().any(has_v3_duration) {
         policy.v3_feature = Some("a wrapping TTL with a decimal point or a unit below seconds");
     }
+
     Ok(())
 }
 
@@ -200,6 +211,7 @@ fn parse_rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, 
     let mut grant = Grant::default();
     let mut expires = None;
     let mut seen: Vec<&str> = Vec::new();
+
     for item in items {
         let key = item.key.text.as_str();
         // Repeated `capabilities` are combined, as in Vault and OpenBao. Repeating any other key
@@ -208,6 +220,7 @@ fn parse_rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, 
             return Err(PolicyError::at(item.key.at, Kind::DuplicateKey).with_word(key));
         }
         check_no_labels(item)?;
+
         match key {
             "capabilities" => {
                 grant.capabilities = grant.capabilities.union(capabilities(&item.node)?);
@@ -238,11 +251,14 @@ fn parse_rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, 
             "comment" => {}
             _ => return Err(PolicyError::at(item.key.at, Kind::UnknownKey).with_word(key)),
         }
+
         seen.push(key);
     }
+
     if grant.wrapping.is_contradictory() {
         return Err(PolicyError::at(at, Kind::WrappingBounds));
     }
+
     Ok(Rule {
         path,
         grant,

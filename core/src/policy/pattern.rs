@@ -184,6 +184,7 @@ impl Tail {
                 [start, SAMPLE_SEGMENT, &SLASH_SAMPLE_SEGMENT.repeat(8)].concat(),
             ]
         };
+
         let Self::Segments { segments, glob } = self else {
             let longer = if head.starts_with(prefix) {
                 head
@@ -192,6 +193,7 @@ impl Tail {
             };
             return expand_glob(longer);
         };
+
         let expand_segments = |start: &str, remaining: &[Option<Box<str>>]| {
             let remaining: Vec<&str> = remaining
                 .iter()
@@ -204,9 +206,11 @@ impl Tail {
                 vec![path]
             }
         };
+
         let Some(rest) = prefix.strip_prefix(head).filter(|rest| !rest.is_empty()) else {
             return expand_segments(head, segments);
         };
+
         let mut remaining = segments.as_slice();
         for part in rest.trim_end_matches('/').split('/') {
             match remaining.split_first() {
@@ -223,6 +227,7 @@ impl Tail {
                 _ => return Vec::new(),
             }
         }
+
         match remaining {
             [] => vec![prefix.trim_end_matches('/').to_owned()],
             remaining => expand_segments(prefix, remaining),

@@ -72,6 +72,7 @@ impl RuleSet {
         let mut names = Vec::new();
         let mut rejected = Vec::new();
         let is_unexpired = |rule: &&Rule| rule.expires.is_none_or(|end| now < end);
+
         for policy in policies {
             let policy_index = policy.name.as_ref().map(|_| names.len());
             names.extend(policy.name.clone());
@@ -89,6 +90,7 @@ impl RuleSet {
                         continue;
                     }
                 };
+
                 let (_, sources) = merged
                     .entry(pattern)
                     .and_modify(|(grant, _)| grant.merge(&rule.grant))
@@ -110,6 +112,7 @@ impl RuleSet {
         let expiry_times = source_rules
             .filter(is_unexpired)
             .filter_map(|rule| rule.expires);
+
         Self {
             expires: expiry_times.min(),
             ..Self::index(rules.collect(), rejected, names)

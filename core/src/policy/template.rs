@@ -164,15 +164,18 @@ impl PathTemplate {
         if text.contains("+*") {
             return Err(TemplateError::PlusStar);
         }
+
         let (text, glob) = match text.strip_suffix('*') {
             Some(rest) => (rest, true),
             None => (text, false),
         };
+
         let mut parts = text.split("{{");
         let first = parts.next().unwrap_or_default();
         if first.contains("}}") {
             return Err(TemplateError::Unbalanced);
         }
+
         let mut pieces = vec![Piece::Literal(first.to_owned())];
         for part in parts {
             let (directive, literal) = part.split_once("}}").ok_or(TemplateError::Unbalanced)?;
@@ -182,6 +185,7 @@ impl PathTemplate {
             pieces.push(Piece::Directive(Directive::parse(directive.trim())));
             pieces.push(Piece::Literal(literal.to_owned()));
         }
+
         Ok(Self { pieces, glob })
     }
 
@@ -215,6 +219,7 @@ impl PathTemplate {
                 }
                 _ => return None,
             };
+
             Some(match field {
                 Field::Id => format!("identity.{owner}.id"),
                 Field::Name => format!("identity.{owner}.name"),
@@ -255,6 +260,7 @@ impl PathTemplate {
                     let Some(value) = value.filter(|value| !value.is_empty()) else {
                         return Filled::Absent;
                     };
+
                     if value.contains('/') || !is_canonical_path(value) {
                         irregular.get_or_insert(text.len());
                     }
@@ -263,9 +269,11 @@ impl PathTemplate {
                 }
             }
         }
+
         let has_slash =
             |range: Range<usize>| text.get(range).is_some_and(|value| value.contains('/'));
         let is_rejected = !options.allow_slashes && values.iter().cloned().any(has_slash);
+
         let mut glob = self.glob;
         if options.allow_wildcards && !values.is_empty() {
             let ends_with_value = values.last().is_some_and(|last| last.end == text.len());
@@ -275,6 +283,7 @@ impl PathTemplate {
             }
             values.clear();
         }
+
         // A trailing `*` can complete the last segment.
         let completion = if glob { "x" } else { "" };
         if let Some(offset) =
@@ -284,6 +293,7 @@ impl PathTemplate {
             text.truncate(offset);
             return Filled::Unmatchable(Pattern::new(text, true, &values));
         }
+
         let pattern = Pattern::new(text, glob, &values);
         if is_rejected {
             Filled::Rejected(pattern)
@@ -335,6 +345,7 @@ impl Directive {
                 field,
             });
         }
+
         let rest = text.strip_prefix("identity.entity.")?;
         match rest.strip_prefix("aliases.") {
             None => Some(Self::Entity(Field::parse(rest)?)),

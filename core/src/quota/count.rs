@@ -77,6 +77,7 @@ pub(crate) fn admit_lease(
     let Some(table) = context.cache.lease_quotas.singleton(view)? else {
         return Ok(());
     };
+
     let mut is_counted = false;
     for quota in table.quotas.iter().filter(|q| key.starts_with(&q.chain)) {
         is_counted = true;
@@ -90,9 +91,11 @@ pub(crate) fn admit_lease(
             .into());
         }
     }
+
     if is_counted {
         txn.tally.added.push(key.clone());
     }
+
     Ok(())
 }
 
@@ -138,6 +141,7 @@ pub fn update_lease_counts(
     let Some(row) = view.get::<LeaseQuotas>(&())? else {
         return Ok(());
     };
+
     let barrier = view.barrier();
     let removed: Vec<(Bytes, NameChain, u64)> = tally
         .removed
@@ -150,6 +154,7 @@ pub fn update_lease_counts(
             (key, chain, removed.created)
         })
         .collect();
+
     for quota in &row.value.quotas {
         let added = tally.added.iter().filter(|at| at.starts_with(&quota.chain));
         let added = added.count() as u64;
@@ -159,8 +164,10 @@ pub fn update_lease_counts(
             counter.value = counter.value.saturating_add(added);
             txn.update::<LeaseQuotaCreations>(barrier, &counter, random)?;
         }
+
         count_removals(view, txn, quota, &removed, random)?;
     }
+
     Ok(())
 }
 
@@ -182,11 +189,13 @@ fn count_removals(
     let Some(mut counter) = view.get::<LeaseQuotaRemovals>(&quota.id)? else {
         return Ok(());
     };
+
     let mut removals = 0;
     for (key, _, created) in covered {
         // If another transaction removes the record first, that transaction counts the removal, and
         // this one fails its conflict check.
         view.depend_on_key(key);
+
         // A record older than the quota is in the count only if the quota's initial scan of
         // existing records has already passed it. Otherwise the scan will never see the removed
         // record, so there is nothing to subtract.
@@ -194,10 +203,12 @@ fn count_removals(
             removals += 1;
         }
     }
+
     if removals > 0 {
         counter.value.removed = counter.value.removed.saturating_add(removals);
         txn.update::<LeaseQuotaRemovals>(view.barrier(), &counter, random)?;
     }
+
     Ok(())
 }
 

@@ -36,6 +36,7 @@ pub fn count_existing(
             response: false,
         });
     };
+
     let quota = row.value.quotas[index].clone();
     let counter = view.get::<LeaseQuotaRemovals>(&quota.id)?;
     let unfinished = counter.filter(|counter| counter.value.scan != QuotaScan::Done);
@@ -55,6 +56,7 @@ pub fn count_existing(
         row.value.quotas[index].counting = false;
         store_quotas(view, &mut txn, &row, random)?;
     }
+
     Ok(Plan {
         txn,
         response: true,
@@ -121,6 +123,7 @@ fn scan_tokens(
     let barrier = view.barrier();
     let (_, end) = range_of::<Tokens>(&[]);
     let rows = view.peek::<Tokens>((from, end), limit)?;
+
     for row in &rows {
         let covered = counted_path(&row.value.path).is_some_and(|path| {
             barrier
@@ -136,6 +139,7 @@ fn scan_tokens(
             }
         }
     }
+
     Ok(match rows.last() {
         Some(last) => QuotaScan::Tokens(successor(&key_of::<Tokens>(&last.key))),
         None => QuotaScan::Done,

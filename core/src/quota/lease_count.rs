@@ -89,12 +89,14 @@ pub fn write_lease_count(
     }
     let path =
         QuotaPath::parse(&action.path).map_err(|problem| QuotaError::argument("path", problem))?;
+
     let view = permit.context().view;
     let barrier = view.barrier();
     let chain = covered_chain(permit.context(), &path)?;
     let mut row = load_quotas(view)?;
     let mut txn = Txn::default();
     let record = &mut row.value;
+
     let others = record
         .quotas
         .iter()
@@ -110,6 +112,7 @@ pub fn write_lease_count(
             format!("the limit of {LEASE_QUOTAS_MAX} lease count quotas has been reached");
         return Err(QuotaError::argument("name", problem));
     }
+
     let existing = record
         .quotas
         .iter_mut()
@@ -124,6 +127,7 @@ pub fn write_lease_count(
                 delete_counters(&mut txn, quota.id);
             }
             record.quotas.retain(|quota| quota.name != action.name);
+
             let quota = LeaseQuotaRecord {
                 name: action.name.clone(),
                 chain,
@@ -133,6 +137,7 @@ pub fn write_lease_count(
                 counting: true,
             };
             record.next_id += 1;
+
             let (start, _) = range_of::<Leases>(quota.chain.as_bytes());
             let removals = LeaseQuotaRemovalRecord {
                 found: 0,
@@ -145,10 +150,12 @@ pub fn write_lease_count(
             true
         }
     };
+
     record
         .quotas
         .sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
     store_quotas(view, &mut txn, &row, random)?;
+
     Ok(Plan {
         txn,
         response: counting,

@@ -29,6 +29,7 @@ impl QuotaPath {
                     .to_owned(),
             );
         }
+
         let normalized = normalized.strip_suffix('/').unwrap_or(normalized);
         let path = match normalized {
             "" => None,

@@ -53,12 +53,14 @@ impl RateRules {
             };
             (limit.path.normalized().to_owned(), rule)
         });
+
         let paths = record
             .limits
             .iter()
             .map(|limit| &limit.path)
             .chain(&record.exempt);
         let mut paths = paths.map(QuotaPath::normalized);
+
         Self {
             has_capitals: paths.any(|path| NameInPath::is_possible(path) && has_capitals(path)),
             rules: rules.collect(),
@@ -86,6 +88,7 @@ impl RateRules {
         if !self.has_capitals {
             return self.rule(&path);
         }
+
         let covered_length = |quota: &str| {
             let quota = name.normalize(quota);
             is_within(&path, &quota).then_some(quota.len())
@@ -97,6 +100,7 @@ impl RateRules {
         {
             return None;
         }
+
         let covering = self
             .rules
             .iter()
@@ -155,14 +159,17 @@ impl RateWindow {
         if now_ms < self.blocked_until_ms {
             return RateDecision::Rejected(self.blocked_until_ms - now_ms);
         }
+
         if now_ms >= self.interval_end_ms {
             self.used = 0;
             self.interval_end_ms = now_ms.saturating_add(rule.interval_ms);
         }
+
         if self.used < rule.rate {
             self.used += 1;
             return RateDecision::Allowed(rule.rate - self.used);
         }
+
         if let Some(block_ms) = rule.block_ms {
             self.blocked_until_ms = now_ms.saturating_add(block_ms);
         }

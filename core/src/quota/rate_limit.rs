@@ -91,6 +91,7 @@ pub fn write_rate_limit(
     };
     let path =
         QuotaPath::parse(&action.path).map_err(|problem| QuotaError::argument("path", problem))?;
+
     let view = permit.context().view;
     let mut row = load_rate_limits(view)?;
     let record = &mut row.value;
@@ -108,6 +109,7 @@ pub fn write_rate_limit(
         let problem = format!("the maximum of {RATE_LIMITS_MAX} rate limits has been reached");
         return Err(QuotaError::argument("name", problem));
     }
+
     let limit = RateLimitRecord {
         name: action.name.clone(),
         path,
@@ -117,11 +119,13 @@ pub fn write_rate_limit(
         id: record.next_id,
     };
     record.next_id += 1;
+
     record.limits.retain(|limit| limit.name != action.name);
     record.limits.push(limit);
     record
         .limits
         .sort_by(|one, other| one.name.as_str().cmp(other.name.as_str()));
+
     store_rate_limits(view, &row, random)
 }
 

@@ -62,6 +62,7 @@ pub fn migrate(
 ) -> Result<Txn, SealError> {
     check_can_migrate(view)?;
     quorum.check(view)?;
+
     let barrier = view.barrier();
     let key_from_shares = shared_key(view)?;
     let mut txn = Txn::default();
@@ -82,10 +83,12 @@ pub fn migrate(
             (ShareKind::Root, ShareKind::Recovery)
         }
     };
+
     if let Some(backup) = view.get::<SharesBackups>(&old_kind)? {
         txn.insert::<SharesBackups>(barrier, &new_kind, &backup.value, random)?;
         txn.delete::<SharesBackups>(&old_kind);
     }
+
     let config = view.get::<SealConfigs>(&())?;
     let config = SealConfig {
         created: now,

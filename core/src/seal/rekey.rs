@@ -140,6 +140,7 @@ pub fn rekey(
 ) -> Result<Txn, SealError> {
     quorum.check(view)?;
     let has_shares = has_shares(view, candidate.kind)?;
+
     let mut txn = Txn::default();
     match &candidate.protection {
         Protection::Shares(shares, threshold) if has_shares => {
@@ -156,11 +157,13 @@ pub fn rekey(
         }
         _ => return Err(SealError::Stale),
     }
+
     let barrier = view.barrier();
     let key = &candidate.key;
     if let Some(digests) = &candidate.digests {
         txn.insert_plain::<ShareDigestSets>(&(), digests)?;
     }
+
     if let Some(backup) = &candidate.backup {
         txn.insert::<SharesBackups>(barrier, &candidate.kind, backup, random)?;
     } else if let Some(old) = view.get::<SharesBackups>(&candidate.kind)?
@@ -169,6 +172,7 @@ pub fn rekey(
         // Nobody asked for this backup, so nobody would expect it to hold outdated shares.
         txn.delete::<SharesBackups>(&candidate.kind);
     }
+
     match candidate.kind {
         ShareKind::Recovery => {
             txn.insert::<RecoveryKeys>(barrier, &(), key, random)?;
@@ -179,6 +183,7 @@ pub fn rekey(
             recovery::rewrap(view, &mut txn, &shared_key(view)?, key, random)?;
         }
     }
+
     Ok(txn)
 }
 

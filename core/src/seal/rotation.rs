@@ -70,9 +70,11 @@ pub(super) fn write_config(
     let mut updated = row
         .as_ref()
         .map_or_else(RotationConfig::default, |row| row.value);
+
     if let Some(enabled) = change.enabled {
         updated.enabled = enabled;
     }
+
     if let Some(operations) = change.max_operations {
         if !(ROTATION_OPERATIONS_MIN..=ROTATION_OPERATIONS_MAX).contains(&operations) {
             return Err(SealError::Rotation(
@@ -81,6 +83,7 @@ pub(super) fn write_config(
         }
         updated.max_operations = operations;
     }
+
     if let Some(interval) = change.interval {
         let is_short = interval.as_seconds() < ROTATION_INTERVAL_SECONDS_MIN;
         if is_short && !interval.is_zero() {
@@ -90,6 +93,7 @@ pub(super) fn write_config(
         }
         updated.interval = (!interval.is_zero()).then_some(interval);
     }
+
     let barrier = view.barrier();
     let mut txn = Txn::default();
     match row {
@@ -102,6 +106,7 @@ pub(super) fn write_config(
             txn.update::<RotationConfigs>(barrier, &row, random)?;
         }
     }
+
     Ok(txn)
 }
 

@@ -102,6 +102,7 @@ impl Table for Credentials {
             .ok()
             .filter(|p| known_format(p.format))?;
         let problem = std::mem::take(&mut plain.problem);
+
         Some(CredentialRecord {
             lease: LeaseId::from_parts(Path::parse(&plain.path).ok()?, &plain.suffix).ok()?,
             mount: MountId::from_slice(&plain.mount)?,

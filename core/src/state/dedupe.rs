@@ -82,6 +82,7 @@ impl Table for Dedupes {
         let mut plain = proto::Dedupe::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
+
         let attempt = if plain.attempt_lease.is_empty() {
             None
         } else {
@@ -91,6 +92,7 @@ impl Table for Dedupes {
                 username: std::mem::take(&mut plain.attempt_username),
             })
         };
+
         Some(DedupeRecord {
             fingerprint: plain.fingerprint.as_slice().try_into().ok()?,
             response: Secret::new(std::mem::take(&mut plain.answer)),

@@ -97,6 +97,7 @@ impl Table for Entities {
             .ok()
             .filter(|p| known_format(p.format))?;
         let policies = AsWritten::policies(&plain.policies).ok()?;
+
         Some(EntityRecord {
             id: EntityId::from_slice(&plain.id)?,
             name: plain.name,

@@ -102,6 +102,7 @@ impl Event {
             expires_ms: self.expires.map(UnixMillis::get),
             about: None,
         };
+
         event.about = Some(match &self.subject {
             EventSubject::Lease(id) => proto::event::About::Lease(proto::LeaseName {
                 path: id.path().as_str().to_owned(),
@@ -112,6 +113,7 @@ impl Event {
                 proto::event::About::Token(accessor.as_str().to_owned())
             }
         });
+
         event
     }
 
@@ -123,6 +125,7 @@ impl Event {
             REVOKED => EventKind::Revoked,
             _ => return None,
         };
+
         let subject = match event.about? {
             proto::event::About::Lease(name) => EventSubject::Lease(
                 LeaseId::from_parts(Path::parse(&name.path).ok()?, &name.suffix).ok()?,
@@ -132,6 +135,7 @@ impl Event {
                 EventSubject::Token(Accessor::parse(&accessor)?)
             }
         };
+
         let token = match event.token_hash {
             Some(hash) => Some(TokenHash::from_slice(&hash)?),
             None => None,
@@ -140,6 +144,7 @@ impl Event {
             Some(owner) => Some(Accessor::parse(&owner)?),
             None => None,
         };
+
         Some(Self {
             kind,
             subject,

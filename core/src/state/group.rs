@@ -89,6 +89,7 @@ impl Table for Groups {
             .ok()
             .filter(|p| known_format(p.format))?;
         let policies = AsWritten::policies(&plain.policies).ok()?;
+
         Some(GroupRecord {
             id: GroupId::from_slice(&plain.id)?,
             name: plain.name,

@@ -91,6 +91,7 @@ impl Table for KvMetadatas {
             key: key.into(),
             value: value.into(),
         });
+
         let plain = proto::KvMetadata {
             format: FORMAT,
             created_ms: value.created.get(),
@@ -105,6 +106,7 @@ impl Table for KvMetadatas {
             metadata_version: value.metadata_version,
             metadata_cas_required: value.metadata_cas_required,
         };
+
         Zeroizing::new(plain.encode_to_vec())
     }
 
@@ -112,6 +114,7 @@ impl Table for KvMetadatas {
         let plain = proto::KvMetadata::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
+
         let version = |info: proto::KvVersionInfo| KvVersionInfo {
             version: info.version,
             created: UnixMillis::new(info.created_ms),
@@ -119,6 +122,7 @@ impl Table for KvMetadatas {
             destroyed: info.destroyed,
         };
         let custom = plain.custom.into_iter().map(|meta| (meta.key, meta.value));
+
         Some(KvMetadataRecord {
             created: UnixMillis::new(plain.created_ms),
             updated: UnixMillis::new(plain.updated_ms),

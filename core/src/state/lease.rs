@@ -130,6 +130,7 @@ impl Table for Leases {
             }),
             credential: value.credential.as_ref().map(LeasedCredential::to_proto),
         };
+
         Zeroizing::new(plain.encode_to_vec())
     }
 
@@ -137,6 +138,7 @@ impl Table for Leases {
         let mut plain = proto::Lease::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
+
         Some(LeaseRecord {
             id: LeaseId::from_parts(Path::parse(&plain.path).ok()?, &plain.suffix).ok()?,
             payload: Secret::new(std::mem::take(&mut plain.payload)),

@@ -195,6 +195,7 @@ impl Table for Mounts {
             closing: mount.closing,
             case_insensitive_aliases: mount.case_insensitive_aliases,
         });
+
         let plain = proto::Mounts {
             format: FORMAT,
             mounts: mounts.collect(),
@@ -206,10 +207,12 @@ impl Table for Mounts {
         let plain = proto::Mounts::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
+
         let ttl = |seconds: Option<u64>| match seconds {
             None => Some(None),
             Some(seconds) => Ttl::from_seconds(seconds).ok().map(Some),
         };
+
         let mount = |mount: proto::Mount| {
             let options = mount.options.into_iter();
             let mut options: BTreeMap<_, _> = options.map(|one| (one.key, one.value)).collect();
@@ -220,6 +223,7 @@ impl Table for Mounts {
                 }
                 None => Some(mount.backend).filter(|backend| !backend.is_empty())?,
             };
+
             Some(MountRecord {
                 path: Path::parse(&mount.path).ok()?,
                 id: MountId::from_slice(&mount.id)?,
@@ -256,6 +260,7 @@ impl Table for Mounts {
                 case_insensitive_aliases: mount.case_insensitive_aliases,
             })
         };
+
         plain.mounts.into_iter().map(mount).collect()
     }
 }

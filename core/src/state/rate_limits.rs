@@ -86,6 +86,7 @@ impl Table for RateLimits {
         let plain = proto::RateLimits::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
+
         let limit = |limit: proto::RateLimit| {
             let block = limit.block_interval_s.map(Ttl::from_seconds).transpose();
             Some(RateLimitRecord {
@@ -98,6 +99,7 @@ impl Table for RateLimits {
                 id: limit.id,
             })
         };
+
         let exempt = plain.exempt_paths.iter();
         Some(RateLimitsRecord {
             limits: plain.limits.into_iter().map(limit).collect::<Option<_>>()?,

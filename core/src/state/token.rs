@@ -104,6 +104,7 @@ impl Table for Tokens {
             alias: login.alias.clone(),
             renewal: login.renewal.expose().clone(),
         };
+
         let plain = proto::Token {
             format: FORMAT,
             accessor: value
@@ -137,6 +138,7 @@ impl Table for Tokens {
             entity: value.entity.map(|id| id.as_bytes().to_vec()),
             login: value.login.as_ref().map(login),
         };
+
         Zeroizing::new(plain.encode_to_vec())
     }
 
@@ -145,6 +147,7 @@ impl Table for Tokens {
             .ok()
             .filter(|p| known_format(p.format))?;
         let ttl = |seconds: Option<u64>| seconds.map(Ttl::from_seconds).transpose().ok();
+
         Some(TokenRecord {
             accessor: Some(Accessor::parse(&plain.accessor)?),
             ancestors: plain

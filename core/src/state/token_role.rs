@@ -148,6 +148,7 @@ impl Table for TokenRoles {
             no_default_policy: value.no_default_policy,
             allowed_entity_aliases: value.allowed_entity_aliases.clone(),
         };
+
         Zeroizing::new(plain.encode_to_vec())
     }
 
@@ -155,11 +156,13 @@ impl Table for TokenRoles {
         let plain = proto::TokenRole::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
+
         let names = |names: &[String]| {
             let names = names.iter().map(|name| PolicyName::parse(name).ok());
             names.collect::<Option<Vec<_>>>()
         };
         let ttl = |seconds: Option<u64>| seconds.map(Ttl::from_seconds).transpose().ok();
+
         Some(TokenRoleRecord {
             name: RoleName::parse(&plain.name).ok()?,
             allowed: names(&plain.allowed_policies)?,

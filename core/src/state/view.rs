@@ -351,11 +351,13 @@ impl<'a> View<'a> {
         } else {
             T::decode(&stored.value)
         };
+
         let malformed = ReadError::Malformed { table: T::NAME };
         let (_, revision) = storage_key.split_at(storage_key.len().min(2));
         if T::AT_REVISION && revision != stored.mod_revision.to_be_bytes() {
             return Err(malformed);
         }
+
         Ok(Row {
             key,
             value: value.ok_or(malformed)?,

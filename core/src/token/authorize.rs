@@ -234,12 +234,14 @@ fn evaluate(
         .acl
         .decide(&normalized.path, access.operation, parameters.as_ref());
     let mut sudo = decision.sudo();
+
     let is_allowed_at = |path| {
         let parameters = constrained_parameters(context, acl, path, access);
         let decided = acl.decide(path, access.operation, parameters.as_ref());
         let permit = decided.into_permit();
         permit.is_ok_and(|permit| permit.wrapping().allows(wrap_ttl))
     };
+
     let reason = match decision.into_permit() {
         // The request must satisfy the rule's wrapping requirement and its TTL limits.
         Ok(decided) if !decided.wrapping().allows(wrap_ttl) => Some(DenyReason::Wrapping),
@@ -261,5 +263,6 @@ fn evaluate(
         }
         Err(reason) => Some(reason),
     };
+
     Ok((reason, sudo))
 }

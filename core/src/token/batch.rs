@@ -65,6 +65,7 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEnt
     let Some((record, created_revision)) = decode(&plain) else {
         return Ok(None);
     };
+
     let entry = TokenEntry {
         hash: barrier.token_hash(id),
         ancestors: record.ancestors.clone(),
@@ -74,6 +75,7 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<TokenEnt
         parent: None,
         ancestors_expire: None,
     };
+
     let ancestry = validate(context, &to_owner(&entry))?;
     Ok(ancestry.map(|ancestry| TokenEntry {
         parent: ancestry.parent,
@@ -123,12 +125,14 @@ pub(super) fn validate(
     {
         return Ok(None);
     }
+
     let Some(hash) = &batch.parent else {
         return Ok(Some(ValidAncestry {
             parent: None,
             expires: None,
         }));
     };
+
     // A parent newer than its child is a different token that reuses the same custom ID.
     let parent = find_by_hash(context, hash)?;
     let parent = parent.filter(|parent| parent.created < batch.created_revision);
@@ -166,6 +170,7 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
         .filter(|plain| plain.format == FORMAT)?;
     let policies = PolicySet::parse(plain.policies.iter().map(String::as_str)).ok()?;
     let parent: Option<TokenHash> = decode_parent(plain.parent.as_deref())?;
+
     let record = TokenRecord {
         accessor: None,
         ancestors: parent.into_iter().collect(),
@@ -188,6 +193,7 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
         entity: decode_entity(plain.entity.as_deref())?,
         login: None,
     };
+
     Some((record, plain.created_revision))
 }
 

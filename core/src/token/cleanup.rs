@@ -89,6 +89,7 @@ fn plan_step(
             response: TreeProgress::Done,
         });
     };
+
     // Add the tombstone to the read set, so that this step conflicts with a newer tombstone on the
     // same token instead of deleting it.
     view.depend_on::<Tombstones>(tree_root);
@@ -98,6 +99,7 @@ fn plan_step(
             found_revoked: false,
         };
     }
+
     while *budget > 0 {
         let Some((node, after)) = cursor.stack.last_mut() else {
             break;
@@ -112,6 +114,7 @@ fn plan_step(
                 *budget = 0;
                 break;
             }
+
             *budget -= deleted;
             cursor.stack.pop();
             if !cursor.stack.is_empty() {
@@ -131,11 +134,14 @@ fn plan_step(
                 }
                 cursor.found_revoked = true;
             }
+
             continue;
         };
+
         *after = Some(child);
         // Count each record against the budget once, when it is first visited.
         *budget -= 1;
+
         match view.get::<Tokens>(&child)? {
             None => txn.delete::<TokenChildren>(&(node, child)),
             Some(row) => {
@@ -153,12 +159,14 @@ fn plan_step(
             }
         }
     }
+
     if !cursor.stack.is_empty() {
         return Ok(Plan {
             txn,
             response: TreeProgress::More(cursor),
         });
     }
+
     if cursor.found_revoked {
         // Verify with another pass: nothing may remain when the tombstone is deleted.
         return Ok(Plan {
@@ -166,6 +174,7 @@ fn plan_step(
             response: TreeProgress::More(TreeCursor::default()),
         });
     }
+
     if let Some(row) = view
         .get::<Tokens>(tree_root)?
         .filter(|row| row.create_revision <= tombstone_revision)
@@ -179,6 +188,7 @@ fn plan_step(
             response: TreeProgress::More(TreeCursor::default()),
         });
     }
+
     txn.delete::<Tombstones>(tree_root);
     Ok(Plan {
         txn,

@@ -89,6 +89,7 @@ pub fn clean_up_cubbyhole(
             let page = view.peek_keys::<CubbyholeSecrets>((start, end.clone()), limit)?;
             let Some((last, _)) = page.last() else { break };
             start = successor(&key_of::<CubbyholeSecrets>(last));
+
             // Newer secrets belong to a different token that reuses the same custom ID.
             for (key, _) in page
                 .iter()
@@ -97,15 +98,18 @@ pub fn clean_up_cubbyhole(
                 txn.delete::<CubbyholeSecrets>(key);
                 deleted += 1;
             }
+
             if deleted >= limit {
                 more = true;
                 break;
             }
         }
+
         if !more {
             txn.delete::<CleanupQueue>(&task);
         }
     }
+
     Ok(Plan {
         txn,
         response: more,

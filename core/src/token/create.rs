@@ -114,6 +114,7 @@ pub fn create(
         Some(role) => role.orphan,
         None => permit.action.0 == CreatePath::Orphan || request.no_parent,
     };
+
     check_privileges(permit, &request)?;
     if permit.caller.is_use_limited() {
         return Err(TokenPrecondition::UseLimitedParent.into());
@@ -121,6 +122,7 @@ pub fn create(
     if parent.is_batch() {
         return Err(TokenPrecondition::BatchParent.into());
     }
+
     let uses_left = effective_use_limit(&request, role)?;
     let display_name = DisplayName::for_token(&request.display_name).ok_or_else(|| {
         TokenError::argument(
@@ -128,8 +130,10 @@ pub fn create(
             format!("must be at most {DISPLAY_NAME_BYTES_MAX} bytes"),
         )
     })?;
+
     let policies = child_policies(permit, &request, role)?;
     check_assignable(&policies)?;
+
     let (kind, mut warnings) = effective_token_type(&request, role);
     if request.no_parent && !no_parent {
         warnings.push(
@@ -139,17 +143,20 @@ pub fn create(
     if kind == TokenType::Batch {
         check_batch(&request, &policies, uses_left, role)?;
     }
+
     let (grant, explicit_max_ttl) =
         effective_ttl(context, kind, &request, role, policies.is_root())?;
     if grant.expiry == Expiry::Never && parent.record.expiry != Expiry::Never {
         return Err(TokenPrecondition::ExpiringRootParent.into());
     }
     warnings.extend(grant.warnings);
+
     for name in policies.iter() {
         if !policy::exists(context.view, name)? {
             warnings.push(format!("policy \"{name}\" does not exist"));
         }
     }
+
     let may_renew = kind == TokenType::Service && role.is_none_or(|role| role.renewable);
     let mut txn = Txn::default();
     let entity = match &request.entity_alias {
@@ -159,6 +166,7 @@ pub fn create(
         // A child inherits its parent's entity.
         None => parent.entity.clone().filter(|_| !no_parent),
     };
+
     let record = TokenRecord {
         accessor: (kind == TokenType::Service).then(|| Accessor::issue(random)),
         ancestors: child_ancestors(parent, no_parent)?,
@@ -180,6 +188,7 @@ pub fn create(
         entity: entity.as_ref().map(|entity| entity.record().id),
         login: None,
     };
+
     let issued = plan_token(context, request.id, record, entity, warnings, random)?;
     txn.append(issued.txn);
     Ok(Plan { txn, ..issued })
@@ -212,6 +221,7 @@ pub fn create_root(
         entity: None,
         login: None,
     };
+
     plan_token(context, id, record, None, Vec::new(), random)
 }
 
@@ -279,6 +289,7 @@ fn allowed_policies(
         }
         return Ok(policies);
     }
+
     let requested = if request.policies.is_empty() {
         parent_policies
     } else {
@@ -290,6 +301,7 @@ fn allowed_policies(
     if !permit.has_sudo() && !requested.is_subset(parent_policies) {
         return Err(MissingPrivilege::PoliciesNotSubset.into());
     }
+
     // A parent without `default` cannot grant it.
     let may_add_default =
         permit.has_sudo() || parent_policies.contains(&PolicyName::default_policy());
@@ -297,6 +309,7 @@ fn allowed_policies(
     if omit_default || !may_add_default {
         return Ok(requested.clone());
     }
+
     requested
         .clone()
         .with_default()
@@ -364,6 +377,7 @@ pub(crate) fn plan_token(
     if record.accessor.is_none() {
         return plan_batch(context, record, entity, warnings, random);
     }
+
     let view = context.view;
     let barrier = context.view.barrier();
     let id = id.unwrap_or_else(|| TokenId::issue(random));
@@ -375,9 +389,11 @@ pub(crate) fn plan_token(
             "a token with this ID already exists",
         ));
     }
+
     let mut txn = Txn::default();
     let lease = key_of_token_lease(barrier, &hash, &record.path);
     quota::admit_token(context, &mut txn, &record.path, &lease)?;
+
     txn.insert::<Tokens>(barrier, &hash, &record, random)?;
     if let Some(accessor) = record.accessor.clone() {
         let key = barrier.accessor_hash(&accessor);
@@ -387,6 +403,7 @@ pub(crate) fn plan_token(
         };
         txn.insert::<Accessors>(barrier, &key, &row, random)?;
     }
+
     txn.insert::<TokenLeases>(barrier, &lease, &hash, random)?;
     if let Some(parent) = record.ancestors.last() {
         txn.insert::<TokenChildren>(barrier, &(*parent, hash), &(), random)?;
@@ -402,6 +419,7 @@ pub(crate) fn plan_token(
             random,
         )?;
     }
+
     let entry = TokenEntry {
         hash,
         created: 0,

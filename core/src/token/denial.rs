@@ -56,6 +56,7 @@ impl Denial {
             let path = format!("sys/policies/acl/{name}");
             acl.allows(context, &path, Operation::Read)
         };
+
         Ok(Self {
             shows_rule: sudo || rule.policies.iter().all(can_read),
             parameter: match reason {

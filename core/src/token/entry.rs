@@ -329,12 +329,14 @@ pub(crate) fn find_by_hash(
     else {
         return Ok(None);
     };
+
     view.depend_on::<Tombstones>(hash);
     // Orphan markers (the records of `revoke-orphan`) need not be in the read set: writing one also
     // deletes the ancestor's record, which is read below.
     for ancestor in &record.ancestors {
         view.depend_on::<Tombstones>(ancestor);
     }
+
     let ancestors = context
         .revocations
         .effective_ancestors(&record.ancestors, created)
@@ -345,9 +347,11 @@ pub(crate) fn find_by_hash(
     {
         return Ok(None);
     }
+
     let Some(ancestry) = validate_ancestors(context, &ancestors, created)? else {
         return Ok(None);
     };
+
     Ok(Some(TokenEntry {
         hash: *hash,
         entity: identity::resolve_token_entity(context, record.entity)?,
@@ -380,6 +384,7 @@ fn validate_ancestors(
         else {
             return Ok(None);
         };
+
         // An ancestor newer than its descendant is a different token that reuses the same custom
         // ID.
         let is_valid = ancestor_created < created
@@ -388,9 +393,11 @@ fn validate_ancestors(
         if !is_valid {
             return Ok(None);
         }
+
         expires = record.expiry.at().into_iter().chain(expires).min();
         parent.clone_from(&record.accessor);
     }
+
     Ok(Some(ValidAncestry { parent, expires }))
 }
 

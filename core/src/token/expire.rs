@@ -107,9 +107,11 @@ pub fn expire(
                 _ => &mut expired.stale,
             },
         };
+
         *counter += 1;
         txn.delete::<TimeIndex>(due);
     }
+
     Ok(Plan {
         txn,
         response: expired,

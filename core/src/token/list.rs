@@ -66,6 +66,7 @@ pub fn list(
     if let Some(after) = after {
         start = successor(&key_of::<Accessors>(after));
     }
+
     let mut tokens = Vec::new();
     let mut scanned = 0;
     loop {
@@ -77,6 +78,7 @@ pub fn list(
         let Some(last) = found.last().map(|row| row.key) else {
             return Ok(TokenPage { tokens, next: None });
         };
+
         scanned += found.len();
         let is_end = found.len() < remaining_capacity;
         for row in found {
@@ -85,6 +87,7 @@ pub fn list(
                 tokens.extend(Some(token).filter(|token| filter.matches(token)));
             }
         }
+
         if is_end {
             return Ok(TokenPage { tokens, next: None });
         }
@@ -92,6 +95,7 @@ pub fn list(
             let next = Some(last);
             return Ok(TokenPage { tokens, next });
         }
+
         start = successor(&key_of::<Accessors>(&last));
     }
 }

@@ -114,6 +114,7 @@ pub fn login(
     if entity.record().disabled || !address_allowed {
         return Err(TokenError::WrongCredentials);
     }
+
     let kind = resolve_token_type(params.token_type, mount.token_type);
     let is_service = kind == TokenType::Service;
     if params.num_uses.is_some() && !is_service {
@@ -122,6 +123,7 @@ pub fn login(
             "batch tokens cannot have a use limit",
         ));
     }
+
     let policies = effective_policies(&params)?;
     let requested = RequestedTtls {
         ttl: TtlRequest::new(params.ttl),
@@ -131,6 +133,7 @@ pub fn login(
     };
     let bounds = ttl_bounds(context, mount, params.max_ttl);
     let lifetime = initial_ttl(&bounds, kind, requested, context.now);
+
     let record = TokenRecord {
         accessor: is_service.then(|| Accessor::issue(random)),
         ancestors: Vec::new(),
@@ -156,6 +159,7 @@ pub fn login(
             renewal: Secret::new(renewal),
         }),
     };
+
     let issued = plan_token(
         context,
         None,
@@ -215,10 +219,12 @@ pub(super) fn renewal_terms(
     let (Some(mount), Some(params)) = (mount, current_params) else {
         return Err(TokenPrecondition::NoLogin.into());
     };
+
     // Ignore `default`, which may have been added at login.
     if params.policies.without_default() != record.policies.clone().without_default() {
         return Err(TokenPrecondition::PoliciesChanged.into());
     }
+
     let nonzero = |ttl| TtlRequest::new(ttl).requested();
     let record = TokenRecord {
         creation_ttl: nonzero(params.ttl),

@@ -160,8 +160,10 @@ pub(super) fn resolve(
             }
         }
     };
+
     if hash == caller.entry.hash && (caller.is_current_in(context) || caller.entry.is_batch()) {
         return Ok(Some((TokenEntry::clone(&caller.entry), id)));
     }
+
     Ok(find_by_hash(context, &hash)?.map(|entry| (entry, id)))
 }

@@ -151,6 +151,7 @@ pub fn clean_up_path(
             response: PathProgress::Done,
         });
     };
+
     let tombstone_revision = row.mod_revision;
     if cursor.revision != tombstone_revision {
         cursor = PathCursor {
@@ -158,6 +159,7 @@ pub fn clean_up_path(
             ..PathCursor::default()
         };
     }
+
     let step = CleanupStep {
         context,
         path,
@@ -183,6 +185,7 @@ pub fn clean_up_path(
             (page.0.map(|last| Position::Leases(Some(last))), page.1)
         }
     };
+
     cursor.found |= found;
     let response = match (next, cursor.found) {
         (Some(position), _) => PathProgress::More(PathCursor { position, ..cursor }),
@@ -196,6 +199,7 @@ pub fn clean_up_path(
             PathProgress::Done
         }
     };
+
     Ok(Plan { txn, response })
 }
 
@@ -224,6 +228,7 @@ impl CleanupStep<'_> {
         }
         let rows = view.peek::<TokenLeases>((start, end), self.limit)?;
         let last = rows.last().map(|row| row.key.clone());
+
         let mut found = false;
         for row in rows {
             let hash = row.value;
@@ -231,6 +236,7 @@ impl CleanupStep<'_> {
             let Some(token) = token.filter(|token| token.value.path != ROOT_PATH) else {
                 continue;
             };
+
             // Add the token's own tombstone key to the read set, so that this step conflicts with a
             // concurrent revocation of the token and its event is emitted only once.
             view.depend_on::<Tombstones>(&hash);
@@ -251,6 +257,7 @@ impl CleanupStep<'_> {
                 found = true;
             }
         }
+
         Ok((last, found))
     }
 }

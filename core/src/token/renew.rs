@@ -43,6 +43,7 @@ pub fn renew(
     if entry.is_batch() {
         return Err(TokenPrecondition::BatchRenewal.into());
     }
+
     let groups = current_params
         .as_mut()
         .and_then(|params| params.group_aliases.take());
@@ -54,6 +55,7 @@ pub fn renew(
         ),
     };
     let (expiry, warnings) = renewal(&bounds, &effective_record, *increment, context.now)?;
+
     let barrier = context.view.barrier();
     let mut txn = Txn::default();
     txn.mark_urgent(Urgency::Renewal);
@@ -63,6 +65,7 @@ pub fn renew(
         let refreshed = identity::renew_login(context, &mut txn, entity, login, &groups, random)?;
         entry.entity = refreshed.or(entry.entity);
     }
+
     let due = |at| Due {
         at,
         kind: DueKind::Token(entry.hash),
@@ -73,12 +76,14 @@ pub fn renew(
     if let Expiry::At(new) = expiry {
         txn.insert::<TimeIndex>(barrier, &due(new), &(), random)?;
     }
+
     let record = Arc::make_mut(&mut entry.record);
     record.expiry = expiry;
     record.last_renewal = Some(context.now);
     record.last_increment = increment.requested().or(record.last_increment);
     let info = TokenInfo::new(&entry, id, context.now);
     txn.update::<Tokens>(barrier, &entry.into_row(), random)?;
+
     Ok(Plan {
         txn,
         response: RenewedToken { info, warnings },

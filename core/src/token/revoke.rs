@@ -43,6 +43,7 @@ pub fn revoke(
     let target = &permit.action.0;
     let mut txn = Txn::default();
     let mut warnings = Vec::new();
+
     let found = match resolve(context, &permit.caller, target)? {
         // A caller on its last use is already being revoked.
         Some((entry, _)) if permit.caller.last_use && entry.hash == permit.caller.entry.hash => {
@@ -61,9 +62,11 @@ pub fn revoke(
         }
         None => revoke_if_expiration_paused(context, &mut txn, target, random)?,
     };
+
     if !found && matches!(target, TokenTarget::Accessor(_)) {
         warnings.push("no token has this accessor".to_owned());
     }
+
     Ok(Plan {
         txn,
         response: RevokeOutcome { found, warnings },
@@ -84,6 +87,7 @@ fn revoke_if_expiration_paused(
     if view.peek_row::<ExpirationHolds>(&())?.is_none() {
         return Ok(false);
     }
+
     let hash = match target {
         TokenTarget::Caller => return Ok(false),
         TokenTarget::Id(id) => barrier.token_hash(id),
@@ -97,6 +101,7 @@ fn revoke_if_expiration_paused(
     let Some(row) = view.get::<Tokens>(&hash)? else {
         return Ok(false);
     };
+
     view.depend_on::<Tombstones>(&hash);
     expire_tree(context, txn, row, random)?;
     Ok(true)
@@ -112,6 +117,7 @@ pub(super) fn expire_tree(
 ) -> Result<(), TokenError> {
     let created = row.create_revision;
     revoke_tree(context, txn, &row.key, &row.value, created, random)?;
+
     let ancestors = context
         .revocations
         .effective_ancestors(&row.value.ancestors, created)
@@ -131,6 +137,7 @@ pub(super) fn expire_tree(
         };
         emit_termination(context, txn, EventKind::Expired, &entry);
     }
+
     Ok(())
 }
 
@@ -146,6 +153,7 @@ pub fn revoke_orphan(
     if entry.is_batch() {
         return Err(TokenPrecondition::BatchRevocation.into());
     }
+
     let view = context.view;
     let mut txn = Txn::default();
     if has_children(view, &entry.hash)? || has_leases(view, &entry.hash)? {
@@ -153,6 +161,7 @@ pub fn revoke_orphan(
     }
     remove(view, &mut txn, &entry.hash, &entry.record, entry.created)?;
     emit_termination(context, &mut txn, EventKind::Revoked, &entry);
+
     Ok(Plan {
         txn,
         response: RevokeOutcome {
@@ -179,11 +188,13 @@ fn last_root_warning(
     if !revoked.record.policies.is_root() {
         return Ok(None);
     }
+
     let untracked_view = context.view.fork();
     let untracked = Context {
         view: &untracked_view,
         ..context
     };
+
     let (mut start, end) = range_of::<Tokens>(&[]);
     for _ in 0..ROOT_TOKEN_SCAN_ROWS_MAX.div_ceil(PAGE_ROWS_MAX) {
         let range = (start.clone(), end.clone());
@@ -193,6 +204,7 @@ fn last_root_warning(
                 "this was the last root token: {GENERATE_ROOT_HINT}"
             )));
         };
+
         for row in rows {
             let is_revoked = row.key == revoked.hash
                 || (with_tree && row.value.ancestors.contains(&revoked.hash));
@@ -205,8 +217,10 @@ fn last_root_warning(
                 return Ok(None);
             }
         }
+
         start = successor(&key_of::<Tokens>(&last));
     }
+
     Ok(Some(format!(
         "this may have been the last root token: {GENERATE_ROOT_HINT}"
     )))

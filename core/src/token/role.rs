@@ -135,11 +135,13 @@ pub fn write_role(
     let found = view.get::<TokenRoles>(&key)?;
     let before = found.as_ref().map(|row| row.value.clone());
     let role = apply_change(before.unwrap_or_else(|| TokenRoleRecord::new(name)), change);
+
     validate_role(&role)?;
     cluster_version::require_for_cidrs(view, role.bound_cidrs.items().len())?;
     if !role.allowed_entity_aliases.is_empty() {
         cluster_version::require(view, ClusterVersion::V4, ALLOWED_ALIASES)?;
     }
+
     let mut txn = Txn::default();
     match found {
         None => {
@@ -155,6 +157,7 @@ pub fn write_role(
             txn.update::<TokenRoles>(barrier, &row, random)?;
         }
     }
+
     Ok(Plan { txn, response: () })
 }
 
@@ -164,6 +167,7 @@ fn apply_change(role: TokenRoleRecord, change: RoleChange) -> TokenRoleRecord {
         let sorted: BTreeSet<_> = patterns.iter().map(|text| text.to_lowercase()).collect();
         Vec::from_iter(sorted)
     });
+
     TokenRoleRecord {
         name: role.name,
         allowed: names(change.allowed, role.allowed),
@@ -195,6 +199,7 @@ fn validate_role(role: &TokenRoleRecord) -> Result<(), TokenError> {
             return Err(TokenError::argument(field, problem));
         }
     }
+
     if role.allowed_entity_aliases.len() > TOKEN_ROLE_ALIASES_MAX {
         let problem = format!("must have at most {TOKEN_ROLE_ALIASES_MAX} entries");
         return Err(TokenError::argument(ALLOWED_ALIASES, problem));
@@ -202,6 +207,7 @@ fn validate_role(role: &TokenRoleRecord) -> Result<(), TokenError> {
     for pattern in &role.allowed_entity_aliases {
         identity::check_name(ALLOWED_ALIASES, pattern)?;
     }
+
     if role
         .num_uses
         .is_some_and(|uses| uses.get() > TOKEN_USES_MAX)
@@ -209,6 +215,7 @@ fn validate_role(role: &TokenRoleRecord) -> Result<(), TokenError> {
         let problem = format!("must be at most {TOKEN_USES_MAX}");
         return Err(TokenError::argument("token_num_uses", problem));
     }
+
     // Reject a role now if every attempt to use it would fail.
     if matches!(
         role.token_type,
@@ -225,6 +232,7 @@ fn validate_role(role: &TokenRoleRecord) -> Result<(), TokenError> {
             }
         }
     }
+
     Ok(())
 }
 

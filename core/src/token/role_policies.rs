@@ -32,6 +32,7 @@ pub(super) fn policies(
     let default = PolicyName::default_policy();
     let with_default = !no_default && !role.no_default_policy && !is_disallowed(role, &default);
     let invalid = |problem: String| TokenError::argument("policies", problem);
+
     let candidates: Vec<PolicyName> = match (requested.is_empty(), has_allow_list) {
         (false, _) => requested.iter().cloned().collect(),
         (true, true) => role.allowed.clone(),
@@ -50,6 +51,7 @@ pub(super) fn policies(
             )));
         }
     }
+
     let granted = PolicySet::new(candidates).map_err(|error| invalid(error.to_string()))?;
     if !with_default {
         return Ok(granted);

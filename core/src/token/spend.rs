@@ -36,6 +36,7 @@ pub fn spend_use(
             },
         });
     };
+
     let last_use = match NonZeroU32::new(uses.get() - 1) {
         Some(left) => {
             Arc::make_mut(&mut entry.record).uses_left = Some(left);
@@ -50,6 +51,7 @@ pub fn spend_use(
             true
         }
     };
+
     Ok(Plan {
         txn,
         response: CallerToken {

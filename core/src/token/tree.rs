@@ -105,6 +105,7 @@ pub fn tree(
             after.next(context.view, skip_descendants)?
         }
     };
+
     let mut tokens = Vec::new();
     let mut scanned = 0;
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
@@ -113,12 +114,14 @@ pub fn tree(
         let skip_descendants = token.is_none();
         tokens.extend(token.filter(|token| filter.matches(token)));
         scanned += 1;
+
         if tokens.len() >= limit || scanned >= TOKENS_SCANNED_MAX {
             let next = Some(current);
             return Ok(TokenTreePage { tokens, next });
         }
         position = current.next(context.view, skip_descendants)?;
     }
+
     Ok(TokenTreePage { tokens, next: None })
 }
 

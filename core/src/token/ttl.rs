@@ -90,6 +90,7 @@ pub(crate) fn grant(
         .requested()
         .map(|requested| cap("explicit max TTL", requested, config.max, &mut warnings));
     let period = requested_ttls.period.requested();
+
     if requested_ttls.root
         && requested_ttls.ttl.requested().is_none()
         && explicit_max.is_none()
@@ -101,12 +102,14 @@ pub(crate) fn grant(
             warnings,
         };
     }
+
     let max = explicit_max.unwrap_or(config.max);
     let ttl = match (period, requested_ttls.ttl.requested()) {
         (Some(period), _) => cap("period", period, max, &mut warnings),
         (None, Some(requested)) => cap("TTL", requested, max, &mut warnings),
         (None, None) => cap("default TTL", config.default, max, &mut warnings),
     };
+
     GrantedTtl {
         ttl: Some(ttl),
         expiry: Expiry::At(now.saturating_add(ttl)),
@@ -124,6 +127,7 @@ pub(super) fn renewal(
     if record.expiry == Expiry::Never || !record.renewable {
         return Err(TokenPrecondition::NotRenewable);
     }
+
     let mut warnings = Vec::new();
     let explicit_max = record.explicit_max_ttl.map(|max| max.min(config.max));
     let (requested, max) = match record.period {
@@ -141,6 +145,7 @@ pub(super) fn renewal(
             (requested, Some(explicit_max.unwrap_or(config.max)))
         }
     };
+
     let Some(max) = max else {
         return Ok((Expiry::At(now.saturating_add(requested)), warnings));
     };

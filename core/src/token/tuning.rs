@@ -84,11 +84,13 @@ pub fn tune(
         default_ttl: merge(change.default_ttl, before.default_ttl),
         max_ttl: merge(change.max_ttl, before.max_ttl),
     };
+
     let max = tuned.max_ttl.unwrap_or(permit.context.ttl.max_ttl());
     if tuned.default_ttl.is_some_and(|default| default > max) {
         let problem = format!("must not exceed the max TTL of {max}");
         return Err(TokenError::argument("default_lease_ttl", problem));
     }
+
     let mut txn = Txn::default();
     let barrier = view.barrier();
     match found {
@@ -101,5 +103,6 @@ pub fn tune(
             txn.update::<TokenTunings>(barrier, &row, random)?;
         }
     }
+
     Ok(Plan { txn, response: () })
 }

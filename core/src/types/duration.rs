@@ -94,6 +94,7 @@ fn sum_of_parts(mut rest: &str, digits_max: usize) -> Result<u128, DurationError
             "d" => 86_400 * SECOND_NANOS,
             _ => return Err(DurationError::Malformed),
         };
+
         // As in Go, the digits on one side of the point may be missing.
         let (whole, fraction) = match number.split_once('.') {
             Some(("", fraction)) => ("0", fraction),
@@ -103,12 +104,14 @@ fn sum_of_parts(mut rest: &str, digits_max: usize) -> Result<u128, DurationError
         if fraction.len() > digits_max {
             return Err(DurationError::Malformed);
         }
+
         let scale = 10u128.pow(fraction.len() as u32);
         // A 64-bit number of days is below 2^111 nanoseconds, so only the total can overflow.
         let part = integer(whole)? * unit_nanos + integer(fraction)? * unit_nanos / scale;
         total = total.saturating_add(part);
         rest = tail;
     }
+
     Ok(total)
 }
 

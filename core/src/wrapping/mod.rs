@@ -98,12 +98,14 @@ pub fn wrap(
             RequestError::new(ErrorKind::InvalidArgument, "TOO_LARGE", "").with_message(message),
         );
     }
+
     // Cap the TTL, or even an unprivileged caller could store data here for centuries.
     let ttl = ttl.min(context.ttl.max_ttl());
     let record = wrapping_token_record(context, path, ttl, random);
     let issued = token::issue(context, None, record, None, Vec::new(), random)?;
     let mut txn = issued.txn;
     let issued = issued.response;
+
     let barrier = context.view.barrier();
     let hash = barrier.token_hash(&issued.id);
     let summary = CubbyholeRecord {
@@ -112,12 +114,14 @@ pub fn wrap(
         ..CubbyholeRecord::default()
     };
     txn.insert::<Cubbyholes>(barrier, &hash, &summary, random)?;
+
     let key = CubbyholeSecretKey::new(barrier, hash, RESPONSE_PATH);
     let secret = CubbyholeSecretRecord {
         path: RESPONSE_PATH.to_owned(),
         data: response,
     };
     txn.insert::<CubbyholeSecrets>(barrier, &key, &secret, random)?;
+
     Ok(Plan {
         txn,
         response: WrappingToken {

@@ -59,6 +59,7 @@ pub fn issue(
         issuing: true,
         max_ttl: new.max_ttl,
     };
+
     let bounds = ttl_bounds(new.mount, context.ttl, new.max_ttl);
     let lease = NewLease {
         path: new.path,
@@ -69,6 +70,7 @@ pub fn issue(
         credential: Some(leased),
     };
     let mut plan = create_lease(context, caller, lease, random)?;
+
     let record = CredentialRecord {
         lease: plan.response.info.id.clone(),
         mount: new.mount.id,
@@ -82,6 +84,7 @@ pub fn issue(
         queued: None,
     };
     insert_credential(context, &mut plan.txn, &record, random)?;
+
     Ok(plan)
 }
 
@@ -124,6 +127,7 @@ pub fn issue_local(
         }),
     };
     let mut plan = create_lease(context, caller, lease, random)?;
+
     let record = CredentialRecord {
         lease: plan.response.info.id.clone(),
         mount: new.mount,
@@ -137,6 +141,7 @@ pub fn issue_local(
         queued: None,
     };
     insert_credential(context, &mut plan.txn, &record, random)?;
+
     Ok(plan)
 }
 
@@ -229,6 +234,7 @@ pub fn confirm(
 ) -> Result<Plan<bool>, LeaseError> {
     let view = context.view;
     let barrier = context.view.barrier();
+
     let row = view.get::<Leases>(key)?;
     let row = row.filter(|row| row.value.is_issuing());
     let valid = match row {
@@ -242,12 +248,14 @@ pub fn confirm(
             response: false,
         });
     };
+
     let mut txn = Txn::default();
     txn.mark_urgent(Urgency::Renewal);
     let due = |at| Due {
         at,
         kind: DueKind::Lease(key.clone()),
     };
+
     let record = &mut lease.row.value;
     txn.delete::<TimeIndex>(&due(record.expires));
     let full_expiry = context.now.saturating_add(record.creation_ttl);
@@ -261,10 +269,12 @@ pub fn confirm(
     }
     txn.insert::<TimeIndex>(barrier, &due(record.expires), &(), random)?;
     txn.update(barrier, &lease.row, random)?;
+
     if let Some(mut credential) = view.get::<Credentials>(key)? {
         credential.value.creation_deadline = None;
         txn.update(barrier, &credential, random)?;
     }
+
     txn.emit(lease.event(EventKind::Granted, context.now));
     Ok(Plan {
         txn,
@@ -301,6 +311,7 @@ pub fn abandon(
         let termination = Termination::new(EventKind::Revoked, context.now);
         remove(barrier, &mut txn, &lease, termination);
     }
+
     let Some(mut row) = view.get::<Credentials>(key)? else {
         return Ok(txn);
     };
@@ -320,5 +331,6 @@ pub fn abandon(
             txn.update(barrier, &row, random)?;
         }
     }
+
     Ok(txn)
 }

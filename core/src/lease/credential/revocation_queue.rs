@@ -113,6 +113,7 @@ pub fn next_due(
     for stage in RevocationStage::PENDING {
         let (start, end) = CredentialQueue::stage_range(connection, stage);
         let after = after.filter(|after| after.stage == stage);
+
         let mut first = None;
         for start in after
             .map(key_of::<CredentialQueue>)
@@ -127,11 +128,13 @@ pub fn next_due(
             }
             first = later.first().map(|row| row.at);
         }
+
         next = match (next, first) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
         };
     }
+
     Ok((Vec::new(), next))
 }
 
@@ -147,11 +150,13 @@ pub fn record_results(
     let view = context.view;
     let barrier = context.view.barrier();
     let mut txn = Txn::default();
+
     for (queued, result) in results {
         txn.delete::<CredentialQueue>(queued);
         let Some(mut row) = view.get::<Credentials>(&queued.lease)? else {
             continue;
         };
+
         match result {
             RevocationResult::Revoked(started) => match row.value.creation_deadline {
                 // The call that creates the credential may still take effect, so revoke again
@@ -166,6 +171,7 @@ pub fn record_results(
                 let record = &mut row.value;
                 record.failures = record.failures.saturating_add(1);
                 record.last_failure = Some((truncate_message(problem), context.now));
+
                 let stage = if record.failures < CREDENTIAL_REVOKE_FAILURES_MAX {
                     RevocationStage::Expired
                 } else {
@@ -177,6 +183,7 @@ pub fn record_results(
             }
         }
     }
+
     Ok(txn)
 }
 

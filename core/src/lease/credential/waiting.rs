@@ -92,10 +92,12 @@ pub fn pending(
                     return Ok(None);
                 };
                 start = successor(&key_of::<Credentials>(last));
+
                 for (key, create_revision) in &page {
                     if !termination_is_committed(context, key, *create_revision)? {
                         continue;
                     }
+
                     let row = view.peek_row::<Credentials>(key)?;
                     let matches_owner =
                         |row: &Row<Credentials>| owner.is_none_or(|owner| row.value.token == owner);
@@ -104,6 +106,7 @@ pub fn pending(
                     }
                 }
             }
+
             Ok(Some(found))
         }
         RevocationTarget::Mount(mount) => {
@@ -112,6 +115,7 @@ pub fn pending(
             if !mounts.any(|known| known.id == *mount) {
                 return Ok(None);
             }
+
             let rows = view
                 .peek_keys::<CredentialQueue>(CredentialQueue::mount_range(mount), PAGE_ROWS_MAX)?;
             for (queued, _) in rows {
@@ -119,6 +123,7 @@ pub fn pending(
                     found.add(view, &row.value);
                 }
             }
+
             Ok(Some(found))
         }
     }
@@ -135,6 +140,7 @@ pub fn retry_now(
 ) -> Result<Txn, LeaseError> {
     let view = context.view;
     let mut txn = Txn::default();
+
     let keys: Vec<NameChain> = match target {
         RevocationTarget::Prefix(prefix, _) => {
             let range = range_of::<Credentials>(prefix.as_bytes());
@@ -147,6 +153,7 @@ pub fn retry_now(
             rows.into_iter().map(|(row, _)| row.lease).collect()
         }
     };
+
     for key in keys {
         let row = view.peek_row::<Credentials>(&key)?;
         let is_backing_off =
@@ -164,6 +171,7 @@ pub fn retry_now(
             txn.update(view.barrier(), &row, random)?;
         }
     }
+
     Ok(txn)
 }
 
@@ -180,12 +188,14 @@ pub fn force_delete(
 ) -> Result<Txn, LeaseError> {
     let view = context.view;
     let mut txn = Txn::default();
+
     let (mut start, end) = range_of::<Credentials>(prefix.as_bytes());
     let mut deleted = 0;
     while deleted < limit {
         let rows = view.peek::<Credentials>((start, end.clone()), limit)?;
         let Some(last) = rows.last() else { break };
         start = successor(&key_of::<Credentials>(&last.key));
+
         for row in &rows {
             let creation_deadline = row.value.creation_deadline;
             let is_creation_over = creation_deadline.is_none_or(|until| until <= context.now);
@@ -197,5 +207,6 @@ pub fn force_delete(
             }
         }
     }
+
     Ok(txn)
 }

@@ -98,6 +98,7 @@ pub(super) fn check_batch(
     let has_period = request.period.requested().is_some() || role_sets(|role| role.period);
     let has_explicit_max_ttl =
         request.explicit_max_ttl.requested().is_some() || role_sets(|role| role.explicit_max_ttl);
+
     for (field, is_set) in [
         ("id", request.id.is_some()),
         ("num_uses", uses.is_some()),
@@ -113,6 +114,7 @@ pub(super) fn check_batch(
             return Err(TokenError::argument(field, problem));
         }
     }
+
     Ok(())
 }
 
@@ -130,6 +132,7 @@ pub(super) fn effective_ttl(
     let shorter_of = |requested: TtlRequest, from_role| {
         TtlRequest::new(min_ttl(requested.requested(), from_role))
     };
+
     let requested_ttls = RequestedTtls {
         ttl: request.ttl,
         explicit_max: shorter_of(
@@ -139,6 +142,7 @@ pub(super) fn effective_ttl(
         period: shorter_of(request.period, from_role(|role| role.period)),
         root: is_root,
     };
+
     let requested_max_ttl = request.explicit_max_ttl.requested();
     Ok((
         initial_ttl(&bounds, kind, requested_ttls, context.now),

@@ -26,6 +26,7 @@ pub(super) fn entity(
         let problem = "requires a role that allows the alias";
         return Err(TokenError::argument(FIELD, problem));
     };
+
     identity::check_name(FIELD, name)?;
     let lower_case = name.to_lowercase();
     let mut patterns = role.allowed_entity_aliases.iter();
@@ -33,10 +34,12 @@ pub(super) fn entity(
         let problem = "the alias is not in the role's allowed_entity_aliases";
         return Err(TokenError::argument(FIELD, problem));
     }
+
     let mount = token_mount(context.view)?;
     let entity = identity::find_or_create(context, txn, &mount, name, Meta::default(), random)?;
     if entity.disabled {
         return Err(MissingPrivilege::EntityDisabled.into());
     }
+
     Ok(ResolvedEntity::new(context, entity)?)
 }
