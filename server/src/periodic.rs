@@ -90,6 +90,7 @@ async fn run_page(
         after,
         limit: PERIODIC_PAGE_ROWS,
     };
+
     loop {
         let bounds = state.ttl.load_full();
         // The cursor of the next page, or the external call that the last plan needs.
@@ -112,10 +113,12 @@ async fn run_page(
             }
         });
         committed.await?;
+
         let external_call = match progress {
             Planning::Finished(next_page) => return Ok(next_page),
             Planning::Suspended(call) => call,
         };
+
         let timeout = match &external_call {
             ExternalCall::Http(call) => match call.mode {
                 HttpMode::Download(download) => Duration::from_millis(download.time_limit_ms),

@@ -122,6 +122,7 @@ pub fn report_clock_problems(problems: &Problems, status: &NodeStatus) {
     } else {
         problems.clear("clock_skew");
     }
+
     if exceeds_limit(status.time_ahead_ms) {
         problems.set(
             "cluster_time_off",

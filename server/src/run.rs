@@ -132,11 +132,13 @@ async fn run(
         what: "set up logging",
         source,
     })?;
+
     process::harden();
     cap_connections(&mut config);
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+
     let logs = Arc::new(logs);
     let control = Control::Signals {
         paths,
@@ -146,6 +148,7 @@ async fn run(
     if let Err(error) = &result {
         tracing::error!(%error, "server is exiting with an error");
     }
+
     logs.flush();
     result
 }
@@ -166,10 +169,12 @@ async fn run_server(
     let watches = Arc::new(WatchIndex::default());
     let credentials = Arc::new(CredentialManager::default());
     let shared_handle = Arc::clone(&credentials);
+
     // The peer port starts before the pipeline exists, so the receiver of forwarded requests gets a
     // slot that is filled later.
     let pipeline_slot: Arc<OnceLock<Arc<Pipeline>>> = Arc::default();
     let receiver = ForwardReceiver::new(Arc::clone(&pipeline_slot)).service();
+
     let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
     let mut gate = SealJoinGate::new(
         Arc::clone(&keys),
@@ -179,6 +184,7 @@ async fn run_server(
     if let Some(self_init) = &config.self_init {
         gate.set_founder(self_init.founder.as_str());
     }
+
     let node = Node::start_on(
         raft_runtime,
         node_config(&config),
@@ -194,6 +200,7 @@ async fn run_server(
         Routes::new(receiver),
     )
     .await?;
+
     let cluster_name = config
         .cluster_name
         .clone()
@@ -208,6 +215,7 @@ async fn run_server(
         waiting: Arc::default(),
         contention: Arc::default(),
     };
+
     let sealer = Arc::new(Sealer::new(
         node.clone(),
         Arc::clone(&keys),
@@ -220,12 +228,14 @@ async fn run_server(
         .validate_seal_config()
         .await
         .map_err(RunError::Seal)?;
+
     let share_rate = Arc::new(ShareRateLimiter::default());
     let audit = Arc::new(Audit::default());
     audit.configure(config.audit.clone()).await;
     let attempts = Attempts::new(state.clone(), seals, Arc::clone(&share_rate));
     let founding = Founding::new(&config, node.clone(), Arc::clone(&sealer), applier.clone());
     let founding = founding.map(Arc::new);
+
     let instance = Arc::new(Instance {
         founding: founding.clone(),
         state: state.clone(),
@@ -237,6 +247,7 @@ async fn run_server(
         audit: Arc::clone(&audit),
         problems: Arc::clone(&problems),
     });
+
     let pipeline = Arc::new(Pipeline {
         state: state.clone(),
         instance,
@@ -248,6 +259,7 @@ async fn run_server(
         audit: Arc::clone(&audit),
     });
     let _ = pipeline_slot.set(Arc::clone(&pipeline));
+
     let connections_max = config
         .listeners
         .iter()
@@ -263,6 +275,7 @@ async fn run_server(
     let stop = CancellationToken::new();
     let mut tasks = JoinSet::new();
     let mut listeners = listen(&config, &services, &node, &metrics, &stop, &mut tasks).await?;
+
     if let Some(pod) = config.service_registration.clone() {
         let problems = Arc::clone(&problems);
         tasks.spawn(registration::run(
@@ -272,6 +285,7 @@ async fn run_server(
             stop.clone(),
         ));
     }
+
     if let Some(founding) = founding {
         let problems = Arc::clone(&problems);
         let stopped = stop.clone();
@@ -279,6 +293,7 @@ async fn run_server(
             stopped.run_until_cancelled(founding.run(&problems)).await;
         });
     }
+
     if let Some(claim) = config.claim.clone() {
         let record = self_init::record_claim(claim, state.clone(), Arc::clone(&problems));
         let stopped = stop.clone();
@@ -286,6 +301,7 @@ async fn run_server(
             stopped.run_until_cancelled(record).await;
         });
     }
+
     let configurator = Configurator::new(&config, Arc::clone(&services), applier);
     let certificates = listeners
         .iter()
@@ -296,6 +312,7 @@ async fn run_server(
     tasks.spawn(async move {
         stopped.run_until_cancelled(monitor_task).await;
     });
+
     tasks.spawn(leadership::run(
         node.clone(),
         Arc::clone(&keys),
@@ -310,6 +327,7 @@ async fn run_server(
             let snapshots =
                 Scheduler::new(node.clone(), schedules, &metrics, Arc::clone(&problems));
             let state = state.clone();
+
             move |deactivated| {
                 // Rekey and generate-root attempts are discarded when this node stops being active.
                 let attempts = attempts.clone();
@@ -318,6 +336,7 @@ async fn run_server(
                     shared_handle.cancelled().await;
                     attempts.clear();
                 });
+
                 configurator.start(deactivated.clone());
                 versions::start(state.clone(), deactivated.clone());
                 rotation::start(state.clone(), Arc::clone(&problems), deactivated.clone());
@@ -336,6 +355,7 @@ async fn run_server(
         },
         stop.clone(),
     ));
+
     let watched_keys = Arc::clone(&keys);
     let watched_node = node.clone();
     let stopped = stop.clone();
@@ -350,11 +370,13 @@ async fn run_server(
                 }
             }
         };
+
         let persist = crate::seal::persist_each_key_change(watched_node.clone(), &watched_keys);
         stopped
             .run_until_cancelled(futures_util::future::join(report_key_loss, persist))
             .await;
     });
+
     let unsealer = Arc::clone(&sealer);
     let stopped = stop.clone();
     tasks.spawn(async move {
@@ -362,11 +384,13 @@ async fn run_server(
             .run_until_cancelled(unsealer.run_background_tasks(&seal_problems, &seal_health))
             .await;
     });
+
     let joiner = Arc::clone(&sealer);
     let stopped = stop.clone();
     tasks.spawn(async move {
         stopped.run_until_cancelled(joiner.retry_join()).await;
     });
+
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
         node = config.storage.node_id.as_str(),
@@ -375,6 +399,7 @@ async fn run_server(
     if let Some(dev) = dev {
         dev::set_up(&sealer, &pipeline, &config, dev).await?;
     }
+
     // Only now, so that a dev server does not report healthy before `secret/` is mounted.
     for listener in &mut listeners {
         listener.start().map_err(|source| RunError::Io {
@@ -404,9 +429,11 @@ async fn run_server(
             )
         }
     };
+
     tracing::info!("server is shutting down");
     // Transfer leadership first, while peers and clients are still served. Then drain requests.
     let _ = timeout(LEADERSHIP_TRANSFER_TIMEOUT, node.transfer_leadership(None)).await;
+
     services.streams.close();
     let listeners = listeners.into_iter().map(RunningListener::close);
     let listeners: Vec<_> = listeners.collect();
@@ -415,6 +442,7 @@ async fn run_server(
         listener.wait().await;
     }
     while tasks.join_next().await.is_some() {}
+
     keys.close();
     node.shutdown().await;
     result

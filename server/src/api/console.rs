@@ -94,26 +94,31 @@ impl Asset {
 
     fn respond(&'static self, request: &Request<Body>) -> Response<Body> {
         let is_current = |tag: &str| tag == "*" || tag.trim_start_matches("W/") == self.etag();
+
         let mut response = Response::new(Body::empty());
         let headers = response.headers_mut();
         set(headers, header::CACHE_CONTROL, self.cache_control);
         set(headers, header::ETAG, &format!("W/{}", self.etag()));
         set(headers, header::VARY, "accept-encoding");
+
         if entries(request.headers(), header::IF_NONE_MATCH).any(is_current) {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
             return response;
         }
+
         let gzipped = accepts_gzip(request.headers()).then(|| self.gzipped());
         let gzipped = gzipped.flatten();
         if gzipped.is_some() {
             set(headers, header::CONTENT_ENCODING, "gzip");
         }
+
         let content = gzipped.unwrap_or(self.content);
         set(headers, header::CONTENT_TYPE, self.content_type);
         headers.insert(header::CONTENT_LENGTH, content.len().into());
         if request.method() == Method::GET {
             *response.body_mut() = Body::new(Full::new(Bytes::from_static(content)));
         }
+
         response
     }
 }
@@ -136,6 +141,7 @@ pub(super) fn respond(request: &Request<Body>) -> Response<Body> {
         set(response.headers_mut(), name, value);
         response
     };
+
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let mut response = match request.uri().path().strip_prefix(ROOT) {
         _ if !is_read => empty(StatusCode::METHOD_NOT_ALLOWED, header::ALLOW, "GET, HEAD"),
@@ -146,6 +152,7 @@ pub(super) fn respond(request: &Request<Body>) -> Response<Body> {
         // The script chooses the view by the path.
         Some(_) => INDEX.respond(request),
     };
+
     for (name, value) in SECURITY_HEADERS {
         response
             .headers_mut()
@@ -156,6 +163,7 @@ pub(super) fn respond(request: &Request<Body>) -> Response<Body> {
     } else {
         Code::Unimplemented
     });
+
     response
 }
 

@@ -133,12 +133,14 @@ async fn restore(
             "the forwarded restore request is malformed or incomplete",
         ))
     };
+
     let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
     let first = tokio::time::timeout(idle_timeout, parts.message()).await;
     let first = first.map_err(|_| malformed())??;
     let Some(Part::Call(mut call)) = first.and_then(|first| first.part) else {
         return Err(malformed());
     };
+
     let context = forwarded_context(&mut call)?;
     let options = v1::RestoreOptions::decode(call.body).map_err(|_| malformed())?;
     let pipeline = pipeline.get().ok_or_else(Error::no_active_node)?;
@@ -146,6 +148,7 @@ async fn restore(
         Some(Part::Data(data)) => Ok(data),
         _ => Err(malformed()),
     }));
+
     let span = tracing::info_span!(
         "forwarded",
         method = call.method,
@@ -154,6 +157,7 @@ async fn restore(
     );
     let restored = backup::restore_locally(pipeline, options, &context, file);
     let body = restored.instrument(span).await?.encode_to_vec().into();
+
     Ok(ForwardResponse {
         body,
         ..ForwardResponse::default()
@@ -173,6 +177,7 @@ async fn execute(
         request_id = context.trace_id,
         peer = context.remote,
     );
+
     let unknown = || Error::invalid_argument(UNKNOWN_FORWARDED_METHOD);
     let Some(MethodHandler::Call(decode)) = operations::forwarded_method(&request.method) else {
         return Err(unknown().into());
@@ -183,6 +188,7 @@ async fn execute(
     if call.kind().access == Access::Local {
         return Err(unknown().into());
     }
+
     let response = pipeline.serve(&*call, &context).instrument(span).await?;
     let is_wrapped = response.wrap_info().is_some();
     let bytes = response.into_bytes();
@@ -203,9 +209,11 @@ fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
         )
         .into());
     }
+
     let remaining = Duration::from_millis(request.timeout_ms);
     // A restore has the longest deadline, so no member legitimately sends a longer timeout.
     let deadline = Instant::now() + remaining.min(Duration::from_millis(RESTORE_MS_MAX));
+
     let after = std::mem::take(&mut request.list_after);
     let mut context = Context::forwarded(
         &request.token,
@@ -230,6 +238,7 @@ fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
         },
         request.raw_parameters.take().map(RawParameters),
     )?;
+
     let headers = std::mem::take(&mut request.audited_headers).into_iter();
     let headers = headers.map(|header| AuditedHeader {
         name: header.name,
@@ -237,6 +246,7 @@ fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
         hashed: header.hashed,
     });
     context.audit = AuditCollector::forwarded(headers.collect());
+
     let chain = std::mem::take(&mut request.client_certificates);
     context.client_certificates = (!chain.is_empty()).then(|| chain.into());
     context.expected_mount = request.expected_mount.take().map(Into::into);
@@ -247,5 +257,6 @@ fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
             path: wrap.path,
         });
     }
+
     Ok(context)
 }

@@ -112,11 +112,13 @@ impl AuditCollector {
             view: &view,
             ..auth_context
         };
+
         let logical = Path::parse_logical(path.trim_end_matches('/')).ok();
         let mount = logical.and_then(|path| mount_for_path(context, &path).ok()?);
         // Copy the record, so that a long-lived stream does not retain the whole mount table.
         let mount = mount.map(|mount| Arc::new(MountRecord::clone(&mount)));
         let headers = self.collect_headers(context);
+
         let mut details = self.lock_details();
         details.headers.extend(headers);
         *details = AuditDetails {
@@ -165,6 +167,7 @@ impl AuditCollector {
                     ""
                 };
                 let path = [&access.path, suffix].concat();
+
                 let view = context.view.fork();
                 let context = token::Context {
                     view: &view,
@@ -182,6 +185,7 @@ impl AuditCollector {
                 None => return,
             },
         };
+
         let mut details = self.lock_details();
         (details.allowed, details.operation, details.rule) = (Some(is_allowed), operation, rule);
         details.fields = operation.and_then(|operation| details.fields_for(operation));

@@ -206,6 +206,7 @@ async fn run(
             }
             Err(RecvTimeoutError::Disconnected) => return,
         };
+
         let mut lines = Vec::new();
         let mut acks = Vec::new();
         let mut batch_bytes = 0;
@@ -218,9 +219,11 @@ async fn run(
             let batch_has_capacity = batch_bytes < AUDIT_BATCH_BYTES;
             next = batch_has_capacity.then(|| jobs.try_recv().ok()).flatten();
         }
+
         if !acks.is_empty() {
             is_working = health.track_io(|| sink.write(&lines));
         }
+
         health
             .queued_bytes
             .fetch_sub(batch_bytes, Ordering::Relaxed);

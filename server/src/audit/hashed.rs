@@ -84,6 +84,7 @@ impl<'a> JsonHasher<'a> {
         let is_object = end == '}';
         self.offset += 1;
         self.out.push(if is_object { '{' } else { '[' });
+
         let mut count = 0;
         while !self.consume(end) && self.peek().is_some() {
             if count > 0 {
@@ -93,6 +94,7 @@ impl<'a> JsonHasher<'a> {
                 self.hash_remaining(end);
                 break;
             }
+
             count += 1;
             let mut item_visibility = visibility(None);
             if is_object {
@@ -106,9 +108,11 @@ impl<'a> JsonHasher<'a> {
                 self.out.push(':');
                 self.consume(':');
             }
+
             self.hash_value(depth_left, item_visibility);
             self.consume(',');
         }
+
         self.out.push(end);
     }
 

@@ -49,6 +49,7 @@ impl IncomingRequest {
             _ if request.method().as_str() == "LIST" => Operation::List,
             _ => Operation::Update,
         };
+
         let id = request.extensions().get::<RequestId>();
         let incoming = Arc::new(Self {
             id: id.map_or_else(String::new, ToString::to_string),
@@ -59,6 +60,7 @@ impl IncomingRequest {
             node_operation: OnceLock::new(),
             recorded: AtomicBool::new(false),
         });
+
         request.extensions_mut().insert(Arc::clone(&incoming));
         incoming
     }

@@ -60,6 +60,7 @@ fn value_to_json(kind: &Kind, value: &Wire) -> Value {
                 MapKey::String(text) => text.clone(),
                 other => format!("{other:?}"),
             };
+
             let entries = entries.iter();
             let entries =
                 entries.map(|(key, value)| (name(key), value_to_json(&value_kind, value)));

@@ -115,6 +115,7 @@ impl Audit {
             .iter()
             .map(|device| device.write(encode(&device.config), &rejected));
         let mut writes: FuturesUnordered<_> = writes.collect();
+
         async move {
             let has_devices = !writes.is_empty();
             while let Some(written) = writes.next().await {
@@ -122,6 +123,7 @@ impl Audit {
                     return Ok(());
                 }
             }
+
             rejected.store(has_devices, Ordering::Relaxed);
             if has_devices {
                 Err(Error::not_audited())
@@ -198,6 +200,7 @@ impl Audit {
         if is_taken(&self.active.load()) {
             return Err(path_in_use());
         }
+
         let device = Device::start(config.clone(), None);
         if !device
             .write(record::test_line(), &RejectedFlag::default())
@@ -207,11 +210,13 @@ impl Audit {
             let message = format!("audit backend failed test message: {reason}");
             return Err(Error::invalid_argument(message));
         }
+
         let _guard = self.change_lock.lock().await;
         let active = self.active.load_full();
         if is_taken(&active) {
             return Err(path_in_use());
         }
+
         self.active.store(Arc::new(ActiveDevices {
             config: active.config.clone(),
             devices: [&active.devices[..], &[Arc::new(device)]].concat(),
@@ -237,6 +242,7 @@ impl Audit {
             let message = "cannot disable configuration-managed audit device";
             return Err(Error::invalid_argument(message));
         }
+
         let mut devices = active.devices.clone();
         devices.retain(|device| device.config.path != path);
         if devices.len() < active.devices.len() {
@@ -247,6 +253,7 @@ impl Audit {
                 reopen_errors: active.reopen_errors.clone(),
             }));
         }
+
         Ok(())
     }
 
@@ -272,6 +279,7 @@ impl Audit {
         let is_blocked = !failing.is_empty() && failing.len() == active.devices.len();
         failing.extend_from_slice(&active.reopen_errors);
         let details = failing.join("; ");
+
         match (failing.is_empty(), is_blocked) {
             (true, _) => {
                 problems.clear(DEVICE_FAILING);
@@ -296,6 +304,7 @@ impl Audit {
                 );
             }
         }
+
         !is_blocked
     }
 }

@@ -94,11 +94,13 @@ impl OpenTarget {
             self.file.write_all(b"\n")?;
             self.is_torn = false;
         }
+
         let previous_len = if self.is_file {
             Some(self.file.metadata()?.len())
         } else {
             None
         };
+
         let mut remaining = lines;
         while !remaining.is_empty() {
             let error = match self.file.write(remaining) {
@@ -110,12 +112,14 @@ impl OpenTarget {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => error,
             };
+
             // A full disk can leave a partial record. Try to remove it.
             let bytes_written = lines.len() - remaining.len();
             self.is_torn = bytes_written > 0
                 && !previous_len.is_some_and(|length| self.truncate_partial(length, bytes_written));
             return Err(error);
         }
+
         Ok(())
     }
 

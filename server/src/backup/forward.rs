@@ -50,6 +50,7 @@ pub async fn restore(
         options.encode_to_vec().into(),
         context,
     )?;
+
     // Holds the local error that ended the upload. The leader sees only the end of the stream.
     let upload_error: Arc<OnceLock<Status>> = Arc::default();
     let result = send_file(channel, call, file, Arc::clone(&upload_error)).await;

@@ -94,6 +94,7 @@ async fn restore_unaudited(
         return Err(Error::no_active_node().into());
     }
     pipeline.audit_request(&options, context, None).await?;
+
     let seal_records = SealRecords::for_keys(&pipeline.state.keys)?;
     let mut restore = pipeline
         .state
@@ -102,11 +103,13 @@ async fn restore_unaudited(
         .await
         .map_err(Error::from)?;
     let (summary, seal_records) = stage(&mut restore, file, seal_records, context.deadline).await?;
+
     let snapshot_keys = seal_records.unseal_with(&pipeline.state.keys)?;
     let sealer = &pipeline.instance.sealer;
     if !options.recover {
         sealer.check_snapshot_seal_type(&seal_records)?;
     }
+
     let has_same_recovery_unseal = {
         let state = StateView(pipeline.state.node.view().map_err(Error::from)?);
         seal_records.has_same_recovery_unseal(&state)?
@@ -114,6 +117,7 @@ async fn restore_unaudited(
     if !has_same_recovery_unseal && !options.force {
         return Err(recovery_unseal_mismatch().into());
     }
+
     // Being able to decrypt the snapshot is not enough. One from before a rekey can be decrypted
     // too, but restoring it would make the old shares valid again, so it requires `force`.
     let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
@@ -123,33 +127,40 @@ async fn restore_unaudited(
     if !has_same_root_key && !options.force {
         return Err(keyring_mismatch().into());
     }
+
     let wrapped_key = if options.recover {
         sealer.wrapped_key_for_recovery(&seal_records).await?
     } else {
         sealer.wrapped_key_for_snapshot(&seal_records).await?
     };
+
     let verified = restore.verify(|_| {}).await.map_err(Error::from)?;
     if verified.summary != summary {
         return Err(Error::internal("the staged snapshot does not match the uploaded one").into());
     }
+
     let now = UnixMillis::new(pipeline.state.node.cluster_time_ms());
     // Pause lease expiration until an operator resumes it.
     let mut txn = Txn::default();
     txn.insert_plain::<ExpirationHolds>(&(), &now)
         .map_err(Error::from)?;
+
     // Write a record that marks the restore. It invalidates existing watches, whatever revision
     // they have reached.
     txn.insert_plain::<RestoreMarks>(&(), &())
         .map_err(Error::from)?;
+
     {
         let state = StateView(pipeline.state.node.view().map_err(Error::from)?);
         let view = View::new(&state, &current.barrier);
         event::resume_recording(&view, &mut txn, summary.cluster_version);
     }
+
     if let Some(wrapped_key) = &wrapped_key {
         txn.insert_plain::<StoredRootKeys>(&(), wrapped_key)
             .map_err(Error::from)?;
     }
+
     let deadline = Instant::now() + Duration::from_millis(RESTORE_SWAP_MS_MAX);
     let mut attempts = 1;
     let revision = loop {
@@ -164,6 +175,7 @@ async fn restore_unaudited(
             done => break done.map_err(Error::from)?,
         }
     };
+
     tracing::warn!(
         revision,
         snapshot_revision = summary.revision,
@@ -179,6 +191,7 @@ async fn restore_unaudited(
             "the restore replaced the recovery unseal setting; {RECOVERY_UNSEAL_ADVICE}"
         );
     }
+
     Ok(v1::RestoreSnapshotResponse {
         revision,
         snapshot_revision: summary.revision,
@@ -200,11 +213,13 @@ async fn stage(
         if Instant::now() >= deadline {
             return Err(Error::deadline(Applied::No).into());
         }
+
         let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
         let next = timeout(idle_timeout, file.next())
             .await
             .map_err(|_| stalled())?;
         let Some(bytes) = next else { break };
+
         unpacker.push(&bytes?);
         while let Some(chunk) = unpacker.next_chunk().map_err(format_error)? {
             decoder.push(&chunk);
@@ -216,6 +231,7 @@ async fn stage(
             restore.push(&chunk).await.map_err(Error::from)?;
         }
     }
+
     unpacker.finish().map_err(format_error)?;
     let summary = decoder.finish().map_err(format_error)?;
     Ok((summary, seal_records))

@@ -65,6 +65,7 @@ impl SnapshotSaver {
                 format!("this node is already streaming the maximum of {SAVES_MAX} snapshots");
             Status::from(Error::new(Code::ResourceExhausted, "OVERLOADED", message))
         })?;
+
         let read = pipeline
             .state
             .node
@@ -72,12 +73,14 @@ impl SnapshotSaver {
         let (view, _) = read.await.map_err(Error::from)?;
         let cluster_id = pipeline.state.node.cluster_id();
         let cluster_id = cluster_id.ok_or_else(Error::not_initialized)?;
+
         tracing::info!(
             revision = view.revision(),
             remote = context.remote,
             request_id = context.trace_id,
             "saving a snapshot"
         );
+
         let deadline = Instant::now() + Duration::from_millis(SAVE_MS_MAX);
         // The permit is released together with the view, so a stalled receiver holds neither.
         let frames = backup::save(view, cluster_id, permit).map(|frame| frame.map_err(interrupted));
@@ -86,11 +89,13 @@ impl SnapshotSaver {
             let message = "timed out saving the snapshot";
             Err(Error::new(Code::DeadlineExceeded, "DEADLINE_EXCEEDED", message).into())
         });
+
         let state = (frames, Box::pin(timed_out), false);
         let bounded = stream::unfold(state, |(mut frames, mut timed_out, finished)| async move {
             if finished {
                 return None;
             }
+
             let (item, finished) = tokio::select! {
                 biased;
                 item = frames.next() => (item?, false),
@@ -99,6 +104,7 @@ impl SnapshotSaver {
             let finished = finished || item.is_err();
             Some((item, (frames, timed_out, finished)))
         });
+
         Ok(Box::pin(bounded))
     }
 }

@@ -59,6 +59,7 @@ impl AuditDevice {
         prefixing: bool,
     ) -> Result<Self, (String, String)> {
         let invalid = |key: &str, problem: &str| Err((key.to_owned(), problem.to_owned()));
+
         let path = path.trim_matches('/');
         if tenure_core::types::Path::parse(path).is_err() {
             return invalid(
@@ -69,6 +70,7 @@ impl AuditDevice {
         if !["file", STDOUT].contains(&kind) {
             return invalid("type", "unknown backend type; must be file or stdout");
         }
+
         let is_text = |text: &str| text.len() <= TEXT_BYTES_MAX && !text.contains(char::is_control);
         if !is_text(description) || !options.values().all(|text| is_text(text)) {
             return invalid(
@@ -77,6 +79,7 @@ impl AuditDevice {
                  characters",
             );
         }
+
         let mut device = Self {
             path: path.to_owned(),
             kind: kind.to_owned(),
@@ -87,6 +90,7 @@ impl AuditDevice {
             local: None,
             options: BTreeMap::new(),
         };
+
         let mut file = "";
         for (name, value) in &options {
             match (name.as_str(), value.as_str()) {
@@ -120,6 +124,7 @@ impl AuditDevice {
                 _ => return invalid("options", "contains an unknown option"),
             }
         }
+
         match (kind, file) {
             (STDOUT, "") | ("file", STDOUT) => {}
             (STDOUT, _) => return invalid("file_path", "must not be set for type stdout"),
@@ -129,6 +134,7 @@ impl AuditDevice {
             }
             (_, path) => device.file = Some(path.into()),
         }
+
         device.options = options;
         Ok(device)
     }
@@ -147,6 +153,7 @@ pub(super) fn read(
     };
     let path = value_of(section.parse("path", as_string)?).or(label);
     let description = value_of(section.parse("description", as_string)?).unwrap_or_default();
+
     let mut options = BTreeMap::new();
     if let Some(options_stanza) = section.stanza("options")? {
         let mut options_stanza = options_stanza.with_table(&keys::AUDIT_OPTIONS);
@@ -159,11 +166,13 @@ pub(super) fn read(
             .extend(hashed.map(|setting| ("hmac_accessor".to_owned(), setting.value.to_string())));
         options_stanza.finish(warnings)?;
     }
+
     let path = path.unwrap_or_else(|| kind.to_owned());
     // Allow a prefix for now. Another file may set `allow_audit_log_prefixing`, so it is checked
     // after merging.
     let device = AuditDevice::new(&path, kind, &description, options, true);
     let device = device.map_err(|(key, problem)| section.error(&key, problem))?;
+
     section.finish(warnings)?;
     Ok(device)
 }

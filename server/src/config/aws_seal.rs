@@ -30,6 +30,7 @@ pub(super) fn read(
     let access_key = section.parse("access_key", as_string)?;
     let secret_key = section.parse("secret_key", as_key_source)?;
     let session_token = section.parse("session_token", as_key_source)?;
+
     let key_id = key_id.map(|setting| setting.value);
     let key_id = key_id.ok_or_else(|| {
         section.error(
@@ -37,6 +38,7 @@ pub(super) fn read(
             "is required unless VAULT_AWSKMS_SEAL_KEY_ID is set",
         )
     })?;
+
     let endpoint = endpoint.map(|setting| setting.value);
     let url = endpoint.as_deref().map(HttpUrl::parse).transpose();
     let url = url.map_err(|problem| section.error("endpoint", problem))?;
@@ -47,6 +49,7 @@ pub(super) fn read(
                 .to_owned(),
         );
     }
+
     let keys = match (access_key, secret_key) {
         (None, None) => None,
         (Some(id), Some(secret)) => {
@@ -57,6 +60,7 @@ pub(super) fn read(
                     secret.origin
                 ));
             }
+
             Some((
                 id.value,
                 secret.value,
@@ -68,6 +72,7 @@ pub(super) fn read(
             return Err(section.error("secret_key", problem));
         }
     };
+
     section.finish(warnings)?;
     Ok(AwsKmsSeal {
         region: region.map(|setting| setting.value),

@@ -29,6 +29,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
         snapshot_schedules,
         warnings: _,
     } = new;
+
     let mut changed = ChangedKeys::default();
     changed.record("api_addr", old.api_addr != *api_addr);
     changed.record("cluster_addr", old.cluster_addr != *cluster_addr);
@@ -49,6 +50,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
     let schedules = old.snapshot_schedules != *snapshot_schedules;
     changed.record("snapshot_auto", schedules);
     compare_storage(&mut changed, &old.storage, storage);
+
     let contains = |candidates: &[Listener], listener: &Listener| {
         candidates
             .iter()
@@ -61,6 +63,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
     let added = listeners
         .iter()
         .filter(|listener| !contains(&old.listeners, listener));
+
     for listener in removed.chain(added) {
         let key = match listener.edge.address {
             ListenAddress::Tcp(_) => "address",
@@ -68,9 +71,11 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
         };
         changed.record(listener.edge.address.key(key), true);
     }
+
     for (old, new) in matching_listeners(&old.listeners, listeners) {
         compare_listener(&mut changed, old, new);
     }
+
     changed.0
 }
 
@@ -102,6 +107,7 @@ fn compare_storage(changed: &mut ChangedKeys, old: &StorageConfig, new: &Storage
         cache_size_bytes,
     } = new;
     let raft_key = |key: &str| format!("storage \"raft\": {key}");
+
     // A temporary directory has a new path on every load.
     let is_persistent = old.temporary.is_none() && temporary.is_none();
     changed.record("storage", old.temporary.is_some() != temporary.is_some());
@@ -138,14 +144,17 @@ fn compare_listener(changed: &mut ChangedKeys, old: &Listener, new: &Listener) {
         limits: _,
         proxies,
     } = edge;
+
     let listener_key = |key: &str| address.key(key);
     let is_tls_disabled = |tls: &ListenerTls| *tls == ListenerTls::Disabled;
+
     changed.record(
         listener_key("tls_disable"),
         is_tls_disabled(&old.edge.tls) != is_tls_disabled(tls),
     );
     let health = old.edge.health_address != *health_address;
     changed.record(listener_key("health_address"), health);
+
     let forwarded_for = old.edge.proxies.forwarded_for != proxies.forwarded_for;
     changed.record(
         listener_key("x_forwarded_for_authorized_addrs"),
@@ -153,6 +162,7 @@ fn compare_listener(changed: &mut ChangedKeys, old: &Listener, new: &Listener) {
     );
     let protocol = old.edge.proxies.protocol != proxies.protocol;
     changed.record(listener_key("proxy_protocol_behavior"), protocol);
+
     let rekey = old.unauthenticated_access.rekey != unauthenticated_access.rekey;
     changed.record(listener_key("disable_unauthed_rekey_endpoints"), rekey);
     let root = old.unauthenticated_access.generate_root != unauthenticated_access.generate_root;

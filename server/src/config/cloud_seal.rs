@@ -240,22 +240,26 @@ fn read_azure_identity(
     let has_authority_host = section.has_string("authority_host");
     let authority_host = service_url(section, "authority_host", "the node's credentials")?;
     let metadata_endpoint = metadata_endpoint(section)?;
+
     let Some(credential) = read_client_credential(section)? else {
         if env.get_exact("AZURE_CLIENT_CERTIFICATE_PATH").is_some() {
             let problem = "AZURE_CLIENT_CERTIFICATE_PATH is not supported; set this key or \
                  federated_token_file, or unset the variable to use a managed identity";
             return Err(section.error("client_secret", problem));
         }
+
         if has_authority_host {
             let warning = "ignored: without client_secret or federated_token_file, the node uses a \
                  managed identity";
             section.warn(&section.origin(), "authority_host", warning);
         }
+
         return Ok(AzureIdentity::Managed {
             metadata_endpoint,
             client_id,
         });
     };
+
     let missing = |key| {
         section.error(
             key,
@@ -274,6 +278,7 @@ fn read_azure_identity(
 fn read_client_credential(section: &mut Section) -> Result<Option<ClientCredential>, ConfigError> {
     let mut file = section.parse("federated_token_file", as_string)?;
     let mut secret = section.parse("client_secret", as_key_source)?;
+
     let is_variable = |origin: &Origin| matches!(origin, Origin::Environment(_));
     if let (Some(token), Some(other)) = (&file, &secret) {
         if is_variable(&token.origin) && !is_variable(&other.origin) {
@@ -286,6 +291,7 @@ fn read_client_credential(section: &mut Section) -> Result<Option<ClientCredenti
             secret = None;
         }
     }
+
     if let Some(Configured {
         value: KeySource::Inline(_),
         origin,
@@ -295,6 +301,7 @@ fn read_client_credential(section: &mut Section) -> Result<Option<ClientCredenti
             "the secret is inline in the configuration; store it in a file and use file://…";
         section.warn(origin, "client_secret", warning);
     }
+
     let file = file.map(|path| ClientCredential::FederatedTokenFile(path.value.into()));
     Ok(file.or(secret.map(|secret| ClientCredential::Secret(secret.value))))
 }

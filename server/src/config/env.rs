@@ -21,10 +21,12 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
         )
     };
     let path = |text: &str| Ok(PathBuf::from(text));
+
     for Variable { name, key } in VARIABLES {
         let Some((variable, text)) = env.get(name) else {
             continue;
         };
+
         let origin = Origin::Environment(variable);
         let result = match *name {
             "API_ADDR" => apply_override(&mut draft.api_addr, parse_api_addr(text), &origin),
@@ -57,12 +59,14 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
             }
             _ => Err("this variable is documented but not implemented".to_owned()),
         };
+
         result.map_err(|problem| ConfigError::Key {
             origin,
             key: (*key).to_owned(),
             problem,
         })?;
     }
+
     let stanzas = [&draft.seal.enabled, &draft.seal.disabled].into_iter();
     let kinds: Vec<_> = stanzas.flatten().map(SealStanza::kind).collect();
     seal_variables::warn_about_unused(&kinds, env, &mut draft.warnings);

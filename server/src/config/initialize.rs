@@ -151,10 +151,12 @@ pub(super) fn read(
     let mut section = section.with_table(&keys::INITIALIZE);
     check_name(&name, &section)?;
     let when = optional(&mut section, "when", true.into())?;
+
     let mut requests = Vec::new();
     for (label, request) in section.named_stanzas("request")? {
         let mut request = request.with_table(&keys::INITIALIZE_REQUEST);
         check_name(&label, &request)?;
+
         let operation = request.parse("operation", expression)?;
         let path = request.parse("path", expression)?;
         requests.push(InitializeRequest {
@@ -169,6 +171,7 @@ pub(super) fn read(
         });
         request.finish(warnings)?;
     }
+
     section.finish(warnings)?;
     Ok(InitializeStanza {
         name,
@@ -196,6 +199,7 @@ pub(super) fn check(stanzas: &[Configured<InitializeStanza>]) -> Result<(), Conf
             problem,
         })
     };
+
     for Configured {
         value: stanza,
         origin,
@@ -206,6 +210,7 @@ pub(super) fn check(stanzas: &[Configured<InitializeStanza>]) -> Result<(), Conf
             add(origin, &request.name, request.sources())?;
         }
     }
+
     Ok(())
 }
 
@@ -289,6 +294,7 @@ fn read_source(mut fields: SourceFields) -> Result<Expression, String> {
         "any" | "interface{}" => EvalType::Any,
         other => return Err(format!("eval_type {other:?} is unknown")),
     };
+
     let source = match kind.as_str() {
         "env" => Source::Variable {
             name: fields.string("env_var")?,
@@ -302,6 +308,7 @@ fn read_source(mut fields: SourceFields) -> Result<Expression, String> {
         "request" | "response" => {
             let stanza = fields.string("initialize_name")?;
             let request = fields.string(&format!("{kind}_name"))?;
+
             let mut selector = vec![Json::from(kind.as_str())];
             match fields.0.remove("field_selector") {
                 Some(Json::Array(steps)) => selector.extend(steps),
@@ -310,6 +317,7 @@ fn read_source(mut fields: SourceFields) -> Result<Expression, String> {
             if selector.len() == 1 || !selector.iter().all(|s| s.is_string() || s.is_u64()) {
                 return Err("field_selector must be a key, or a list of keys and indexes".into());
             }
+
             let request = format!("{stanza}.{request}");
             Source::Earlier { request, selector }
         }
@@ -319,6 +327,7 @@ fn read_source(mut fields: SourceFields) -> Result<Expression, String> {
             ));
         }
     };
+
     match fields.0.keys().next() {
         Some(key) => Err(format!("eval_source {kind:?} has no parameter {key:?}")),
         None => Ok(Expression::Source(source, eval_type)),

@@ -70,9 +70,11 @@ pub(super) fn read(
             return Err(section.error("type", problem));
         }
     };
+
     let cluster_address = section.parse("cluster_address", |v| listen_address(&as_address(v)?))?;
     let unauthenticated_access = read_unauthenticated_access(&mut section, warnings)?;
     section.finish(warnings)?;
+
     Ok(Draft {
         edge,
         cluster_address: cluster_address.map(|setting| setting.value),

@@ -91,6 +91,7 @@ impl Config {
             reserved.push(listener);
             bound
         };
+
         let listen = resolve(options.address)?;
         let cluster_listen = resolve(([127, 0, 0, 1], options.cluster_port).into())?;
 

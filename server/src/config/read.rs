@@ -54,6 +54,7 @@ impl Draft {
                 *slot = later;
             }
         }
+
         self.listeners.extend(later.listeners);
         self.warnings.extend(later.warnings);
         overwrite(&mut self.storage, later.storage);
@@ -91,6 +92,7 @@ impl Draft {
             .drain(..)
             .map(|draft| draft.build(request_duration))
             .collect();
+
         // The first TCP listener determines the addresses that this node advertises.
         let mut tcp_listeners = listeners
             .iter()
@@ -107,6 +109,7 @@ impl Draft {
                 problem: "at most 16 listeners are allowed",
             });
         }
+
         self.warn_about_listeners(&listeners, first);
         let cluster_listen = cluster_listen(first)?;
         let api_addr = self.api_addr(first)?;
@@ -115,8 +118,10 @@ impl Draft {
             None => HostPort::new(api_addr.host_port().host(), cluster_listen.port())
                 .map_err(|problem| derived_value_error("cluster_addr", problem))?,
         };
+
         let (default_lease_ttl, max_lease_ttl) = self.lease_ttls()?;
         let audit = self.audit()?;
+
         let Some(storage) = self.storage.take() else {
             return Err(ConfigError::Missing {
                 key: "storage",
@@ -127,10 +132,12 @@ impl Draft {
         let node_id = self.node_id_env.take().map(|setting| setting.value);
         let non_voter = self.non_voter_env.take().map(|setting| setting.value);
         let storage = storage.build(path, node_id, non_voter, env)?;
+
         let service_registration = self
             .registration
             .and_then(|stanza| stanza.build(&mut self.warnings));
         let (self_init, claim) = self.self_init.build(&storage, &self.seal)?;
+
         let standard = LogFormat::Standard;
         Ok(Config {
             storage,
@@ -176,11 +183,13 @@ impl Draft {
                 return Err(ConfigError::Missing { key, problem });
             }
         }
+
         let (default_lease_ttl, max_lease_ttl) = self.lease_ttls()?;
         if self.registration.is_some() {
             let warning = "service_registration: ignored in dev mode";
             self.warnings.push(warning.to_owned());
         }
+
         let setting = |setting: Option<Configured<String>>| setting.map(|setting| setting.value);
         Ok(Config {
             default_lease_ttl,
@@ -215,6 +224,7 @@ impl Draft {
             api_creation: is_set(&self.api_audit_creation),
             prefixing: is_set(&self.audit_prefixing),
         };
+
         let mut names: Vec<_> = audit.devices.iter().map(|device| &device.path).collect();
         names.sort();
         let invalid = |problem| ConfigError::Missing {
@@ -224,6 +234,7 @@ impl Draft {
         if names.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err(invalid("two devices have the same name"));
         }
+
         let files = audit
             .devices
             .iter()
@@ -233,10 +244,12 @@ impl Draft {
         if files.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err(invalid("two devices write to the same file"));
         }
+
         let has_prefix = |device: &AuditDevice| !device.prefix.is_empty();
         if !audit.prefixing && audit.devices.iter().any(has_prefix) {
             return Err(invalid("prefix: requires allow_audit_log_prefixing = true"));
         }
+
         Ok(audit)
     }
 
@@ -263,6 +276,7 @@ impl Draft {
         if let Some(setting) = self.api_addr.take() {
             return Ok(setting.value);
         }
+
         let Some(address) = first.edge.address.tcp() else {
             return Err(ConfigError::Missing {
                 key: "api_addr",
@@ -270,6 +284,7 @@ impl Draft {
                      other nodes",
             });
         };
+
         let tls = first.edge.tls != ListenerTls::Disabled;
         if address.ip().is_unspecified()
             && let Some(cluster) = &self.cluster_addr
@@ -285,6 +300,7 @@ impl Draft {
             ));
             return Ok(api_addr);
         }
+
         if address.ip().is_unspecified() {
             return Err(ConfigError::Missing {
                 key: "api_addr",
@@ -292,6 +308,7 @@ impl Draft {
                      is not set; set it to the URL at which clients reach this node",
             });
         }
+
         let host_port = HostPort::new(&address.ip().to_string(), address.port())
             .map_err(|problem| derived_value_error("api_addr", problem))?;
         Ok(ApiUrl::new(tls, host_port))
@@ -357,23 +374,28 @@ pub(super) fn read(
             item.key.text = "storage".to_owned();
         }
     }
+
     let mut top = Section::top_level(file, document, &keys::TOP);
     let mut draft = Draft::default();
+
     for (kind, section) in top.stanzas("listener", true)? {
         let listener = listener::read(&kind, section, &mut draft.warnings)?;
         draft.listeners.push(listener);
     }
+
     for (kind, section) in top.stanzas("storage", true)? {
         if draft.storage.is_some() {
             return Err(section.error("type", "only one storage stanza is allowed"));
         }
         draft.storage = Some(storage::read(&kind, section, &mut draft.warnings)?);
     }
+
     draft.seal = seal::read(top.stanzas("seal", true)?, env, &mut draft.warnings)?;
     for (kind, section) in top.stanzas("audit", true)? {
         let device = audit::read(&kind, section, &mut draft.warnings)?;
         draft.audits.push(device);
     }
+
     for (kind, section) in top.stanzas("service_registration", true)? {
         if draft.registration.is_some() {
             let problem = "only one service_registration stanza is allowed";
@@ -381,16 +403,19 @@ pub(super) fn read(
         }
         draft.registration = registration::read(&kind, section, &mut draft.warnings)?;
     }
+
     for (name, section) in top.named_stanzas("snapshot_auto")? {
         let schedule = snapshots::read(name, section, &mut draft.warnings)?;
         draft.snapshot_schedules.push(schedule);
     }
+
     draft.self_init = self_init::Draft::read(&mut top, &mut draft.warnings)?;
     draft.api_audit_creation = top.parse("unsafe_allow_api_audit_creation", as_bool)?;
     draft.audit_prefixing = top.parse("allow_audit_log_prefixing", as_bool)?;
     if let Some(section) = top.stanza("telemetry")? {
         draft.prometheus_address = read_telemetry(section, &mut draft.warnings)?;
     }
+
     let cluster = |text: &str| HostPort::parse(text, Some(defaults::CLUSTER_PORT));
     draft.api_addr = top.parse("api_addr", |v| ApiUrl::parse(&as_address(v)?))?;
     draft.cluster_addr = top.parse("cluster_addr", |v| cluster(&as_address(v)?))?;
@@ -401,6 +426,7 @@ pub(super) fn read(
     draft.default_max_request_duration = top.lenient_duration("default_max_request_duration")?;
     draft.log_level = top.parse("log_level", |v| LogLevel::parse(&as_string(v)?))?;
     draft.log_format = top.parse("log_format", |v| LogFormat::parse(&as_string(v)?))?;
+
     top.finish(&mut draft.warnings)?;
     Ok(draft)
 }
@@ -440,6 +466,7 @@ fn read_telemetry(
         };
         listen_address(&text)
     })?;
+
     if let Some(setting) = &address
         && !setting.value.ip().is_loopback()
     {
@@ -449,6 +476,7 @@ fn read_telemetry(
             setting.origin, setting.value
         ));
     }
+
     section.finish(warnings)?;
     Ok(address)
 }

@@ -148,6 +148,7 @@ impl KeySource {
                         path.display()
                     ));
                 }
+
                 std::fs::read(path).map(Zeroizing::new).map_err(read_error)
             }
         }
@@ -201,6 +202,7 @@ pub(super) fn read(
         let table = key_table(&kind).ok_or_else(|| section.error("type", UNSUPPORTED_TYPE))?;
         let mut section = section.with_table(table);
         let is_disabled = section.flag("disabled")?;
+
         // `seal "shamir"` is the same as having no seal stanza.
         if kind == "shamir" {
             if is_disabled && env.get("SEAL_TYPE").is_none() {
@@ -210,6 +212,7 @@ pub(super) fn read(
             section.finish(warnings)?;
             continue;
         }
+
         let (slot, problem) = if is_disabled {
             (
                 &mut stanzas.disabled,
@@ -226,6 +229,7 @@ pub(super) fn read(
         }
         *slot = Some(read_provider(&kind, section, env, warnings)?);
     }
+
     match missing_new_seal_error {
         Some(error) if stanzas.enabled.is_none() => Err(error),
         _ => Ok(stanzas),
@@ -247,6 +251,7 @@ pub(super) fn select(
         problem,
     };
     let table = key_table(&kind).ok_or_else(|| error(UNSUPPORTED_TYPE.to_owned()))?;
+
     match stanzas.enabled.as_ref().map(SealStanza::kind) {
         Some(configured) if configured != kind => {
             return Err(error(format!(
@@ -262,6 +267,7 @@ pub(super) fn select(
         }
         _ => {}
     }
+
     Ok(())
 }
 
@@ -303,6 +309,7 @@ fn read_static(
     let current_key = section.parse("current_key", as_key_source)?;
     let previous_id = section.parse("previous_key_id", as_string)?;
     let previous = section.parse("previous_key", as_key_source)?;
+
     let current_key_id =
         current_key_id.ok_or_else(|| section.error("current_key_id", "is required"))?;
     let current_key = current_key.ok_or_else(|| section.error("current_key", "is required"))?;
@@ -318,6 +325,7 @@ fn read_static(
             return Err(section.error("previous_key", problem));
         }
     };
+
     if matches!(current_key.value, KeySource::Inline(_)) {
         warnings.push(format!(
             "{}: current_key: the key is inline in the configuration; store it in a file \
@@ -325,6 +333,7 @@ fn read_static(
             current_key.origin
         ));
     }
+
     section.finish(warnings)?;
     Ok(StaticSeal {
         current_key_id: current_key_id.value,
@@ -361,10 +370,12 @@ fn read_transit(
     let client_cert = section.parse("tls_client_cert", path)?;
     let client_key = section.parse("tls_client_key", path)?;
     let server_name = section.parse("tls_server_name", as_string)?;
+
     let address = address.ok_or_else(|| section.error("address", "is required"))?;
     let key_name = key_name.ok_or_else(|| section.error("key_name", "is required"))?;
     let token_required = "is required unless VAULT_TOKEN or BAO_TOKEN is set";
     let token = token.ok_or_else(|| section.error("token", token_required))?;
+
     if matches!(token.value, KeySource::Inline(_)) {
         warnings.push(format!(
             "{}: token: the token is inline in the configuration; store it in a file and use \
@@ -372,6 +383,7 @@ fn read_transit(
             token.origin
         ));
     }
+
     let tls_client = match (client_cert, client_key) {
         (None, None) => None,
         (Some(certificate), Some(key)) => Some((certificate.value, key.value)),
@@ -380,12 +392,14 @@ fn read_transit(
             return Err(section.error("tls_client_key", problem));
         }
     };
+
     if !address.value.is_tls() {
         warnings.push(format!(
             "{}: address: TLS is not used, so the root key crosses the network in plain text",
             address.origin
         ));
     }
+
     section.finish(warnings)?;
     Ok(TransitSeal {
         address: address.value,

@@ -26,6 +26,7 @@ pub(super) fn supply(
         for (name, value) in set_variables(variable.names, env) {
             section.add_variable(key, name, value);
         }
+
         for (name, value) in set_variables(variable.client_names, env) {
             if section.has_string(key) {
                 continue;
@@ -40,6 +41,7 @@ pub(super) fn supply(
             }
         }
     }
+
     if kind == "transit" {
         let unsupported = UNSUPPORTED_CLIENT_VARIABLES.iter();
         warnings.extend(

@@ -132,6 +132,7 @@ impl Draft {
                 })
             };
         };
+
         let invalid = |problem: &str| ConfigError::Key {
             origin: stanza.origin.clone(),
             key: "self_init".to_owned(),
@@ -140,6 +141,7 @@ impl Draft {
         if seal.enabled.is_none() {
             return Err(invalid("requires auto-unseal; add a seal stanza"));
         }
+
         let claim = match (stanza.claim, claim_from_env) {
             (Some(claim), None) | (None, Some(claim)) => claim,
             (None, None) => {
@@ -162,7 +164,9 @@ impl Draft {
                 "the claim file is in the data directory, and would be lost with it",
             ));
         }
+
         initialize::check(&self.initialize)?;
+
         let joined = || storage.retry_join.iter().map(|join| join.peer_addr.clone());
         let mut peers = Vec::new();
         for peer in stanza.peers.unwrap_or_else(|| joined().collect()) {
@@ -175,6 +179,7 @@ impl Draft {
                 "peers is empty although retry_join lists other nodes",
             ));
         }
+
         let config = SelfInitConfig {
             founder: stanza.founder,
             peers,
@@ -203,6 +208,7 @@ fn read_stanza(section: Section, warnings: &mut Vec<String>) -> Result<Stanza, C
     let peers = section.parse("peers", |value| {
         strings(value)?.into_iter().map(peer).collect()
     })?;
+
     let mut claim = None;
     for (kind, claim_section) in section.stanzas("claim", true)? {
         if claim.is_some() {
@@ -210,6 +216,7 @@ fn read_stanza(section: Section, warnings: &mut Vec<String>) -> Result<Stanza, C
         }
         claim = Some(read_claim(&kind, claim_section, warnings)?);
     }
+
     let stanza = Stanza {
         origin: section.origin(),
         peers: peers.map(|peers| peers.value),
@@ -244,6 +251,7 @@ fn read_claim(
         }
         _ => return Err(section.error("type", "must be \"kubernetes\" or \"file\"")),
     };
+
     section.finish(warnings)?;
     Ok(claim)
 }
@@ -259,10 +267,12 @@ fn read_recovery(section: &mut Section) -> Result<Option<RecoveryRecipients>, Co
             Err(section.error("waive_recovery_keys", problem))
         };
     }
+
     if files.is_empty() {
         let problem = "is required, unless waive_recovery_keys = true";
         return Err(section.error("recovery_pgp_keys", problem));
     }
+
     let shares = u8::try_from(files.len());
     let shares =
         shares.map_err(|_| section.error("recovery_pgp_keys", "has more than 255 keys"))?;
@@ -270,6 +280,7 @@ fn read_recovery(section: &mut Section) -> Result<Option<RecoveryRecipients>, Co
     let threshold = threshold.ok_or_else(|| section.error("recovery_threshold", "is required"))?;
     shamir::check_split(shares, threshold)
         .map_err(|error| section.error("recovery_threshold", error.to_string()))?;
+
     Ok(Some(RecoveryRecipients {
         pgp_key_files: files.into_iter().map(PathBuf::from).collect(),
         threshold,

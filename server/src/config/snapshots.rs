@@ -73,12 +73,14 @@ pub(super) fn read(
     let retain = section.number("retain")?.unwrap_or(SNAPSHOT_RETAIN);
     let file_prefix = value(section.parse("file_prefix", as_plain_name)?);
     let file_prefix = file_prefix.as_deref().unwrap_or(SNAPSHOT_FILE_PREFIX);
+
     let path = value(section.parse("path_prefix", as_string)?).unwrap_or_default();
     let storage = match value(section.parse("storage_type", as_string)?).as_deref() {
         Some("local") => SnapshotStorage::Local(read_local(&mut section, path)?),
         Some("aws-s3") => SnapshotStorage::S3(Box::new(read_s3(&mut section, &path)?)),
         _ => return Err(section.error("storage_type", "must be \"local\" or \"aws-s3\"")),
     };
+
     section.finish(warnings)?;
     Ok(SnapshotSchedule {
         file_name_prefix: format!("{file_prefix}-{name}"),
@@ -101,6 +103,7 @@ pub(super) fn check(
     if schedules.len() > SNAPSHOT_SCHEDULES_MAX {
         return Err(invalid("at most 8 schedules are allowed"));
     }
+
     for (index, schedule) in schedules.iter().enumerate() {
         let clashes = |other: &SnapshotSchedule| {
             other.name == schedule.name
@@ -114,6 +117,7 @@ pub(super) fn check(
             ));
         }
     }
+
     Ok(schedules)
 }
 
@@ -135,6 +139,7 @@ fn read_local(section: &mut Section, path: String) -> Result<PathBuf, ConfigErro
 fn read_s3(section: &mut Section, path: &str) -> Result<S3Storage, ConfigError> {
     let bucket = value(section.parse("aws_s3_bucket", as_plain_name)?);
     let bucket = bucket.ok_or_else(|| section.error("aws_s3_bucket", "is required"))?;
+
     let key_prefix = match path.trim_matches('/') {
         "" => String::new(),
         path if path.split('/').all(is_key_segment) => format!("{path}/"),
@@ -144,6 +149,7 @@ fn read_s3(section: &mut Section, path: &str) -> Result<S3Storage, ConfigError> 
             return Err(section.error("path_prefix", problem));
         }
     };
+
     let uses_s3_keys = section.flag("aws_s3_server_side_encryption")?;
     let uses_kms = section.flag("aws_s3_enable_kms")?;
     let kms_key = value(section.parse("aws_s3_kms_key", as_string)?);
@@ -159,6 +165,7 @@ fn read_s3(section: &mut Section, path: &str) -> Result<S3Storage, ConfigError> 
             return Err(section.error("aws_s3_enable_kms", problem));
         }
     };
+
     let id = value(section.parse("aws_access_key_id", as_string)?);
     let secret = value(section.parse("aws_secret_access_key", as_key_source)?);
     let token = value(section.parse("aws_session_token", as_key_source)?);
@@ -170,6 +177,7 @@ fn read_s3(section: &mut Section, path: &str) -> Result<S3Storage, ConfigError> 
             return Err(section.error("aws_access_key_id", problem));
         }
     };
+
     Ok(S3Storage {
         bucket,
         key_prefix,

@@ -149,8 +149,10 @@ impl StorageDraft {
                 });
             }
         };
+
         let from_host_name = || env.host_name().and_then(|name| NodeName::parse(name).ok());
         let node_id = node_id.or(self.node_id).or_else(from_host_name);
+
         Ok(StorageConfig {
             path,
             temporary,
@@ -200,16 +202,19 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
     let cache_size = section.number("cache_size_bytes")?;
     let join_token_required = section.flag("join_token_required")?;
     let non_voter = section.flag("retry_join_as_non_voter")? | section.flag("non_voter")?;
+
     let read_confirmation =
         section.parse("read_confirmation", |v| match as_string(v)?.as_str() {
             "lease" => Ok(ReadConfirmation::Lease),
             "quorum" => Ok(ReadConfirmation::Quorum),
             _ => Err("must be \"lease\" or \"quorum\"".into()),
         })?;
+
     let mut timing = RaftTiming::default();
     if let Some(stanza) = section.stanza("performance")? {
         timing = read_timing(stanza, warnings)?;
     }
+
     let mut retry_join = Vec::new();
     for (_, stanza) in section.stanzas("retry_join", false)? {
         retry_join.push(read_retry_join(stanza, warnings)?);
@@ -217,6 +222,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
     if retry_join.len() > defaults::RETRY_JOIN_MAX {
         return Err(section.error("retry_join", "at most 64 stanzas are allowed"));
     }
+
     section.finish(warnings)?;
     Ok(StorageDraft {
         temporary: false,
@@ -244,6 +250,7 @@ fn read_timing(section: Section, warnings: &mut Vec<String>) -> Result<RaftTimin
         election_min_ms: election_min_ms.unwrap_or(defaults::election_min_ms(election_max_ms)),
         election_max_ms,
     };
+
     if timing.election_min_ms < timing.heartbeat_ms * defaults::HEARTBEATS_PER_ELECTION_MIN {
         return Err(section.error(
             "election_min_ms",
@@ -253,6 +260,7 @@ fn read_timing(section: Section, warnings: &mut Vec<String>) -> Result<RaftTimin
     if timing.election_max_ms <= timing.election_min_ms {
         return Err(section.error("election_max_ms", "must be greater than election_min_ms"));
     }
+
     section.finish(warnings)?;
     Ok(timing)
 }
@@ -264,6 +272,7 @@ fn read_retry_join(section: Section, warnings: &mut Vec<String>) -> Result<Retry
     })?;
     let api = section.parse("leader_api_addr", |v| ApiUrl::parse(&as_address(v)?))?;
     let token = section.parse("join_token_file", |v| as_string(v).map(PathBuf::from))?;
+
     let api_addr = api.map(|setting| setting.value);
     let peer_addr = match (peer, &api_addr) {
         (Some(setting), _) => setting.value,
@@ -287,6 +296,7 @@ fn read_retry_join(section: Section, warnings: &mut Vec<String>) -> Result<Retry
             return Err(missing);
         }
     };
+
     section.finish(warnings)?;
     Ok(RetryJoin {
         peer_addr,

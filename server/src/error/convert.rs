@@ -185,10 +185,12 @@ fn storage_error(error: &dyn std::error::Error) -> Error {
         chain = format!("{chain}: {cause}");
         source = cause.source();
     }
+
     // Transparent wrappers hide this cause's type, but keep its message.
     if chain.ends_with(&state::StoreError::Replaced.to_string()) {
         return ReadError::Replacing.into();
     }
+
     tracing::error!(error = chain, "failed to read or encrypt a record");
     Error::new(
         Code::Unavailable,

@@ -109,6 +109,7 @@ impl Manager {
             state
                 .node
                 .throttle_writes(outcome.is_ok() && self.is_overdue());
+
             match outcome {
                 Ok(StepOutcome::Progress(kind)) => {
                     self.reporter.record_progress();
@@ -154,16 +155,20 @@ impl Manager {
         let deadline = started + STEP_TIMEOUT;
         self.retry_deferred();
         let pinned = self.pin_state(deadline).await?;
+
         // After a restore, expiration is held (suspended) until an operator resumes it.
         let is_expiration_held = expiration_hold(&pinned.state)?.is_some();
         self.reporter.report_hold(is_expiration_held);
+
         // Fetch the keys after pinning, so that they can decrypt everything in the pinned state.
         let keys = self.shared.deps.state.keys.get();
         let keys = keys.ok_or_else(Error::sealed)?;
+
         for kind in self.scheduler.order() {
             if !kind.can_run(is_expiration_held, &self.shared.retry_queue) {
                 continue;
             }
+
             let is_paced = self.jobs.get(kind).is_paced();
             let rows = self.scheduler.rows_max(kind, is_paced);
             let mut submitter = Submitter::new(state, None, deadline);
@@ -175,6 +180,7 @@ impl Manager {
                 }
                 attempt => attempt,
             };
+
             match attempt {
                 Attempt::NoWork => {}
                 // A smaller step is less likely to conflict.
@@ -205,6 +211,7 @@ impl Manager {
                 }
             }
         }
+
         let view = View::new(&pinned.state, &keys.barrier);
         let due = &self.shared.time_index.due;
         let retry_queue = &self.shared.retry_queue;
@@ -284,11 +291,13 @@ impl Manager {
         let Some(planned) = planned.transpose() else {
             return Ok(Attempt::NoWork);
         };
+
         self.scheduler.advance_past(kind);
         let (reads, Step { txn, on_commit }) = match planned {
             Ok(planned) => planned,
             Err(error) => return Ok(Attempt::Failed(error.reason)),
         };
+
         let mut bytes = 0;
         let mut revision = None;
         if let Some(reads) = reads {
@@ -298,6 +307,7 @@ impl Manager {
             if bytes > CLEANUP_STEP_BYTES_MAX && rows > 1 {
                 return Ok(Attempt::Rejected(TOO_LARGE));
             }
+
             match submitter.submit(txn).await {
                 Ok(committed) => revision = Some(committed),
                 Err(SubmitError::Conflict) => return Ok(Attempt::Conflict),
@@ -305,6 +315,7 @@ impl Manager {
                 Err(error) => return Err(error.into()),
             }
         }
+
         on_commit(&mut self.shared);
         Ok(Attempt::Committed { bytes, revision })
     }

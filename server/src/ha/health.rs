@@ -67,6 +67,7 @@ impl DiskMonitor {
         let (trigger, mut requests) = job_queue();
         let state = watch::Sender::new(ProbeState::default());
         let results = state.clone();
+
         // Use a dedicated thread rather than the blocking pool, so that a hung disk neither
         // occupies a pool thread nor blocks process exit.
         spawn_worker("disk-probe", async move {
@@ -82,6 +83,7 @@ impl DiskMonitor {
                 });
             }
         })?;
+
         Ok(Self { trigger, state })
     }
 
@@ -89,6 +91,7 @@ impl DiskMonitor {
         let cache_ttl = Duration::from_millis(DISK_PROBE_CACHE_MS);
         let probe_timeout = Duration::from_millis(DISK_PROBE_MS_MAX);
         let mut state = self.state.subscribe();
+
         let mut start_probe = false;
         let now = Instant::now();
         let mut cached_result = None;
@@ -105,11 +108,13 @@ impl DiskMonitor {
         if let Some(healthy) = cached_result {
             return healthy;
         }
+
         if start_probe && self.trigger.send(()).is_err() {
             // The probe thread has exited, so the disk's health is unknown.
             self.state.send_modify(|state| state.running_since = None);
             return false;
         }
+
         let started = self.state.borrow().running_since.unwrap_or(now);
         // Callers that arrive while a probe hangs share that probe's deadline.
         let completed = state.wait_for(|state| state.last.is_some_and(|(at, _)| at >= started));
@@ -203,16 +208,19 @@ impl HealthService {
                 Some(healthy) => serving_status(healthy),
                 None => ServingStatus::ServiceUnknown,
             };
+
             if last_sent != Some(current_status) {
                 last_sent = Some(current_status);
                 if out.send(Ok(response(current_status))).await.is_err() {
                     return;
                 }
             }
+
             let stop = self.stop.clone();
             if stop.is_cancelled() {
                 return;
             }
+
             let changed = async {
                 if service == SERVICE_LIVE || self.state.changed().await.is_err() {
                     tokio::time::sleep(Duration::from_millis(DISK_PROBE_CACHE_MS)).await;

@@ -29,12 +29,14 @@ pub async fn run(
                 Ok(()) => {
                     tracing::info!(term = current.term, "this node is active");
                     pause_point("node activated").await;
+
                     let deactivated = stop.child_token();
                     start_tasks(deactivated.clone());
                     tokio::select! {
                         () = node.inactive() => {}
                         () = stop.cancelled() => {}
                     }
+
                     deactivated.cancel();
                     tracing::info!(term = current.term, "this node is no longer active");
                 }
@@ -42,11 +44,13 @@ pub async fn run(
                     tracing::warn!(term = current.term, %error, "failed to become active after winning the election");
                 }
             }
+
             if stop.run_until_cancelled(sleep(RETRY_AFTER)).await.is_none() {
                 return;
             }
             continue;
         }
+
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },
             // Unsealing does not signal a leadership change, so poll for it.

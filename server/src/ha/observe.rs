@@ -47,9 +47,11 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
         let unsealed = !instance.state.keys.is_sealed();
         let active = unsealed && node.is_active();
         let quorum = node.quorum();
+
         let audit_is_healthy = instance.audit.report_problems(&instance.problems);
         audit_watchdog.check(audit_is_healthy || !active, node);
         readiness.update(audit_is_healthy);
+
         // A newly unsealed node gets time to find its leader.
         if quorum == Quorum::Held || !unsealed {
             quorum_last_seen = Instant::now();
@@ -58,6 +60,7 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
         report_quorum(&instance.problems, quorum, is_lost);
         report_disk_space(&instance.problems, node.disk());
         report_replication(&instance.problems, node);
+
         let gauges = &instance.metrics.store;
         gauges.active.set(i64::from(active));
         gauges.unsealed.set(i64::from(unsealed));
@@ -65,6 +68,7 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
         if let Ok(Ok(revocations)) = node.view().map(|view| StateView(view).revocations()) {
             instance.metrics.expiration.set_pending(&revocations);
         }
+
         if let Some(status) = node.status() {
             report_clock_problems(&instance.problems, &status);
             update_gauges(&instance, &status);
@@ -87,6 +91,7 @@ impl AuditWatchdog {
             self.failing_since = None;
             return;
         }
+
         let failing_since = *self.failing_since.get_or_insert_with(Instant::now);
         let min_interval = Duration::from_millis(AUDIT_TRANSFER_INTERVAL_MS);
         let is_too_soon = self
@@ -95,6 +100,7 @@ impl AuditWatchdog {
         if is_too_soon || failing_since.elapsed() < Duration::from_millis(AUDIT_BLOCKED_LEADER_MS) {
             return;
         }
+
         self.last_transfer = Some(Instant::now());
         let node = node.clone();
         tokio::spawn(async move {
@@ -137,6 +143,7 @@ fn report_replication(problems: &Problems, node: &Node) {
             problems.clear(kind)
         }
     };
+
     report(
         DISK_STALLED,
         node.is_disk_stalled(),
@@ -149,6 +156,7 @@ fn report_replication(problems: &Problems, node: &Node) {
         "this node is too far behind the leader to serve reads. If it does not catch up, check \
          its disk and its link to the leader",
     );
+
     match node.reverted_members().join(", ") {
         names if names.is_empty() => problems.clear(MEMBER_LOST_DATA),
         names => problems.set(

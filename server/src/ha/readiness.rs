@@ -66,6 +66,7 @@ impl Readiness {
         } else {
             Condition::Ready
         };
+
         let sheds = self.outage.sheds(condition, Instant::now());
         if sheds && !self.streams.is_shedding() {
             tracing::warn!("this node cannot serve requests, and is closing client connections");
@@ -76,6 +77,7 @@ impl Readiness {
         }
         self.streams.advance_time(node.cluster_time_ms());
         self.shedding.refresh();
+
         let now = HealthState {
             // An unconfigured node keeps its clients, who may be repairing the configuration.
             ready: condition == Condition::Ready && self.self_init.is_pending(node) == Some(false),

@@ -95,6 +95,7 @@ async fn follow_state(
                     pod.namespace, pod.pod_name
                 );
                 problems.set(FAILING, text);
+
                 let delay = retry_delay;
                 retry_delay = (delay * 2).min(RETRY_DELAY_MAX);
                 delay
@@ -103,6 +104,7 @@ async fn follow_state(
         if is_final {
             return;
         }
+
         let next = Instant::now() + delay;
         while !stop.is_cancelled() && Instant::now() < next {
             stop.run_until_cancelled(sleep(MONITOR_INTERVAL)).await;

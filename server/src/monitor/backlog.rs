@@ -56,6 +56,7 @@ impl BacklogCheck {
         if let Some(counts) = counts {
             self.irrevocable = counts.get(CountedKind::Irrevocable);
         }
+
         // Standbys track the mark too, so that a failover does not hide a backlog.
         let pending = state.node.view().ok().and_then(|view| {
             let revision = view.revision();
@@ -64,17 +65,20 @@ impl BacklogCheck {
         let Some((pending, revision)) = pending else {
             return;
         };
+
         let cleanup = self.cleanup_age(&pending, revision, Instant::now());
         if !state.node.is_active() || state.keys.is_sealed() {
             self.age.set(0);
             return problems.clear(BACKLOG);
         }
+
         let external = match counts.map(|counts| counts.get(CountedKind::PendingRevocation)) {
             Some(0) => Ok(Duration::ZERO),
             _ => external_age(state),
         };
         // A failed read is reported as a problem of its own.
         let Ok(external) = external else { return };
+
         self.age.set(gauge_value(cleanup.max(external).as_secs()));
         match describe(cleanup, external, self.irrevocable) {
             Some(text) => problems.set(BACKLOG, text),
@@ -135,6 +139,7 @@ fn describe(cleanup: Duration, external: Duration, irrevocable: u64) -> Option<S
             cleanup.as_secs() / 60
         ));
     }
+
     let advice = "Credentials of revoked leases may still work. See the log for the cause.";
     (!causes.is_empty()).then(|| format!("{} {advice}", causes.join(" ")))
 }

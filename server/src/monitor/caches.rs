@@ -37,6 +37,7 @@ impl CacheMonitor {
                 monitor.misses.clone(),
             );
         });
+
         monitor
     }
 

@@ -45,6 +45,7 @@ impl CertificateCheck {
     pub(super) fn check(&self, problems: &Problems) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.unwrap_or_default();
+
         let mut warnings = Vec::new();
         for (address, tls) in &self.listeners {
             let chain = tls.validity();
@@ -56,12 +57,14 @@ impl CertificateCheck {
                 }
                 None => _ = self.expiry.remove(&labels),
             }
+
             let expiring = chain.iter().filter(|validity| is_expiring(validity, now));
             if let Some(expiry) = expiring.map(|validity| validity.not_after).min() {
                 let when = describe_expiry(expiry, now);
                 warnings.push(format!("A TLS certificate of listener {address} {when}."));
             }
         }
+
         if warnings.is_empty() {
             return problems.clear(EXPIRING);
         }

@@ -67,6 +67,7 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
             non_voters.check(&status, problems);
             replication.check(&status, problems);
         }
+
         // Damaged data does not heal, so the problem lasts until the node restarts.
         if let errors @ 1.. = read_errors::counter().get() {
             let text = format!(
@@ -75,6 +76,7 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
             );
             problems.set(STORAGE_READ_ERROR, text);
         }
+
         sleep(CHECK_INTERVAL).await;
     }
 }

@@ -29,6 +29,7 @@ impl NonVoterCheck {
             expects_non_voter: configured_role.is_non_voter(),
             ..Self::default()
         };
+
         metrics.register(|registry| {
             registry.register(
                 "raft_non_voters",
@@ -46,6 +47,7 @@ impl NonVoterCheck {
                 check.this_node.clone(),
             );
         });
+
         check
     }
 
@@ -58,16 +60,19 @@ impl NonVoterCheck {
                  operator raft demote`"
             );
         }
+
         let members = status.members.iter();
         let non_voters: Vec<_> = members.filter(|member| member.is_non_voter()).collect();
         let dead = self.silences.dead(&non_voters);
         self.count.set(gauge_value(non_voters.len()));
         self.dead.set(gauge_value(dead.len()));
         self.this_node.set(i64::from(status.is_non_voter()));
+
         // A node without a quorum may be the partitioned one, and reports the lost quorum instead.
         if dead.is_empty() || status.quorum != Quorum::Held {
             return problems.clear(DEAD_NON_VOTER);
         }
+
         let text = format!(
             "These non-voters do not respond: {}. The quorum is not affected. Start them again, or \
              remove them with `tenure operator raft remove-peer`.",

@@ -58,6 +58,7 @@ impl RecordCounter {
             gauges: Default::default(),
             keys_read: Counter::default(),
         };
+
         let [tokens, leases, pending, irrevocable] = counter.gauges.clone();
         metrics.register(|registry| {
             registry.register(
@@ -86,6 +87,7 @@ impl RecordCounter {
                 counter.keys_read.clone(),
             );
         });
+
         counter
     }
 
@@ -113,6 +115,7 @@ impl RecordCounter {
             };
             self.counted = counts.map(|counts| (view, counts));
         }
+
         let counts = self.counted.as_ref().map(|(_, counts)| *counts);
         self.export(counts);
         counts

@@ -62,6 +62,7 @@ impl VoterCheck {
         if dead.is_empty() || status.quorum != Quorum::Held {
             return problems.clear(DEAD_VOTER);
         }
+
         let text = format!(
             "These voters do not respond: {}. Additional voter failures tolerated: \
              {tolerance}. Start them again, or replace them if their data is lost.",

@@ -62,6 +62,7 @@ impl Call for v1::EnableAuditDeviceRequest {
         Some(Box::pin(async move {
             let audit = &context.instance.audit;
             let allow_prefix = audit.check_api_creation()?;
+
             let requested = self.device.clone().unwrap_or_default();
             let options = requested.options.into_iter().collect();
             let device = AuditDevice::new(
@@ -74,6 +75,7 @@ impl Call for v1::EnableAuditDeviceRequest {
             let device = device.map_err(|(field, problem)| {
                 Error::invalid_argument(format!("{field}: {problem}"))
             })?;
+
             audit
                 .enable(AuditDevice {
                     local: requested.local,

@@ -55,6 +55,7 @@ impl UnauthenticatedCall for v1::JoinRequest {
                 ("leader_api_address", vec![leader.to_owned()])
             }
         };
+
         let is_valid = (1..=JOIN_ADDRESSES_MAX).contains(&members.len())
             && members.iter().all(|a| (3..=255).contains(&a.len()));
         if !is_valid {
@@ -66,10 +67,12 @@ impl UnauthenticatedCall for v1::JoinRequest {
         if node.is_initialized() {
             return Err((&JoinError::Initialized).into());
         }
+
         let resolve = |member| seal::resolve_peer_addresses(field, member);
         let addresses = try_join_all(members.iter().map(String::as_str).map(resolve));
         let addresses = addresses.await?.concat();
         let role = instance.sealer.join_role(self.non_voter);
+
         if self.join_token.is_empty() {
             instance
                 .sealer
@@ -77,6 +80,7 @@ impl UnauthenticatedCall for v1::JoinRequest {
                 .await?;
             return Ok(v1::JoinResponse { node_id: None });
         }
+
         let token = JoinCredential::Token(Zeroizing::new(self.join_token).into());
         let joined = node.join(&addresses, &token, role).await;
         joined.map_err(|error| Error::from(&error))?;
@@ -222,6 +226,7 @@ impl Call for v1::GetClusterStatusRequest {
                     lagging: entry.impairments.is_some_and(|found| found.lagging),
                 }),
             });
+
             Ok(Some(v1::GetClusterStatusResponse {
                 cluster_id: context
                     .instance
@@ -271,6 +276,7 @@ impl Call for v1::CreateJoinTokenRequest {
             if ttl > JOIN_TOKEN_TTL_MAX {
                 return Err(Error::invalid_argument("ttl: must be at most 24 hours"));
             }
+
             let now = context.instance.state.node.cluster_time_ms();
             let token = context
                 .instance
@@ -278,6 +284,7 @@ impl Call for v1::CreateJoinTokenRequest {
                 .node
                 .mint_join_token(ttl, context.requester.deadline)
                 .await?;
+
             let ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
             Ok(Some(v1::CreateJoinTokenResponse {
                 join_token: token.to_string(),
@@ -307,12 +314,14 @@ impl Call for v1::StepDownRequest {
             {
                 return Ok(None);
             }
+
             // A separate task finishes the transfer even if the caller disconnects.
             let node = context.instance.state.node.clone();
             let transfer = tokio::spawn(async move { node.transfer_leadership(None).await });
             let transfer = transfer
                 .await
                 .unwrap_or(Err(TransferLeadershipError::Failed));
+
             let (code, reason) = match &transfer {
                 Ok(_) => return Ok(None),
                 Err(TransferLeadershipError::NotLeader) => return Err(Error::no_active_node()),

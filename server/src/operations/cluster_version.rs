@@ -24,9 +24,11 @@ impl Call for v1::RaiseClusterVersionRequest {
             let node = context.instance.state.node.clone();
             let deadline = context.requester.deadline;
             let writes = raise_writes(&context.instance.state)?;
+
             // A separate task keeps joins blocked until the commit even if the caller disconnects.
             let task =
                 tokio::spawn(async move { node.raise_cluster_version(writes, deadline).await });
+
             let interrupted = |_| Error::internal("raising the cluster version was interrupted");
             match task.await.map_err(interrupted)? {
                 Ok(raised) => Ok(Some(v1::RaiseClusterVersionResponse {

@@ -129,6 +129,7 @@ impl Call for v1::RenewLeaseRequest {
             let ttl = renewed.info.ttl.unwrap_or_default();
             renew_credential(permit.context(), credential, ttl, scope.external_results)?;
         }
+
         Ok(Planned {
             txn: plan.txn,
             response: v1::RenewLeaseResponse {

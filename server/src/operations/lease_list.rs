@@ -125,6 +125,7 @@ impl Call for v1::CountLeasesRequest {
         if self.irrevocable {
             return count_irrevocable(permit, &self.page_token);
         }
+
         let by = match v1::CountLeasesBy::try_from(self.by) {
             Ok(v1::CountLeasesBy::Unspecified) => None,
             Ok(v1::CountLeasesBy::Token) => Some(CountBy::Token),
@@ -132,8 +133,10 @@ impl Call for v1::CountLeasesRequest {
             Ok(v1::CountLeasesBy::Role) => Some(CountBy::Role),
             Err(_) => return Err(Error::invalid_argument("by: unknown value")),
         };
+
         let after = page_start(&self.page_token, NameChain::from_slice)?;
         let counted = lease::count(permit, after.as_ref(), by)?;
+
         let groups = counted.groups.into_iter();
         let groups = groups.map(|(key, group)| v1::LeaseGroup {
             key,
@@ -188,6 +191,7 @@ fn list_page(
     if request.irrevocable {
         return list_irrevocable(permit, request);
     }
+
     let after = page_start(&request.page_token, NameChain::from_slice)?;
     let list_scope = if request.readable {
         LeaseListScope::Readable
@@ -200,6 +204,7 @@ fn list_page(
         after.as_ref(),
         page_rows(request.page_size),
     )?;
+
     Ok(Planned::read_only(v1::ListLeasesResponse {
         leases: page.leases.into_iter().map(summary).collect(),
         next_page_token: page_token(page.next.as_ref().map(NameChain::as_bytes)),

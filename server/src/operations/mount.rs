@@ -47,6 +47,7 @@ impl Call for v1::MountRequest {
         let kind = MountKind::for_path(&path);
         let (backend, options) = resolve_backend(kind, self)?;
         tenure_backends::check_cluster_version(permit.context().view, kind, &backend)?;
+
         if self.case_insensitive_aliases && self.case_sensitive_aliases {
             return Err(Error::invalid_argument(
                 "set only one of case_insensitive_aliases and case_sensitive_aliases",
@@ -55,6 +56,7 @@ impl Call for v1::MountRequest {
         let case_insensitive_aliases = self.case_insensitive_aliases
             || (!self.case_sensitive_aliases
                 && tenure_backends::has_case_insensitive_aliases(&backend));
+
         let new = NewMount {
             path,
             kind,
@@ -80,6 +82,7 @@ impl Call for v1::MountRequest {
                 generic_alias: self.r#type == GENERIC,
             },
         };
+
         let plan = mount::mount(permit, new, &mut SystemRandom)?;
         Ok(Planned {
             txn: plan.txn,
@@ -119,6 +122,7 @@ impl Call for v1::UnmountRequest {
                 .external_results
                 .follow_up(FollowUp::Revoke(revocation));
         }
+
         let warnings = if plan.response {
             Vec::new()
         } else {
@@ -168,6 +172,7 @@ impl Call for v1::TuneMountRequest {
                 allowed_response_headers: string_list(&self.allowed_response_headers),
             },
         };
+
         // A change of `case_insensitive_aliases` reads every entity.
         let plan = run_blocking(|| mount::tune(permit, &path, change, &mut SystemRandom))?;
         Ok(Planned {
@@ -403,11 +408,13 @@ fn mount_to_proto(info: MountInfo) -> v1::MountInfo {
         MountKind::Secrets => v1::RoleTokenType::Unspecified.into(),
     };
     let attributes = mount.attributes;
+
     let mut options = mount.options;
     let default_version = mount.backend == "kv" && !options.contains_key("version");
     if default_version {
         options.insert("version".to_owned(), "1".to_owned());
     }
+
     v1::MountInfo {
         path: format!("{}/", mount.path.as_str()),
         r#type: mount.backend,

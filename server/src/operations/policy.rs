@@ -191,13 +191,16 @@ impl Call for v1::CheckPolicyRequest {
         };
         let others = PolicySet::parse(self.other_policies.iter().map(String::as_str))
             .map_err(|error| Error::invalid_argument(format!("other_policies: {error}")))?;
+
         // A draft's templates could test guesses about the entity of another token.
         if !self.accessor.is_empty() || draft.text.len() > UNPRIVILEGED_DRAFT_BYTES_MAX {
             require_writable(scope, &draft.name)?;
         }
+
         let _slot = check_slot()?;
         // This compiles the policies without the cache, which can take a while.
         let report = run_blocking(|| policy::check_draft(permit, &draft, &others))?;
+
         Ok(Planned::read_only(v1::CheckPolicyResponse {
             error: report.error.map(diagnostic_to_proto),
             warnings: report

@@ -38,6 +38,7 @@ impl UnauthenticatedCall for v1::InitRequest {
             recovery_pgp_keys: self.recovery_pgp_keys,
             root_token_pgp_key: self.root_token_pgp_key,
         };
+
         let initialized = tokio::spawn(async move {
             match founding {
                 Some(founding) => founding.init_manually(plan).await,
@@ -47,6 +48,7 @@ impl UnauthenticatedCall for v1::InitRequest {
         let initialized = initialized
             .await
             .map_err(|_| Error::internal("initialization was interrupted"))??;
+
         let shares: Vec<Vec<u8>> = initialized
             .shares
             .iter()
@@ -62,6 +64,7 @@ impl UnauthenticatedCall for v1::InitRequest {
         } else {
             response.shares = shares;
         }
+
         Ok(response)
     }
 }
@@ -90,11 +93,13 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         if share.expose().len() > SHARE_BYTES_MAX {
             return Err(Error::invalid_argument("share: too long to be a key share"));
         }
+
         let remote = remote.map_or_else(String::new, |address| address.to_string());
         let source_address = parse_client_ip(&remote);
         if !reset {
             instance.sealer.wait_for_cluster(source_address).await?;
         }
+
         // This call needs no token, so submissions and resets are rate-limited and only a few may
         // wait at once. A call that changes nothing is not counted. Shares that this node
         // recognizes as valid are limited separately, so that invalid shares cannot delay them.
@@ -109,6 +114,7 @@ impl UnauthenticatedCall for v1::UnsealRequest {
                 let message = "too many concurrent unseal requests on this node; retry later";
                 Error::new(Code::ResourceExhausted, "BUSY", message)
             })?;
+
         let sealer = Arc::clone(&instance.sealer);
         let task = tokio::spawn(async move {
             let _permit = permit;
@@ -123,6 +129,7 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         let status = task
             .await
             .map_err(|_| Error::internal("unsealing was interrupted"))??;
+
         let status = Some(status_to_proto(instance, status));
         Ok(v1::UnsealResponse { status })
     }

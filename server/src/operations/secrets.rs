@@ -323,6 +323,7 @@ fn run_unauthenticated(
 ) -> Result<(Run, Option<v1::Auth>), Error> {
     let mut run =
         target.run_unauthenticated(scope.context, &mut SystemRandom, scope.external_results)?;
+
     let login = run.reply.login.take();
     let mut new_token = None;
     if let Some(Login {
@@ -349,6 +350,7 @@ fn run_unauthenticated(
                  the entity is disabled"
             );
         }
+
         let issued = issued.map_err(|error| target.login_error(error))?;
         run.txn.append(issued.txn);
         new_token = Some(v1::Auth {
@@ -357,6 +359,7 @@ fn run_unauthenticated(
             ..auth(&issued.response.info)
         });
     }
+
     Ok((run, new_token))
 }
 

@@ -57,6 +57,7 @@ impl Call for v1::WatchRequest {
                 "tokens: must not contain duplicates",
             ));
         }
+
         WatchFilter::open(permit)?;
         let view = scope.context.view;
         let revision = match self.start_revision {
@@ -65,6 +66,7 @@ impl Call for v1::WatchRequest {
                 .checked_sub(1)
                 .ok_or_else(|| Error::invalid_argument("start_revision: must be at least 1"))?,
         };
+
         let floor = event::floor(view)?;
         if revision < floor {
             return Err(Error::compacted(floor + 1));
@@ -74,6 +76,7 @@ impl Call for v1::WatchRequest {
         if revision > view.revision() {
             return Err(Error::compacted(view.revision() + 1));
         }
+
         Ok(Planned::read_only(v1::WatchResponse {
             revision,
             ..v1::WatchResponse::default()
@@ -161,6 +164,7 @@ impl AuthorizedCall for Renewals<'_> {
         let mut bytes = 0;
         let mut denied = None;
         let authorizer = Authorizer::new(self.1.context, self.1.caller)?;
+
         for renewal in &self.0.renewals {
             let id = renewal.lease_id.as_str();
             let renewed = if bytes >= LEASES_RENEWED_BYTES_MAX {
@@ -174,6 +178,7 @@ impl AuthorizedCall for Renewals<'_> {
                     "lease_id: appears more than once in the message",
                 ))
             };
+
             results.push(match renewed {
                 Ok(renewed) => {
                     bytes += renewed.txn.size_bytes();
@@ -193,11 +198,13 @@ impl AuthorizedCall for Renewals<'_> {
                 Err(error) => return Err(error),
             });
         }
+
         if let Some(denied) = denied
             && results.iter().all(|result| result.reason == denied.reason)
         {
             return Err(denied);
         }
+
         let response = CallResponse::new(v1::KeepAliveResponse {
             results,
             tokens: Vec::new(),
@@ -238,12 +245,14 @@ fn renew(
             return Err(error);
         }
     };
+
     let permit = authorizer.authorize(action, &parameters)?;
     let scope = Scope {
         context: permit.context(),
         ..*scope
     };
     let renewed = request.plan(&permit, &scope)?;
+
     Ok(Planned {
         txn: renewed.txn,
         response: v1::LeaseRenewed {
@@ -260,6 +269,7 @@ fn renew(
 /// Converts an event to its protobuf form.
 pub fn event_to_proto(event: &Event, revision: u64) -> v1::LeaseEvent {
     use v1::lease_event::Subject;
+
     let kind = match event.kind {
         EventKind::Granted => v1::LeaseEventKind::Granted,
         EventKind::Renewed => v1::LeaseEventKind::Renewed,
@@ -271,6 +281,7 @@ pub fn event_to_proto(event: &Event, revision: u64) -> v1::LeaseEvent {
         EventSubject::Prefix(path) => Subject::Prefix(path.as_str().to_owned()),
         EventSubject::Token(accessor) => Subject::TokenAccessor(accessor.as_str().to_owned()),
     };
+
     v1::LeaseEvent {
         kind: kind.into(),
         revision,

@@ -77,6 +77,7 @@ fn create_request(request: &v1::CreateTokenRequest) -> Result<CreateRequest, Err
         })?),
     };
     let meta = request.meta.iter().map(|(k, v)| (k.clone(), v.clone()));
+
     Ok(CreateRequest {
         id: id.map_err(|error| Error::invalid_argument(format!("id: {error}")))?,
         policies: PolicySet::parse(request.policies.iter().map(String::as_str))

@@ -89,6 +89,7 @@ fn token_filter(call: &v1::ListAccessorsRequest) -> Result<TokenFilter, Error> {
         .as_ref()
         .map(to_unix_millis)
         .transpose()?;
+
     Ok(TokenFilter {
         role,
         policy,

@@ -131,12 +131,14 @@ fn role_change(call: &v1::WriteTokenRoleRequest) -> Result<RoleChange, Error> {
             .transpose()?;
         Ok::<_, Error>(requested.map(|ttl_request| ttl_request.requested()))
     };
+
     let suffix = match call.path_suffix.as_deref() {
         None => None,
         Some("") => Some(None),
         Some(suffix) => Some(Some(role_name("path_suffix", suffix)?)),
     };
     let bound_cidrs = call.bound_cidrs.as_ref();
+
     Ok(RoleChange {
         allowed: parse_policy_names("allowed_policies", &call.allowed_policies)?,
         disallowed: parse_policy_names("disallowed_policies", &call.disallowed_policies)?,

@@ -43,9 +43,11 @@ pub(super) fn plan<C: Call>(
     let mut planned = call.plan_reduced(permit, scope)?;
     call.reduce(&mut planned.response);
     filter(&mut planned.response)?;
+
     let mut next = call.next_page(&planned.response);
     let mut rows = 0;
     let mut bytes = trim_to_window(call, window, &mut planned.response, rows)?;
+
     // Rows beyond the window are dropped in batches, not after each page.
     let (rows_max, bytes_max) = match window.limit {
         None => (LIST_ROWS_MAX, LIST_BYTES_MAX),
@@ -54,6 +56,7 @@ pub(super) fn plan<C: Call>(
             (2 * limit, 2 * LIST_BYTES_MAX)
         }
     };
+
     for _ in 0..LIST_PAGES_MAX {
         let Some(next_call) = next else {
             trim_to_window(call, window, &mut planned.response, rows)?;
@@ -65,12 +68,14 @@ pub(super) fn plan<C: Call>(
         if Instant::now() >= scope.deadline {
             return Err(Error::deadline(Applied::No));
         }
+
         let mut page = run_blocking(|| {
             let mut page = read_page(&next_call, scope)?;
             call.reduce(&mut page);
             filter(&mut page)?;
             Ok::<_, Error>(page)
         })?;
+
         next = next_call.next_page(&page);
         bytes += trim_to_window(call, window, &mut page, 0)?;
         rows = C::append(&mut planned.response, page);
@@ -78,6 +83,7 @@ pub(super) fn plan<C: Call>(
             bytes = trim_to_window(call, window, &mut planned.response, rows)?;
         }
     }
+
     Err(too_many_rows())
 }
 

@@ -143,6 +143,7 @@ impl Pipeline {
         if !self.audit.is_enabled() {
             return response;
         }
+
         let mut details = context.audit.details();
         // A forwarded call that fails with one of these errors before its request is recorded is
         // not audited here. The standby that sent it tries another node or reports that none is
@@ -160,6 +161,7 @@ impl Pipeline {
         if is_returned_to_standby || is_not_served_here && !details.is_request_recorded {
             return response;
         }
+
         context.audit.mark_recorded();
         let record = if details.is_request_recorded {
             RecordKind::Response
@@ -271,6 +273,7 @@ impl Pipeline {
         if details.path.is_empty() {
             details.path = call.path();
         }
+
         let token = context.token_bytes();
         let data = request_data(call, context);
         let request = AuditedRequest {
@@ -293,6 +296,7 @@ impl Pipeline {
             allowed: details.allowed,
             rule: details.rule.as_ref(),
         };
+
         let barrier = details.barrier.as_deref();
         self.audit
             .write(&|device| format_records(record, device, barrier, &request, outcome))

@@ -62,6 +62,7 @@ impl BindTurns {
     ) -> BindTurn {
         let logins = self.0.get(attempt.hash, Logins::default);
         let _next = logins.queue.lock().await;
+
         loop {
             let now = UnixMillis::new(state.node.cluster_time_ms());
             // A login is counted before it stops running, so this order cannot miss it.
@@ -77,6 +78,7 @@ impl BindTurns {
                     has_uncounted_failure: AtomicBool::new(false),
                 };
             }
+
             logins.finished.notified().await;
         }
     }

@@ -82,6 +82,7 @@ impl Context {
         let trace_id = extensions
             .get::<RequestId>()
             .map_or_else(String::new, ToString::to_string);
+
         Ok(Self {
             token: token_from_metadata(request.metadata())?,
             // The listener sets a deadline on every request.
@@ -125,6 +126,7 @@ impl Context {
                 std::str::from_utf8(bytes).map_err(|_| Error::invalid_token())?,
             )?),
         };
+
         Ok(Self {
             token,
             deadline,

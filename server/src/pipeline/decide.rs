@@ -110,16 +110,19 @@ impl Pipeline {
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
             ..pinned.context(view, keys, &ttl_config, &parameters, context.address())
         };
+
         let audit_is_enabled = self.audit.is_enabled();
         if audit_is_enabled {
             let path = call.path();
             context.audit.set_path(path, token_context, &keys.barrier);
         }
+
         if let Some(planned) =
             self.plan_unauthenticated(call, context, token_context, external_results)
         {
             return Ok(to_decision(view, planned));
         }
+
         let caller = match token::identify(token_context, context.token()?) {
             Ok(caller) => caller,
             Err(error) => return Ok(Decision::Respond(Err(error.into()))),
@@ -127,6 +130,7 @@ impl Pipeline {
         if audit_is_enabled {
             context.audit.set_caller(&caller);
         }
+
         let scope = Scope {
             context: token_context,
             caller: &caller,
@@ -153,6 +157,7 @@ impl Pipeline {
             token: context.token().ok(),
             external_results,
         })?;
+
         if self.audit.is_enabled() {
             let operation = match call.operation() {
                 Some(operation @ (Operation::Read | Operation::List)) => operation,
@@ -160,6 +165,7 @@ impl Pipeline {
             };
             context.audit.set_unauthenticated(operation);
         }
+
         // An unauthenticated read cannot be wrapped unless it writes, as an OIDC callback does.
         // Otherwise anyone could create any number of wrapping tokens, for example by reading a
         // CA certificate.
@@ -184,11 +190,13 @@ impl Pipeline {
         if !self.state.node.is_active() {
             return Ok(Decision::Forward);
         }
+
         let view = scope.context.view;
         let spend = token::spend_use(scope.context, scope.caller, &mut SystemRandom)?;
         let mut txn = spend.txn;
         // A last use revokes the token, but must not carry any write into the revocations' reserve.
         txn.set_urgency(Urgency::Ordinary);
+
         let scope = Scope {
             caller: &spend.response,
             ..scope
@@ -198,6 +206,7 @@ impl Pipeline {
             planned.response
         });
         quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
+
         Ok(Decision::Commit(Commit {
             reads: view.take_reads(),
             txn,
@@ -216,6 +225,7 @@ impl Pipeline {
     ) -> Result<Planned<CallResponse>, Error> {
         let view = scope.context.view;
         let now = scope.context.now;
+
         let plan = || {
             let permitted = call.authorize(scope);
             if self.audit.is_enabled() {
@@ -224,10 +234,12 @@ impl Pipeline {
                     .audit
                     .set_authorization(scope.context, scope.caller, access);
             }
+
             let permitted = permitted?;
             if let Some(expected) = &context.expected_mount {
                 expected.check(scope.context)?;
             }
+
             let authorized = view.mark_reads();
             let planned = permitted.plan(&context.options.list);
             // A list is read from the applied state, and commits only to spend a token use or to be
@@ -236,6 +248,7 @@ impl Pipeline {
             if call.kind().is_list && !writes {
                 view.forget_reads_since(authorized);
             }
+
             let planned = planned?;
             // An incomplete response is wrapped later, when it is complete.
             if scope.external_results.is_completed_later() {
@@ -244,9 +257,11 @@ impl Pipeline {
                 self.wrap(call, context, scope.context, planned)
             }
         };
+
         let Some(key) = request_key(call, &scope)? else {
             return plan();
         };
+
         let term = self.state.node.leadership().borrow().term;
         let (saved, interrupted) = match key.saved_response(view, now) {
             Err(DedupeError::Pending) => {
@@ -255,6 +270,7 @@ impl Pipeline {
             }
             saved => (saved?, None),
         };
+
         if let Some(saved) = saved {
             // A caller that has lost permission must not receive the saved response.
             let still_allowed = call.reauthorize(scope);
@@ -266,6 +282,7 @@ impl Pipeline {
                 _ => Ok(Planned::read_only(CallResponse::from_saved(&saved)?)),
             };
         }
+
         let planned = plan();
         let attempt = scope.external_results.issue_attempt(term);
         let mut planned = match interrupted {
@@ -274,6 +291,7 @@ impl Pipeline {
                 interrupted_issue::replace(scope.context, &old, attempt.as_ref(), planned)?
             }
         };
+
         if !planned.txn.is_empty() {
             let response = SavedResponse {
                 bytes: Secret::new(planned.response.encode()),
@@ -281,6 +299,7 @@ impl Pipeline {
                 // response.
                 wrapped: planned.response.wrap_info().is_some(),
             };
+
             // A transit encryption that creates its key can return more than an idempotency record
             // holds, so its response is not saved. It is safe to repeat, because the retry uses the
             // key that now exists.
@@ -289,6 +308,7 @@ impl Pipeline {
             {
                 return Ok(planned);
             }
+
             // The record stays pending until the external system has created the credential.
             let until = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
             let pending = PendingRequest::new(key.clone(), response.clone(), until);
@@ -301,6 +321,7 @@ impl Pipeline {
                 key.record(view, &mut planned.txn, response, now, &mut SystemRandom)?
             }
         }
+
         Ok(planned)
     }
 }

@@ -37,6 +37,7 @@ impl Pipeline {
         access: Access,
     ) -> Result<Execution, Error> {
         let mut running = RunningCall::new(self, call, context, access);
+
         // The loop ends by the deadline, because pinning a state checks it.
         let outcome = loop {
             // Authenticate, route, authorize and plan.
@@ -47,10 +48,12 @@ impl Pipeline {
             if self.must_forward(&decision, access) {
                 return Ok(Execution::Forward);
             }
+
             // Audit the request, before it has any side effect.
             let has_follow_up = running.external_results.has_follow_up();
             self.audit_step(call, context, &decision, has_follow_up)
                 .await?;
+
             // Commit, or obtain what the plan lacks.
             let step = match decision {
                 Decision::Commit(commit) => running.commit(&attempt, commit).await?,
@@ -67,6 +70,7 @@ impl Pipeline {
                 Step::Replan(cause) => running.expect_after(cause),
             }
         };
+
         // Make the external call that follows the commit, and run the node-local effect.
         running.finish(outcome).await.map(Execution::Done)
     }
@@ -188,6 +192,7 @@ impl<'a> RunningCall<'a> {
         } else {
             None
         };
+
         let needs_request_record =
             || pipeline.audit.is_enabled() && !context.audit.is_request_recorded();
         let source = self.expectation.state_source(needs_request_record);
@@ -196,6 +201,7 @@ impl<'a> RunningCall<'a> {
         // Fetch the keys after pinning, so that the keyring has every barrier key that the pinned
         // state uses.
         let keys = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
+
         let results = &mut self.external_results;
         if source == StateSource::Confirmed && pinned.is_quorum_confirmed {
             results.confirm_revision(pinned.state.revision());
@@ -207,6 +213,7 @@ impl<'a> RunningCall<'a> {
                 None => decide(),
             }
         };
+
         let attempt = Attempt {
             source,
             basis: pinned.state.0.basis(),
@@ -215,9 +222,11 @@ impl<'a> RunningCall<'a> {
                 is_quorum_confirmed: pinned.is_quorum_confirmed,
             },
         };
+
         // A pinned state keeps the storage engine from deleting old files and record versions, so
         // release it before waiting.
         drop(pinned);
+
         let commits = matches!(decision, Ok(Decision::Commit(_)));
         if !commits && self.submitter.discard(attempt.basis).await {
             return Ok((attempt, Decision::Discarded));
@@ -251,6 +260,7 @@ impl<'a> RunningCall<'a> {
             self.pipeline
                 .record_contention(self.call, self.context, self.access, key);
         }
+
         let committed = if commit.spends_use {
             Committed::TokenUse
         } else {

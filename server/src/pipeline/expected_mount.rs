@@ -31,6 +31,7 @@ impl ExpectedMount {
         let path = path.map_err(|error| Error::invalid_argument(format!("mount: {error}")))?;
         let mount = mount_for_path(context, &path)?.filter(|mount| mount.path == path);
         let mount = mount.ok_or(MountError::NoMount(path))?;
+
         let (required, actual) = match self.version {
             _ if mount.backend != self.backend => (
                 format!("the {} secrets engine", self.backend),
@@ -42,6 +43,7 @@ impl ExpectedMount {
             ),
             _ => return Ok(()),
         };
+
         let message = format!(
             "this request requires {required}, but the mount {}/ is {actual}",
             self.path

@@ -97,6 +97,7 @@ impl ExternalWork {
                 let urls = call.server.urls.iter().map(ToString::to_string).collect();
                 let pool = self.directories.get(urls, DirectoryPool::new);
                 let slot = pool.enter(results.is_authorized(), context)?;
+
                 let turn = BindTurn::held_by(results);
                 if call.password.is_some()
                     && turn.is_none()
@@ -106,6 +107,7 @@ impl ExternalWork {
                     results.guard = Some(Arc::new(slot.wait(turn, context.deadline).await?));
                     return Ok(());
                 }
+
                 let connection = pool.connection(&slot, context.deadline).await?;
                 let outcome = self.call_ldap(call.clone(), turn, (pool, slot, connection), context);
                 ExternalResult::Ldap(outcome.await?)
@@ -114,6 +116,7 @@ impl ExternalWork {
                 calls::execute(call, state, &self.credentials.drivers, context.deadline).await?
             }
         };
+
         results.add(call, result);
         Ok(())
     }

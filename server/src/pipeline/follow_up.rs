@@ -57,6 +57,7 @@ impl Pipeline {
     ) -> Result<CallResponse, Error> {
         let state = &self.state;
         let credentials = &self.external_work.credentials;
+
         match follow_up {
             FollowUp::Issue(issue) => {
                 let (caller, result_receiver) = oneshot::channel();
@@ -65,6 +66,7 @@ impl Pipeline {
                 } else {
                     (Some(response), None)
                 };
+
                 let task = IssueTask {
                     state: state.clone(),
                     credentials: Arc::clone(credentials),
@@ -72,6 +74,7 @@ impl Pipeline {
                     deferred_response,
                 };
                 tokio::spawn(task.run(caller));
+
                 let completed = match timeout_at(context.deadline, result_receiver).await {
                     Ok(Ok(outcome)) => outcome?,
                     Ok(Err(_)) => return Err(Error::active_node_lost(Applied::Maybe)),
@@ -155,11 +158,13 @@ impl IssueTask {
         // The creation must begin by this deadline. After it, the next active node may treat the
         // attempt as abandoned.
         let may_still_begin = || node.is_active() && node.cluster_time_ms() <= begin_deadline_ms;
+
         let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
         let drivers = &self.credentials.drivers;
         let marker = (&self.issue.lease, node.cluster_id());
         let creation = drivers.create(&self.issue.create, marker, &may_still_begin, deadline);
         let (result, created) = creation.await;
+
         // With a request ID, a caller that has disconnected can still fetch the response.
         let can_be_delivered = !caller.is_closed() || self.issue.request.is_some();
         let outcome = match result {
@@ -184,6 +189,7 @@ impl IssueTask {
                 ))
             }
         };
+
         let is_issued = outcome.is_ok();
         if caller.send(outcome).is_err() && is_issued && self.issue.request.is_none() {
             // The caller is gone and cannot fetch the response, so revoke the credential.
@@ -201,6 +207,7 @@ impl IssueTask {
             let plan = credential::confirm(context, &issue.lease, random)?;
             let mut txn = plan.txn;
             is_confirmed.store(plan.response, Relaxed);
+
             let deferred_response = match (&self.deferred_response, &generated) {
                 (Some(deferred_response), Some(generated)) if plan.response => {
                     Some(deferred_response.finish(context, generated, &mut txn)?)
@@ -211,6 +218,7 @@ impl IssueTask {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .clone_from(&deferred_response);
+
             match &issue.request {
                 Some(request) if plan.response => {
                     let response = deferred_response.unwrap_or_else(|| request.response.clone());
@@ -221,6 +229,7 @@ impl IssueTask {
             }
             Ok(txn)
         };
+
         let committed = commit(&self.state, confirm).await;
         committed.map_err(Error::after_commit)?;
         if is_confirmed.load(Relaxed) {
@@ -265,6 +274,7 @@ async fn wait_for_revocation(
     let max_wait = wait_start + Duration::from_millis(CREDENTIAL_REVOCATION_WAIT_MS_MAX);
     let margin = Duration::from_millis(ACTIVE_WAIT_MARGIN_MS_MAX);
     let wait_deadline = max_wait.min(deadline.checked_sub(margin).unwrap_or(wait_start));
+
     let mut progress = credentials.progress();
     let mut started_at = None;
     loop {
@@ -273,6 +283,7 @@ async fn wait_for_revocation(
         else {
             return Ok(());
         };
+
         if started_at.is_none() {
             started_at = Some(now);
             commit(state, &|context, random| {
@@ -285,6 +296,7 @@ async fn wait_for_revocation(
             .await?;
             credentials.retry_now(&pending.connections);
         }
+
         let rejection = pending
             .last_failure
             .filter(|(_, at)| Some(*at) >= started_at);
@@ -292,6 +304,7 @@ async fn wait_for_revocation(
         let problem =
             problem.or_else(|| credentials.outage_since(&pending.connections, wait_start));
         let is_past_deadline = Instant::now() >= wait_deadline;
+
         if revocation.force
             && let RevocationTarget::Prefix(prefix, _) = &revocation.credentials
             && (problem.is_some() || is_past_deadline)
@@ -305,6 +318,7 @@ async fn wait_for_revocation(
                 continue;
             }
         }
+
         let cause = match (problem, is_past_deadline) {
             (Some(problem), _) => problem,
             (None, true) => "timed out waiting".to_owned(),
@@ -314,6 +328,7 @@ async fn wait_for_revocation(
                 continue;
             }
         };
+
         let message = format!(
             "the leases are revoked, but their credentials have not been removed from the \
              external system yet ({cause}); removal will be retried, or use revoke-force to \

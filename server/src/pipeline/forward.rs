@@ -74,6 +74,7 @@ impl Failure {
             }
             Self::Status(status) => return response_lost(&status),
         };
+
         error.into()
     }
 }
@@ -173,6 +174,7 @@ pub fn prepare_forward(
     let channel = node
         .peer_channel(leader)
         .map_err(|_| Status::from(Error::no_active_node()))?;
+
     let call = ForwardRequest {
         // A request for wrapping carries a higher format version. That makes a node without
         // wrapping support reject the call, instead of returning an unwrapped response.
@@ -221,6 +223,7 @@ pub fn prepare_forward(
             path: wrap.path.clone(),
         }),
     };
+
     Ok((channel, call))
 }
 

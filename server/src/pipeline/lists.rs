@@ -32,10 +32,12 @@ pub(super) fn plan<C: Call>(
         }
         _ => Ok(()),
     };
+
     if options.all_pages || !options.window.is_all() {
         let window = limit_window(options, max_rows)?;
         return all_pages::plan(call, &window, &filter, permit, scope);
     }
+
     let mut planned = match max_rows {
         None => call.plan(permit, scope)?,
         Some(max_rows) => {

@@ -30,6 +30,7 @@ impl Pipeline {
         let Some(attempt) = external_results.record_outcome(error_reason, now) else {
             return;
         };
+
         let state = self.state.clone();
         let failed_logins = Arc::clone(&self.external_work.failed_logins);
         tokio::spawn(async move {

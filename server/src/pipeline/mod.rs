@@ -189,6 +189,7 @@ impl Pipeline {
             Access::Routed => Access::Write,
             access => access,
         };
+
         // Wrapping a response is a write.
         let writes = access == Access::Write || access == Access::Read && context.wrap.is_some();
         if writes {
@@ -197,6 +198,7 @@ impl Pipeline {
                 return Ok(Execution::Forward);
             }
         }
+
         if context.allows_unauthenticated(kind.unauthenticated) {
             return Box::pin(self.execute_unauthenticated(call, context)).await;
         }

@@ -57,6 +57,7 @@ impl Pipeline {
         };
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
+
         let parameters =
             CallParameters::new(call, context.raw_parameters.as_ref(), self.declared_fields);
         let ttl_config = self.state.ttl.load();
@@ -64,6 +65,7 @@ impl Pipeline {
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
             ..pinned.context(&view, &keys, &ttl_config, &parameters, context.address())
         };
+
         let external_results = self.external_work.new_results();
         let unauthenticated = UnauthenticatedScope {
             context: token_context,
@@ -73,6 +75,7 @@ impl Pipeline {
         if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {
             return planned.map(drop);
         }
+
         let caller = token::identify(token_context, context.token()?)?;
         let permitted = call.authorize(Scope {
             context: token_context,
@@ -83,6 +86,7 @@ impl Pipeline {
         if let Some(expected) = &context.expected_mount {
             expected.check(token_context)?;
         }
+
         permitted.plan(&context.options.list).map(drop)
     }
 }

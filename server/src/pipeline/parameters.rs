@@ -66,6 +66,7 @@ impl<'a> CallParameters<'a> {
         let Some(RawParameters(raw)) = self.raw_parameters else {
             return Some(message.parameters);
         };
+
         let mut parameters = ParameterReader::new(&declared).read(raw)?;
         let sent = parameters.list.len();
         for parameter in &mut parameters.list {
@@ -73,6 +74,7 @@ impl<'a> CallParameters<'a> {
                 parameter.origin = Origin::Ineffective;
             }
         }
+
         for mut parameter in message.parameters.list {
             // A lease ID can come from the URL, which is not part of the path that policies see.
             let is_named = |name| parameter.names.iter().any(|one| one == name);
@@ -93,6 +95,7 @@ impl<'a> CallParameters<'a> {
                 parameters.list.push(parameter);
             }
         }
+
         Some(parameters)
     }
 }
@@ -169,6 +172,7 @@ impl MessageReader<'_> {
     fn add_other_spellings(&mut self, message: &DynamicMessage, name: &str, json: &Json) {
         let mut add =
             |name: &str, text: &str| self.add(name, &json!(text), FieldKind::Text, Origin::Derived);
+
         match (message.descriptor().name(), name) {
             ("MountRequest", "type") => {
                 let Some((backend, version)) = message
@@ -179,6 +183,7 @@ impl MessageReader<'_> {
                 else {
                     return;
                 };
+
                 add("type", &backend);
                 if backend == "kv" {
                     add("type", &format!("kv-v{version}"));
@@ -220,6 +225,7 @@ impl MessageReader<'_> {
                 .push(object.name, Value::Map(Default::default()));
             (field, origin) = (Some(member), Origin::Indirect);
         }
+
         let reader = ParameterReader::new(self.declared);
         let typed = field.unwrap_or(Field::new("", kind, ""));
         reader.add(

@@ -38,12 +38,14 @@ impl Pipeline {
         if limits.rules.is_empty() {
             return Ok(RateLimitHeaders::default());
         }
+
         let path = &call.path();
         let name = limits
             .rules
             .depends_on_case(path)
             .then(|| self.find_name(path))
             .flatten();
+
         let admitted = self.rates.take(&limits, path, name, request.remote_addr());
         admitted.map_err(|limited: RateLimited| {
             let mut status = Status::from(limited.error());

@@ -58,6 +58,7 @@ impl Pipeline {
         check_forwardable(kind.access, context)?;
         self.check_for_older_leader(call, context).await?;
         self.capture_audit_headers(context);
+
         let body = Bytes::from_owner(call.encode());
         let sent = if self_removal::is_requested(&self.state.node, kind, &body) {
             self_removal::forward(self, kind, body, context).await
@@ -65,6 +66,7 @@ impl Pipeline {
             forward::send(self, kind, body, context).await
         };
         older_leader::check_result(kind, &sent)?;
+
         let was_not_delivered = sent.as_ref().is_err_and(forward::is_no_active_node);
         if was_not_delivered
             && context.waits_for_active.applies(&self.state.node)
@@ -72,6 +74,7 @@ impl Pipeline {
         {
             return Ok(None);
         }
+
         self.instance.metrics.record_forwarded(kind.method);
         context.audit.set_forwarded(!was_not_delivered);
         sent.map(Some)

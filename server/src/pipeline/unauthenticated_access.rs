@@ -28,12 +28,15 @@ impl Pipeline {
                 result => return result,
             }
         }
+
         if context.wrap.is_some() {
             return Err(wrapping_unsupported());
         }
+
         drop(self.state.pin_confirmed(context.deadline).await?);
         context.audit.set_unauthenticated(Operation::Update);
         self.audit_request(call, context, None).await?;
+
         let result = self.run_effect(
             call,
             context,

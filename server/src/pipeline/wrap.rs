@@ -171,6 +171,7 @@ impl Pipeline {
         let Some(wrapping) = self.wrapping(call, context) else {
             return Ok(planned);
         };
+
         // An effect (work on this node) produces its response after the commit, and that response
         // is wrapped separately then. That second commit can fail and lose the response, so
         // responses that cannot be requested again, such as key shares and root tokens, cannot be
@@ -182,6 +183,7 @@ impl Pipeline {
                 Err(wrapping_unsupported())
             };
         }
+
         let wrapped = wrapping.wrap(token_context, planned.response)?;
         let mut txn = planned.txn;
         txn.append(wrapped.txn);
@@ -205,6 +207,7 @@ impl Pipeline {
         let Some(rendered) = wrapping.render(response.clone())? else {
             return Ok(CallResponse::encoded(response));
         };
+
         let ttl = self.state.ttl.load();
         let mut wrapped = None;
         let committed = self.state.commit(context.deadline, |pinned, view, keys| {
@@ -214,6 +217,7 @@ impl Pipeline {
             wrapped = Some(planned.response);
             Ok(Some(planned.txn))
         });
+
         // The effect has already happened.
         committed.await.map_err(|error| Error {
             applied: Applied::Maybe,

@@ -59,12 +59,14 @@ pub(super) async fn set_up(
         .map(TokenId::custom)
         .transpose()
         .map_err(|error| RunError::Dev(format!("invalid root token: {error}")))?;
+
     let plan = InitPlan {
         shares: 1,
         threshold: 1,
         ..InitPlan::default()
     };
     let initialized = sealer.init_with(plan, root).await.map_err(to_run_error)?;
+
     for share in &initialized.shares {
         sealer
             .unseal(share.clone(), None, false)
@@ -74,9 +76,11 @@ pub(super) async fn set_up(
     while !pipeline.state.node.is_active() {
         sleep(MONITOR_INTERVAL).await;
     }
+
     let mount = mount_secret(&initialized.root_token)?;
     let mounted = pipeline.call(mount, CallOptions::default()).await;
     mounted.map_err(|status| RunError::Dev(status.message().to_owned()))?;
+
     let share = initialized
         .shares
         .first()

@@ -39,6 +39,7 @@ pub(super) async fn listen(
     tasks: &mut JoinSet<()>,
 ) -> Result<Vec<RunningListener>, RunError> {
     let build_error = |error: &dyn std::fmt::Display| RunError::Build(error.to_string());
+
     let mut methods = Methods::default();
     for set in [
         v1::FILE_DESCRIPTOR_SET,
@@ -50,6 +51,7 @@ pub(super) async fn listen(
             .add_descriptors(set)
             .map_err(|error| build_error(&error))?;
     }
+
     methods.add(console::ROOT);
     methods.add_patterns(http::patterns(), |path| {
         if console::serves(path) {
@@ -58,6 +60,7 @@ pub(super) async fn listen(
             http::pattern_of(path)
         }
     });
+
     let grpc_web = config
         .ui
         .then_some::<GrpcWebTranslator>(console::translate_grpc_web);
@@ -71,6 +74,7 @@ pub(super) async fn listen(
         }),
         http_error: http::error_response,
     };
+
     let readiness = Readiness::new(services.pipeline.state.clone(), services.streams.clone());
     let health_status = readiness.health();
     let health = HealthService::new(
@@ -82,6 +86,7 @@ pub(super) async fn listen(
         what: "start the disk probe",
         source,
     })?;
+
     let mut listeners = Vec::new();
     for listener in &config.listeners {
         let bound = ClientListener::bind(&listener.edge).await?;
@@ -89,6 +94,7 @@ pub(super) async fn listen(
             .with_shedding(readiness.shedding())
             .with_grpc_web(grpc_web);
         tracing::info!(address = %bound.address(), "listening for client requests");
+
         let extra_services = grpc::reflection().map_err(|error| build_error(&error))?;
         let extra_services = extra_services.add_service(health.clone().into_server());
         let router = ApiRouter::new(
@@ -100,6 +106,7 @@ pub(super) async fn listen(
         let address = listener.edge.address.clone();
         let client = RunningListener::new(address, bound, router, edge.clone(), stop.clone());
         listeners.push(client);
+
         if let Some(address) = listener.edge.health_address {
             // Probes must not wait behind requests, or an overloaded node would be restarted.
             let bound =
@@ -110,6 +117,7 @@ pub(super) async fn listen(
             tasks.spawn_on(serving.map(drop), node.runtime());
         }
     }
+
     if let Some(address) = config.telemetry.prometheus_address {
         let bound = MetricsListener::bind(address)
             .await
@@ -119,12 +127,14 @@ pub(super) async fn listen(
             })?;
         tasks.spawn(serve_metrics(bound, Arc::clone(metrics), stop.clone()));
     }
+
     let monitor = monitor_node(Arc::clone(&services.pipeline.instance), readiness);
     let stop = stop.clone();
     tasks.spawn_on(
         stop.run_until_cancelled_owned(monitor).map(drop),
         node.runtime(),
     );
+
     Ok(listeners)
 }
 

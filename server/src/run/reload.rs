@@ -50,6 +50,7 @@ impl Reloader {
                 self.audit.reopen().await;
             }
         }
+
         for listener in &self.listeners {
             let Some(tls) = listener.tls() else { continue };
             let configured = self.config.listeners.iter();
@@ -59,6 +60,7 @@ impl Reloader {
                     ListenerTls::Files(files) => Some(files.clone()),
                     ListenerTls::Disabled => None,
                 });
+
             let address = &listener.address;
             match tls.reload(files).await {
                 Ok(()) => tracing::info!(%address, "reloaded TLS certificates"),
@@ -92,9 +94,11 @@ impl Reloader {
                 "this setting changed, but takes effect only after a restart"
             );
         }
+
         self.logs.set_level(new.log.level);
         self.state.ttl.store(Arc::new(ttl));
         self.audit.configure(new.audit.clone()).await;
+
         // Keep the old values of settings that need a restart, so that the next reload compares
         // against what is in effect.
         let old = &self.config;
@@ -103,6 +107,7 @@ impl Reloader {
         effective.audit = new.audit.clone();
         (effective.default_lease_ttl, effective.max_lease_ttl) =
             (new.default_lease_ttl, new.max_lease_ttl);
+
         for (old_listener, new) in matching_listeners(&old.listeners, &new.listeners) {
             for listener in &mut effective.listeners {
                 if listener.edge.address != old_listener.edge.address {
@@ -116,6 +121,7 @@ impl Reloader {
                 }
             }
         }
+
         for running in &mut self.listeners {
             let configured = effective.listeners.iter();
             let mut configured = configured
@@ -128,6 +134,7 @@ impl Reloader {
                 tracing::error!(%address, %error, "failed to apply the new listener limits; keeping the previous ones");
             }
         }
+
         self.config = effective;
         tracing::info!("reloaded the configuration");
     }

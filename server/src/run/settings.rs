@@ -76,12 +76,14 @@ pub(super) fn cap_connections(config: &mut Config) {
     if sum <= allowed {
         return;
     }
+
     tracing::warn!(
         wanted = sum,
         allowed,
         "open file limit is too low for max_connections, so fewer connections will be \
          accepted; raise LimitNOFILE or ulimit -n"
     );
+
     let per_listener = (allowed / configured.len().max(1)).max(1);
     for max in configured {
         *max = per_listener.min(*max);

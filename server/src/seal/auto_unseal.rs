@@ -78,12 +78,14 @@ impl Sealer {
                     if is_current || Instant::now() >= deadline {
                         return Err(message);
                     }
+
                     // The seal may have been migrated while this node was down.
                     sleep(JOIN_POLL_INTERVAL).await;
                     is_current = self.node.is_current(deadline).await;
                     continue;
                 }
             }
+
             return Ok(());
         }
     }
@@ -137,10 +139,12 @@ impl Sealer {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
+
             if std::mem::take(&mut was_unsealed) {
                 tracing::info!("this node was sealed; auto-unseal will unseal it again shortly");
                 sleep(Duration::from_millis(AUTO_UNSEAL_AFTER_SEAL_MS)).await;
             }
+
             match self.unseal_with_provider(provider).await {
                 Ok(true) => {}
                 Ok(false) => sleep(JOIN_POLL_INTERVAL).await,
@@ -167,11 +171,13 @@ impl Sealer {
         if old_kind != Some(provider.kind()) && self.seal_match()? == SealMatch::Migration {
             return Ok(false);
         }
+
         // The lock excludes a concurrent init, which briefly tells Raft that this node is unsealed.
         let mut shares = self.submitted_shares.lock().await;
         if !self.node.is_initialized() || !self.keys.is_sealed() {
             return Ok(false);
         }
+
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let _ = self.node.read(Consistency::Quorum, deadline).await;
         let Some(info) = self.seal_info()? else {
@@ -180,10 +186,12 @@ impl Sealer {
         let Some(stored) = &info.stored else {
             return Ok(false);
         };
+
         if self.seals.has_disabled_key(stored).await? {
             // This is an error, so that the caller backs off before it asks the providers again.
             return SealMatch::Migration.require_same().map(|()| false);
         }
+
         let root = decrypt_stored_key(provider, stored).await?;
         if old_kind == Some(provider.kind()) {
             tracing::warn!(
@@ -191,6 +199,7 @@ impl Sealer {
                  key; remove the disabled seal stanza"
             );
         }
+
         self.seals.set_confirmed(&info);
         *self.approval() = None;
         self.unseal_with_root_key(&root).await?;

@@ -75,6 +75,7 @@ impl ConfiguredSeals {
                 None => SealMatch::Same,
             };
         };
+
         let [enabled, disabled] = [&self.provider, &self.disabled]
             .map(|provider| provider.as_ref().map(|provider| provider.kind()));
         let kind = stored.provider.as_str();
@@ -84,6 +85,7 @@ impl ConfiguredSeals {
         if disabled == Some(kind) {
             return SealMatch::Migration;
         }
+
         SealMatch::Mismatch(match enabled {
             Some(enabled) => format!(
                 "{}; to migrate, also keep the cluster's seal stanza, with disabled = true",

@@ -156,6 +156,7 @@ impl SealJoinGate {
         let provider = self.seals.provider.as_ref();
         let provider =
             provider.ok_or_else(|| Status::internal("this node has no seal provider"))?;
+
         let mut request = {
             let mut last_request = self
                 .last_request
@@ -169,6 +170,7 @@ impl SealJoinGate {
                     .clone()
             })
         };
+
         let result = request.wait_for(Option::is_some).await;
         let result = result.ok().and_then(|result| result.clone());
         result.map_or_else(
@@ -203,9 +205,11 @@ impl JoinGate for SealJoinGate {
         if self.join_token_required {
             return Err(token_required());
         }
+
         let failed = |_| Status::internal("failed to create the join challenge");
         let keys = self.keys.get().ok_or_else(sealed_error)?;
         let expires = UnixMillis::new(now_ms.saturating_add(CHALLENGE_WINDOW_MS));
+
         let challenge = if keys.seal_info.stored.is_some() {
             if !self.seals.is_confirmed(&keys.seal_info) {
                 return Err(Status::unavailable(
@@ -213,6 +217,7 @@ impl JoinGate for SealJoinGate {
                      migration; retry later, or use a join token",
                 ));
             }
+
             let exchange_secret = self.provider_key().await?;
             let join_key = JoinKey::derive(&exchange_secret.key).map_err(failed)?;
             let wrapped_key = keys
@@ -239,6 +244,7 @@ impl JoinGate for SealJoinGate {
                 ..JoinChallenge::default()
             }
         };
+
         let mut bytes = vec![CHALLENGE_FORMAT];
         bytes.extend(challenge.encode_to_vec());
         Ok(bytes.into())

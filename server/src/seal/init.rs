@@ -120,6 +120,7 @@ impl InitPlan {
             }
             (self.shares, self.threshold, "secret_")
         };
+
         let parse_count = |field: &str, value: u32| {
             u8::try_from(value).map_err(|_| {
                 Error::invalid_argument(format!("{prefix}{field} must be at most 255"))
@@ -240,6 +241,7 @@ impl Sealer {
         guard: Option<&dyn InitGuard>,
     ) -> Result<InitKeys, Error> {
         let (shares, threshold) = plan.validate(self.seals.provider.is_some())?;
+
         let _guard = self.submitted_shares.lock().await;
         if self.share_config()?.is_some() || self.node.has_joined() {
             return Err(already_initialized());
@@ -249,8 +251,10 @@ impl Sealer {
                            it cannot initialize a cluster; initialize another node";
             return Err(Error::new(Code::FailedPrecondition, "NON_VOTER", message));
         }
+
         let has_provider = self.seals.provider.is_some();
         let validated_plan = plan.parse_pgp_keys(shares, threshold, has_provider).await?;
+
         // Call the provider before bootstrapping Raft, so that a provider failure leaves the node
         // unchanged. A node that has bootstrapped can never join another cluster.
         let root = RootKey::generate(&mut SystemRandom);
@@ -258,6 +262,7 @@ impl Sealer {
             Some(provider) => Some(encrypt_and_verify(provider.as_ref(), &root).await?),
             None => None,
         };
+
         if let Some(guard) = guard {
             guard.authorize().await?;
         }
@@ -265,6 +270,7 @@ impl Sealer {
         if self.share_config()?.is_some() {
             return Err(already_initialized());
         }
+
         match self.node.bootstrap().await {
             Err(StartError::Initialized) if self.node.has_joined() => {
                 return Err(already_initialized());
@@ -278,6 +284,7 @@ impl Sealer {
             }
         }
         fail::fail_point!("init::after_bootstrap", |_| std::process::abort());
+
         // Let Raft lead and commit briefly, by telling it that this node is unsealed. The server
         // itself stays sealed throughout.
         self.node.set_unsealed(true).await;
@@ -293,6 +300,7 @@ impl Sealer {
         .await;
         fail::fail_point!("init::after_commit", |_| std::process::abort());
         self.node.set_unsealed(false).await;
+
         if created.is_ok() {
             tracing::info!(shares, threshold, "the cluster is initialized");
         }
@@ -327,12 +335,14 @@ impl Sealer {
         let deadline = Instant::now() + ELECTION_WAIT;
         let now = UnixMillis::new(self.node.cluster_time_ms());
         let keyring = Keyring::generate(now, &mut SystemRandom);
+
         let auto_unseal = stored.map(|stored| (stored, RootKey::generate(&mut SystemRandom)));
         let key_to_split = auto_unseal.as_ref().map_or(&root, |(_, recovery)| recovery);
         let key_shares = shamir::split(key_to_split.expose(), shares, threshold, &mut SystemRandom)
             .map_err(|error| Error::internal(error.to_string()))?;
         let digests = ShareDigests::from_shares(&key_shares, &mut SystemRandom);
         let key_shares = pgp::encrypt_shares(&plan.pgp, key_shares)?;
+
         let sealed = keyring
             .seal(&root, &mut SystemRandom)
             .map_err(|error| Error::internal(error.to_string()))?;
@@ -342,6 +352,7 @@ impl Sealer {
             threshold,
             created: now,
         };
+
         let mut txn = Txn::default();
         txn.insert_plain::<SealConfigs>(&(), &config)?;
         txn.insert_plain::<ShareDigestSets>(&(), &digests)?;
@@ -355,6 +366,7 @@ impl Sealer {
             let kind = ShareKind::Recovery;
             txn.insert::<SharesBackups>(&barrier, &kind, &backup, &mut SystemRandom)?;
         }
+
         let (reads, root_token) = {
             let state = StateView(self.node.view()?);
             let view = View::new(&state, &barrier);
@@ -362,6 +374,7 @@ impl Sealer {
                 return Err(already_initialized());
             }
             view.depend_on::<SealConfigs>(&());
+
             let context = token::Context {
                 view: &view,
                 revocations: &Revocations::default(),
@@ -374,6 +387,7 @@ impl Sealer {
                 client_certificates: &[],
                 wrap_ttl: None,
             };
+
             let (created, root_token) = match initiator {
                 Initiator::Operator(id) => {
                     let plan = token::create_root(context, id, &mut SystemRandom)?;
@@ -386,12 +400,15 @@ impl Sealer {
                     (plan.txn, plan.response)
                 }
             };
+
             txn.append(created);
             (view.into_reads(), plan.encode_root_token(&root_token)?)
         };
+
         let mut txn = transaction(reads, txn, &barrier)?;
         txn.raise_cluster_version = Some(CLUSTER_VERSION);
         self.node.submit(txn, deadline).await?;
+
         Ok(InitKeys {
             shares: key_shares,
             recovery: auto_unseal.is_some(),

@@ -39,6 +39,7 @@ impl Sealer {
         if self.retry_join.is_empty() {
             return;
         }
+
         let mut last_logged: Option<(String, Instant)> = None;
         let mut last_waiting_log: Option<Instant> = None;
         while !self.node.is_initialized() {
@@ -48,10 +49,12 @@ impl Sealer {
                 sleep(RETRY_AFTER).await;
                 continue;
             };
+
             let is_rejected = error.code != Code::Unavailable;
             if is_rejected {
                 self.set_join_error(&error.message);
             }
+
             let should_log = last_logged.as_ref().is_none_or(|(message, at)| {
                 *message != error.message || at.elapsed() >= LOG_REPEAT_INTERVAL
             });
@@ -66,6 +69,7 @@ impl Sealer {
             } else {
                 tracing::debug!(reason = error.reason, "no cluster member is reachable yet");
             }
+
             // A rejection is unlikely to be resolved quickly.
             sleep(if is_rejected {
                 RETRY_AFTER_REJECTION
@@ -74,6 +78,7 @@ impl Sealer {
             })
             .await;
         }
+
         self.set_join_error("");
         tracing::info!("this node belongs to a cluster");
     }
@@ -127,6 +132,7 @@ impl Sealer {
                     continue;
                 }
             };
+
             let credential = JoinCredential::Token(token.into());
             match self
                 .node
@@ -137,6 +143,7 @@ impl Sealer {
                 Err(error) => result = Err(Error::from(&error)),
             }
         }
+
         let has_no_token = |target: &RetryJoin| target.join_token_file.is_none();
         if !self.retry_join.iter().any(has_no_token) {
             return result;
@@ -158,11 +165,13 @@ impl Sealer {
         if self.node.is_initialized() {
             return Err(Error::from(&JoinError::Initialized));
         }
+
         let challenge = self.node.fetch_challenge(&addresses).await;
         let challenge = challenge.map_err(|error| Error::from(&error))?;
         let role = role.unwrap_or_else(|| self.retry_role());
         let requirement = JoinRequirement::from_challenge(&challenge)
             .ok_or_else(|| Error::internal(UNREADABLE_CHALLENGE))?;
+
         let (shares, threshold, digests) = match (requirement, &self.seals.provider) {
             (JoinRequirement::Shares(shares, threshold, digests), None) => {
                 (shares, threshold, digests)
@@ -184,6 +193,7 @@ impl Sealer {
                 return Err(seal_mismatch(message));
             }
         };
+
         let join_target = JoinTarget {
             addresses,
             role,

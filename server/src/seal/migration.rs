@@ -116,12 +116,14 @@ impl Sealer {
         if self.seals.compare(&info) != SealMatch::Migration {
             return Ok((combined_key, None));
         }
+
         let root = match (&info.stored, &self.seals.disabled) {
             (Some(stored), Some(old)) => decrypt_stored_key(old.as_ref(), stored)
                 .await
                 .map_err(|error| with_context(self.old_seal_failure(), error))?,
             _ => combined_key,
         };
+
         let quorum = {
             let (keys, _) = self
                 .decrypt_keyring(&root)?
@@ -134,6 +136,7 @@ impl Sealer {
             }
             ShareQuorum::verify(&view, shares)?
         };
+
         // Report a broken new seal to the operator now, while the old configuration still works.
         self.new_seal().await?;
         let config = info.config;
@@ -191,6 +194,7 @@ impl Sealer {
                     backoff.next()
                 }
             };
+
             sleep(delay).await;
         }
     }

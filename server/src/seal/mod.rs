@@ -253,6 +253,7 @@ impl Sealer {
         } else {
             false
         };
+
         let info = self.seal_info()?;
         let has_data = info.is_some();
         let migration = info
@@ -266,6 +267,7 @@ impl Sealer {
                 .as_ref()
                 .map(|provider| provider.kind().to_owned()),
         };
+
         let ha = self.node.status().map(|status| {
             let leader = status.members.iter().find(|member| member.leader);
             HaStatus {
@@ -283,6 +285,7 @@ impl Sealer {
                 cluster_version: has_data.then_some(status.cluster_version),
             }
         });
+
         let id = self.node.cluster_id().map_or_else(String::new, hex::encode);
         Ok(SealStatus {
             initialized: share_config.is_some(),

@@ -61,6 +61,7 @@ impl Sealer {
     ) -> Result<VerifiedRootKey, Error> {
         let secret = shamir::combine(shares).map_err(|_| wrong_shares())?;
         let combined_key = RootKey::from_slice(secret.expose()).ok_or_else(wrong_shares)?;
+
         let mut is_current = true;
         if self.node.is_initialized() {
             // Verify against the current keyring, if a leader is reachable.
@@ -81,6 +82,7 @@ impl Sealer {
                 .await?;
             self.catch_up_after_join().await?;
         }
+
         // Catching up may have applied a seal migration.
         self.check_migrate_flag(migrate)?;
         let (root, approval) = if migrate {
@@ -90,6 +92,7 @@ impl Sealer {
         };
         self.decrypt_keyring_until_accepted(&root, |_, _| true)
             .await?;
+
         Ok(VerifiedRootKey {
             root,
             is_current,
@@ -174,6 +177,7 @@ impl Sealer {
     ) -> Result<(), Error> {
         let credential = JoinCredential::Quorum(solver);
         let deadline = Instant::now() + CLUSTER_WAIT;
+
         loop {
             match self.node.join(addresses, &credential, role).await {
                 // `retry_join` may have joined in the meantime, in the configured role.
@@ -261,6 +265,7 @@ async fn verify_on_current_state(
             sleep(LEADER_POLL_INTERVAL).await;
             continue;
         };
+
         match matches_current_key(&StateView(view), keys, root, combined_key) {
             Some(true) => return true,
             Some(false) => {
@@ -274,6 +279,7 @@ async fn verify_on_current_state(
             None => sleep(LEADER_POLL_INTERVAL).await,
         }
     }
+
     true
 }
 

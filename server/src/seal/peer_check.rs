@@ -84,6 +84,7 @@ impl UninitializedProver {
     ) -> Result<InitStatusResponse, Status> {
         let provider =
             provider.ok_or_else(|| Status::failed_precondition("it has no seal stanza"))?;
+
         // Every cause gets the same error, which reveals nothing about the ciphertext.
         let failed = || {
             Status::failed_precondition(
@@ -91,16 +92,19 @@ impl UninitializedProver {
             )
         };
         let stored = StoredRootKey::from_bytes(&request.provider_key).ok_or_else(failed)?;
+
         let mut next_decryption = self.next_decryption.lock().await;
         if let Some(at) = *next_decryption {
             sleep_until(at).await;
         }
         *next_decryption = Some(Instant::now() + DECRYPT_INTERVAL_MIN);
+
         let key = decrypt_stored_key(provider, &stored).await;
         let key = key.map_err(|error| {
             tracing::debug!("failed to decrypt a peer's challenge: {}", error.message);
             failed()
         })?;
+
         let statement = Statement {
             nonce: &request.nonce,
             caller_key,
@@ -136,6 +140,7 @@ impl Challenge<'_> {
             name: &response.name,
             founder: &response.founder,
         };
+
         let problem = match response.state() {
             InitState::Caller if peer_key == self.own_key => return Ok(()),
             InitState::Member => "belongs to a cluster",
@@ -171,6 +176,7 @@ impl Sealer {
         if peers.is_empty() {
             return Ok(());
         }
+
         let provider = self.seals.provider.as_ref();
         let provider = provider.ok_or("this node has no seal provider")?;
         let challenge = Challenge {
@@ -183,11 +189,13 @@ impl Sealer {
         let encrypted = provider.encrypt_key(&challenge.key).await;
         let encrypted = Bytes::from(encrypted.map_err(|error| error.to_string())?.to_bytes());
         let nonce = Bytes::copy_from_slice(&challenge.nonce);
+
         let addresses: Vec<String> = peers.iter().map(ToString::to_string).collect();
         let requests = addresses.iter().map(|address| {
             self.node
                 .request_init_status(address, nonce.clone(), encrypted.clone())
         });
+
         let mut reached = BTreeMap::new();
         for (address, result) in addresses.iter().zip(join_all(requests).await) {
             let (response, peer_key) = result.map_err(|status| match status.code() {
@@ -197,6 +205,7 @@ impl Sealer {
                     status.message()
                 ),
             })?;
+
             let checked = challenge.check(&response, &peer_key);
             checked.map_err(|problem| format!("peer {address} {problem}"))?;
             if let Some(other) = reached.insert(peer_key, address) {
@@ -205,6 +214,7 @@ impl Sealer {
                 ));
             }
         }
+
         Ok(())
     }
 }

@@ -69,6 +69,7 @@ impl ProviderHealth {
             self.count_failure(operation);
             failing.insert(operation, previous.saturating_add(1));
         }
+
         let operations: Vec<_> = failing
             .iter()
             .filter(|(_, count)| **count >= FAILURES_BEFORE_PROBLEM)
@@ -77,6 +78,7 @@ impl ProviderHealth {
         if operations.is_empty() {
             return self.problems.clear(PROBLEM);
         }
+
         let text = format!(
             "Calls to the seal provider keep failing ({}). A sealed or restarted node may stay \
              sealed until this is fixed. See the log for the cause.",

@@ -92,6 +92,7 @@ impl Sealer {
                 "the cluster is sealed with key shares; submit them without -recover",
             ));
         }
+
         if self.has_recovery_unseal()? {
             Ok(())
         } else {
@@ -102,16 +103,19 @@ impl Sealer {
     async fn migrate_without_old_seal(&self, shares: &[Share]) -> Result<(), Error> {
         let secret = shamir::combine(shares).map_err(|_| wrong_shares())?;
         let recovery_key = RootKey::from_slice(secret.expose()).ok_or_else(wrong_shares)?;
+
         // Wrong shares must not cause a request to the provider, or an election.
         self.recover_keys(&recovery_key)?;
         self.check_seal_is_new().await?;
         let seal = self.new_seal().await?;
+
         // Mark the node as unsealed only in Raft, so that it can become the leader.
         self.node.set_unsealed(true).await;
         let committed = self.commit_recovery(&recovery_key, shares, &seal).await;
         self.node.set_unsealed(false).await;
         committed?;
         tracing::warn!("seal migration complete; a quorum of recovery keys replaced the old seal");
+
         *self.approval() = None;
         let root = match &seal {
             NewSeal::Shamir => &recovery_key,
@@ -171,6 +175,7 @@ impl Sealer {
             sleep(ELECTION_POLL_INTERVAL).await;
         }
         fail::fail_point!("seal_recovery::elected", |_| std::process::abort());
+
         let txn = {
             // The leader has applied the whole log, which may have replaced the shares or disabled
             // recovery unseal, so verify them again.
@@ -182,6 +187,7 @@ impl Sealer {
             let txn = migrate(&view, &quorum, seal, now, &mut SystemRandom)?;
             transaction(view.into_reads(), txn, &keys.barrier)?
         };
+
         fail::fail_point!("seal_recovery::before_commit", |_| std::process::abort());
         let deadline = Instant::now() + COMMIT_TIMEOUT;
         self.node.submit(txn, deadline).await?;

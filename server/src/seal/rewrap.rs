@@ -48,11 +48,13 @@ impl Sealer {
             let mut failures = 0_u32;
             let mut check_at = Instant::now();
             let mut decrypt_at = Instant::now();
+
             while is_active() {
                 if Instant::now() < check_at {
                     sleep(POLL_INTERVAL).await;
                     continue;
                 }
+
                 let decrypt = Instant::now() >= decrypt_at;
                 let delay = match self.check_stored_key(provider, decrypt).await {
                     Ok(()) => {
@@ -73,6 +75,7 @@ impl Sealer {
                 };
                 check_at = Instant::now() + delay;
             }
+
             problems.clear(PROBLEM);
             sleep(POLL_INTERVAL).await;
         }
@@ -88,24 +91,28 @@ impl Sealer {
         let Some((root, stored)) = self.root_key()? else {
             return Ok(());
         };
+
         // Read the cluster's seal after the stored key, so that a migration between the two reads
         // is noticed.
         let info = self.seal_info()?.ok_or_else(Error::not_initialized)?;
         if self.seals.compare(&info) != SealMatch::Same {
             return Ok(());
         }
+
         self.seals.confirm(&info).await?;
         let is_outdated = provider.is_outdated(&stored).await;
         if is_outdated.map_err(provider_failed)? {
             let rewrapped = encrypt_and_verify(provider, &root).await?;
             return self.replace_stored_key(&stored, &rewrapped).await;
         }
+
         // A key that fails to decrypt is not replaced: this node may be the misconfigured one, and
         // the other nodes could not decrypt a root key that its provider has wrapped.
         if decrypt && decrypt_stored_key(provider, &stored).await? != root {
             let message = "the provider decrypts the stored root key to a different key";
             return Err(Error::new(Code::Unavailable, "SEAL_PROVIDER", message));
         }
+
         Ok(())
     }
 
@@ -134,12 +141,15 @@ impl Sealer {
                 let message = "the stored root key changed while it was being rewrapped";
                 return Err(Error::new(Code::Aborted, "CONFLICT", message));
             }
+
             let mut txn = Txn::default();
             txn.insert_plain::<StoredRootKeys>(&(), new)?;
             transaction(view.into_reads(), txn, &keys.barrier)?
         };
+
         let deadline = Instant::now() + COMMIT_TIMEOUT;
         self.node.submit(txn, deadline).await?;
+
         // The documentation tells operators to wait for this line.
         tracing::info!(
             key_id = new.key_id,

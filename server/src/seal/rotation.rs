@@ -22,6 +22,7 @@ pub fn start(state: State, problems: Arc<Problems>, deactivated: CancellationTok
     tokio::spawn(deactivated.run_until_cancelled_owned(async move {
         // Clear the problem on exit, because the next active node takes over.
         let _guard = ClearProblemOnDrop(&problems);
+
         let mut failures = 0;
         loop {
             match rotate_if_due(&state).await {
@@ -48,6 +49,7 @@ pub fn start(state: State, problems: Arc<Problems>, deactivated: CancellationTok
                     }
                 }
             }
+
             sleep(Duration::from_millis(ROTATION_CHECK_MS)).await;
         }
     }));

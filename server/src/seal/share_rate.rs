@@ -125,6 +125,7 @@ impl BucketSet {
             addresses,
             overflow,
         } = &mut *buckets;
+
         let is_known = address.is_some_and(|address| addresses.contains_key(&address));
         if !is_known && addresses.len() >= SHARE_ADDRESSES_MAX {
             // A full bucket is the same as a new one, so it can be dropped.
@@ -133,18 +134,21 @@ impl BucketSet {
                 bucket.tokens < bucket.capacity
             });
         }
+
         let client = match address {
             Some(address) if is_known || addresses.len() < SHARE_ADDRESSES_MAX => addresses
                 .entry(address)
                 .or_insert_with(|| Bucket::for_address(now)),
             _ => overflow,
         };
+
         client.refill(now);
         node.refill(now);
         let wait = client.time_until_token().max(node.time_until_token());
         if wait > Duration::ZERO {
             return Err(wait);
         }
+
         client.tokens -= 1.0;
         node.tokens -= 1.0;
         Ok(())

@@ -33,6 +33,7 @@ impl Sealer {
             let reason = "RECOVERY_UNSEAL_DISABLED";
             return Err(Error::new(Code::FailedPrecondition, reason, message));
         }
+
         let wrapped = match self.check_snapshot_seal_type(snapshot) {
             Ok(()) => self.wrapped_key_for_snapshot(snapshot).await,
             Err(error) => Err(error),
@@ -83,9 +84,11 @@ impl Sealer {
         let (Some(provider), Some(stored)) = (self.seals.provider.as_deref(), stored) else {
             return Ok(None);
         };
+
         let keys = self.keys.get().ok_or_else(Error::sealed)?;
         self.seals.confirm(&keys.seal_info).await?;
         let known_root = follow(snapshot, &keys.barrier).ok().map(|keys| keys.root);
+
         // If the snapshot has the current root key, reuse the current wrapped key, so that the
         // restore does not depend on the provider being reachable.
         if let Some((root, current)) = self.root_key()?
@@ -93,6 +96,7 @@ impl Sealer {
         {
             return Ok((current != stored).then_some(current));
         }
+
         let error = match (
             check_decrypts(provider, &stored, snapshot).await,
             known_root,
@@ -114,11 +118,13 @@ impl Sealer {
                 Err(error) => error,
             },
         };
+
         // If the provider also fails to decrypt this cluster's own root key, the provider is down
         // and the snapshot may be fine, so report that failure instead.
         if let Some((_, current)) = self.root_key()? {
             decrypt_stored_key(provider, &current).await?;
         }
+
         let kind = provider.kind();
         let error = rejected(format!(
             "this cluster's seal {kind:?} cannot decrypt the root key of the snapshot, which also \

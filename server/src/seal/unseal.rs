@@ -126,10 +126,12 @@ impl Sealer {
         } else if migrate {
             self.check_migrate_flag_when_unsealed()?;
         }
+
         // With auto-unseal, shares are recovery shares and unseal only for a migration.
         if !self.accepts_shares(migrate) {
             return self.status();
         }
+
         self.explain_rejection(async {
             match self.collect_share(share, source).await? {
                 Some((shares, validity)) => {
@@ -181,10 +183,12 @@ impl Sealer {
             })?;
         }
         let validity = self.check_share(&share).await?;
+
         let mut attempt = self.submitted_shares.lock().await;
         if !self.keys.is_sealed() {
             return Ok(None);
         }
+
         // The threshold may have changed while this request waited for the lock.
         let threshold = self.threshold()?;
         attempt.retain_valid(|submitted| self.knows_share(submitted));

@@ -80,10 +80,12 @@ impl Configurator {
             "its self-initialization is incomplete, but this node has no self_init stanza"
                 .to_owned()
         })?;
+
         let api = LocalApi::new(Arc::clone(&self.services), root);
         Runner::new(&api, &marker, started)
             .run(&config.initialize)
             .await?;
+
         fail::fail_point!("self_init::before_apply", |_| std::process::abort());
         if let Some(files) = &config.files {
             let applier = self.applier.as_ref();
@@ -101,6 +103,7 @@ impl Configurator {
                     Obstacle::with_detail(summary, &detail)
                 })?;
         }
+
         if let Some(claim) = &self.claim {
             let recorded = recording::record(claim, state).await;
             // Without shares, nothing depends on the claim, and `record_claim` reports a failure.
@@ -108,6 +111,7 @@ impl Configurator {
                 return Err("the recovery shares cannot be read".to_owned().into());
             }
         }
+
         let methods = api.send("GET", "/v1/sys/auth", b"").await?;
         let methods: Value = serde_json::from_slice(&methods.body).unwrap_or_default();
         if methods["data"]
@@ -116,6 +120,7 @@ impl Configurator {
         {
             tracing::warn!("the configuration enables no auth method, so nobody can log in");
         }
+
         fail::fail_point!("self_init::before_revoke", |_| std::process::abort());
         let revoked = api.send("POST", "/v1/auth/token/revoke-self", b"").await?;
         fail::fail_point!("self_init::after_revoke", |_| std::process::abort());
@@ -123,6 +128,7 @@ impl Configurator {
             let summary = "the root token cannot be revoked".to_owned();
             return Err(Obstacle::with_detail(summary, &revoked.errors()));
         }
+
         tracing::info!("self-initialization is complete, and the root token is revoked");
         Ok(())
     }

@@ -44,6 +44,7 @@ pub(super) fn read(source: &Source, started: &[SelfInitRequest]) -> Result<Value
             let result = earlier.and_then(|earlier| earlier.result.as_ref());
             let result = result.and_then(|json| serde_json::from_slice(json.expose()).ok());
             let result: Value = result.unwrap_or_default();
+
             let selected = selector.iter().try_fold(&result, |value, step| match step {
                 Value::String(key) => value.get(key),
                 index => value.get(usize::try_from(index.as_u64()?).ok()?),
@@ -91,6 +92,7 @@ pub(super) fn convert(value: Value, eval_type: EvalType) -> Result<Value, String
         (EvalType::Strings, value @ Value::String(_)) => Some(vec![value].into()),
         _ => None,
     };
+
     let expected = match eval_type {
         EvalType::String | EvalType::Any => "a string",
         EvalType::Integer => "an integer",

@@ -70,6 +70,7 @@ impl Founding {
         if self.name != founder && !self.has_cluster() {
             sleep(FOUNDER_WAIT).await;
         }
+
         while !self.has_cluster() {
             let result = if self.name == founder {
                 self.found_cluster().await
@@ -168,6 +169,7 @@ impl Guard<'_> {
     async fn read_claim(&self) -> Result<(StoredClaim, Claim), String> {
         let Self(founding, state) = self;
         let stored = founding.claim.read().await?;
+
         let founder_key = {
             // A manual initialization could otherwise create another key at the same time.
             static CREATING: std::sync::Mutex<()> = std::sync::Mutex::new(());
@@ -179,6 +181,7 @@ impl Guard<'_> {
             let created = created.await.map_err(|error| error.to_string())?;
             created.map_err(|error| format!("failed to store the founder key: {error}"))?
         };
+
         let cluster_id = founding.node.cluster_id();
         let own = Claim {
             state: *state,
@@ -192,6 +195,7 @@ impl Guard<'_> {
                 .flat_map(|claim| claim.recovery_keys.clone())
                 .collect(),
         };
+
         let is_allowed = *state == ClaimState::InitializingManually && stored.allows_manual_init;
         match may_take(stored.claim.as_ref(), &own) {
             Err(why) if !is_allowed => Err(format!(

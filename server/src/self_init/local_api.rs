@@ -87,6 +87,7 @@ impl LocalApi {
         let mut token = token.map_err(|_| "the token is not a valid header value")?;
         token.set_sensitive(true);
         headers.insert("x-vault-token", token);
+
         let yes = HeaderValue::from_static("true");
         headers.insert("x-vault-no-request-forwarding", yes);
         let content_type = match method {
@@ -94,6 +95,7 @@ impl LocalApi {
             _ => "application/json",
         };
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+
         let body = Bytes::from_owner(Zeroizing::new(body.to_vec()));
         let mut request = Request::builder()
             .method(method)
@@ -104,9 +106,11 @@ impl LocalApi {
             .body(Body::new(Full::new(body)))
             .map_err(|error| format!("invalid request: {error}"))?;
         *request.headers_mut() = headers;
+
         // As for a client that disconnects, a request that has started runs to its end.
         let response = tokio::spawn(self.router.clone().call(request)).await;
         let Ok(response) = response.map_err(|_| "the request was interrupted")?;
+
         let status = response.status().as_u16();
         let body = response.into_body().collect().await;
         let body = body.map_err(|status| status.message().to_owned())?;

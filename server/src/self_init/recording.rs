@@ -45,6 +45,7 @@ pub async fn record_claim(location: ClaimLocation, state: State, problems: Arc<P
     while !is_initialized(&state) {
         sleep(POLL_INTERVAL).await;
     }
+
     let local_shares = || recovery_shares(&state, &state.try_pin_local()?.0);
     loop {
         let mut retries = Retries::new(&problems, FAILING, "failed to record this cluster");
@@ -55,6 +56,7 @@ pub async fn record_claim(location: ClaimLocation, state: State, problems: Arc<P
             }
         };
         drop(retries);
+
         let next = Instant::now() + REFRESH_INTERVAL;
         sleep(POLL_INTERVAL).await;
         while Instant::now() < next && local_shares().is_none_or(|now| Some(now) == recorded) {
@@ -98,6 +100,7 @@ pub(super) async fn record(
             return Ok(shares);
         }
     }
+
     Err(format!("the claim in {location} keeps changing"))
 }
 

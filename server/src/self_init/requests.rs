@@ -36,6 +36,7 @@ pub(super) fn validate(stanzas: &[InitializeStanza], allows_audit: bool) -> Resu
                         return Ok(());
                     }
                 }
+
                 let sources = request.sources();
                 if !sources.iter().any(is_later) {
                     return Prepared::new(request, &[])?.check_endpoint(allows_audit);
@@ -45,9 +46,11 @@ pub(super) fn validate(stanzas: &[InitializeStanza], allows_audit: bool) -> Resu
                 }
                 Ok(())
             };
+
             validate_request().map_err(|detail| obstacle(&request.name, "is invalid", &detail))?;
         }
     }
+
     Ok(())
 }
 
@@ -101,6 +104,7 @@ impl Prepared {
                 return Err(format!("operation: must be {expected}"));
             }
         };
+
         let path = typed("path", &request.path, EvalType::String, started)?;
         let path = path.as_str().unwrap_or_default().trim_start_matches('/');
         if path.is_empty() {
@@ -109,6 +113,7 @@ impl Prepared {
         let encode = |segment| utf8_percent_encode(segment, NON_ALPHANUMERIC).to_string();
         let segments: Vec<_> = path.split('/').map(encode).collect();
         let mut target = format!("/v1/{}", segments.join("/"));
+
         let data = typed("data", &request.data, EvalType::Map, started)?;
         let mut body = Zeroizing::new(match &data {
             Value::Null => String::new(),
@@ -118,6 +123,7 @@ impl Prepared {
             target += &generic::to_query(body.as_bytes()).map_err(|error| error.message)?;
             body.clear();
         }
+
         let token = typed("token", &request.token, EvalType::String, started)?;
         let mut headers = headers(typed("headers", &request.headers, EvalType::Map, started)?)?;
         if !matches!(method, "GET" | "LIST" | "SCAN") {
@@ -127,6 +133,7 @@ impl Prepared {
             let id = HeaderValue::from_str(&id[..32]).map_err(|error| error.to_string())?;
             headers.insert("x-tenure-request-id", id);
         }
+
         Ok(Self {
             method,
             operation: route_operation,
@@ -228,12 +235,14 @@ impl<'a> Runner<'a> {
             Some(Some(_)) => return Ok(()),
             earlier => earlier.is_some(),
         };
+
         let invalid = |detail: String| obstacle(name, "is invalid", &detail);
         for when in [&stanza.when, &request.when] {
             if !flag("when", when, &self.started).map_err(invalid)? {
                 return Ok(());
             }
         }
+
         let prepared = Prepared::new(request, &self.started).map_err(invalid)?;
         if prepared.enables_audit_device() {
             tracing::warn!(
@@ -241,10 +250,12 @@ impl<'a> Runner<'a> {
                  stops; use an audit stanza instead"
             );
         }
+
         self.record(name, None).await?;
         fail::fail_point!("self_init::before_request", |_| std::process::abort());
         let response = prepared.send(self.api).await.map_err(invalid)?;
         fail::fail_point!("self_init::after_request", |_| std::process::abort());
+
         let status = response.status;
         let errors = response.errors();
         let mut result = json!({ "request": prepared.fields });
@@ -275,6 +286,7 @@ impl<'a> Runner<'a> {
                 return Err(obstacle(name, &outcome, &errors));
             }
         }
+
         let result = is_referenced.then(|| result.to_string().into_bytes());
         self.record(name, Some(Secret::new(result.unwrap_or_default())))
             .await
@@ -287,6 +299,7 @@ impl<'a> Runner<'a> {
             let Obstacle { summary, detail } = obstacle(name, "returned a warning", warning);
             tracing::warn!("{summary}: {}", detail.unwrap_or_default());
         }
+
         let mut token = response["auth"].clone();
         if let Some(accessor) = response["wrap_info"]["wrapped_accessor"].as_str() {
             let body = json!({ "accessor": accessor }).to_string();
@@ -306,6 +319,7 @@ impl<'a> Runner<'a> {
             };
             token = found["data"].clone();
         }
+
         if token["orphan"] == true
             && [&token["token_policies"], &token["policies"]].contains(&&json!(["root"]))
         {

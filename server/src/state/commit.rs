@@ -24,6 +24,7 @@ impl State {
         let mut needs_quorum_read = false;
         let mut on_latest_state = false;
         let mut overload_backoff = Backoff::default();
+
         // The loop ends by the deadline, because `pin` checks it.
         loop {
             let (prepared, basis) = {
@@ -35,6 +36,7 @@ impl State {
                 let keys = self.keys.get().ok_or_else(Error::sealed)?;
                 let view = View::new(&pinned.state, &keys.barrier);
                 let outcome = plan(&pinned, &view, &keys);
+
                 let reads = view.into_reads();
                 let basis = pinned.state.0.basis();
                 let prepared = match outcome {
@@ -46,11 +48,13 @@ impl State {
                 };
                 (prepared, basis)
             };
+
             let Some(prepared) = prepared else {
                 submitter.discard(basis).await;
                 (needs_quorum_read, on_latest_state) = (true, false);
                 continue;
             };
+
             match submitter.submit(prepared).await {
                 Ok(_) => return Ok(true),
                 Err(SubmitError::Conflict) => on_latest_state = true,

@@ -122,6 +122,7 @@ impl Unsealed {
             .seal_info
             .with_changes(written)
             .map_err(SealError::from)?;
+
         let root = written.get(&key_of::<RootKeys>(&()));
         if root
             .map_err(ReadError::from)
@@ -137,12 +138,14 @@ impl Unsealed {
                 seal_info,
             });
         }
+
         let sealed = read_plain::<Keyrings>(written, &()).map_err(SealError::from)?;
         if let (Some(root), Some(sealed)) = (expected_root, sealed)
             && let Ok(keyring) = Keyring::open(root, &sealed)
         {
             return Self::new(root, &keyring, seal_info);
         }
+
         let keys = follow(written, &self.barrier)?;
         Self::new(&keys.root, &keys.keyring, seal_info)
     }

@@ -189,6 +189,7 @@ impl State {
                 }
             };
         }
+
         // Once a quorum has confirmed this node's state, every later state includes the same
         // acknowledged writes. A retry therefore needs no second confirmation.
         loop {

@@ -90,6 +90,7 @@ impl ApplyObserver for StateObserver {
         let barrier = keys.as_ref().map(|keys| &*keys.barrier);
         self.watches
             .applied(applied.changes, applied.revision, barrier);
+
         let earliest = applied.changes.iter().filter_map(|change| match change {
             Change::Put { key, .. } => TimeIndex::time_of(key),
             _ => None,
@@ -97,6 +98,7 @@ impl ApplyObserver for StateObserver {
         if let Some(earliest) = earliest.min() {
             self.wakeup.expiry_written(earliest, applied.revision);
         }
+
         let has_cleanup_task = applied.changes.iter().any(|change| match change {
             Change::Put { key, .. } => CleanupQueue::owns_key(key),
             _ => false,
@@ -104,6 +106,7 @@ impl ApplyObserver for StateObserver {
         if has_cleanup_task {
             self.wakeup.cleanup_queued(applied.revision);
         }
+
         let has_queued_revocation = applied.changes.iter().any(|change| match change {
             Change::Put { key, .. } => CredentialQueue::awaits_revocation(key),
             _ => false,
@@ -133,6 +136,7 @@ impl ApplyObserver for StateObserver {
                     access_revisions: AccessRevisions::new(state.0.revision()),
                 })
             });
+
         match loaded {
             Ok(derived) => Some(Arc::new(derived)),
             Err(error) => {

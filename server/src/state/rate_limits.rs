@@ -172,6 +172,7 @@ impl RateLimiter {
         // Load these before reading the state, so that the next request sees any change in between.
         let epoch = self.epoch.load(Ordering::Acquire);
         let changed = self.changed_revision.load(Ordering::Acquire);
+
         let cached = keys.rates.0.load_full();
         let is_current =
             |limits: &Arc<CompiledLimits>| limits.epoch == epoch && limits.revision >= changed;
@@ -179,6 +180,7 @@ impl RateLimiter {
             Some(limits) if is_current(&limits) => return Ok(limits),
             outdated => outdated,
         };
+
         let compile = || -> Result<_, Error> {
             let state = StateView(node.view()?);
             let view = View::new(&state, &keys.barrier);

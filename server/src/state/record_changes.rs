@@ -99,6 +99,7 @@ impl RecordChanges {
             if CountedKind::from_key(key).is_none() {
                 continue;
             }
+
             if queue.writes.len() >= RECORD_CHANGES_MAX {
                 queue.drop_up_to(revision);
             }

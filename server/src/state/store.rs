@@ -122,6 +122,7 @@ pub fn transaction(
         Urgency::Revocation => Lane::Revocation,
     };
     planned.seal_events(barrier, &mut SystemRandom)?;
+
     let mut ops = Vec::new();
     let mut at_revision = Vec::new();
     for op in planned.into_ops() {
@@ -142,6 +143,7 @@ pub fn transaction(
             Op::DeleteRange(start, end) => ops.push(txn::Op::DeleteRange(start, end)),
         }
     }
+
     Ok(txn::Txn {
         read_revision: reads.revision,
         reads: ReadSet {

@@ -124,6 +124,7 @@ impl<'a> Submitter<'a> {
         if self.turn.is_none() {
             pause_point("uncommitted rows taken").await;
         }
+
         let mut pinned = self.state.pin_local(self.deadline).await?;
         if let Some(uncommitted) = uncommitted {
             pinned.state = StateView(pinned.state.0.with(uncommitted));
@@ -167,6 +168,7 @@ impl<'a> Submitter<'a> {
             basis,
             visibility,
         } = prepared;
+
         // Requests that are queued for a row arrived earlier, so do not overtake them.
         let written = txn.ops.iter().filter_map(|op| match op {
             Op::Put { key, .. } | Op::Delete(key) => Some(key),
@@ -179,10 +181,12 @@ impl<'a> Submitter<'a> {
             conflict_counter().inc();
             return Err(SubmitError::Conflict);
         }
+
         if basis.is_none() {
             self.writer = self.state.node.writer();
         }
         let writer = self.writer.as_ref().ok_or(SubmitError::NotActive)?;
+
         let conflict = match writer.sequence(txn, basis, visibility, self.deadline).await {
             Ok(sequenced) => {
                 self.turn = None;
@@ -195,10 +199,12 @@ impl<'a> Submitter<'a> {
                 return Err(rejection.into());
             }
         };
+
         reached("transaction conflicted");
         conflict_counter().inc();
         self.contended = conflict.key;
         self.must_be_applied = conflict.newest_hidden;
+
         // A request keeps its turn for the first retries, even if the conflict is on another row.
         if self.backoff.will_wait() {
             self.turn = None;

@@ -88,11 +88,13 @@ impl ActiveNodeWait<'_> {
                 until
             }
         };
+
         let next = now + self.pause;
         if next >= until {
             sleep_until(until.min(next)).await;
             return false;
         }
+
         self.pause = (self.pause * 2).min(PAUSE_MAX);
         self.leadership.mark_unchanged();
         // The sender is gone if the node is shutting down. Fall back to sleeping.

@@ -106,6 +106,7 @@ impl WatchIndex {
         let mut index = self.lock();
         index.last_id += 1;
         let id = index.last_id;
+
         let triggers = topics.into_iter().flat_map(|topic| {
             let table = match topic {
                 Topic::Secrets { .. } | Topic::AnySecret => SecretEvents::ID,
@@ -120,11 +121,13 @@ impl WatchIndex {
         if index.recent.is_none() && index.is_watched(Events::ID) {
             index.recent = Some(RecentEvents::after(index.revision));
         }
+
         let mut stream = IndexedStream::default();
         stream.add_events(0, index.revision);
         stream.request_recheck();
         let notify = Arc::clone(&stream.notify);
         index.streams.insert(id, stream);
+
         Subscription {
             index: Arc::clone(self),
             id,
@@ -162,6 +165,7 @@ impl WatchIndex {
         if index.streams.is_empty() {
             return;
         }
+
         for change in changes {
             match change {
                 Change::Put {
@@ -379,6 +383,7 @@ impl Subscription {
                 .extend(rows.iter().map(|row| (*row, self.id)));
             self.rows = rows;
         }
+
         let applied_revision = index.revision;
         let Some(stream) = index.streams.get_mut(&self.id) else {
             return;
@@ -388,6 +393,7 @@ impl Subscription {
         if has_other_rows {
             stream.changed_revision = applied_revision;
         }
+
         stream.earliest_recheck_ms = now.get().saturating_add(STREAM_RECHECK_MS_MIN);
         let recheck_at_ms = if stream.changed_revision > reads.revision {
             stream.earliest_recheck_ms

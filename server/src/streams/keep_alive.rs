@@ -51,9 +51,11 @@ impl Streams {
         let context = Context::from_request(&request, CallOptions::default())?;
         let owner = pipeline.recheck(&context, &(), StreamOwner::new);
         let owner = owner.await?;
+
         let metrics = Arc::clone(&pipeline.instance.metrics.edge);
         let slot = self.slots.keep_alive(&owner);
         let slot = slot.inspect_err(|_| metrics.shed(ShedReason::Streams))?;
+
         let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
         let (metadata, extensions, inbound) = request.into_parts();
         let task = KeepAliveTask {
@@ -63,6 +65,7 @@ impl Streams {
             metadata,
             extensions,
         };
+
         tokio::spawn(async move {
             let result = tokio::select! {
                 biased;
@@ -75,6 +78,7 @@ impl Streams {
             drop(slot);
             sender.finish(result);
         });
+
         Ok(stream)
     }
 }
@@ -110,11 +114,13 @@ impl KeepAliveTask {
                     message => message,
                 },
             };
+
             self.streams.check_serving(&self.pipeline)?;
             let Some(message) = message else {
                 Box::pin(self.recheck(&mut subscription)).await?;
                 continue;
             };
+
             let response = Box::pin(self.renew(message)).await?;
             slot.record_renewal();
             if !Box::pin(sender.send(response)).await? {

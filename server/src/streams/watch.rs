@@ -51,9 +51,11 @@ impl Streams {
         let context = Arc::new(Context::from_request(&request, CallOptions::default())?);
         let watch_request = request.get_ref().clone();
         let budget = request.extensions().get().cloned();
+
         let call = request.map(|call| -> Box<dyn AnyCall> { Box::new(call) });
         let opened = pipeline.call(call, CallOptions::default()).await?;
         let opened: v1::WatchResponse = opened.into_inner().into_message()?;
+
         let watch_context = Arc::clone(&context);
         let started = self.start_watch(
             pipeline,
@@ -89,6 +91,7 @@ impl Streams {
         let tokens = Zeroizing::new(std::mem::take(&mut request.tokens));
         let tokens = tokens.iter().map(|token| TokenId::parse(token).ok());
         let tokens: Vec<Option<TokenId>> = tokens.collect();
+
         let parameters = CallParameters::for_stream(&request);
         let open = |scope: &Scope<'_>| {
             let permit = authorize(scope.context, scope.caller, action.clone())?;
@@ -101,6 +104,7 @@ impl Streams {
                     Ok(permit.action().required_access()),
                 );
             }
+
             // Count the watch against the stream limits (take its slot) before looking up the
             // tokens, because those limits also bound the number of lookups.
             let slot = self.slots.watch(&StreamOwner::new(scope)?, tokens.len());
@@ -115,6 +119,7 @@ impl Streams {
         };
         let opened = pipeline.recheck(&context, &parameters, open);
         let (event_filter, named_tokens, slot) = opened.await?;
+
         let (sender, stream) = StreamSender::new(budget)?;
         let topics = match &named_tokens {
             Some(named_tokens) => named_tokens.topics(),
@@ -123,6 +128,7 @@ impl Streams {
         let subscription = self
             .watch_index
             .subscribe(topics.into_iter().map(Topic::Leases));
+
         let mut task = WatchTask {
             watch: Watch {
                 streams: self.clone(),
@@ -136,6 +142,7 @@ impl Streams {
             subscription,
             cursor: Cursor::after(after),
         };
+
         let stop = self.stop.clone();
         tokio::spawn(async move {
             let result = tokio::select! {
@@ -145,6 +152,7 @@ impl Streams {
                 result = task.serve(&sender) => result,
             };
             let result = result.map_err(Status::from);
+
             let watch = &task.watch;
             // Audit the close under the same request ID as the open.
             let pipeline = &watch.pipeline;
@@ -153,6 +161,7 @@ impl Streams {
             drop(slot);
             sender.finish(result);
         });
+
         Ok(stream)
     }
 }
@@ -186,6 +195,7 @@ impl WatchTask {
         loop {
             let wakeup = self.subscription.take();
             self.cursor.advance(&wakeup);
+
             let has_backlog = self.cursor.has_backlog();
             let mut events = Vec::new();
             if has_backlog || wakeup.must_recheck {
@@ -194,12 +204,14 @@ impl WatchTask {
                 // receives none that it is no longer authorized to see.
                 Box::pin(sender.wait_for_capacity()).await?;
             }
+
             if wakeup.must_recheck {
                 Box::pin(self.recheck()).await?;
             }
             if has_backlog {
                 events = Box::pin(self.read_events()).await?;
             }
+
             let has_notices = self
                 .named_tokens
                 .as_ref()
@@ -208,6 +220,7 @@ impl WatchTask {
                 Box::pin(self.send(sender, events)).await?;
                 progress_at = Instant::now() + PROGRESS_INTERVAL;
             }
+
             self.watch.streams.check_serving(&self.watch.pipeline)?;
             if self.cursor.has_backlog() {
                 tokio::task::yield_now().await;
@@ -251,6 +264,7 @@ impl WatchTask {
             let now = scope.context.now;
             let mut expires = scope.caller.entry().authorized_until(scope.context)?;
             let mut reads = view.reads();
+
             if let Some(named_tokens) = &mut self.named_tokens {
                 named_tokens.begin(is_confirmed);
                 let first_expiry =
@@ -266,9 +280,11 @@ impl WatchTask {
                 };
                 expires = earliest(expires, next_check);
             }
+
             self.subscription.authorized(&reads, now, expires);
             Ok(())
         };
+
         watch
             .pipeline
             .recheck_locally(&watch.context, &parameters, check)
@@ -281,15 +297,18 @@ impl WatchTask {
         let watch = &self.watch;
         let range = (self.cursor.delivered_to, self.cursor.read_to);
         let parameters = CallParameters::for_stream(&watch.request);
+
         let read = |scope: &Scope<'_>, is_confirmed| {
             watch.authorize(scope)?;
             if let Some(named_tokens) = &mut self.named_tokens {
                 named_tokens.begin(is_confirmed);
             }
+
             let (revisions, to) = match self.subscription.lease_events(scope.context.view, range)? {
                 EventPage::Events(revisions, to) => (revisions, to),
                 EventPage::Compacted { oldest } => return Err(Error::compacted(oldest)),
             };
+
             let mut visible = Vec::new();
             let mut bytes = 0;
             for RevisionEvents { revision, events } in revisions {
@@ -308,8 +327,10 @@ impl WatchTask {
                     return Ok((visible, revision));
                 }
             }
+
             Ok((visible, to))
         };
+
         let (events, to) = watch
             .pipeline
             .recheck_locally(&watch.context, &parameters, read)

@@ -48,6 +48,7 @@ impl NodeMetrics {
             expiration: ExpirationMetrics::default(),
             forwarded: Family::default(),
         };
+
         metrics.edge.register(|registry| {
             registry.register(
                 "requests_forwarded",
@@ -64,9 +65,11 @@ impl NodeMetrics {
                 "Transactions that were planned again because of a concurrent write",
                 conflict_counter().clone(),
             );
+
             metrics.store.register(registry);
             metrics.expiration.register(registry);
         });
+
         metrics
     }
 

@@ -48,6 +48,7 @@ impl ProposedMetrics {
         ] {
             registry.register(name, help, counter.clone());
         }
+
         registry.register_with_unit(
             "raft_proposed",
             "Size of the keys and values in the proposed transactions",

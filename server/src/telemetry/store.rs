@@ -53,6 +53,7 @@ impl StoreMetrics {
             "ID of the leader, or 0 if none is known",
             leader,
         );
+
         registry.register(
             "active",
             "1 while this node is the active node",
@@ -68,6 +69,7 @@ impl StoreMetrics {
             "1 while this node is in contact with a leader that has a quorum",
             self.quorum.clone(),
         );
+
         let applied = self.applied_index.clone();
         registry.register(
             "raft_applied_index",
@@ -79,6 +81,7 @@ impl StoreMetrics {
             "Revision of the last transaction",
             self.revision.clone(),
         );
+
         let bytes = self.log_bytes.clone();
         let voters = self.voters.clone();
         registry.register_with_unit(
@@ -93,9 +96,11 @@ impl StoreMetrics {
             "1 while the expiration manager is held after a restore",
             self.expiration_held.clone(),
         );
+
         self.proposed.register(registry);
         let rows_read = self.rows_read.clone();
         registry.register("state_rows_read", "Rows read from the state", rows_read);
+
         let unit = Unit::Other("milliseconds".into());
         let skew = self.clock_skew_ms.clone();
         registry.register_with_unit(

@@ -47,14 +47,17 @@ fn count_entries(
             "failed to decode the request message",
         )
     };
+
     if depth > DEPTH_MAX {
         return Err(malformed());
     }
+
     while !message.is_empty() {
         let (number, value) = next_field(&mut message).ok_or_else(malformed)?;
         let Some(field) = descriptor.get_field(number) else {
             continue;
         };
+
         let kind = field.kind();
         if field.is_list() || field.is_map() {
             *entries += match kind {
@@ -70,10 +73,12 @@ fn count_entries(
                 field.name()
             )));
         }
+
         if let Kind::Message(nested) = kind {
             count_entries(&nested, value, depth + 1, entries)?;
         }
     }
+
     Ok(())
 }
 

@@ -74,16 +74,19 @@ pub(super) fn response<M: Message + 'static>(
             Some(Err(status)) => status,
             None => Status::ok(""),
         };
+
         let mut trailers = HeaderMap::new();
         let added = status.add_header(&mut trailers);
         Some((added.map(|()| Frame::trailers(trailers)), None))
     });
+
     let mut response = Response::new(Body::new(StreamBody::new(frames)));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
     if gzip {
         headers.insert("grpc-encoding", HeaderValue::from_static("gzip"));
     }
+
     response
 }
 

@@ -170,11 +170,13 @@ async fn serve_as<C: Generic>(
     if !generic::serves(C::OPERATION, call.path()) {
         return Err(request);
     }
+
     let (metadata, mut extensions, _) = request.into_parts();
     let data = match call.data(&mut extensions) {
         Ok(data) => data,
         Err(error) => return Ok(Err(error.into())),
     };
+
     let wrap_requested = metadata.contains_key(WRAP_TTL);
     let caller = (metadata, extensions);
     // Boxed, because this future is large and few calls need it.
@@ -186,10 +188,12 @@ async fn serve_as<C: Generic>(
         data,
     ))
     .await;
+
     Ok(result.map(|result| {
         let Some(mut info) = result.wrap_info.clone() else {
             return Response::new(CallResponse::new(C::answer(result)));
         };
+
         info.warnings.clone_from(&result.warnings);
         let wrapped = super::attach_wrap_info(Response::new(CallResponse::wrapped(info)));
         if wrap_requested {

@@ -95,11 +95,13 @@ impl Service<Request<Body>> for GrpcApi {
             let opened = serve(services, request);
             return Box::pin(async move { Ok(opened.await.unwrap_or_else(Status::into_http)) });
         }
+
         let path = request.uri().path().to_owned();
         let method = operations::method(&path).map(UnaryMethod::Direct);
         let Some(method) = method.or_else(|| typed::handler(&path).map(UnaryMethod::Typed)) else {
             return Box::pin(self.standard_services.call(request));
         };
+
         let unary = UnaryHandler {
             services,
             path,
@@ -137,8 +139,10 @@ impl UnaryService<Bytes> for UnaryHandler {
         let services = Arc::clone(&self.services);
         let method = self.method;
         let path = std::mem::take(&mut self.path);
+
         Box::pin(async move {
             entries::check(&path, request.get_ref())?;
+
             let decode = match method {
                 UnaryMethod::Typed(serve) => {
                     let reply = serve(&services.pipeline, request).await?;
@@ -151,12 +155,14 @@ impl UnaryService<Bytes> for UnaryHandler {
                         let audit = &services.pipeline.audit;
                         IncomingRequest::begin(request.extensions(), audit, audit_path).await;
                     }
+
                     let reply = serve(&services.pipeline.instance, request.into_inner(), remote);
                     let mut response = tonic::Response::new(reply.await?.into_bytes());
                     response.disable_compression();
                     return Ok(response);
                 }
             };
+
             let request = match generic::serve(&services, &path, request).await {
                 Ok(mut result) => {
                     result
@@ -166,6 +172,7 @@ impl UnaryService<Bytes> for UnaryHandler {
                 }
                 Err(request) => request,
             };
+
             let (metadata, extensions, body) = request.into_parts();
             let call = decode(body)
                 .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;

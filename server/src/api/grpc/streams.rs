@@ -87,10 +87,12 @@ async fn restore(services: Arc<Services>, request: Request<Body>) -> StreamResul
     let (head, body) = request.into_parts();
     let request = tonic::Request::from_http(Request::from_parts(head, ()));
     let context = Context::from_request(&request, CallOptions::default())?;
+
     let mut parts = requests::<v1::RestoreSnapshotRequest>(body);
     let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
     let first = timeout(idle_timeout, parts.try_next()).await;
     let first = first.map_err(|_| Error::deadline(Applied::No))??;
+
     // If the options are not first, report that only after the caller has been authenticated.
     let (options, file): (_, SnapshotUpload) = match first.and_then(|first| first.part) {
         Some(Part::Options(options)) => (options, Box::pin(parts.map(snapshot_chunk))),
@@ -102,6 +104,7 @@ async fn restore(services: Arc<Services>, request: Request<Body>) -> StreamResul
             )
         }
     };
+
     services.pipeline.admit(&request, &options)?;
     let restored = backup::restore(&services.pipeline, options, &context, file).await?;
     Ok(response(stream::iter([Ok(restored)]), false))

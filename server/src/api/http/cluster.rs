@@ -121,6 +121,7 @@ fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
             (false, true) => "voter",
             (false, false) => "non-voter",
         };
+
         let state = member.state.clone().unwrap_or_default();
         let server = json!({
             "id": member.name,
@@ -136,6 +137,7 @@ fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
         });
         (member.name.clone(), server)
     });
+
     json!({
         "healthy": !response.without_quorum && response.members.iter().all(v1::Member::healthy),
         "failure_tolerance": response.failure_tolerance(),

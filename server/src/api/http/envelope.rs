@@ -66,6 +66,7 @@ impl Envelope {
         let mut fields = fields
             .ok()
             .filter(|fields| fields.contains_key("lease_id"))?;
+
         let mut take = |name: &str| fields.remove(name);
         let data = match take("data") {
             Some(data) if data.get() != "null" => {
@@ -73,6 +74,7 @@ impl Envelope {
             }
             _ => Data::default(),
         };
+
         let mut take_value = |name: &str| take(name).map_or(Value::Null, value);
         let lease_id = take_value("lease_id")
             .as_str()
@@ -82,6 +84,7 @@ impl Envelope {
         let seconds = take_value("lease_duration").as_i64().unwrap_or_default();
         let auth = take_value("auth");
         let warnings = serde_json::from_value(take_value("warnings")).unwrap_or_default();
+
         Some(Self {
             lease: Some((lease_id, renewable, seconds)),
             data,
@@ -113,6 +116,7 @@ impl Envelope {
             ("warnings", warnings),
             ("wrap_info", wrap_info),
         ];
+
         let is_standard = |name: &str| name == "data" || fields.iter().any(|(own, _)| *own == name);
         let extra = self.top_level_fields.iter();
         let extra = extra.map(|(name, value)| (name.as_str(), value));
@@ -126,6 +130,7 @@ impl Envelope {
         // Serializing cannot fail: it writes to memory, and all keys are strings.
         let all = standard.chain(extra.filter(|(name, _)| !is_standard(name)));
         let _ = serde_json::Serializer::new(&mut text).collect_map(all);
+
         // Remove the closing brace to append the data, which may already be serialized.
         text.pop();
         text.extend_from_slice(b",\"data\":");

@@ -107,10 +107,12 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
     let searched_only_own_leases = metadata(tenure_proto::ONLY_OWN_LEASES_SEARCHED).is_some();
     let mount = metadata(MOUNT).map_or("", String::as_str);
     let text = vault_message(reason, pattern, mount, error.message());
+
     let status = match http_status(error.code(), reason, pattern) {
         StatusCode::NO_CONTENT if searched_only_own_leases => StatusCode::FORBIDDEN,
         status => status,
     };
+
     let message = match status {
         StatusCode::NO_CONTENT => return Reply::no_content(),
         // A caller that may look up tokens may learn that one does not exist.
@@ -124,6 +126,7 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
         }
         _ => &text,
     };
+
     let mut reply = Reply::error(status, error.code(), message);
     if status == StatusCode::FORBIDDEN {
         match error.code() {
@@ -138,6 +141,7 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
     }
 
     reply.add_rate_limits(error.metadata());
+
     // A 4xx means that nothing was applied, unless this header says otherwise. For example, a lease
     // may be revoked while its credential still exists.
     if let Some(applied) = metadata(APPLIED_KEY)
@@ -145,6 +149,7 @@ pub fn error_reply(error: &Status, pattern: &str) -> Reply {
     {
         reply.add_applied(applied);
     }
+
     reply
 }
 

@@ -299,6 +299,7 @@ pub fn vault_message<'m>(
     if message.starts_with(NO_TRANSIT_KEY) {
         return NO_TRANSIT_KEY.into();
     }
+
     let mut rows = PHRASES.iter();
     let row = rows.find(|(row_reason, route_prefix, ..)| {
         *row_reason == reason && pattern.starts_with(route_prefix)
@@ -306,6 +307,7 @@ pub fn vault_message<'m>(
     let Some((_, _, phrase, suffix)) = row else {
         return message.into();
     };
+
     // Routes under `sys/auth` name a mount without its `auth/` prefix.
     let mount = if pattern.starts_with(AUTH_ROUTES) {
         mount.strip_prefix("auth/").unwrap_or(mount)
@@ -313,6 +315,7 @@ pub fn vault_message<'m>(
         mount
     };
     let phrase = phrase.replace(MOUNT, mount);
+
     match suffix {
         Nothing => phrase.into(),
         RenewalCause if message == TokenPrecondition::NotRenewable.to_string() => phrase.into(),

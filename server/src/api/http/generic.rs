@@ -79,19 +79,23 @@ pub async fn serve(
         Operation::Patch => (Method::PATCH, String::new(), data),
         Operation::Write | Operation::Head | Operation::Help => (Method::POST, String::new(), data),
     };
+
     let page = extensions.get::<Page>();
     let is_later_page = page.is_some_and(|Page(window)| window.after.is_some());
+
     let uri = format!("/v1/{}{query}", percent_encode(path, b"/"));
     let request = Request::builder().method(method).uri(uri);
     let full_body = http_body_util::Full::new(Bytes::from(body));
     let mut request = request
         .body(Body::new(full_body))
         .map_err(|_| Error::invalid_argument("path: not a valid URL path"))?;
+
     *request.headers_mut() = metadata.into_headers();
     let headers = request.headers_mut();
     headers.remove(CONTENT_LENGTH);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     *request.extensions_mut() = extensions;
+
     let reply = dispatch(Arc::clone(services), request).await?;
     match response_from_reply(reply, path) {
         // The remaining names were deleted after the previous page was read.
@@ -107,11 +111,13 @@ pub(crate) fn to_query(data: &[u8]) -> Result<String, Error> {
     if data.trim_ascii().is_empty() {
         return Ok(String::new());
     }
+
     let invalid =
         || Error::invalid_argument("data: read parameters must be a JSON object of strings");
     let Ok(Value::Object(fields)) = serde_json::from_slice(data) else {
         return Err(invalid());
     };
+
     let mut query = String::new();
     for (name, value) in &fields {
         let value = match value {
@@ -119,6 +125,7 @@ pub(crate) fn to_query(data: &[u8]) -> Result<String, Error> {
             Value::Bool(_) | Value::Number(_) => value.to_string(),
             Value::Null | Value::Array(_) | Value::Object(_) => return Err(invalid()),
         };
+
         query.push(if query.is_empty() { '?' } else { '&' });
         query.push_str(&format!(
             "{}={}",
@@ -126,6 +133,7 @@ pub(crate) fn to_query(data: &[u8]) -> Result<String, Error> {
             percent_encode(&value, b"")
         ));
     }
+
     Ok(query)
 }
 
@@ -147,6 +155,7 @@ pub(super) fn percent_encode(text: &str, plain: &[u8]) -> String {
 fn response_from_reply(reply: Reply, path: &str) -> Result<GenericResponse, Error> {
     let not_found =
         || Error::new(Code::NotFound, "NOT_FOUND", "no value found at this path").naming(path);
+
     let (is_found, content) = reply.into_content();
     let mut response = match content {
         Content::Empty => GenericResponse::default(),
@@ -184,6 +193,7 @@ fn response_from_reply(reply: Reply, path: &str) -> Result<GenericResponse, Erro
             return Err(not_found());
         }
     };
+
     if let Ok(Value::Object(mut data)) = serde_json::from_slice(&response.data)
         && let Some(Value::Array(keys)) = data.remove("keys")
     {
@@ -193,6 +203,7 @@ fn response_from_reply(reply: Reply, path: &str) -> Result<GenericResponse, Erro
         });
         response.keys = keys.collect();
     }
+
     Ok(response)
 }
 
@@ -208,6 +219,7 @@ fn parse_auth(auth: &Value) -> Option<v1::Auth> {
     let pair = |(name, value): (&String, &Value)| {
         (name.clone(), value.as_str().unwrap_or_default().to_owned())
     };
+
     auth.is_object().then(|| v1::Auth {
         client_token: text("client_token"),
         accessor: text("accessor"),

@@ -165,6 +165,7 @@ impl HttpCall for v1::UpdateRekeyRequest {
         if !response.complete {
             return route_reply(rekey_fields(response.status), input);
         }
+
         let status = response.status.unwrap_or_default();
         let hex: Vec<String> = response.shares.iter().map(hex::encode).collect();
         let base64: Vec<String> = response.shares.iter().map(|s| STANDARD.encode(s)).collect();
@@ -181,6 +182,7 @@ impl HttpCall for v1::UpdateRekeyRequest {
         if response.in_doubt {
             fields["in_doubt"] = true.into();
         }
+
         route_reply(fields, input)
     }
 }
@@ -272,6 +274,7 @@ impl HttpCall for v1::GetRekeyBackupRequest {
                 shares.push(text.into());
             }
         };
+
         for share in &response.shares {
             add(
                 &mut hex,
@@ -284,6 +287,7 @@ impl HttpCall for v1::GetRekeyBackupRequest {
                 STANDARD.encode(&share.message),
             );
         }
+
         let fields = json!({ "nonce": response.nonce, "keys": hex, "keys_base64": base64 });
         route_reply(fields, input)
     }

@@ -267,6 +267,7 @@ impl HttpCall for v1::ListLeasesRequest {
         if input.pattern != LEASES_PATH {
             input.window = input.query.window()?;
         }
+
         let irrevocable = match (input.pattern, input.query.get(&TYPE)) {
             (LEASES_PATH, Some("irrevocable")) => true,
             // As in Vault and OpenBao, this route lists only irrevocable leases.
@@ -278,6 +279,7 @@ impl HttpCall for v1::ListLeasesRequest {
             }
             _ => false,
         };
+
         Ok(Self {
             prefix: input.capture().unwrap_or_default().to_owned(),
             page_size: u32::try_from(PAGE_ROWS_MAX).unwrap_or(u32::MAX),

@@ -39,11 +39,13 @@ impl HttpCall for v1::ListLockedUsersRequest {
         if let Some(requested) = input.query.get(&MOUNT_ACCESSOR) {
             methods.insert(requested.to_owned(), Vec::new());
         }
+
         let total = response.users.len();
         for user in response.users {
             let names = methods.entry(user.mount_accessor).or_default();
             names.push(user.alias_identifier);
         }
+
         let mut methods: Vec<_> = methods.into_iter().collect();
         methods.sort_by_key(|(_, names)| Reverse(names.len()));
         let to_json = |(accessor, mut names): (String, Vec<String>)| {
@@ -51,6 +53,7 @@ impl HttpCall for v1::ListLockedUsersRequest {
             json!({ MOUNT_ACCESSOR.name: accessor, "counts": names.len(), "alias_identifiers": names })
         };
         let methods: Vec<Value> = methods.into_iter().map(to_json).collect();
+
         Reply::data(json!({
             "by_namespace": [{
                 "namespace_id": "root",

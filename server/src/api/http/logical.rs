@@ -164,15 +164,18 @@ impl HttpCall for v1::WriteRequest {
         if let Some(raw) = response.raw.take() {
             return Reply::raw(raw);
         }
+
         let warnings = std::mem::take(&mut response.warnings);
         if let Some(auth) = response.auth.take() {
             return token::login_reply(auth, warnings);
         }
+
         if !response.lease_id.is_empty() {
             let ttl_seconds = seconds(response.lease_duration.as_ref());
             let reply = Reply::json_data(std::mem::take(&mut response.data), ttl_seconds, warnings);
             return reply.with_lease(std::mem::take(&mut response.lease_id), response.renewable);
         }
+
         let reply = write_reply(std::mem::take(&mut response.data), warnings);
         let reply = reply.with_accessor(std::mem::take(&mut response.accessor));
         let status = u16::try_from(response.partial_status).unwrap_or_default();
@@ -203,6 +206,7 @@ impl HttpCall for v1::PatchRequest {
             let reason = "UNSUPPORTED_MEDIA_TYPE";
             return Err(Error::new(Code::InvalidArgument, reason, message));
         }
+
         Ok(Self {
             path: path(input),
             data: json_text(None, &input.bytes)?.to_vec(),

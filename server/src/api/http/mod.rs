@@ -106,6 +106,7 @@ async fn serve(
         }
         Err(error) => return reject(services, &caller, Refused::from_error(&error)).await,
     };
+
     let options = caller.options(input.window.clone());
     let response = pipeline.call(caller.into_request(call), options).await?;
     let (headers, response, _) = response.into_parts();
@@ -113,12 +114,14 @@ async fn serve(
         Some(info) => Reply::wrapped(info.clone()),
         None => (binding.reply)(response, &input)?,
     };
+
     reply.add_rate_limits(&headers);
     if let (route::LOGICAL, Some(path)) = (input.pattern, input.capture()) {
         reply.set_mount_type(|| logical::mount_type(&pipeline.state, path));
     } else if input.pattern.starts_with("/v1/auth/token/") {
         reply.set_mount_type(|| "token".to_owned());
     }
+
     Ok(reply.with_warnings(warnings))
 }
 
@@ -183,6 +186,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         drop(body::read(body).await);
         return Ok(Reply::redirect(location));
     }
+
     if !route::is_api_path(uri.path()) {
         let status = StatusCode::NOT_FOUND;
         let code = Code::NotFound;
@@ -193,12 +197,14 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         };
         return Ok(Reply::error(status, code, message));
     }
+
     let query = QueryParams::from_query(uri.query().unwrap_or_default())?;
     let Some(operation) = route::operation(&parts.method, |name| query.is_true(name)) else {
         return Ok(unsupported_method(&parts.method));
     };
     let path = route::canonical(uri.path())?;
     check_namespace(&parts.headers)?;
+
     let content_type = parts.headers.get(CONTENT_TYPE).cloned();
     let accept = parts.headers.get(ACCEPT).cloned();
     let request_id = parts.headers.get(REQUEST_ID_HEADER).cloned();
@@ -208,22 +214,26 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         path: path.strip_prefix("/v1/").unwrap_or(&path).to_owned(),
         raw_parameters: None,
     };
+
     let found = route_table::find(operation, &path);
     if let RouteMatch::Route(entry, _) = &found
         && let Handler::Streamed(handler) = entry.handler
     {
         return handler(services, caller, body).await;
     }
+
     // Always read the whole body, because many clients send all of it before they read the
     // response.
     let bytes = match operation {
         Operation::Write | Operation::Patch | Operation::Delete => body::read(body).await?,
         _ => Bytes::new(),
     };
+
     if operation == Operation::Write && path.ends_with('/') {
         let error = Error::invalid_argument("cannot write to a path that ends in a slash");
         return reject(&services, &caller, Refused::from_error(&error)).await;
     }
+
     let (entry, captures) = match found {
         RouteMatch::Route(entry, captures) => (entry, captures),
         RouteMatch::UnsupportedOperation if operation == Operation::Head => {
@@ -234,10 +244,12 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         }
         RouteMatch::NoRoute => return reject(&services, &caller, Refused::no_route()).await,
     };
+
     // An invalid ID is rejected later, by the call itself.
     let request_id = request_id.map_or_else(String::new, |id| {
         String::from_utf8_lossy(id.as_bytes()).into_owned()
     });
+
     // Writes take their parameters only from the body, and reads only from the query.
     let (query, raw_parameters) = match operation {
         Operation::Write | Operation::Patch => (
@@ -254,6 +266,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         // A malformed body is reported below.
         _ => Some(RawParameters(raw_parameters.unwrap_or_default())),
     };
+
     let fields = match entry.handler {
         Handler::Call(binding) if binding.takes_bytes => Ok(Fields::default()),
         // A DELETE needs no body, so one that cannot be parsed is not an error.
@@ -262,6 +275,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         }
         _ => body::fields(content_type.as_ref(), &bytes),
     };
+
     let input = |fields| Input {
         pattern: entry.route.pattern,
         declared: &entry.fields,
@@ -277,6 +291,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         window: ListWindow::default(),
         request_id: request_id.clone(),
     };
+
     match (entry.handler, fields) {
         (Handler::Unauthenticated(handler), fields) => {
             if operation == Operation::Write {

@@ -86,11 +86,13 @@ fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static st
         (field::RESPONSE_HEADERS, &mount.allowed_response_headers),
     ];
     let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
+
     let visibility = Some(&mount.listing_visibility).filter(|text| !text.is_empty());
     let visibility = visibility.map(|text| (field::LISTING_VISIBILITY, json!(text)));
     let alias_case = mount
         .case_insensitive_aliases
         .then_some((field::CASE_INSENSITIVE_ALIASES, json!(true)));
+
     lists
         .map(|(list, names)| (list, json!(names)))
         .chain(visibility)
@@ -172,6 +174,7 @@ impl HttpCall for v1::TuneMountRequest {
             Some("") if is_auth(&path) => v1::RoleTokenType::DefaultService,
             text => role_token_type(text.unwrap_or_default()),
         };
+
         Ok(Self {
             path,
             description: fields.optional_text(&field::DESCRIPTION)?,
@@ -249,11 +252,13 @@ impl HttpCall for v1::ListMountsRequest {
                     field::TYPE.name: mount.r#type,
                 }),
             };
+
             match name.strip_prefix("auth/") {
                 Some(method) => auth.insert(method.to_owned(), entry),
                 None => secret.insert(name, entry),
             };
         }
+
         match input.pattern {
             AUTHS => Reply::data_and_fields(auth),
             VISIBLE_MOUNTS => Reply::data(json!({ "secret": secret, "auth": auth })),
@@ -371,6 +376,7 @@ fn mount_json(mount: v1::MountInfo) -> Value {
         field::FORCE_NO_CACHE.name: mount.force_no_cache,
         field::MAX_LEASE_TTL.name: seconds(config.max_lease_ttl.as_ref()),
     });
+
     if is_auth(&mount.path) {
         config_json[field::TOKEN_TYPE.name] = token_type(config.token_type).into();
     }
@@ -380,6 +386,7 @@ fn mount_json(mount: v1::MountInfo) -> Value {
     for (name, value) in optional_settings(&mount) {
         config_json[name] = value;
     }
+
     let is_built_in = BUILT_IN_TYPES.contains(&mount.r#type.as_str());
     let mut entry = json!({
         "accessor": mount.accessor,
@@ -398,6 +405,7 @@ fn mount_json(mount: v1::MountInfo) -> Value {
     if !is_built_in {
         entry["deprecation_status"] = "supported".into();
     }
+
     entry
 }
 
@@ -425,6 +433,7 @@ fn tuning(mount: &v1::MountInfo) -> Value {
         field::FORCE_NO_CACHE.name: mount.force_no_cache,
         field::MAX_LEASE_TTL.name: seconds(effective.max_lease_ttl.as_ref()),
     });
+
     if is_auth(&mount.path) {
         tuning[field::TOKEN_TYPE.name] = token_type(effective.token_type).into();
     }
@@ -440,5 +449,6 @@ fn tuning(mount: &v1::MountInfo) -> Value {
     if let Some(options) = configured_options(mount) {
         tuning[field::OPTIONS.name] = options;
     }
+
     tuning
 }

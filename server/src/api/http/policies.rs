@@ -103,6 +103,7 @@ impl HttpCall for v1::ReadPolicyRequest {
             "name": std::mem::take(&mut response.name),
             text_field: std::mem::take(&mut response.policy),
         });
+
         // Vault has no such fields, and some clients compare the whole response.
         for (field, is_set) in [
             (ALLOW_SLASHES, response.allow_slashes_in_identity_templates),
@@ -115,6 +116,7 @@ impl HttpCall for v1::ReadPolicyRequest {
                 data[field.name] = true.into();
             }
         }
+
         if is_legacy {
             object_reply(data)
         } else {
@@ -234,12 +236,14 @@ impl HttpCall for v1::GetEffectiveRulesRequest {
                 json!({ "capabilities": rule.capabilities }),
             );
         }
+
         let mut data = json!({ "root": response.root, "chroot_namespace": "" });
         for (name, paths) in [("exact_paths", exact_paths), ("glob_paths", glob_paths)] {
             if !paths.is_empty() {
                 data[name] = paths.into();
             }
         }
+
         Reply::data(data)
     }
 }

@@ -172,6 +172,7 @@ pub(super) fn captures(pattern: &str, path: &str) -> Option<Vec<String>> {
             captured.push(wildcard.filter(|wildcard| !wildcard.is_empty())?.to_owned());
             return Some(captured);
         }
+
         let (segment, after) = split_first_segment(remaining);
         if part.starts_with('{') {
             if segment.is_empty() {
@@ -183,6 +184,7 @@ pub(super) fn captures(pattern: &str, path: &str) -> Option<Vec<String>> {
         }
         rest = after;
     }
+
     rest.is_none().then_some(captured)
 }
 

@@ -103,6 +103,7 @@ pub fn find(operation: Operation, path: &str) -> RouteMatch {
         Operation::List | Operation::Scan => path.strip_suffix('/').unwrap_or(path),
         _ => path,
     };
+
     // The most specific pattern wins, even if it does not support the operation.
     let found = match operation {
         // One call serves the help of every path. Its pattern, taken as a path, matches itself.
@@ -114,6 +115,7 @@ pub fn find(operation: Operation, path: &str) -> RouteMatch {
     else {
         return RouteMatch::NoRoute;
     };
+
     let mut entries = entries.iter();
     match entries.find(|entry| entry.route.operation == operation) {
         Some(entry) => RouteMatch::Route(entry, captured),

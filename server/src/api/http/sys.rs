@@ -152,11 +152,13 @@ impl NodeHealth {
             let code = code.filter(|code: &u16| (200..1000).contains(code));
             code.ok_or_else(|| invalid(field, "must be an HTTP status code from 200 to 999"))
         };
+
         let active = status(&parameter::ACTIVE)?;
         let standby = status(&parameter::STANDBY)?;
         let sealed = status(&parameter::SEALED)?;
         let uninitialized = status(&parameter::UNINITIALIZED)?;
         let removed = status(&parameter::REMOVED)?;
+
         let code = match self {
             Self::Uninitialized => uninitialized,
             Self::Sealed => sealed,
@@ -182,6 +184,7 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
         node_health => node_health,
     };
     let code = node_health.code(&input.query)?;
+
     let now = std::time::SystemTime::now();
     let now = now.duration_since(UNIX_EPOCH);
     let mut body = json!({
@@ -201,6 +204,7 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
         body["non_voter"] = true.into();
     }
     add_cluster_identity(&mut body, &status);
+
     let reply = Reply::bare(code, body);
     // A 204 must not have a body, even if it comes from an override.
     Ok(if code == StatusCode::NO_CONTENT {
@@ -242,6 +246,7 @@ fn seal_status_reply(status: &v1::SealStatus) -> Reply {
         "recovery_seal": status.recovery_seal,
         "storage_type": status.storage_type,
     });
+
     if status.recovery_seal {
         body["recovery_seal_type"] = "shamir".into();
     }
@@ -256,6 +261,7 @@ fn seal_status_reply(status: &v1::SealStatus) -> Reply {
     {
         body["pending_cluster_version"] = ha.pending_cluster_version.into();
     }
+
     add_cluster_identity(&mut body, status);
     Reply::bare(StatusCode::OK, body)
 }
@@ -277,6 +283,7 @@ async fn leader(services: Arc<Services>) -> Result<Reply, Status> {
         | NodeHealth::Unconfigured
         | NodeHealth::Active => {}
     }
+
     let ha = status.ha.unwrap_or_default();
     let body = json!({
         "ha_enabled": true,

@@ -35,6 +35,7 @@ impl HttpCall for v1::CreateTokenRequest {
         };
         let fields = &input.fields;
         let id = fields.text(&create::ID)?;
+
         Ok(Self {
             id: (!id.is_empty()).then_some(id),
             policies: fields.verbatim_list(&create::POLICIES)?.unwrap_or_default(),
@@ -86,6 +87,7 @@ fn auth_reply(auth: Option<v1::Auth>) -> Reply {
     let mut policies = [&auth.policies[..], &auth.identity_policies[..]].concat();
     policies.sort();
     policies.dedup();
+
     let mut value = json!({
         "client_token": auth.client_token,
         "accessor": auth.accessor,
@@ -103,6 +105,7 @@ fn auth_reply(auth: Option<v1::Auth>) -> Reply {
     if !auth.identity_policies.is_empty() {
         value["identity_policies"] = auth.identity_policies.into();
     }
+
     Reply::auth(value, auth.warnings)
 }
 

@@ -99,6 +99,7 @@ impl HttpCall for v1::ReadTokenRoleRequest {
                 data[spelling.name] = value.clone();
             }
         };
+
         set(
             role::ALLOWED_ENTITY_ALIASES,
             stored.allowed_entity_aliases.into(),
@@ -127,6 +128,7 @@ impl HttpCall for v1::ReadTokenRoleRequest {
         if !stored.bound_cidrs.is_empty() {
             set(role::BOUND_CIDRS, stored.bound_cidrs.into());
         }
+
         Reply::data(data)
     }
 }

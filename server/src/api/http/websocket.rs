@@ -82,6 +82,7 @@ async fn serve<IO: AsyncRead + AsyncWrite + Unpin>(
         .max_frame_size(Some(CONTROL_FRAME_BYTES_MAX))
         .max_message_size(Some(CONTROL_FRAME_BYTES_MAX));
     let mut socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
+
     let relayed = closing
         .run_until_cancelled(relay(&mut socket, events))
         .await;
@@ -91,6 +92,7 @@ async fn serve<IO: AsyncRead + AsyncWrite + Unpin>(
             "the node is closing this connection; subscribe again",
         )
     });
+
     let close = async {
         // This fails if the client closed first. Reading then sends the reply to its close frame.
         let _ = socket.send(Message::Close(Some(frame))).await;
@@ -107,6 +109,7 @@ async fn relay<IO: AsyncRead + AsyncWrite + Unpin>(
     let ping_interval = Duration::from_millis(WEBSOCKET_PING_MS);
     let mut ping_timer = pin!(sleep(ping_interval));
     let mut awaits_pong = false;
+
     loop {
         let messages: Vec<Message> = tokio::select! {
             batch = events.next() => match batch {
@@ -132,6 +135,7 @@ async fn relay<IO: AsyncRead + AsyncWrite + Unpin>(
                 vec![Message::Ping(Bytes::new())]
             }
         };
+
         let write = async {
             for message in messages {
                 socket.feed(message).await?;

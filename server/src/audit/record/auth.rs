@@ -76,12 +76,14 @@ impl<'a> PolicyResults<'a> {
                 policies: policy_names(&rule.policies),
             })
         });
+
         let granted_by = match &rule {
             _ if !allowed => Vec::new(),
             _ if is_root => vec![ROOT],
             Some(rule) => rule.policies.clone(),
             None => Vec::new(),
         };
+
         Self {
             allowed,
             granting_policies: granted_by.into_iter().map(granting).collect(),
@@ -170,6 +172,7 @@ pub(super) fn auth<'a>(
             ..Auth::unauthenticated()
         };
     };
+
     let entry = caller.entry();
     let record = caller.entry().record();
     let own_policies = policy_names(record.policies.iter());
@@ -178,6 +181,7 @@ pub(super) fn auth<'a>(
     // The stable sort merges the two sorted halves in one pass.
     policies.sort();
     policies.dedup();
+
     Auth {
         client_token: token,
         accessor: record

@@ -65,6 +65,7 @@ pub fn format_records(
         hmac_accessor: device.hmac_accessor,
     });
     let hasher = hasher.as_ref();
+
     let token = hasher.and_then(|hasher| Some(hasher.key.hash(request.token?)));
     let auth = hasher.map_or_else(Auth::unauthenticated, |hasher| {
         auth(hasher, request, token.clone())
@@ -80,6 +81,7 @@ pub fn format_records(
         .error
         .map(|error| DeviceHasher::redact_tokens(hasher, error));
     let time = prost_types::Timestamp::from(SystemTime::now()).to_string();
+
     let mut lines = Vec::with_capacity(4 << 10);
     let mut push = |kind, auth: &RawValue, response, error| {
         lines.extend_from_slice(device.prefix.as_bytes());
@@ -95,6 +97,7 @@ pub fn format_records(
         let _ = serde_json::to_writer(&mut lines, &line);
         lines.push(b'\n');
     };
+
     if record != RecordKind::Response {
         // The request record includes the error only if the request was not authorized.
         let denial = error.as_deref().filter(|_| request.allowed != Some(true));
@@ -123,6 +126,7 @@ pub fn format_records(
             .zip(outcome.wrap_info)
             .map(|(hasher, info)| WrapPart::new(hasher, info)),
     };
+
     // For a login, the record describes the newly issued token.
     let auth = match &issued {
         Some(issued) if request.caller.is_none() => serialized(issued),

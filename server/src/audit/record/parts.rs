@@ -78,11 +78,13 @@ impl<'a> RequestPart<'a> {
             Some(hasher) if header.hashed => hasher.key.hash(&header.value),
             _ => header.value.clone(),
         };
+
         let mut headers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for header in request.headers.iter().filter(|_| hasher.is_some()) {
             let values = headers.entry(&header.name).or_default();
             values.push(header_value(header));
         }
+
         let non_hmac_keys = request.mount.map_or(&[][..], |mount| &mount.audit.request);
         Self {
             id: request.id,

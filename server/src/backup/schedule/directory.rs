@@ -46,17 +46,21 @@ impl Destination for Directory {
         let dir = self.0.clone();
         let path = self.0.join(name);
         let partial = self.0.join(format!("{name}{PARTIAL_SUFFIX}"));
+
         // If this future is dropped, the thread sees the end of the content and cleans up.
         let abandoned = CancellationToken::new();
         let _guard = abandoned.clone().drop_guard();
         let content = content.take_until(abandoned.cancelled_owned()).boxed();
+
         blocking(move || {
             let mut builder = DirBuilder::new();
             let created = builder.recursive(true).mode(0o700).create(&dir);
             created.map_err(failed("create", &dir))?;
+
             let mut options = OpenOptions::new();
             let file = options.write(true).create_new(true).mode(0o600);
             let file = file.open(&partial).map_err(failed("create", &partial))?;
+
             let written = write(file, content).map_err(failed("write", &partial));
             let published = written.and_then(|size| {
                 verify(&partial, size).map_err(|error| error.to_string())?;
@@ -64,6 +68,7 @@ impl Destination for Directory {
                 Ok(size)
             });
             let size = published.inspect_err(|_| drop(fs::remove_file(&partial)))?;
+
             // The new name must be durable before older snapshots are deleted.
             match File::open(&dir).and_then(|dir| dir.sync_all()) {
                 // Some network file systems cannot sync a directory.

@@ -91,11 +91,13 @@ impl History {
                 tracing::warn!(error, "failed to delete an incomplete snapshot");
             }
         }
+
         let name = self.unverified().leftover.clone();
         let mut snapshots = self.names.snapshots(files).into_iter();
         let Some(leftover) = snapshots.find(|found| Some(&found.name) == name.as_ref()) else {
             return Ok(None);
         };
+
         let file = self.locate(&leftover);
         let verified = self.verify(&leftover).await;
         match &verified {
@@ -107,6 +109,7 @@ impl History {
             Err(error) if leftover.time > replace_until => return Err(format!("{file}: {error}")),
             Err(_) => drop(self.unverified().suspects.insert(leftover.name.clone())),
         }
+
         self.unverified().leftover = None;
         Ok(verified.is_ok().then_some(leftover))
     }
@@ -130,6 +133,7 @@ impl History {
     pub async fn apply_retention(&self, verified: &Snapshot, retain: u64) -> Result<(), String> {
         let mut older = self.names.snapshots(self.list().await?);
         older.retain(|snapshot| snapshot.time < verified.time);
+
         // Only older files are deleted, so the verified snapshot survives even if two nodes overlap
         // or a clock was wrong.
         let mut kept = 1;
@@ -140,6 +144,7 @@ impl History {
                 obsolete.push(snapshot);
                 continue;
             }
+
             match self.verify_if_suspect(&snapshot).await {
                 Ok(()) => kept += 1,
                 Err(VerifyError::Damaged(_)) => obsolete.push(snapshot),
@@ -147,6 +152,7 @@ impl History {
                 Err(VerifyError::Unreadable(_)) => {}
             }
         }
+
         // If one file cannot be deleted, still delete the others.
         for old in obsolete.into_iter().rev() {
             let file = self.locate(&old);
@@ -158,6 +164,7 @@ impl History {
                 Err(error) => result = Err(error),
             }
         }
+
         result
     }
 

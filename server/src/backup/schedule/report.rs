@@ -49,6 +49,7 @@ impl Reporter {
             last_size: Family::default(),
             failures: Family::default(),
         };
+
         metrics.register(|registry| {
             registry.register(
                 "backup_interval_seconds",
@@ -71,10 +72,12 @@ impl Reporter {
                 reporter.failures.clone(),
             );
         });
+
         // Export zeros, so that the first failure shows as an increase.
         for schedule in schedules {
             reporter.failures(schedule);
         }
+
         reporter
     }
 
@@ -94,6 +97,7 @@ impl Reporter {
                 let progress = runner.progress().clone();
                 missing.remove(&schedule.name);
                 self.set_gauges(schedule, &progress);
+
                 if is_overdue(schedule.interval, &progress, activated.elapsed(), now()) {
                     let cause = if progress.has_failed {
                         "the last attempt failed; see the server's log"
@@ -103,6 +107,7 @@ impl Reporter {
                     overdue.push(format!("snapshot {:?} is overdue: {cause}", schedule.name));
                 }
             }
+
             overdue.extend(missing.iter().map(|name| {
                 format!(
                     "snapshot {name:?} is not being saved: another node has this snapshot_auto \
@@ -110,11 +115,13 @@ impl Reporter {
                      schedules"
                 )
             }));
+
             if overdue.is_empty() {
                 self.problems.clear(OVERDUE);
             } else {
                 self.problems.set(OVERDUE, overdue.join("; "));
             }
+
             sleep(TICK).await;
         }
     }

@@ -98,13 +98,16 @@ impl Runner {
         let resumed = self.retry(resume).await;
         let mut last = resumed.as_ref().map(|snapshot| snapshot.time);
         self.progress().last = resumed;
+
         loop {
             while last.is_some_and(|time| self.is_recent(time)) {
                 sleep(TICK).await;
             }
+
             let snapshot = self.retry(|| self.take_snapshot()).await;
             last = Some(snapshot.time);
             self.progress().last = Some(snapshot.clone());
+
             // Retention is tried again after the next snapshot.
             let retain = self.schedule.retain;
             if let Err(error) = self.history.apply_retention(&snapshot, retain).await {
@@ -148,17 +151,20 @@ impl Runner {
             tracing::info!(file, "verified the snapshot of an earlier attempt");
             return Ok(snapshot);
         }
+
         let time = now();
         let read = self
             .node
             .read(Consistency::Lease, Instant::now() + READ_TIMEOUT);
         let (view, _) = read.await.map_err(unreadable)?;
         let revision = view.revision();
+
         // The idle timeout is as long as the whole attempt, so that a slow destination does not
         // abort the snapshot. Dropping the stream releases the view.
         let content = save_with_idle_timeout(ATTEMPT_TIMEOUT, view, self.cluster_id, ());
         let content = content.map_err(unreadable).boxed();
         let snapshot = self.history.store(time, content).await?;
+
         let file = self.history.locate(&snapshot);
         let size = snapshot.size;
         tracing::info!(

@@ -70,18 +70,21 @@ impl S3 {
             },
             None => self.credential_chain.find().await?,
         };
+
         let region = self.config.region.clone();
         let url = self.config.endpoint.clone();
         let service = self
             .credential_chain
             .endpoint(AwsService::S3, region, url)
             .await;
+
         let ca_certs = match &self.config.ca_file {
             Some(path) => tokio::fs::read_to_string(path)
                 .await
                 .map_err(|error| format!("failed to read {}: {error}", path.display()))?,
             None => self.credential_chain.ca_certs().await?,
         };
+
         Ok(Bucket {
             endpoint: bucket_endpoint(&self.config, service),
             keys,

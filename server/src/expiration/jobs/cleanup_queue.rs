@@ -73,6 +73,7 @@ impl Job for QueuedTasks {
         {
             return Ok(None);
         }
+
         Ok(match self.next_task(context.view, shared)? {
             None => {
                 self.empty_at_revision = Some(context.view.revision());

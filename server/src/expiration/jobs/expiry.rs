@@ -36,12 +36,14 @@ impl Job for Expiry {
         else {
             return Ok(None);
         };
+
         let plan = token::expire(context, &due.eligible, &mut SystemRandom)?;
         let pending_revocations =
             context.revocations.tombstones_len() + context.revocations.prefixes_len();
         self.is_paced = plan.response.credentials > rows / 2
             && pending_revocations == 0
             && pace::can_pause(earliest_expiry, context.now);
+
         let late_ms = context.now.get().saturating_sub(earliest_expiry.get());
         self.is_overdue = !self.is_paced && due.all.len() >= rows && late_ms > EXPIRY_OVERDUE_MS;
         tracing::debug!(
@@ -50,6 +52,7 @@ impl Job for Expiry {
             late_ms,
             "deleting expired records"
         );
+
         Ok(Some(Step::new(plan.txn, move |shared| {
             due_rows::record_lag(shared, &due.all);
             shared.time_index.record_expired(&due.all);

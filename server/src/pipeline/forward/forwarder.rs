@@ -71,9 +71,11 @@ async fn run(node: Node, leadership: Leadership, channel: PeerChannel, sender: A
                 tracing::debug!(code = ?status.code(), "failed to open a stream to the active node");
             }
         }
+
         sender.close();
         sleep(Duration::from_millis(FORWARD_REOPEN_MS)).await;
     };
+
     tokio::select! {
         () = exchange => {}
         () = leader_gone(&node, leadership) => sender.close(),

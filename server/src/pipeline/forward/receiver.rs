@@ -79,6 +79,7 @@ where
                     Some(joined) = self.tasks.join_next() => self.finish(joined),
                 }
             }
+
             // Let the other calls of the same commit add their results to this message.
             yield_now().await;
             while let Some(request) = self.requests.next().now_or_never() {
@@ -87,6 +88,7 @@ where
             while let Some(joined) = self.tasks.try_join_next() {
                 self.finish(joined);
             }
+
             let results = self.take_results();
             if !results.is_empty() {
                 return Some(ForwardBatchResponse { results });
@@ -104,6 +106,7 @@ where
                 }
             }
         }
+
         for ForwardBatchCall { id, request } in message.calls {
             let held = self.running.len() + self.short_results.len() + self.long_responses.len();
             if held >= limit!(FORWARD_CALLS_MAX) {
@@ -112,6 +115,7 @@ where
                 self.queue(id, Err(error.into()));
                 continue;
             }
+
             let request = request.unwrap_or_default();
             let remaining = Duration::from_millis(request.timeout_ms);
             let call = AssertUnwindSafe((self.execute)(request)).catch_unwind();
@@ -162,6 +166,7 @@ where
             bytes += result.encoded_len();
             results.push(result);
         }
+
         if let Some((id, mut rest)) = self.long_responses.pop_front() {
             let outcome = Some(if rest.body.len() > limit!(FORWARD_PART_BYTES) {
                 let part = ForwardResponse {
@@ -175,6 +180,7 @@ where
             });
             results.push(ForwardBatchResult { id, outcome });
         }
+
         results
     }
 }

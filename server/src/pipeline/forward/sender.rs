@@ -70,11 +70,13 @@ impl BatchSender {
         if request.encoded_len() > limit!(FORWARD_PART_BYTES) {
             return None;
         }
+
         let (sender, result) = oneshot::channel();
         let mut queue = self.lock();
         if !queue.is_open || queue.calls.len() >= limit!(FORWARD_CALLS_MAX) {
             return None;
         }
+
         queue.last_id += 1;
         let id = queue.last_id;
         let call = QueuedCall {
@@ -85,6 +87,7 @@ impl BatchSender {
         };
         queue.calls.insert(id, call);
         drop(queue);
+
         self.has_work.notify_one();
         Some(PendingCall {
             sender: self,
@@ -151,6 +154,7 @@ impl BatchSender {
             ))),
             None => Err(Failure::Lost),
         };
+
         // The call is missing if it was cancelled.
         let Some(QueuedCall {
             mut parts,
@@ -161,6 +165,7 @@ impl BatchSender {
             return;
         };
         drop(queue);
+
         let _ = caller.send(result.map(|mut response| {
             if !parts.is_empty() {
                 parts.push(response.body);
@@ -211,10 +216,12 @@ impl Queue {
         let now = Instant::now();
         let unsent = (Bound::Excluded(self.sent_to), Bound::Unbounded);
         self.sent_to = self.last_id;
+
         for (&id, call) in self.calls.range_mut(unsent) {
             let Some(mut request) = call.request.take() else {
                 continue;
             };
+
             // The time in the queue counts against the deadline.
             request.timeout_ms = super::timeout_ms(call.deadline, now);
             bytes += request.encoded_len();
@@ -225,6 +232,7 @@ impl Queue {
                 break;
             }
         }
+
         ForwardBatchRequest {
             calls,
             cancelled: std::mem::take(&mut self.cancelled),

@@ -43,6 +43,7 @@ impl Attempts {
     ) -> Result<RekeyUpdate, Error> {
         let (candidate, quorum, plan, shares) =
             self.generate_candidate(kind, submitted, nonce).await?;
+
         if plan.verify {
             let mut slots = self.lock_slots();
             let attempt = slots
@@ -51,6 +52,7 @@ impl Attempts {
                 .filter(|a| a.collector.nonce == nonce);
             let attempt = attempt.ok_or_else(no_attempt)?;
             attempt.collector.finish_processing();
+
             let collector = ShareCollector::default();
             status.verification_nonce = collector.nonce.clone();
             attempt.verification = Some(PendingVerification {
@@ -58,16 +60,19 @@ impl Attempts {
                 quorum,
                 candidate,
             });
+
             return Ok(RekeyUpdate {
                 status,
                 shares: Some(shares),
                 in_doubt: false,
             });
         }
+
         let is_caller_waiting = || caller.strong_count() > 0;
         let in_doubt = self
             .activate_key(kind, quorum, &candidate, &is_caller_waiting)
             .await?;
+
         let response = RekeyUpdate {
             status,
             shares: Some(shares),
@@ -95,6 +100,7 @@ impl Attempts {
                 keys.seal_info.clone(),
             )
         };
+
         let plan = {
             let mut slots = self.lock_slots();
             let attempt = slots
@@ -103,25 +109,30 @@ impl Attempts {
                 .filter(|a| a.collector.nonce == nonce);
             attempt.ok_or_else(no_attempt)?.plan.clone()
         };
+
         // The plan and the seal disagree on whether the key has shares, so the seal was migrated
         // after the rekey started.
         if has_shares != (plan.shares > 0) {
             return Err(SealError::Stale.into());
         }
+
         if !has_shares {
             self.seals.confirm(&seal_info).await?;
             let provider = self.seals.provider.as_deref();
             let provider =
                 provider.ok_or_else(|| Error::internal("this node has no seal provider"))?;
+
             let root = RootKey::generate(&mut SystemRandom);
             let stored = encrypt_and_verify(provider, &root).await?;
             let candidate = CandidateKey::from_provider(root, stored);
             return Ok((candidate, quorum, plan, Vec::new()));
         }
+
         let (mut candidate, shares) =
             CandidateKey::generate(kind, plan.shares, plan.threshold, &mut SystemRandom)
                 .map_err(|error| Error::internal(error.to_string()))?;
         let shares = pgp::encrypt_shares(&plan.pgp, shares)?;
+
         if plan.backup {
             let pairs = pgp::fingerprints(&plan.pgp).into_iter().zip(&shares);
             let shares = pairs.map(|(fingerprint, message)| EncryptedShare {
@@ -133,6 +144,7 @@ impl Attempts {
                 shares: shares.collect(),
             });
         }
+
         Ok((candidate, quorum, plan, shares))
     }
 
@@ -155,6 +167,7 @@ impl Attempts {
             }
             Ok(Some(txn))
         });
+
         let is_active = match committed.await {
             Ok(_) => true,
             Err(error) if error.applied == Applied::Maybe => {
@@ -162,6 +175,7 @@ impl Attempts {
             }
             Err(error) => return Err(error),
         };
+
         if is_active {
             persist_key_changes(&self.state.node).await;
             tracing::info!(?kind, "rekey completed; the new key is active");

@@ -150,6 +150,7 @@ impl Attempts {
             let message = "only one of otp and pgp_key can be set";
             return Err(Error::invalid_argument(message));
         }
+
         let now = UnixMillis::new(self.state.node.cluster_time_ms());
         let (protection, generated) = match pgp::parse_key("pgp_key", pgp_key, now).await? {
             Some(key) => (TokenProtection::Pgp(Arc::new(key)), None),
@@ -158,6 +159,7 @@ impl Attempts {
                 (TokenProtection::Otp(otp), generated)
             }
         };
+
         let mut slots = self.lock_slots();
         if slots
             .token
@@ -166,6 +168,7 @@ impl Attempts {
         {
             return Err(attempt_in_progress());
         }
+
         let attempt = slots.token.insert(GenerateRootAttempt {
             collector: ShareCollector::started_by(requester),
             protection,
@@ -231,12 +234,14 @@ impl Attempts {
             let status = attempt_status(Some(attempt), required);
             (status, complete.map(|shares| (shares, protection)))
         };
+
         let Some((shares, protection)) = complete else {
             return Ok(GenerateRootUpdate {
                 status,
                 encoded: None,
             });
         };
+
         let attempts = self.clone();
         let attempt_nonce = nonce.to_owned();
         let generated = tokio::spawn(async move {
@@ -252,6 +257,7 @@ impl Attempts {
             }
             generated
         });
+
         let Ok(generated) = generated.await else {
             // The task panicked and left the attempt marked as processing. Discard the attempt,
             // which could otherwise neither accept shares nor be cancelled.
@@ -261,6 +267,7 @@ impl Attempts {
                 .take_if(|attempt| attempt.collector.nonce == nonce);
             return Err(Error::internal("root token generation failed unexpectedly"));
         };
+
         status.progress = required;
         Ok(GenerateRootUpdate {
             status,
@@ -289,6 +296,7 @@ impl Attempts {
             Ok(Some(plan.txn))
         });
         let committed = committed.await;
+
         let Some((response, encoded)) = generated else {
             return Err(committed.err().unwrap_or_else(no_attempt));
         };
@@ -298,6 +306,7 @@ impl Attempts {
             Err(_) if self.wait_for_token(&response.id, deadline).await => {}
             Err(_) => return Err(commit_in_doubt_error(&response.info)),
         }
+
         let accessor = response.info.accessor.as_ref().map(Accessor::as_str);
         tracing::warn!(
             accessor,

@@ -97,6 +97,7 @@ impl Attempts {
             slots.recovery_unseal.take_if(|_| complete.is_some());
             complete
         };
+
         if let Some(shares) = complete {
             let committed = self.state.commit(requester.deadline, |_, view, _| {
                 let quorum = ShareQuorum::verify(view, &shares)?;
@@ -109,6 +110,7 @@ impl Attempts {
                  data and snapshots"
             );
         }
+
         self.recovery_unseal_status(requester).await
     }
 
@@ -127,10 +129,12 @@ impl Attempts {
         self.check_supports_recovery_unseal(requester).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         self.seals.confirm(&keys.seal_info).await?;
+
         let provider = self.seals.provider.as_deref().ok_or(SealError::Stale)?;
         let root = Arc::new(RootKey::generate(&mut SystemRandom));
         let stored = encrypt_and_verify(provider, &root).await?;
         self.state.keys.expect_root_key(&root);
+
         let disabled = self.state.commit(requester.deadline, |pinned, view, _| {
             // A migration may have replaced the provider that encrypted the new root key.
             let config = view.get::<SealConfigs>(&())?.map(|row| row.value);
@@ -141,6 +145,7 @@ impl Attempts {
             Ok(Some(txn))
         });
         disabled.await?;
+
         persist_key_changes(&self.state.node).await;
         tracing::info!(
             "recovery unseal is disabled; the barrier key and the root key are replaced"

@@ -75,6 +75,7 @@ fn attempt_status(attempt: Option<&RekeyAttempt>, required: u8) -> RekeyStatus {
             ..RekeyStatus::default()
         };
     };
+
     RekeyStatus {
         started: true,
         nonce: attempt.collector.nonce.clone(),
@@ -113,13 +114,16 @@ impl Attempts {
         if is_taken(self.lock_slots().rekey(kind)) {
             return Err(attempt_in_progress());
         }
+
         let plan = self.validate_rekey_plan(kind, plan, requester).await?;
         let required = self.shares_needed(requester).await?;
+
         let mut slots = self.lock_slots();
         let slot = slots.rekey(kind);
         if is_taken(slot) {
             return Err(attempt_in_progress());
         }
+
         let shares = plan.shares;
         let threshold = plan.threshold;
         let attempt = slot.insert(RekeyAttempt {
@@ -144,17 +148,20 @@ impl Attempts {
             let view = View::new(&pinned.state, &keys.barrier);
             (has_shares(&view, kind)?, pinned.now)
         };
+
         if has_shares {
             plan.validate_for_shares()?;
         } else {
             plan.validate_for_provider()?;
         }
         pgp::check_count("pgp_keys", &plan.pgp_keys, plan.shares)?;
+
         // Each PGP key counts against the caller's rate limit.
         for _ in &plan.pgp_keys {
             self.share_rate
                 .spend(requester.remote, requester.is_authorized)?;
         }
+
         Ok(ValidatedRekeyPlan {
             shares: if has_shares { plan.shares } else { 0 },
             threshold: if has_shares { plan.threshold } else { 0 },
@@ -220,15 +227,18 @@ impl Attempts {
             {
                 return Ok(replayed);
             }
+
             let attempt = slots.rekey(kind).as_mut().ok_or_else(no_attempt)?;
             if attempt.verification.is_some() {
                 attempt.collector.check_nonce(nonce)?;
                 return Err(attempt_in_progress());
             }
+
             current.check(&share)?;
             let threshold_shares = attempt.collector.add(share, nonce, required)?;
             (attempt_status(Some(attempt), required), threshold_shares)
         };
+
         let Some(submitted) = threshold_shares else {
             return Ok(RekeyUpdate {
                 status,
@@ -236,10 +246,12 @@ impl Attempts {
                 in_doubt: false,
             });
         };
+
         let status = RekeyStatus {
             progress: required,
             ..status
         };
+
         // Run in a separate task. If the caller disconnects before the commit is submitted, the
         // rekey is aborted. Once the commit is submitted, the rekey runs to completion. A
         // disconnect drops this `Arc`, which the task detects through its weak reference.
@@ -255,6 +267,7 @@ impl Attempts {
             }
             result
         });
+
         let task = task.await;
         drop(caller);
         task.unwrap_or_else(|_| {

@@ -102,6 +102,7 @@ impl Attempts {
             if !verification.candidate.has_share(&share) {
                 return Err(unknown_share());
             }
+
             let complete = verification.collector.add(share, nonce, threshold)?;
             if let Some(shares) = &complete
                 && !verification.candidate.matches_shares(shares)
@@ -109,6 +110,7 @@ impl Attempts {
                 verification.collector.finish_processing();
                 return Err(SealError::WrongShares.into());
             }
+
             let status = verification_status(Some(verification));
             // Take the verified candidate out, so that it is activated only once.
             let verification = match complete {
@@ -121,9 +123,11 @@ impl Attempts {
                 verification.map(|verification| (attempt.collector.nonce.clone(), verification));
             (status, verification)
         };
+
         let Some((attempt, verification)) = complete else {
             return Ok((status, false));
         };
+
         let attempts = self.clone();
         let attempt_nonce = attempt.clone();
         let result = tokio::spawn(async move {
@@ -140,6 +144,7 @@ impl Attempts {
             return Err(Error::internal("the rekey failed unexpectedly"));
         };
         result?;
+
         status.progress = status.threshold;
         Ok((status, true))
     }
@@ -155,6 +160,7 @@ impl Attempts {
         let result = self
             .activate_key(kind, verification.quorum, &verification.candidate, &|| true)
             .await;
+
         let mut slots = self.lock_slots();
         let slot = slots.rekey(kind);
         match result {

@@ -135,6 +135,7 @@ impl AwsKms {
     ) -> Result<A, ProviderError> {
         let mut body = Zeroizing::new(Vec::with_capacity(REQUEST_CAPACITY));
         serde_json::to_writer(&mut *body, input).map_err(provider_error)?;
+
         let keys = self.keys().await.map_err(provider_error)?;
         let endpoint = self.endpoint().await;
         // The configuration warns about its own endpoint.
@@ -146,6 +147,7 @@ impl AwsKms {
                 );
             });
         }
+
         let text = |text: &str| Zeroizing::new(text.to_owned());
         let mut headers = vec![
             (
@@ -159,6 +161,7 @@ impl AwsKms {
         ];
         let signed = signature(&keys, ("kms", &endpoint), &headers, &body);
         headers.extend(signed.map_err(provider_error)?);
+
         let https_request = HttpsRequest {
             method: "POST",
             url: endpoint.url,
@@ -170,6 +173,7 @@ impl AwsKms {
                 .await
                 .map_err(provider_error)?,
         };
+
         let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
         let response = request(
             &https_request,
@@ -185,6 +189,7 @@ impl AwsKms {
                 "AWS KMS responded {status}: {code} {message}"
             )));
         }
+
         // Omit the parser's error, which may quote the response.
         serde_json::from_slice(&body)
             .map_err(|_| provider_error("failed to parse the AWS KMS response"))

@@ -54,6 +54,7 @@ pub async fn send(
 ) -> Result<Zeroizing<Vec<u8>>, HttpError> {
     let token = config.token.text();
     let token = token.map_err(|problem| HttpError::NoResponse(format!("token: {problem}")))?;
+
     let headers = [
         ("content-type", Some("application/json")),
         ("x-vault-request", Some("true")),
@@ -70,6 +71,7 @@ pub async fn send(
         body,
         ca_certs: String::new(),
     };
+
     // Each request gets a new client, so that the TLS files are read again and no pooled connection
     // keeps the root key in a buffer.
     let client = new_client(config).map_err(HttpError::NoResponse)?;
@@ -78,6 +80,7 @@ pub async fn send(
         .request(&request, Delivery::AtMostOnce, timeout)
         .await;
     let (status, body) = response.map_err(|error| HttpError::NoResponse(error.problem))?;
+
     match StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY) {
         status if status.is_success() => Ok(body),
         status => Err(HttpError::Status(

@@ -215,6 +215,7 @@ impl SealProvider for Transit {
         if self.config.disable_renewal {
             return Ok(RENEW_AFTER_MAX);
         }
+
         let token = self.config.token.text().map_err(provider_error)?;
         let token = self.hasher.hash_one(token.expose());
         let not_renewable = || {
@@ -225,6 +226,7 @@ impl SealProvider for Transit {
         if *not_renewable() == Some(token) {
             return Ok(REREAD_TOKEN_AFTER);
         }
+
         match self.renew_token().await? {
             Some(ttl) => Ok((ttl / 2).clamp(RENEW_AFTER_MIN, RENEW_AFTER_MAX)),
             None => {

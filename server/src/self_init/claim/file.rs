@@ -54,6 +54,7 @@ pub(super) async fn append(path: PathBuf, version: String, claim: &Claim) -> Res
 /// earlier cluster stay, because its snapshots need them.
 fn erase_old_shares(path: &Path, content: &[u8], claim: &Claim) -> io::Result<()> {
     const KEY: &[u8] = br#""share_base64":""#;
+
     let mut erased = Vec::new();
     let mut offset = 0;
     for line in content.split_inclusive(|byte| *byte == b'\n') {
@@ -70,9 +71,11 @@ fn erase_old_shares(path: &Path, content: &[u8], claim: &Claim) -> io::Result<()
         }
         offset += line.len();
     }
+
     if erased.is_empty() {
         return Ok(());
     }
+
     // A file that is open for appending ignores offsets.
     let file = OpenOptions::new().write(true).open(path)?;
     for (offset, length) in erased {

@@ -18,16 +18,19 @@ pub(super) async fn read(namespace: Option<&str>, name: &str) -> Result<StoredCl
     if status != 200 {
         return Err(describe(status));
     }
+
     let object: Value = serde_json::from_slice(&body).unwrap_or_default();
     let version = object["metadata"]["resourceVersion"].as_str();
     // Without a version, a write would be unconditional.
     let version = version.filter(|version| !version.is_empty());
     let version = version.ok_or("the Kubernetes API returned an object without a version")?;
+
     let annotations = &object["metadata"]["annotations"];
     let text = |key: &str| annotations[key].as_str().unwrap_or_default().to_owned();
     let has_entries = |key: &str| object[key].as_object().is_some_and(|map| !map.is_empty());
     let is_consumed =
         has_entries("data") || has_entries("binaryData") || !annotations[STATE].is_null();
+
     Ok(StoredClaim {
         claim: is_consumed.then(|| Claim {
             state: serde_json::from_value(annotations[STATE].clone()).unwrap_or_default(),
@@ -62,6 +65,7 @@ pub(super) async fn replace(
         patch["data"] = json!({ "consumed": "true" });
         patch["immutable"] = true.into();
     }
+
     match kubernetes_api::send(&path(namespace, name).await?, Some(&patch)).await? {
         (200, _) => Ok(true),
         (409, _) => Ok(false),

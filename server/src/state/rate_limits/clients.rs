@@ -67,10 +67,12 @@ impl ClientTable {
         let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
         let Shard { slots, shared } = &mut *shard;
         let set = &mut slots[index(hash, SETS)];
+
         let belongs_to_client = |slot: &Slot| slot.rule == rule.id && slot.address == address;
         if let Some(slot) = set.iter_mut().find(|slot| belongs_to_client(slot)) {
             return slot.window.try_acquire(rule, now_ms);
         }
+
         let key = (rule.id, index(hash / SETS as u64, RATE_SHARED_WINDOWS));
         let shared_window = shared.get(&key).filter(|window| !window.is_expired(now_ms));
         match set.iter_mut().find(|slot| slot.window.is_expired(now_ms)) {

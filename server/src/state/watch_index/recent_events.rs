@@ -106,11 +106,13 @@ impl Subscription {
         if after < floor {
             return Ok(EventPage::Compacted { oldest: floor + 1 });
         }
+
         match &self.index.lock().recent {
             Some(recent) if after >= recent.from => return Ok(recent.page((after, last))),
             Some(recent) => last = last.min(recent.from),
             None => {}
         }
+
         let rows = event::page_between(view, (after, last), limit!(EVENT_ROWS_READ_MAX))?;
         // A page can be short because its rows are large.
         if let Some(&(newest, _)) = rows.last()
@@ -118,6 +120,7 @@ impl Subscription {
         {
             last = newest;
         }
+
         let rows = rows.into_iter().map(|(revision, events)| RevisionEvents {
             revision,
             events: events.into(),
@@ -126,6 +129,7 @@ impl Subscription {
         if let Some(recent) = &mut self.index.lock().recent {
             recent.prepend(&rows, (after, last));
         }
+
         Ok(EventPage::Events(rows, last))
     }
 }

@@ -34,5 +34,6 @@ pub(super) fn format(id: &str, at: UnixMillis, notification: Notification) -> St
             },
         },
     });
+
     format!("{event}\n")
 }

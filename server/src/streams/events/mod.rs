@@ -53,6 +53,7 @@ impl Streams {
         pipeline.admit(&request, request.get_ref())?;
         let context = Context::from_request(&request, CallOptions::default())?;
         let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
+
         let request = request.into_inner();
         let open = |scope: &Scope<'_>| self.open_subscription(pipeline, &context, &request, scope);
         let (revision, slot) = open_audited(pipeline, &context, &request, open).await?;
@@ -69,11 +70,13 @@ impl Streams {
                 sender: &sender,
             };
             let result = task.run(subscription, revision).await;
+
             // Audit the close under the same request ID as the open.
             Box::pin(pipeline.audit_final_response(&request, &context, result.clone())).await;
             drop(slot);
             sender.finish(result);
         });
+
         Ok(stream)
     }
 

@@ -40,6 +40,7 @@ impl SubscriptionTask<'_> {
             let wakeup = subscription.take();
             cursor.advance(&wakeup);
             self.streams.check_serving(self.pipeline)?;
+
             if cursor.has_backlog() {
                 wait_until_readable(self.pipeline, wakeup.revision).await?;
                 Box::pin(self.send_events(&mut subscription, &mut cursor)).await?;
@@ -54,6 +55,7 @@ impl SubscriptionTask<'_> {
                     |scope: &Scope<'_>, _| self.authorize(scope, &mut subscription).map(drop);
                 Box::pin(self.pipeline.recheck_locally(self.context, &(), check)).await?;
             }
+
             subscription.woken().await;
         }
     }
@@ -106,6 +108,7 @@ fn read_events(
     if after < floor {
         return Err(missed_changes(floor + 1));
     }
+
     let mut batch = EventBatch::default();
     let mut bytes = 0;
     let mut complete_to = last;
@@ -123,11 +126,13 @@ fn read_events(
                 batch.events.push(line);
             }
         }
+
         complete_to = revision;
         if bytes >= WATCH_MESSAGE_BYTES {
             break;
         }
     }
+
     Ok((batch, complete_to))
 }
 

@@ -53,6 +53,7 @@ pub(super) async fn renew(
         );
         return Err(Error::invalid_argument(message).into());
     }
+
     let now = Instant::now();
     let deadlines = Deadlines {
         tokens: now + Duration::from_millis(KEEP_ALIVE_TOKEN_MS_MAX),
@@ -61,6 +62,7 @@ pub(super) async fn renew(
     let renewed = tokens
         .into_iter()
         .map(|token| renew_named_token(pipeline, caller, deadlines, token));
+
     // Run them concurrently, so that an auth method that waits for an external system does not
     // delay the others, and so that their commits share log entries.
     let stream_renewals = renew_stream_leases(pipeline, caller, deadlines, stream_renewals);
@@ -117,6 +119,7 @@ async fn renew_named_token(
         return Ok(failed_renewal(&Error::invalid_token().into(), ids));
     };
     let caller = (&metadata, extensions);
+
     let mut response = v1::TokenRenewed::default();
     if !renewal.leases_only {
         let renew = v1::RenewSelfRequest {
@@ -135,9 +138,11 @@ async fn renew_named_token(
             }
         }
     }
+
     if ids.is_empty() {
         return Ok(response);
     }
+
     let renew = v1::KeepAliveRequest {
         renewals: renewal.renewals,
         tokens: Vec::new(),
@@ -153,6 +158,7 @@ async fn renew_named_token(
             }
         }
     }
+
     Ok(response)
 }
 

@@ -40,6 +40,7 @@ impl Batch {
             Some(first) if target.is_visible(context, caller, &first.name)? => {}
             _ => return Ok(()),
         }
+
         for event in events {
             let mut message = to_proto(event);
             if !task.request.omit_data
@@ -56,6 +57,7 @@ impl Batch {
                         data: value.response.to_vec(),
                         ..v1::ReadResponse::default()
                     });
+
                     let context = task.context.for_delivery();
                     let access = Ok(value.action.required_access());
                     task.pipeline
@@ -63,9 +65,11 @@ impl Batch {
                     self.reads.push((read, context, response));
                 }
             }
+
             self.bytes += message.encoded_len();
             self.events.push(message);
         }
+
         Ok(())
     }
 
@@ -96,6 +100,7 @@ fn to_proto(event: &WatchEvent) -> v1::KvEvent {
         Some(SecretOperation::Remove) => KvOperation::Remove,
         Some(SecretOperation::Metadata) => KvOperation::Metadata,
     };
+
     v1::KvEvent {
         operation: operation.into(),
         path: event.name.as_str().to_owned(),

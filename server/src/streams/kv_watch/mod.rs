@@ -47,6 +47,7 @@ impl Streams {
         pipeline.admit(&request, request.get_ref())?;
         let context = Context::from_request(&request, CallOptions::default())?;
         let (sender, stream) = StreamSender::new(request.extensions().get().cloned())?;
+
         let request = request.into_inner();
         let open = |scope: &Scope<'_>| self.open_kv_watch(pipeline, &context, &request, scope);
         let (target, slot) = open_audited(pipeline, &context, &request, open).await?;
@@ -57,6 +58,7 @@ impl Streams {
             name: target.name(),
             is_prefix: request.prefix,
         }]);
+
         let streams = self.clone();
         let pipeline = Arc::clone(pipeline);
         tokio::spawn(async move {
@@ -69,11 +71,13 @@ impl Streams {
                 mount,
             };
             let result = task.run(subscription).await;
+
             // Audit the close under the same request ID as the open.
             Box::pin(pipeline.audit_final_response(&request, &context, result.clone())).await;
             drop(slot);
             sender.finish(result);
         });
+
         Ok(stream)
     }
 
@@ -95,6 +99,7 @@ impl Streams {
             .as_ref()
             .map_or_else(|_| request.path(), |one| one.path.to_string());
         pipeline.collect_audit_details(context, scope, path, access);
+
         let (target, _) = authorized?;
         if context.wrap.is_some() {
             return Err(wrap::wrapping_unsupported());
@@ -102,6 +107,7 @@ impl Streams {
         let view = scope.context.view;
         cluster_version::require(view, SECRET_EVENTS_VERSION, "watching secrets")
             .map_err(RequestError::from)?;
+
         if let Some(start) = request.start_revision {
             let after = start.checked_sub(1);
             let after = after
@@ -113,6 +119,7 @@ impl Streams {
                 return Err(compacted(floor + 1));
             }
         }
+
         Ok((target, self.admit_secret_stream(pipeline, scope)?))
     }
 }

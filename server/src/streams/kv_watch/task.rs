@@ -63,11 +63,13 @@ impl WatchTask<'_> {
                 (revision, Instant::now() + PROGRESS_INTERVAL)
             }
         };
+
         let mut cursor = Cursor::after(after);
         loop {
             let wakeup = subscription.take();
             cursor.advance(&wakeup);
             self.streams.check_serving(self.pipeline)?;
+
             let has_backlog = cursor.has_backlog();
             if has_backlog || wakeup.must_recheck {
                 wait_until_readable(self.pipeline, wakeup.revision).await?;
@@ -77,10 +79,12 @@ impl WatchTask<'_> {
                     progress_at = Instant::now() + PROGRESS_INTERVAL;
                 }
             }
+
             if Instant::now() >= progress_at {
                 self.send(Vec::new(), cursor.delivered_to, false).await?;
                 progress_at = Instant::now() + PROGRESS_INTERVAL;
             }
+
             if cursor.has_backlog() {
                 tokio::task::yield_now().await;
                 continue;
@@ -101,6 +105,7 @@ impl WatchTask<'_> {
         let snapshot = pin_confirmed(self.pipeline).await?;
         let started = Instant::now();
         let mut sent_at = Instant::now();
+
         // All names and versions come from the snapshot. Each message after the first is
         // authorized, and its values are read, on the state that is current when the message is
         // built.
@@ -112,6 +117,7 @@ impl WatchTask<'_> {
                 if unsent.events.is_empty() {
                     self.read_state_page(&snapshot, target, &mut unsent)?;
                 }
+
                 let mut batch = Batch::default();
                 while !batch.is_full()
                     && let Some(event) = unsent.events.pop_front()
@@ -121,6 +127,7 @@ impl WatchTask<'_> {
                 Ok(batch)
             })?;
             drop(newer.take());
+
             let events = batch.audit(self.pipeline).await?;
             if unsent.is_last_page && unsent.events.is_empty() {
                 let revision = snapshot.state.0.revision();
@@ -131,6 +138,7 @@ impl WatchTask<'_> {
                 self.send(events, 0, false).await?;
                 sent_at = Instant::now();
             }
+
             if started.elapsed() > Duration::from_millis(KV_WATCH_STATE_MS_MAX) {
                 return Err(Error::slow_consumer().into());
             }
@@ -200,6 +208,7 @@ impl WatchTask<'_> {
         if after < floor {
             return Err(compacted(floor + 1));
         }
+
         let mut batch = Batch::default();
         let mut complete_to = last;
         for (revision, events) in event::secret_page(view, (after, last), EVENT_ROWS_READ_MAX)? {
@@ -211,11 +220,13 @@ impl WatchTask<'_> {
                     batch.add(self, scope, target, &target.events(change, revision))?;
                 }
             }
+
             complete_to = revision;
             if batch.is_full() {
                 break;
             }
         }
+
         Ok((batch, complete_to))
     }
 

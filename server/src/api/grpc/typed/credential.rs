@@ -84,6 +84,7 @@ impl TypedCall for v1::IssueAwsCredentialRequest {
         let mount = self.mount();
         let role = segment("role", &self.role)?;
         let ttl = ttl("ttl", self.ttl.as_ref())?.requested();
+
         let data = RequestData::default()
             .optional("ttl", ttl.map_or(0, |ttl| ttl.as_seconds()))
             .optional("role_arn", self.role_arn.as_str())
@@ -91,6 +92,7 @@ impl TypedCall for v1::IssueAwsCredentialRequest {
             .optional("mfa_code", self.mfa_code.as_str())
             .encode();
         let request_id = self.request_id.clone();
+
         if self.sts {
             let path = format!("{mount}/sts/{role}");
             let write = v1::WriteRequest {
@@ -100,6 +102,7 @@ impl TypedCall for v1::IssueAwsCredentialRequest {
             };
             return Ok(GenericCall::new(write, mount, AWS));
         }
+
         let path = format!("{mount}/creds/{role}");
         let read = v1::ReadRequest {
             path,

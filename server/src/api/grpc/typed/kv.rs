@@ -179,11 +179,13 @@ fn secret_json(
             )));
         }
     }
+
     if remove.iter().any(|name| data.contains_key(name)) {
         return Err(Error::invalid_argument(
             "remove: names a field that data sets",
         ));
     }
+
     let set = data
         .iter()
         .map(|(name, value)| (name.clone(), json!(value)));
@@ -224,6 +226,7 @@ impl TypedCall for v1::GetSecretRequest {
             let error = Error::new(Code::NotFound, reason::SECRET_NOT_FOUND, message);
             return Err(error.naming(&format!("{}/{}", self.mount(), self.path)));
         }
+
         let fields = ResponseData::parse(&response.data)?;
         let secret = match kv_version.or_two_if(self.version > 0) {
             Version::One => v1::KvSecret {
@@ -246,6 +249,7 @@ impl TypedCall for v1::GetSecretRequest {
                 }
             }
         };
+
         Ok(v1::GetSecretResponse {
             secret: Some(secret),
             warnings: response.warnings,

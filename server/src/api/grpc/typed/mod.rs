@@ -119,6 +119,7 @@ fn serve<C: TypedCall>(
         let (metadata, extensions, body) = request.into_parts();
         let call = C::decode(body)
             .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+
         let kv_version = match extensions.get::<Deadline>().map(|deadline| deadline.0) {
             Some(deadline) if C::NEEDS_KV_VERSION => {
                 kv::version(&pipeline.state, call.mount(), deadline).await
@@ -128,22 +129,26 @@ fn serve<C: TypedCall>(
         let generic = call.translate(kv_version);
         let generic = generic.unwrap_or_else(|error| GenericCall::rejected(&error, call.mount()));
         let generic = Request::from_parts(metadata, extensions, generic);
+
         let mut reply = match execute(pipeline, generic).await {
             Ok(reply) => reply,
             Err(status) => {
                 let Some(response) = C::recover(&status) else {
                     return Err(status);
                 };
+
                 // The metadata holds the rate limit headers.
                 let mut reply = Response::new(CallResponse::new(response));
                 *reply.metadata_mut() = without_plain_trailers(status.metadata().clone());
                 return Ok(reply);
             }
         };
+
         if reply.get_ref().wrap_info().is_none() {
             let response = std::mem::replace(reply.get_mut(), CallResponse::new(()));
             *reply.get_mut() = CallResponse::new(call.respond(response, kv_version)?);
         }
+
         Ok(reply)
     })
 }

@@ -156,6 +156,7 @@ fn with_options(
     let mut data = data
         .optional("hash_algorithm", hash_algorithm(options.hash_algorithm)?)
         .optional("prehashed", options.prehashed);
+
     for (field, number, names) in [
         (
             "signature_algorithm",
@@ -171,6 +172,7 @@ fn with_options(
     ] {
         data = data.optional(field, enum_name(field, number, &names)?);
     }
+
     Ok(data)
 }
 

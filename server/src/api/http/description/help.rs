@@ -35,6 +35,7 @@ fn details(routes: &[&EndpointDescription]) -> String {
     for route in routes {
         wrap(&mut out, "", &summary(route));
     }
+
     let fields: BTreeMap<_, _> = routes
         .iter()
         .flat_map(|route| route.flat_fields())
@@ -49,6 +50,7 @@ fn details(routes: &[&EndpointDescription]) -> String {
             wrap(&mut out, "        ", &format!("Deprecated name: {legacy}."));
         }
     }
+
     out
 }
 

@@ -46,6 +46,7 @@ pub fn openapi_document(
         .collect();
     prefixes.sort_by(|(one, _), (other, _)| one.cmp(other));
     prefixes.dedup_by(|(one, _), (previous, _)| one == previous);
+
     let endpoints = prefixes.iter().map(|(_, backend)| backend.endpoints.len());
     if routes::all().len() + endpoints.sum::<usize>() > OPENAPI_OPERATIONS_MAX {
         let message = format!(
@@ -63,11 +64,13 @@ pub fn openapi_document(
     document.add_endpoints("", "system", routes::all());
     let help = "The endpoints under sys/ and auth/token/.";
     document.add_tag("system".to_owned(), help, ClusterVersion::V1);
+
     for (prefix, backend) in prefixes {
         let tag = backend_name(backend);
         document.add_endpoints(&prefix, &tag, &describe_endpoints(backend));
         document.add_tag(tag, backend.help, backend.min_cluster_version);
     }
+
     Ok(document.into_json().to_string())
 }
 
@@ -141,6 +144,7 @@ impl Document {
                     let can_scan = endpoints.iter().any(|other| {
                         other.operation == Operation::Scan && other.path == endpoint.path
                     });
+
                     // In a backend's list, a final `{x...}` may be empty.
                     let root = pattern
                         .rsplit_once('/')
@@ -168,6 +172,7 @@ impl Document {
             "tags": [tag],
             "responses": responses(endpoint),
         });
+
         if matches!(endpoint.operation, Operation::Write | Operation::Patch) {
             if let Some(content) = self.request_content(tag, endpoint) {
                 let is_required = endpoint.fields.iter().any(|field| field.required);
@@ -176,12 +181,14 @@ impl Document {
         } else {
             parameters.extend(query_parameters(endpoint.fields));
         }
+
         if !parameters.is_empty() {
             operation["parameters"] = parameters.into();
         }
         if !endpoint.requires_token {
             operation["security"] = json!([]);
         }
+
         let path = format!("/{}", pattern.replace("...}", "}"));
         let item = self.paths.entry(path).or_insert_with(|| path_item(pattern));
         item[method(endpoint.operation)] = operation;
@@ -216,6 +223,7 @@ impl Document {
         if endpoint.fields.is_empty() {
             return None;
         }
+
         let name = identifier(&[tag, operation_name(endpoint.operation), endpoint.path]);
         let schema = reference("schemas", &name);
         let stored = self.schemas.entry(name);
@@ -226,6 +234,7 @@ impl Document {
             }
             body
         });
+
         let media_type = match endpoint.operation {
             Operation::Patch => "application/merge-patch+json",
             _ => "application/json",
@@ -237,6 +246,7 @@ impl Document {
         let strings = json!({ "type": "array", "items": { "type": "string" } });
         let content = |properties: Value| json!({ "application/json": { "schema": { "type": "object", "properties": properties } } });
         let object = json!({ "type": "object", "nullable": true });
+
         let envelope = json!({
             "request_id": { "type": "string" },
             "lease_id": { "type": "string" },
@@ -248,6 +258,7 @@ impl Document {
             "wrap_info": object,
             "warnings": { "type": "array", "items": { "type": "string" }, "nullable": true },
         });
+
         json!({
             "openapi": "3.0.3",
             "info": {
@@ -341,6 +352,7 @@ fn path_item(pattern: &str) -> Value {
         }
         parameter
     });
+
     let parameters: Vec<_> = parameters.collect();
     if parameters.is_empty() {
         json!({})

@@ -43,6 +43,7 @@ fn page() -> String {
             None => sections.push((text, vec![title])),
         }
     }
+
     let mut page = INTRODUCTION.to_owned();
     for (text, titles) in sections {
         writeln!(page, "\n## `{}`\n", titles[0]).unwrap();
@@ -51,6 +52,7 @@ fn page() -> String {
         }
         page.push_str(&text);
     }
+
     page
 }
 
@@ -73,6 +75,7 @@ fn section(route: &EndpointDescription) -> String {
         " Needs no token."
     };
     let mut text = format!("{}{token}\n", route.summary);
+
     if !route.fields.is_empty() {
         text.push_str("\n| Field | Type | Default | Description |\n|---|---|---|---|\n");
     }
@@ -82,6 +85,7 @@ fn section(route: &EndpointDescription) -> String {
         let default = default.unwrap_or_default();
         writeln!(text, "| `{name}` | {kind} | {default} | {} |", help(field)).unwrap();
     }
+
     let entry = route_table::table().iter().find(|entry| {
         entry.route.operation == route.operation
             && entry.route.pattern.strip_prefix("/v1/") == Some(route.path)
@@ -91,6 +95,7 @@ fn section(route: &EndpointDescription) -> String {
         let Some(reason) = field.rejection else {
             continue;
         };
+
         let default = field
             .default
             .map(|value| format!(" (`{value}` is accepted)"));
@@ -99,6 +104,7 @@ fn section(route: &EndpointDescription) -> String {
         writeln!(text, "{heading}- `{names}`{default}: {reason}.").unwrap();
         heading = "";
     }
+
     text
 }
 

@@ -20,11 +20,13 @@ pub(super) fn object_schema(fields: &[Field]) -> Value {
             }
             continue;
         }
+
         for (name, property) in schemas_by_name(field) {
             schema["properties"][name] = property;
         }
         required.extend(field.required.then_some(field.name));
     }
+
     if !required.is_empty() {
         schema["required"] = required.into();
     }
@@ -109,12 +111,14 @@ fn field_schema(field: &Field) -> Value {
         FieldKind::Map => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
         FieldKind::Object | FieldKind::Others => object_schema(field.members),
     };
+
     schema["description"] = field.help.into();
     match field.commas() {
         Commas::Literal => {}
         Commas::Separate => schema["x-tenure-commas"] = "separate".into(),
         Commas::Ambiguous => schema["x-tenure-commas"] = "ambiguous".into(),
     }
+
     let format = field.text_format();
     for (key, is_set) in [
         ("writeOnly", field.write_only),
@@ -130,9 +134,11 @@ fn field_schema(field: &Field) -> Value {
             schema[key] = true.into();
         }
     }
+
     if !field.public {
         schema["x-vault-displayAttrs"] = json!({ "sensitive": true });
     }
+
     add_cluster_version(&mut schema, field.min_cluster_version);
     schema
 }

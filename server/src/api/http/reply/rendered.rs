@@ -41,6 +41,7 @@ impl Reply {
                 return None;
             }
         };
+
         Some(RenderedResponse {
             json: Zeroizing::new(json),
             accessor,

@@ -26,12 +26,14 @@ impl Reply {
                 Some(HeaderValue::from_static(content_type)),
             )
         };
+
         let max_age = match &self.content {
             Content::Raw(raw) if raw.max_age_seconds > 0 => {
                 HeaderValue::try_from(format!("max-age={}", raw.max_age_seconds)).ok()
             }
             _ => None,
         };
+
         let mut extensions = http::Extensions::new();
         let (body, content_type) = match self.content {
             Content::Upgrade(upgrade) => {
@@ -52,9 +54,11 @@ impl Reply {
                 (body, HeaderValue::from_str(&raw.content_type).ok())
             }
         };
+
         let mut response = Response::new(body);
         *response.status_mut() = self.status;
         *response.extensions_mut() = extensions;
+
         let headers = response.headers_mut();
         let cache_control = max_age.unwrap_or(HeaderValue::from_static("no-store"));
         headers.insert(header::CACHE_CONTROL, cache_control);
@@ -67,6 +71,7 @@ impl Reply {
         if let Some(location) = self.location {
             headers.insert(header::LOCATION, location);
         }
+
         response.extensions_mut().insert(self.code);
         response
     }

@@ -58,6 +58,7 @@ impl AzureCredentials {
                     ];
                     Request::form(&url, &[fields.as_slice(), proof].concat())
                 };
+
                 Ok(match credential {
                     ClientCredential::FederatedTokenFile(path) => {
                         let token = read_token_file(path)?;

@@ -199,6 +199,7 @@ impl Service {
         let deadline = Instant::now() + Duration::from_millis(SEAL_REQUEST_MS_MAX);
         let last_start = deadline - RESPONSE_ALLOWANCE;
         let mut backoff = Backoff::new(SEAL_REQUEST_RETRIES_MAX, last_start);
+
         loop {
             self.wait_until_allowed(last_start).await?;
             let response = request.send_once(deadline).await;
@@ -207,12 +208,14 @@ impl Service {
             if status.is_success() {
                 return Ok(response.into_body());
             }
+
             let is_transient = matches!(status.as_u16(), 408 | 429 | 500 | 502..=504);
             let header = response.headers().get(RETRY_AFTER).filter(|_| is_transient);
             let delay =
                 header.and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
             let until = delay.map(|delay| Instant::now() + delay);
             self.hold_back(until);
+
             let is_in_time = until.is_none_or(|until| until <= last_start);
             if !(is_transient && is_in_time && backoff.wait().await) {
                 let message = request.describe_error(response.body());

@@ -90,6 +90,7 @@ impl Credentials for GoogleCredentials {
             let request = request.header("metadata-flavor", "Google");
             return Ok(self.metadata.send(&request).await?);
         };
+
         // Omit the parser's error, which may quote the file.
         let file = serde_json::from_str::<CredentialsFile>(source.text()?.expose())
             .map(Zeroizing::new)
@@ -103,6 +104,7 @@ impl Credentials for GoogleCredentials {
                 "{source:?}: universe_domain must be googleapis.com"
             ));
         }
+
         let urls = [
             &file.token_uri,
             &file.token_url,
@@ -117,6 +119,7 @@ impl Credentials for GoogleCredentials {
                 "{source:?}: a token URL does not use TLS, so credentials cross the network in plain text"
             );
         }
+
         let token_uri = file.token_uri.as_deref().unwrap_or(TOKEN_URI);
         let request = match file.r#type.as_str() {
             "external_account" => return self.federate(&file).await,
@@ -147,6 +150,7 @@ impl Credentials for GoogleCredentials {
                 ));
             }
         };
+
         Ok(self.oauth.send(&request).await?)
     }
 }
@@ -194,12 +198,14 @@ impl GoogleCredentials {
             ("subject_token_type", file.subject_token_type.as_str()),
             ("subject_token", subject.as_str()),
         ];
+
         let url = file.token_url.as_deref().unwrap_or(DEFAULT_STS_URL);
         let request = Request::form(url, &fields).secret(&subject);
         let federated: AccessToken = self.oauth.send(&request).await?;
         let Some(url) = impersonation_url else {
             return Ok(federated);
         };
+
         let body = json!({"scope": self.scopes(), "lifetime": format!("{}s", LIFETIME.as_secs())});
         let request = Request::json(url, &body)?.bearer(&federated.value);
         let token: ImpersonatedToken = self.oauth.send(&request).await?;
@@ -226,6 +232,7 @@ impl GoogleCredentials {
                 return Err(problem.to_owned());
             }
         };
+
         let field = &source.format.subject_token_field_name;
         match source.format.r#type.as_str() {
             "" | "text" => Ok(text),

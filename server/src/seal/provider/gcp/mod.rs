@@ -117,6 +117,7 @@ impl GcpKms {
         let url = self.url("encrypt");
         let response = self.service.call(&url, &request, &request.plaintext).await;
         let response: EncryptResponse = response.map_err(provider_error)?;
+
         if !response.verified_plaintext_crc32c {
             return Err(provider_error(
                 "Cloud KMS did not verify the request's checksum",
@@ -127,6 +128,7 @@ impl GcpKms {
             .filter(|(key, _)| without_project(key) == without_project(&self.key_name))
             .and_then(|(_, version)| version.parse::<u64>().ok())
             .ok_or_else(|| provider_error("the response names no version of the configured key"))?;
+
         let ciphertext = &response.ciphertext;
         let checksum = &response.ciphertext_crc32c;
         Ok(StoredRootKey {
