@@ -7,10 +7,12 @@ CLIENT := "$${CARGO_TARGET_DIR:-target}/client/tenure"
 DIST := "$${CARGO_TARGET_DIR:-target}/dist"
 DIST_VERSION = $(shell deploy/package/version)
 PREFIX ?= /usr/local
-BENCH := "$${CARGO_TARGET_DIR:-target}/release/tenure-bench"
+SUITE_TARGETS := $(shell awk -F'|' '/^[a-z]/ { print $$2 }' tests/suites.txt)
 .DEFAULT_GOAL := help
-.PHONY: help client dist-client dist-wheel test-client-build test-macos-link test-systemd test-go-modules test-ldap-vault test-active-directory simulate suite benchmark release install dist dist-build dist-image dist-chart dist-sbom test-dist demo demo-agent test stress test-features t test-unit test-slow test-clients test-sdks test-go-latest test-migrate test-cloud-seals test-helm test-kubernetes test-monitoring test-upgrade test-postgres-18 test-mysql-8 test-liveness test-soak test-setup test-deploy test-proto test-console test-console-build ui ui-screenshot bench-console docs lint rustdoc deny fmt check build conformance compare bench-failover bench-fleet \
-	bench-compare bench-growth bench-database bench-crl bench-ready bench-replicas bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
+.PHONY: help build release client install dist-build dist dist-image dist-client dist-wheel dist-chart dist-sbom \
+	demo demo-agent test stress test-console-build test-features t test-unit simulate suite benchmark \
+	test-setup conformance compare test-deploy test-proto docs ui ui-screenshot lint rustdoc deny fmt check \
+	bench-build $(SUITE_TARGETS)
 
 help: ## list the targets
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 24
@@ -106,89 +108,19 @@ simulate: ## the simulator, on new seeds for SECONDS (600), JOBS at a time; SEED
 	"$${CARGO_TARGET_DIR:-target}/debug/tenure-sim" $(if $(SEED),replay $(SEED) --trace $(addprefix --log=,$(LOG)),run \
 	  --seconds $(or $(SECONDS),600) $(addprefix --jobs=,$(JOBS))) $(addprefix --length=,$(LENGTH))
 
-# A target with the comment `#: S=NAME` is a suite, and one with `#: B=NAME` is a benchmark.
+# The suites and benchmarks are defined in tests/suites.txt.
 suite: ## a suite that `make test` leaves out: `make suite S=upgrade`; without S, lists them
-	@target=$$(.ci/find-target suite S '$(S)') && $(MAKE) --no-print-directory "$$target"
+	@.ci/suite suite '$(S)'
 
 benchmark: ## a benchmark, on a release build: `make benchmark B=compare`, with options in ARGS; without B, lists them
-	@target=$$(.ci/find-target benchmark B '$(B)') && $(MAKE) --no-print-directory "$$target"
+	@.ci/suite benchmark '$(B)'
 
-test-slow: test-setup #: S=slow the tests that have a time bound, with that bound, and the full input sweeps (about 10 minutes)
-	OPTIMIZE=$(or $(OPTIMIZE),1) TENURE_TEST_SLOW=1 .ci/nextest --profile slow
+$(SUITE_TARGETS):
+	@.ci/suite target $@
 
 test-setup:
 	.ci/setup --tests >/dev/null
 	.ci/test-tools
-
-test-upgrade: build #: S=upgrade rolling upgrades from earlier releases, which it builds, and their clients afterwards
-	tests/upgrade/run $(TENURE) $(RELEASES)
-
-test-console: build test-setup test-console-build #: S=console the web console in Chromium, against a three-node cluster; T=word selects tests
-	.ci/console test $(TENURE) $(T)
-
-test-dist: dist dist-image #: S=dist the tarball, the Debian package, the image, old CPUs, `cargo install` and `cargo package`
-	tests/dist/run $(DIST)
-
-test-client-build: build client #: S=client-build the client build against a server
-	.ci/isolated tests/dist/client $(CLIENT) $(TENURE)
-
-test-macos-link: #: S=macos-link cross-compile and link the client for macOS, without running it; needs micromamba
-	tests/dist/link-macos
-
-test-systemd: dist #: S=systemd the Debian package's unit under systemd, in a container; needs root
-	tests/dist/systemd $(DIST)/tenure_*.deb
-
-test-go-modules: build #: S=go-modules the Go SDK as a module, with Debian 13's libraries; needs micromamba or TENURE_TEST_GO
-	tests/sdk/go-modules $(TENURE)
-
-test-clients: build test-setup #: S=clients third-party clients, such as OpenTofu with the Vault provider; needs micromamba
-	tests/clients/run $(TENURE) $(CLIENTS)
-
-test-sdks: test-setup #: S=sdks the session scenarios and each guide's service against a real cluster; SDKS=go selects one SDK
-	$(CARGO) build --locked --workspace --all-targets
-	$(if $(filter python%,$(or $(SDKS),python)),.ci/python-examples python >/dev/null)
-	.ci/isolated tests/sdk/run $(TENURE) $(SDKS)
-	$(if $(filter-out rust,$(or $(SDKS),all)),.ci/isolated tests/sdk/services $(TENURE) $(filter-out rust,$(SDKS)))
-	$(if $(filter python%,$(or $(SDKS),python)),.ci/isolated tests/sdk/recipes $(TENURE))
-	$(if $(filter python%,$(or $(SDKS),python)),tests/sdk/installed/run $(TENURE))
-
-test-go-latest: build test-setup #: S=go-latest the Go SDK's tests and scenarios with a current Go; needs micromamba or TENURE_TEST_GO
-	export TENURE_TEST_GO="$${TENURE_TEST_GO:-$$(.ci/go-latest)}"; [ -n "$$TENURE_TEST_GO" ] && \
-	  .ci/isolated sh -c 'sdk/go/check "$$0" && tests/sdk/run "$$0" go' $(TENURE)
-
-test-migrate: build test-setup #: S=migrate `tenure migrate` from a real Vault and OpenBao with 10,000 secrets each; needs micromamba
-	tests/migrate/run $(TENURE)
-
-test-ldap-vault: build test-setup #: S=ldap-vault LDAP logins, hvac's LDAP tests and a migration, compared with Vault; needs micromamba
-	tests/ldap/run $(TENURE) vault
-
-test-active-directory: build #: S=active-directory LDAP logins against Samba's Active Directory; needs root
-	tests/ldap/run $(TENURE) active-directory
-
-test-cloud-seals: #: S=cloud-seals the mock of Google Cloud KMS and Azure Key Vault against the vendors' Python clients
-	tests/cloud-seals/run
-
-test-helm: build #: S=helm lint the Helm chart, and check what it renders; needs Helm 3 or micromamba
-	tests/helm/run $(TENURE)
-
-test-kubernetes: #: S=kubernetes the chart on a real Kubernetes under load: restarts, upgrades, faults, restore; needs root
-	$(CARGO) build --locked -p tenure-cli -p tenure-tests --bin tenure --bin kubernetes_load
-	tests/kubernetes/run $(STEPS)
-
-test-monitoring: build #: S=monitoring the alert rules with promtool, and the dashboard against a real Prometheus
-	tests/monitoring/run $(TENURE)
-
-test-postgres-18: #: S=postgres-18 the database tests on PostgreSQL 18; needs micromamba
-	tests/postgres-18
-
-test-mysql-8: test-setup #: S=mysql-8 the MySQL tests on MySQL 8.4 instead of MariaDB; needs micromamba
-	tests/mysql-8
-
-test-liveness: #: S=liveness 20 seeds of slow, hung and paused nodes, with safety and liveness checks
-	OPTIMIZE=$(or $(OPTIMIZE),1) TENURE_TEST_SLOW=1 .ci/nextest --test-threads 1 --run-ignored only liveness::
-
-test-soak: build #: S=soak 90 simulated days, idle and busy: memory, disk and CPU must not grow
-	.ci/isolated tests/soak/run $(TENURE)
 
 conformance: build ## the HTTP API against the conformance suite, with totals
 	.ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
@@ -241,63 +173,6 @@ check: lint ## formatting, lints, licences and advisories
 	cargo fmt --all --check
 	.ci/deny
 
-# The comparison reports any peer that could not be installed.
-bench-compare: bench-build #: B=compare every published comparison with OpenBao, Vault (needs micromamba) and etcd (about 13 minutes)
-	$(BENCH) compare $(addprefix --openbao=,$(shell .ci/bao)) \
-	  $(addprefix --vault=,$(shell .ci/vault)) $(addprefix --etcd=,$(shell .ci/etcd)) $(ARGS)
-
-bench-growth: bench-build #: B=growth a million tokens: throughput, memory, disk, recovery; rewrites docs/operations/sizing.md (about 5 minutes)
-	$(BENCH) growth --page docs/operations/sizing.md $(ARGS)
-
-bench-failover: bench-build #: B=failover the gap in writes when the active node is killed with SIGKILL
-	$(BENCH) failover $(ARGS)
-
-bench-fleet: bench-build #: B=fleet 10,000 clients with streams: memory, idle CPU, and resuming after a leader kill (about 3 minutes)
-	$(BENCH) fleet $(ARGS)
-
-bench-ready: bench-build #: B=ready time to ready with 1,000 and with 200,000 live leases: fails when it grows
-	$(BENCH) ready $(ARGS)
-
-bench-tree: bench-build #: B=tree trees and prefixes of 10,000 and 100,000 revoked at once, and their clean-up (about 5 minutes)
-	$(BENCH) tree --openbao "$$(.ci/bao)" $(ARGS)
-
-bench-expiry: bench-build #: B=expiry 10,000 and 50,000 tokens and leases that are due at once (about 5 minutes)
-	$(BENCH) expiry --openbao "$$(.ci/bao)" $(ARGS)
-
-bench-database: bench-build #: B=database 10,000 database users due at once, and 100,000 while the database is down for a day (about 20 minutes)
-	$(BENCH) database $(ARGS)
-
-bench-transit: bench-build #: B=transit encryptions by one node and by three: fails if a request is forwarded
-	$(BENCH) transit $(ARGS)
-
-bench-replicas: bench-build #: B=replicas the leader's CPU time for reads that one and three non-voters serve
-	$(BENCH) replicas $(ARGS)
-
-bench-crl: bench-build #: B=crl rotating and fetching a CRL of 100,000 entries (about 2 minutes)
-	$(BENCH) crl $(ARGS)
-
-bench-steady: bench-build #: B=steady ten minutes of full load: fails on a spurious election
-	$(BENCH) steady $(ARGS)
-
-bench-console: release test-setup #: B=console the web console with 10,000 secrets and 10,000 tokens: first rows and scrolling
-	.ci/console test $(RELEASE) --benchmark
-
 # Together, they have the features of `make release`. Built alone, the load generator would compile its dependencies again.
 bench-build:
 	$(CARGO) build --locked --release -p tenure-cli -p tenure-bench
-
-agent-full: build #: S=agent-full an agent renews 10,000 leases and 10,000 tokens across a failover (about 10 minutes)
-	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests --test e2e -- --include-ignored --nocapture \
-	  renewal::leases_survive_failover ten_thousand_tokens_survive_failover
-
-core-full: #: S=core-full the tests of the core that make test leaves out: a tree of 100,000 tokens, a million ciphertexts
-	$(CARGO) test --locked --release -p tenure-core -- --ignored
-
-policies-full: #: S=policies-full policies against their naive model, 10,000,000 triples
-	TENURE_POLICY_TRIPLES=10000000 $(CARGO) test --locked -p tenure-core policy
-
-faults-full: test-setup #: S=faults-full the crash tests at full scale (hours)
-	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests --test e2e --test faults
-
-snapshot-memory-full: #: S=snapshot-memory-full memory of snapshots at 5 GiB of state
-	TENURE_SNAPSHOT_MIB=5120 $(CARGO) test --locked -p tenure-raft --test snapshot_memory -- --nocapture
