@@ -100,6 +100,36 @@ impl OutputArgs {
         })
     }
 
+    /// Fails if [`Self::show`] would reject the format or the field for a report like this one.
+    pub(crate) fn check<D: Serialize>(&self, sample: &Report<D>, env: &Env) -> Result<(), Failure> {
+        self.render(sample, self.format(env)?, false).map(drop)
+    }
+
+    /// Prints a report whose `keys` fields cannot be read again. If `-field` selects none of them,
+    /// it prints the whole report, because the keys would be lost.
+    pub(crate) fn show_with_keys<D: Serialize>(
+        &self,
+        report: &Report<D>,
+        keys: &[&str],
+        env: &Env,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
+        if self
+            .field
+            .as_deref()
+            .is_none_or(|name| keys.contains(&name))
+        {
+            return self.show(report, env, console);
+        }
+
+        console.error("WARNING! -field is ignored, because the new keys are returned only once.");
+        let whole = Self {
+            format: self.format,
+            field: None,
+        };
+        whole.show(report, env, console)
+    }
+
     /// Prints a report in the selected format.
     pub(crate) fn show<D: Serialize, F: FieldLookup>(
         &self,

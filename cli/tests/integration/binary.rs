@@ -472,6 +472,20 @@ async fn status_exit_code_reports_the_seal_state() {
 }
 
 #[tokio::test]
+async fn operator_init_rejects_a_field_that_would_lose_the_keys() {
+    let setup = Setup::new().await;
+    setup.fake().state().initialized = false;
+
+    for field in ["-field=unseal_keys", "-field=root_token"] {
+        assert_eq!(exit_code(&setup.run(&["operator", "init", field]).await), 1);
+        assert!(!setup.fake().state().initialized);
+    }
+
+    let output = setup.run(&["operator", "init", "-field=unseal_keys_hex"]).await;
+    assert_eq!(exit_code(&output), 0);
+}
+
+#[tokio::test]
 async fn operator_init_unseal_and_seal() {
     let setup = Setup::new().await;
     setup.fake().state().initialized = false;

@@ -194,8 +194,15 @@ async fn collect_lease_ids(arguments: &[String]) -> Result<BTreeSet<String>, Fai
             let mut text = String::new();
             io::stdin()
                 .lock()
-                .take(IDS_BYTES_MAX)
+                .take(IDS_BYTES_MAX + 1)
                 .read_to_string(&mut text)?;
+
+            if text.len() as u64 > IDS_BYTES_MAX {
+                return Err(io::Error::other(format!(
+                    "it exceeds {} MiB",
+                    IDS_BYTES_MAX >> 20
+                )));
+            }
             Ok(text)
         });
         let text = read

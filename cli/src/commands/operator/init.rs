@@ -60,7 +60,7 @@ pub(crate) struct InitArgs {
 }
 
 /// The fields of `vault operator init -format=json`.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct InitBody {
     unseal_keys_b64: Vec<String>,
     unseal_keys_hex: Vec<String>,
@@ -79,15 +79,21 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
         return status(&client, context).await;
     }
 
-    // Validate the format first: the keys are returned only once, and a later error would lose
-    // them.
-    args.common.output.format(context.env)?;
+    // The keys are returned only once, so a later error about the output would lose them.
+    let sample = Report::flat(String::new(), InitBody::default())?;
+    args.common.output.check(&sample, context.env)?;
 
     // With auto-unseal, the server issues recovery keys instead of unseal keys.
     let auto_unseal = client.seal_status().await;
     let auto_unseal = auto_unseal
         .map_err(|error| Failure::call("initializing", &error))?
         .recovery_seal;
+
+    if let Some(field) = &args.common.output.field && !auto_unseal && !field.starts_with("unseal_keys") {
+        return Err(Failure::local(format!(
+            "Error: -field={field} would discard the unseal keys; use -format=json instead"
+        )));
+    }
 
     let base_request = InitRequest {
         pgp_keys: pgp_key::read_all(&args.pgp_keys)?,

@@ -262,9 +262,18 @@ async fn submit_key_share(
     };
 
     let report = Report::flat(keys_text(&body, status.threshold), body)?;
-    args.common
-        .output
-        .show(&report, context.env, context.console)?;
+    let output = &args.common.output;
+    if response.shares.is_empty() {
+        output.show(&report, context.env, context.console)?;
+    } else {
+        output.show_with_keys(
+            &report,
+            &["keys", "keys_base64"],
+            context.env,
+            context.console,
+        )?;
+    }
+
     Ok(code::OK)
 }
 

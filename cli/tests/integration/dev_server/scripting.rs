@@ -279,3 +279,32 @@ fn no_command_ignores_a_namespace() {
     );
     assert_eq!(server.run("tenure kv get -field=k secret/a"), "root");
 }
+
+#[test]
+fn a_field_cannot_discard_the_keys_of_a_rekey() {
+    let server = DevServer::start();
+    let script = r#"
+        tenure server -dev -dev-no-store-token -dev-listen-address=127.0.0.1:0 >banner 2>/dev/null &
+        wait_for grep -q 'Root token' banner
+        eval "$(grep 'export TENURE_ADDR' banner)"
+        TENURE_TOKEN=$(sed -n 's/^Root token: //p' banner)
+        key=$(sed -n 's/^Unseal key: //p' banner)
+
+        for field in complete typo; do
+            nonce=$(tenure operator rekey -init -n=1 -t=1 -field=nonce)
+            key=$(tenure operator rekey -nonce="$nonce" -field=$field "$key" | sed -n 's/^Key 1: //p')
+        done
+
+        tenure operator seal >/dev/null
+        tenure operator unseal -field=sealed "$key"
+    "#;
+
+    assert_eq!(server.run_with_jobs(script), "false");
+}
+
+#[test]
+fn keep_alive_rejects_more_lease_ids_than_it_reads() {
+    let script =
+        r"{ head -c 33554432 /dev/zero | tr '\0' ' '; echo id; } | tenure lease keep-alive -";
+    DevServer::start().assert_fails(script, 1, "exceeds 32 MiB");
+}
