@@ -8,17 +8,16 @@ use tenure_edge::{
         BodyBudget, BoxedService, ClientListener, Edge, GrpcWebTranslator, HealthListener, Methods,
         OperatorMatcher, serve_health,
     },
-    telemetry::{Metrics, MetricsListener, serve_metrics},
+    telemetry::{MetricsListener, serve_metrics},
 };
 use tenure_proto::v1;
 use tenure_raft::node::Node;
-use tokio::task::JoinSet;
-use tokio_util::{context::TokioContext, sync::CancellationToken};
+use tokio_util::context::TokioContext;
 use tonic::service::Routes;
 
-use super::{RunError, client_listener::RunningListener};
+use super::{RunError, client_listener::RunningListener, components::Components, tasks::Tasks};
 use crate::{
-    api::{ApiRouter, Services, console, grpc, http},
+    api::{ApiRouter, console, grpc, http},
     config::Config,
     ha::{
         Readiness,
@@ -28,16 +27,18 @@ use crate::{
     limits::REQUESTS_BLOCKED_MS_MAX,
 };
 
-/// Binds the listeners, and serves health checks and metrics until `stop` is cancelled. The caller
+/// Binds the listeners, and serves health checks and metrics until `tasks` are stopped. The caller
 /// starts the client listeners.
 pub(super) async fn listen(
     config: &Config,
-    services: &Arc<Services>,
-    node: &Node,
-    metrics: &Arc<Metrics>,
-    stop: &CancellationToken,
-    tasks: &mut JoinSet<()>,
+    server: &Components,
+    tasks: &mut Tasks,
 ) -> Result<Vec<RunningListener>, RunError> {
+    let Components {
+        services, metrics, ..
+    } = server;
+    let node = &server.instance.state.node;
+    let stop = &tasks.stop;
     let build_error = |error: &dyn std::fmt::Display| RunError::Build(error.to_string());
 
     let mut methods = Methods::default();
@@ -114,7 +115,7 @@ pub(super) async fn listen(
             tracing::info!(address = %bound.address(), "listening for health checks without TLS");
             let health = BoxedService::new(Routes::new(health.clone().into_server()));
             let serving = serve_health(bound, health, edge.clone(), stop.clone());
-            tasks.spawn_on(serving.map(drop), node.runtime());
+            tasks.running.spawn_on(serving.map(drop), node.runtime());
         }
     }
 
@@ -125,12 +126,14 @@ pub(super) async fn listen(
                 what: "bind the metrics listener",
                 source,
             })?;
-        tasks.spawn(serve_metrics(bound, Arc::clone(metrics), stop.clone()));
+        tasks
+            .running
+            .spawn(serve_metrics(bound, Arc::clone(metrics), stop.clone()));
     }
 
     let monitor = monitor_node(Arc::clone(&services.pipeline.instance), readiness);
     let stop = stop.clone();
-    tasks.spawn_on(
+    tasks.running.spawn_on(
         stop.run_until_cancelled_owned(monitor).map(drop),
         node.runtime(),
     );

@@ -10,7 +10,8 @@ use tenure_edge::{
 use tenure_raft::node::Node;
 use tokio_util::sync::CancellationToken;
 
-use super::{RunError, reload::Reloader};
+use super::{RunError, client_listener::RunningListener, reload::Reloader};
+use crate::{config::Config, instance::Instance};
 
 /// How a running server is stopped or reloaded.
 pub(super) enum Control {
@@ -44,9 +45,40 @@ impl Control {
     }
 }
 
+impl Listening {
+    /// Waits until the server must shut down. Also returns the listeners, which a reload updates.
+    pub(super) async fn wait(
+        self,
+        config: Config,
+        instance: &Instance,
+        listeners: Vec<RunningListener>,
+    ) -> (Result<(), RunError>, Vec<RunningListener>) {
+        let node = &instance.state.node;
+
+        match self {
+            Self::Signals(signals, paths, logs) => {
+                let mut reload = Reloader {
+                    paths,
+                    config,
+                    logs,
+                    state: instance.state.clone(),
+                    listeners,
+                    audit: Arc::clone(&instance.audit),
+                };
+                let result = until_stopped(signals, node, &mut reload).await;
+                (result, reload.listeners)
+            }
+            Self::Token(token) => match token.run_until_cancelled(node.stopped()).await {
+                Some(()) => (Err(RunError::Stopped), listeners),
+                None => (Ok(()), listeners),
+            },
+        }
+    }
+}
+
 /// Waits for a stop signal or for the store to stop. SIGHUP reloads the configuration and
 /// certificates.
-pub(super) async fn until_stopped(
+async fn until_stopped(
     mut signals: Signals,
     node: &Node,
     reload: &mut Reloader,

@@ -1,0 +1,197 @@
+//! Builds the parts of a server, from the store up to the services.
+
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use tenure_edge::telemetry::Metrics;
+use tenure_raft::node::Node;
+use tokio::runtime::Handle;
+use tonic::service::Routes;
+
+use super::{
+    RunError,
+    settings::{node_config, ttl_config},
+};
+use crate::{
+    api::{ForwardReceiver, Services, http},
+    audit::Audit,
+    backup::SnapshotSaver,
+    config::Config,
+    effects::credentials::CredentialManager,
+    instance::Instance,
+    pipeline::{ExternalWork, Pipeline, forward::Forwarder},
+    problems::Problems,
+    seal::{Attempts, ConfiguredSeals, SealJoinGate, Sealer, ShareRateLimiter},
+    self_init::{Applier, Founding},
+    state::{ExpirationWakeup, Keys, RateLimiter, RecordChanges, State, StateObserver, WatchIndex},
+    streams::Streams,
+    telemetry::NodeMetrics,
+};
+
+/// A server that replicates, but has no client listeners or background tasks.
+pub(super) struct Components {
+    pub instance: Arc<Instance>,
+    pub services: Arc<Services>,
+    pub observers: Observers,
+    pub metrics: Arc<Metrics>,
+}
+
+/// The components that the store notifies of applied entries, and that must exist before it starts.
+#[derive(Default)]
+pub(super) struct Observers {
+    pub wakeup: Arc<ExpirationWakeup>,
+    pub records: Arc<RecordChanges>,
+    pub credentials: Arc<CredentialManager>,
+    keys: Arc<Keys>,
+    rates: Arc<RateLimiter>,
+    watches: Arc<WatchIndex>,
+}
+
+impl Components {
+    pub async fn start(
+        config: &Config,
+        applier: Applier,
+        metrics: Arc<Metrics>,
+        raft_runtime: Handle,
+    ) -> Result<Self, RunError> {
+        let observers = Observers::default();
+        let seals = Arc::new(ConfiguredSeals::from_config(&config.seal));
+
+        // The peer port starts before the pipeline exists, so the receiver of forwarded requests
+        // gets a slot that is filled later.
+        let pipeline_slot = Arc::new(OnceLock::new());
+        let receiver = ForwardReceiver::new(Arc::clone(&pipeline_slot));
+
+        let state = start_store(config, &observers, &seals, receiver, raft_runtime).await?;
+        let instance = build_instance(config, state, seals, applier, &metrics).await?;
+        let services = build_services(config, &instance, &observers);
+        let _ = pipeline_slot.set(Arc::clone(&services.pipeline));
+
+        Ok(Self {
+            instance,
+            services,
+            observers,
+            metrics,
+        })
+    }
+}
+
+/// Opens the data directory, and starts Raft and the peer port.
+async fn start_store(
+    config: &Config,
+    observers: &Observers,
+    seals: &Arc<ConfiguredSeals>,
+    receiver: ForwardReceiver,
+    raft_runtime: Handle,
+) -> Result<State, RunError> {
+    let ttl = ttl_config(config)?;
+
+    let mut gate = SealJoinGate::new(
+        Arc::clone(&observers.keys),
+        Arc::clone(seals),
+        config.storage.join_token_required,
+    );
+    if let Some(self_init) = &config.self_init {
+        gate.set_founder(self_init.founder.as_str());
+    }
+
+    let credentials = Arc::clone(&observers.credentials);
+    let observer = StateObserver {
+        keys: Arc::clone(&observers.keys),
+        wakeup: Arc::clone(&observers.wakeup),
+        rates: Arc::clone(&observers.rates),
+        records: Arc::clone(&observers.records),
+        watches: Arc::clone(&observers.watches),
+        on_revocation_queued: Box::new(move || credentials.notify_queued()),
+    };
+
+    let node = Node::start_on(
+        raft_runtime,
+        node_config(config),
+        Arc::new(observer),
+        Arc::new(gate),
+        Routes::new(receiver.service()),
+    )
+    .await?;
+
+    Ok(State {
+        node,
+        keys: Arc::clone(&observers.keys),
+        ttl: Arc::new(ArcSwap::from_pointee(ttl)),
+        waiting: Arc::default(),
+        contention: Arc::default(),
+    })
+}
+
+/// Checks the seal against the stored one, and opens the audit devices.
+async fn build_instance(
+    config: &Config,
+    state: State,
+    seals: Arc<ConfiguredSeals>,
+    applier: Applier,
+    metrics: &Arc<Metrics>,
+) -> Result<Arc<Instance>, RunError> {
+    let cluster_name = config.cluster_name.as_deref().unwrap_or("tenure");
+
+    let sealer = Arc::new(Sealer::new(
+        state.node.clone(),
+        Arc::clone(&state.keys),
+        cluster_name.to_owned(),
+        config.storage.retry_join.clone(),
+        config.storage.role,
+        Arc::clone(&seals),
+    ));
+    sealer
+        .validate_seal_config()
+        .await
+        .map_err(RunError::Seal)?;
+
+    let audit = Arc::new(Audit::default());
+    audit.configure(config.audit.clone()).await;
+
+    let share_rate = Arc::new(ShareRateLimiter::default());
+    let attempts = Attempts::new(state.clone(), seals, Arc::clone(&share_rate));
+    let founding = Founding::new(config, state.node.clone(), Arc::clone(&sealer), applier);
+
+    Ok(Arc::new(Instance {
+        founding: founding.map(Arc::new),
+        state,
+        sealer,
+        attempts,
+        share_rate,
+        cluster_name: cluster_name.to_owned(),
+        problems: Arc::new(Problems::new(metrics)),
+        metrics: NodeMetrics::new(Arc::clone(metrics)),
+        audit,
+    }))
+}
+
+fn build_services(
+    config: &Config,
+    instance: &Arc<Instance>,
+    observers: &Observers,
+) -> Arc<Services> {
+    let pipeline = Pipeline {
+        state: instance.state.clone(),
+        instance: Arc::clone(instance),
+        rates: Arc::clone(&observers.rates),
+        external_work: ExternalWork::new(Arc::clone(&observers.credentials)),
+        render: http::render,
+        declared_fields: http::declared_fields,
+        forwarder: Forwarder::default(),
+        audit: Arc::clone(&instance.audit),
+    };
+
+    let connections_max = config
+        .listeners
+        .iter()
+        .map(|listener| listener.edge.limits.connections_max)
+        .max()
+        .unwrap_or_default();
+
+    Arc::new(Services {
+        pipeline: Arc::new(pipeline),
+        streams: Streams::new(Arc::clone(&observers.watches), connections_max),
+        snapshot_saver: SnapshotSaver::default(),
+    })
+}
