@@ -1,6 +1,5 @@
 //! Stops a child process together with the other members of its process group.
 
-use std::fs;
 use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::child::LOG;
 use super::command::signal_group;
+use super::platform::has_only_zombies;
 use crate::limits::{EXEC_GROUP_POLL_MS, EXEC_KILL_MS_MAX};
 
 /// Waits until the child and its group have exited, and kills them after `limit`. `helper` is a child
@@ -55,25 +55,6 @@ fn is_running(group: Pid) -> bool {
     // As PID 1, this process adopts the orphaned members.
     while let Ok(Some(_)) = waitpgid(group, WaitOptions::NOHANG) {}
     test_kill_process_group(group).is_ok() && !has_only_zombies(group)
-}
-
-/// Detects exited members that nobody reaps, as in a container without an init process.
-fn has_only_zombies(group: Pid) -> bool {
-    let group = group.as_raw_nonzero().to_string();
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let members = processes.filter_map(|process| {
-        let stat = fs::read(process.path().join("stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        let fields: Vec<_> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        let state = *fields.first()?;
-        let member_of = *fields.get(2)?;
-        let threads = *fields.get(17)?;
-        // A process is also reported as a zombie if only its main thread has exited.
-        (member_of == group).then_some(state == "Z" && threads == "1")
-    });
-    members
-        .reduce(|all, is_zombie| all && is_zombie)
-        .unwrap_or(false)
 }
 
 #[cfg(test)]

@@ -79,18 +79,9 @@ pub(super) fn die_of(signal: Signal) {
 pub(super) struct HandledSignals(u64);
 
 impl HandledSignals {
-    /// Returns an empty set if `/proc` does not describe the process.
+    /// Returns an empty set if the system does not describe the process.
     pub fn read(process: Option<Pid>) -> Self {
-        let path = process.map(|pid| format!("/proc/{}/status", pid.as_raw_pid()));
-        let status = path.and_then(|path| std::fs::read(path).ok());
-        let status = String::from_utf8_lossy(status.as_deref().unwrap_or_default());
-        let masks = status.lines().filter_map(|line| {
-            let mask = line
-                .strip_prefix("SigCgt:")
-                .or_else(|| line.strip_prefix("SigIgn:"))?;
-            u64::from_str_radix(mask.trim(), 16).ok()
-        });
-        Self(masks.fold(0, |all, mask| all | mask))
+        Self(process.map_or(0, super::platform::handled_signals))
     }
 
     pub fn extend(&mut self, other: Self) {

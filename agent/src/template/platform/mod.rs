@@ -1,6 +1,8 @@
 //! The differences between Linux and macOS in supervising a program.
 
 #[cfg(target_os = "linux")]
+mod procfs;
+#[cfg(target_os = "linux")]
 mod relay;
 
 pub(super) use self::current::*;
@@ -12,6 +14,7 @@ mod current {
     use rustix::process::{Signal, set_parent_process_death_signal};
     use tokio::process::Command;
 
+    pub(crate) use super::procfs::{handled_signals, has_only_zombies};
     pub(crate) use super::relay::Relay;
 
     /// Starts the helper that passes on the terminal's signals, if this platform has one.
@@ -25,7 +28,7 @@ mod current {
     }
 }
 
-/// macOS has neither `signalfd` nor a parent-death signal. docs/agent/run.md lists the effects.
+/// macOS has no `signalfd`, `/proc` or parent-death signal. docs/agent/run.md lists the effects.
 #[cfg(target_os = "macos")]
 mod current {
     use std::{convert::Infallible, io};
@@ -54,5 +57,13 @@ mod current {
 
     pub(crate) fn terminate_with_parent() -> io::Result<()> {
         Ok(())
+    }
+
+    pub(crate) fn handled_signals(_: Pid) -> u64 {
+        0
+    }
+
+    pub(crate) fn has_only_zombies(_: Pid) -> bool {
+        false
     }
 }
