@@ -13,6 +13,8 @@ mod atomic_file;
 pub mod auth;
 pub mod cache;
 pub mod config;
+#[doc(hidden)]
+pub mod fuzz;
 pub mod inject;
 pub mod launch;
 pub mod lifetimes;

@@ -25,8 +25,9 @@ use crate::auth::AuthHandler;
 use crate::config::{AgentConfig, Options};
 use crate::limits::{CERTIFICATES_RELOAD_MS, EXEC_STOP_MS_MAX, SHUTDOWN_MS_MAX};
 use crate::proxy::{Listeners, Proxy};
+use crate::session::Sessions;
 use crate::sink::SinkServer;
-use crate::template;
+use crate::template::{self, config::TemplateConfig};
 
 /// An error that prevented the agent from starting, or stopped it.
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +73,9 @@ struct Tasks {
     /// Tasks that write sinks and templates. With `exit_after_auth`, the agent exits when they have
     /// all finished.
     writing: JoinSet<Result<(), RunError>>,
+    /// Cancelled to stop all tasks.
+    stop: CancellationToken,
+    exit_after_auth: bool,
 }
 
 /// Runs the agent until it is stopped or its work is done. Returns the exit code, which is that of
@@ -138,12 +142,7 @@ async fn run_logged(
     let (publish_client, clients) = watch::channel(client);
     let (publish_session, sessions) = watch::channel(None);
     let (publish_sink_token, sink_tokens) = watch::channel(None);
-    let stop = CancellationToken::new();
-    let exit_after_auth = config.exit_after_auth;
-    let mut tasks = Tasks {
-        serving: JoinSet::new(),
-        writing: JoinSet::new(),
-    };
+    let mut tasks = Tasks::new(config.exit_after_auth);
 
     let proxy = Proxy::new(&config.proxy, clients.clone(), sessions.clone(), metrics);
     let proxy = proxy.map_err(|source| RunError::Io {
@@ -155,25 +154,16 @@ async fn run_logged(
     let quit = CancellationToken::new();
     let listeners = Listeners::bind(&config.proxy, &proxy, metrics, &quit).await?;
     let certificates = listeners.tls_reloads();
-    let serving = listeners.serve(stop.clone());
-    tasks.serving.spawn(async move {
-        serving.await;
-        Ok(())
-    });
+    tasks.spawn_listeners(listeners);
 
     let reloads = Arc::default();
     // Bind before logging in, so that a failed bind does not waste a secret ID, and the listeners
     // are ready by the time a token is visible.
     if let Some(auto_auth) = &config.auto_auth {
         let sinks = SinkServer::new(&auto_auth.sinks, sink_tokens).map_err(RunError::Sink)?;
-        tasks
-            .writing
-            .spawn(run_until_stopped(stop.clone(), async move {
-                sinks.run(exit_after_auth).await;
-                Ok(())
-            }));
+        tasks.spawn_sinks(sinks);
 
-        let handler = AuthHandler {
+        tasks.spawn_auth(AuthHandler {
             method: auto_auth.method.clone(),
             sinks: auto_auth.sinks.clone(),
             clients,
@@ -182,37 +172,14 @@ async fn run_logged(
             relogin: proxy.relogin(),
             requires_first_login: false,
             reloads: Arc::clone(&reloads),
-        };
-        tasks
-            .serving
-            .spawn(run_until_stopped(stop.clone(), async move {
-                match handler.run().await {
-                    Ok(never) => match never {},
-                    Err(problem) => Err(RunError::Auth(problem)),
-                }
-            }));
+        });
     }
 
     let has_exec = config.template.exec.is_some();
     let (publish_templates, templates) = watch::channel(config.template.clone());
     // Start the renderer even without templates, because SIGHUP may add some.
-    if !config.template.is_empty() || config.auto_auth.is_some() && !exit_after_auth {
-        let lease_terminations = proxy.lease_terminations();
-        let rendering = template::run(
-            templates,
-            proxy,
-            sessions,
-            lease_terminations,
-            exit_after_auth,
-            stop.clone(),
-        );
-        tasks.writing.spawn(async move {
-            match rendering.await {
-                Ok(template::RenderExit::Exited(code)) => Err(RunError::Exited(code)),
-                Ok(template::RenderExit::Stopped | template::RenderExit::Rendered) => Ok(()),
-                Err(error) => Err(RunError::Template(error)),
-            }
-        });
+    if !config.template.is_empty() || config.auto_auth.is_some() && !config.exit_after_auth {
+        tasks.spawn_renderer(templates, proxy, sessions);
     }
 
     let mut reload = Reloader {
@@ -226,29 +193,9 @@ async fn run_logged(
         reloads,
     };
     systemd::notify_ready();
-    let mut result = tasks
-        .until_stopped(&mut signals, &quit, &mut reload, exit_after_auth)
-        .await;
+    let result = tasks.until_stopped(&mut signals, &quit, &mut reload).await;
 
-    tracing::info!(target: "tenure_agent::agent", "shutting down");
-    stop.cancel();
-    systemd::notify_stopping();
-
-    let finished = async {
-        while let Some(finished) = tasks.writing.join_next().await {
-            if let Ok(Err(error @ RunError::Exited(_))) = finished {
-                result = Err(error);
-            }
-        }
-        while tasks.serving.join_next().await.is_some() {}
-    };
-    let exec_stop_ms = if has_exec { EXEC_STOP_MS_MAX } else { 0 };
-    let limit = Duration::from_millis(SHUTDOWN_MS_MAX + exec_stop_ms);
-    if tokio::time::timeout(limit, finished).await.is_err() {
-        tracing::warn!(target: "tenure_agent::agent", "an agent task did not stop in time; exiting anyway");
-    }
-
-    result
+    tasks.shut_down(result, has_exec).await
 }
 
 /// Runs a task until it finishes or the agent stops.
@@ -260,6 +207,66 @@ async fn run_until_stopped(
 }
 
 impl Tasks {
+    fn new(exit_after_auth: bool) -> Self {
+        Self {
+            serving: JoinSet::new(),
+            writing: JoinSet::new(),
+            stop: CancellationToken::new(),
+            exit_after_auth,
+        }
+    }
+
+    fn spawn_listeners(&mut self, listeners: Listeners) {
+        let serving = listeners.serve(self.stop.clone());
+        self.serving.spawn(async move {
+            serving.await;
+            Ok(())
+        });
+    }
+
+    fn spawn_sinks(&mut self, sinks: SinkServer) {
+        let exit_after_auth = self.exit_after_auth;
+        let task = run_until_stopped(self.stop.clone(), async move {
+            sinks.run(exit_after_auth).await;
+            Ok(())
+        });
+        self.writing.spawn(task);
+    }
+
+    fn spawn_auth(&mut self, handler: AuthHandler) {
+        let task = run_until_stopped(self.stop.clone(), async move {
+            match handler.run().await {
+                Ok(never) => match never {},
+                Err(problem) => Err(RunError::Auth(problem)),
+            }
+        });
+        self.serving.spawn(task);
+    }
+
+    fn spawn_renderer(
+        &mut self,
+        templates: watch::Receiver<TemplateConfig>,
+        proxy: Proxy,
+        sessions: Sessions,
+    ) {
+        let lease_terminations = proxy.lease_terminations();
+        let rendering = template::run(
+            templates,
+            proxy,
+            sessions,
+            lease_terminations,
+            self.exit_after_auth,
+            self.stop.clone(),
+        );
+        self.writing.spawn(async move {
+            match rendering.await {
+                Ok(template::RenderExit::Exited(code)) => Err(RunError::Exited(code)),
+                Ok(template::RenderExit::Stopped | template::RenderExit::Rendered) => Ok(()),
+                Err(error) => Err(RunError::Template(error)),
+            }
+        });
+    }
+
     /// Waits for a stop signal, a failed task or, if `exit_after_auth` is set, all writing tasks to
     /// finish.
     async fn until_stopped(
@@ -267,11 +274,10 @@ impl Tasks {
         signals: &mut Signals,
         quit: &CancellationToken,
         reload: &mut Reloader,
-        exit_after_auth: bool,
     ) -> Result<(), RunError> {
         let mut certificate_ticks = interval(Duration::from_millis(CERTIFICATES_RELOAD_MS));
         loop {
-            if exit_after_auth && self.writing.is_empty() {
+            if self.exit_after_auth && self.writing.is_empty() {
                 tracing::info!(target: "tenure_agent::agent", "all sinks and templates are written; exiting because exit_after_auth is set");
                 return Ok(());
             }
@@ -291,5 +297,33 @@ impl Tasks {
                 Some(finished) = self.writing.join_next() => finished.unwrap_or(Err(RunError::TaskFailed))?,
             }
         }
+    }
+
+    /// Stops all tasks and waits a limited time for them. Returns `result`, unless the `exec` child
+    /// process exits meanwhile: its exit code takes precedence.
+    async fn shut_down(
+        &mut self,
+        mut result: Result<(), RunError>,
+        has_exec: bool,
+    ) -> Result<(), RunError> {
+        tracing::info!(target: "tenure_agent::agent", "shutting down");
+        self.stop.cancel();
+        systemd::notify_stopping();
+
+        let finished = async {
+            while let Some(finished) = self.writing.join_next().await {
+                if let Ok(Err(error @ RunError::Exited(_))) = finished {
+                    result = Err(error);
+                }
+            }
+            while self.serving.join_next().await.is_some() {}
+        };
+        let exec_stop_ms = if has_exec { EXEC_STOP_MS_MAX } else { 0 };
+        let limit = Duration::from_millis(SHUTDOWN_MS_MAX + exec_stop_ms);
+        if tokio::time::timeout(limit, finished).await.is_err() {
+            tracing::warn!(target: "tenure_agent::agent", "an agent task did not stop in time; exiting anyway");
+        }
+
+        result
     }
 }

@@ -3,10 +3,12 @@
 
 use std::hint::black_box;
 
-use tenure_core::types::UnixMillis;
+use tenure_core::{random::Random, types::UnixMillis};
 
 use crate::{
     auth::{
+        approle::secret_id,
+        aws::{login::parse_authorization, principal::Principal},
         cert::{
             certificate::Certificate,
             chain,
@@ -14,15 +16,23 @@ use crate::{
             ocsp_response::{Query, Status},
         },
         jws::{PublicKey, UnverifiedToken},
+        kubernetes::selector::Selector,
     },
+    fields::{Field, FieldKind},
+    name_template,
+    password_policy::Policy,
     secrets::{
         database::plugins::Plugin,
-        pki::{private_key::KeyPair, revocation::ocsp::OcspRequest},
+        pki::{private_key::KeyPair, revocation::ocsp::OcspRequest, syntax},
+        ssh,
+        transit::{backup_format, key::split_prefix},
     },
     x509::{
         asn1::{self, Element},
         certificate::{Csr, Signed},
-        name, pem,
+        decimal, name, pem,
+        serial::Serial,
+        uri,
     },
 };
 
@@ -157,4 +167,96 @@ pub fn redact_url(plugin: &str, url: &str) -> String {
     black_box(((plugin.database_target)(url), (plugin.url_warning)(url)));
     black_box((plugin.has_literal_credentials)(url));
     (plugin.redact_url)(url)
+}
+
+/// Renders a username template.
+pub fn render_username(template: &str, random: &mut dyn Random) -> Option<String> {
+    let entries = [("DisplayName", "token-zoë"), ("RoleName", "read-only")];
+    name_template::render(template, entries, NOW, random).ok()
+}
+
+/// Generates a password from a password policy.
+pub fn generate_password(policy: &str, random: &mut dyn Random) -> Option<String> {
+    let password = Policy::parse(policy).ok()?.generate(random);
+    Some(password.expose().to_owned())
+}
+
+/// Restores a transit key from a backup's JSON, and backs it up again. The result is empty if only
+/// the second step fails.
+pub fn rewrite_transit_backup(json: &str) -> Option<String> {
+    let key = backup_format::read(json.as_bytes()).filter(|key| !key.is_empty())?;
+    let backup = backup_format::write(&key).unwrap_or_default();
+
+    Some(String::from_utf8_lossy(&backup).into_owned())
+}
+
+/// Returns the key version of a transit ciphertext or signature.
+pub fn transit_key_version(text: &str) -> Option<u32> {
+    split_prefix(text).ok().map(|(version, _)| version)
+}
+
+/// Parses an OpenSSH public key, and formats it again.
+pub fn rewrite_ssh_key(text: &str) -> Option<String> {
+    let field = Field::new("public_key", FieldKind::Text, "");
+    let key = ssh::keys::parse_public(&field, text).ok()?;
+
+    ssh::keys::format_public(key).ok()
+}
+
+/// Encodes a dotted OID in DER.
+pub fn encode_oid(text: &str) -> Option<Vec<u8>> {
+    asn1::parse_oid(text)
+}
+
+/// Returns a dotted OID in the spelling that roles compare.
+pub fn canonical_oid(text: &str) -> String {
+    asn1::canonical_oid(text)
+}
+
+/// Parses a certificate's serial number, and formats it again.
+pub fn rewrite_serial(text: &str) -> Option<String> {
+    Some(Serial::parse(text)?.to_string())
+}
+
+/// Parses a decimal number of up to 512 bits, and formats it again.
+pub fn rewrite_decimal(digits: &str) -> Option<String> {
+    let number = decimal::parse(digits, 64)?;
+    Some(decimal::format(&number).as_str().to_owned())
+}
+
+/// Returns the host of a URI that a certificate may contain.
+pub fn uri_host(text: &str) -> Option<&str> {
+    black_box(uri::has_dot_segment(text));
+    uri::host(text).filter(|_| uri::is_valid(text))
+}
+
+/// Returns an email address or a host name as a certificate would contain it.
+pub fn certificate_name(text: &str) -> Option<String> {
+    if text.contains('@') {
+        return syntax::email(text);
+    }
+
+    let host = syntax::to_ascii(text)?.into_owned();
+    syntax::is_host(&host).then_some(host)
+}
+
+/// Returns the canonical ARN of an AWS user, role or session.
+pub fn canonical_arn(arn: &str) -> Option<String> {
+    Some(Principal::parse(arn)?.canonical())
+}
+
+/// Returns the `Authorization` header that an AWS login would forward.
+pub fn rewrite_aws_authorization(header: &str) -> Option<String> {
+    let (_, rebuilt) = parse_authorization(header)?;
+    Some(rebuilt.expose().to_owned())
+}
+
+/// Returns whether a string is a valid Kubernetes label selector.
+pub fn is_valid_selector(text: &str) -> bool {
+    Selector::parse(text).is_ok()
+}
+
+/// Returns whether a string is valid metadata for an AppRole secret ID.
+pub fn is_valid_secret_id_metadata(text: &str) -> bool {
+    secret_id::parse_metadata(text, "role").is_ok()
 }

@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use clap::Args;
 use tenure_client::{Client, Secret};
-use tenure_outbound::https::HttpClient;
+use tenure_outbound::{api_transport::ApiTransport, https::HttpClient};
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
@@ -62,13 +62,13 @@ pub(crate) struct TlsSettings {
 }
 
 impl TlsSettings {
-    /// Returns the base URL and an HTTP client for each of these comma-separated addresses. `name`
-    /// describes the settings in errors.
-    pub(crate) fn http_clients(
+    /// Returns a transport to the nodes at these comma-separated addresses. `name` describes the
+    /// settings in errors.
+    pub(crate) fn http_transport(
         &self,
         name: &str,
         addresses: &str,
-    ) -> Result<Vec<(String, HttpClient)>, Failure> {
+    ) -> Result<ApiTransport, Failure> {
         let invalid = |problem: &str| {
             Failure::local(format!("Error: {name} has invalid settings: {problem}"))
         };
@@ -107,7 +107,7 @@ impl TlsSettings {
             nodes.push((url.base(), client.map_err(|problem| invalid(&problem))?));
         }
 
-        Ok(nodes)
+        Ok(ApiTransport::new(nodes))
     }
 }
 

@@ -15,6 +15,8 @@ mod env;
 mod examples;
 mod failure;
 mod files;
+#[doc(hidden)]
+pub mod fuzz;
 mod help;
 mod hint;
 mod output;

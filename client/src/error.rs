@@ -276,16 +276,12 @@ impl Error {
 
     fn from_server(status: &Status) -> Self {
         let code = status.code();
-        let mut error = Self::local(
-            ErrorKind::Server,
-            code,
-            status.message(),
-            if had_no_effect(code) {
-                Applied::No
-            } else {
-                Applied::Maybe
-            },
-        );
+        let applied = if had_no_effect(code) {
+            Applied::No
+        } else {
+            Applied::Maybe
+        };
+        let mut error = Self::local(ErrorKind::Server, code, status.message(), applied);
         let id = status.metadata().get(REQUEST_ID);
         error.0.request_id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
 

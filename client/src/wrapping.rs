@@ -60,14 +60,15 @@ impl Wrapping {
 /// A rewrap has both the metadata and a message.
 pub(crate) fn unless_wrapped(response: Response<Bytes>) -> Response<Result<Bytes, Error>> {
     let is_wrapped = response.metadata().contains_key(WRAP_INFO);
-    response.map(|message| if is_wrapped && message.is_empty() {
-Err(Error::protocol(format!(
-            "the response is wrapped, but this client did not request wrapping; check whether a \
-             proxy adds the {WRAP_TTL} header"
-        )))
-} else {
-Ok(message)
-})
+    response.map(|message| {
+        if is_wrapped && message.is_empty() {
+            return Err(Error::protocol(format!(
+                "the response is wrapped, but this client did not request wrapping; check whether \
+                 a proxy adds the {WRAP_TTL} header"
+            )));
+        }
+        Ok(message)
+    })
 }
 
 impl Client {

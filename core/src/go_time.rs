@@ -200,6 +200,13 @@ mod tests {
     }
 
     #[test]
+    fn hours_must_be_in_range() {
+        assert_eq!(parse("12:00PM", "3:04PM").unwrap().hour(), 12);
+        assert_eq!(parse("13:00PM", "3:04PM"), None);
+        assert_eq!(parse("99:00PM", "15:04PM"), None);
+    }
+
+    #[test]
     fn distant_times_are_clamped() {
         assert_eq!(
             format(UnixMillis::new(u64::MAX), "01-02 15:04"),

@@ -182,14 +182,12 @@ fn remove<K: Ord + Clone, V: Clone>(tree: &mut Tree<K, V>, key: &K) {
         return;
     }
     let node = Arc::make_mut(node);
-    remove(
-        if ordering.is_lt() {
-            &mut node.left
-        } else {
-            &mut node.right
-        },
-        key,
-    );
+    let child = if ordering.is_lt() {
+        &mut node.left
+    } else {
+        &mut node.right
+    };
+    remove(child, key);
 }
 
 /// Splits the tree into the keys that satisfy `goes_left` and the rest. `goes_left` must hold for a

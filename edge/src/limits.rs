@@ -162,6 +162,9 @@ pub const LOG_REPEATS_POLL_MS: u64 = 10_000;
 
 /// Default interval between checks for changed certificate files.
 pub const TLS_RELOAD_POLL_MS: u64 = 10_000;
+/// The most addresses that one step of an address template can select.
+pub const TEMPLATE_ADDRESSES_MAX: usize = 65_536;
+
 /// Backoff after `accept` fails, such as when file descriptors run out.
 pub const ACCEPT_BACKOFF_MS: u64 = 100;
 /// Maximum size of a PROXY protocol header, including its extensions.

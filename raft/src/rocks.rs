@@ -204,14 +204,15 @@ fn common_options() -> Result<Options, rocksdb::Error> {
 
     // The crate has no setters for these options. Parse them before setting any other: parsing
     // returns a copy of the options, which would not keep an already set logger or cache alive.
-    let mut options = Options::default().get_options_from_string(if is_simulated() {
+    let option_string = if is_simulated() {
         SIMULATED_OPTIONS.to_owned()
     } else {
         format!(
             "memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX};\
              memtable_op_scan_flush_trigger={TOMBSTONES_MAX}"
         )
-    })?;
+    };
+    let mut options = Options::default().get_options_from_string(option_string)?;
 
     options.create_if_missing(true);
     // Verify checksums on every read, and stop writes after a background error.

@@ -1,9 +1,7 @@
-//! A short, deterministic run of the fuzz targets that works on any compiler. It runs every seed in
+//! A short, deterministic run of the fuzz targets that needs no libFuzzer. It runs every seed in
 //! `corpus/`, and mutations that flip, insert, truncate, duplicate and splice bytes.
 
-mod backend_parsers;
-mod core_parsers;
-mod server_parsers;
+mod targets;
 
 use std::{
     fs,
@@ -12,10 +10,13 @@ use std::{
 
 use tenure_tests::Random;
 
+use self::targets::{
+    Target, agent_parsers, backend_parsers, config_parsers, core_parsers, field_parsers,
+    server_parsers,
+};
+
 /// Maximum input length.
 const BYTES_MAX: usize = 4_096;
-
-type Target = (&'static str, fn(&[u8]));
 
 fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz")
@@ -37,43 +38,34 @@ fn server_targets_pass_on_seeds_and_mutations() {
     run(server_parsers::TARGETS, 2_000);
 }
 
-/// This test compiles the targets, but not the libFuzzer crate around them. Check the parts of that
-/// crate that must change with them.
 #[test]
-fn libfuzzer_crate_has_every_target_and_dependency() {
-    let read = |file: &str| fs::read_to_string(directory().join(file)).unwrap();
-    let (manifest, mut count) = (read("Cargo.toml"), 0);
-    for (file, targets, features) in [
-        ("core_parsers.rs", core_parsers::TARGETS, ""),
-        ("backend_parsers.rs", backend_parsers::TARGETS, ""),
-        (
-            "server_parsers.rs",
-            server_parsers::TARGETS,
-            "required-features = [\"server\"]\n",
-        ),
-    ] {
-        for (name, _) in targets {
-            let path = format!("fuzz_targets/{name}.rs");
-            let entry = format!("[[bin]]\nname = {name:?}\npath = {path:?}\n{features}");
-            assert!(manifest.contains(&entry), "Cargo.toml lacks:\n{entry}");
-            let expected = read("fuzz_targets/hcl.rs").replace("hcl", name);
-            assert_eq!(read(&path), expected);
-            count += 1;
-        }
-        for import in read(file)
-            .lines()
-            .filter_map(|line| line.strip_prefix("use "))
-        {
-            let name = import
-                .split("::")
-                .next()
-                .unwrap()
-                .replace("tenure_", "tenure-");
-            let is_declared = manifest.contains(&format!("\n{name} = "));
-            assert!(name == "std" || is_declared, "Cargo.toml lacks {name}");
-        }
-    }
-    assert_eq!(manifest.matches("[[bin]]").count(), count);
+fn agent_targets_pass_on_seeds_and_mutations() {
+    run(agent_parsers::TARGETS, 200);
+}
+
+#[test]
+fn config_targets_pass_on_seeds_and_mutations() {
+    run(config_parsers::TARGETS, 200);
+}
+
+#[test]
+fn field_targets_pass_on_seeds_and_mutations() {
+    run(field_parsers::TARGETS, 200);
+}
+
+/// `tests/fuzz/run` takes its list of targets from the corpus.
+#[test]
+fn corpus_has_one_directory_per_target() {
+    let mut directories: Vec<_> = fs::read_dir(directory().join("corpus"))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
+    directories.sort();
+
+    let mut names: Vec<_> = targets::all().map(|(name, _)| name).collect();
+    names.sort_unstable();
+
+    assert_eq!(directories, names);
 }
 
 /// Runs each target on its seeds, and on this number of mutations of each seed.

@@ -15,7 +15,7 @@ import { Cluster } from "./harness/servers";
 
 /**
  * The fields whose sample is accepted, but does not change the read under the same name, so that no form edits them.
- * If a read returns a new one under another name, add it to `toWriteShape` instead.
+ * If a read returns a new one under another name, add it to the resource's `renamed` instead.
  */
 const SKIPPED = [
   "auth/aws role/*: auth_type",
@@ -136,7 +136,7 @@ async function checkForm(
   const [readPath, writePath] = [form.readPath.replace("*", name), form.writePath.replace("*", name)];
   const read = async () => {
     return Object.fromEntries(
-      Object.entries(toWriteShape(await cluster.read(readPath))).filter(
+      Object.entries(toWriteShape(await cluster.read(readPath), form.writer)).filter(
         ([key]) => !/^(last_update_time|modify_index|counting)$/.test(key),
       ),
     );

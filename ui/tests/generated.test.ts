@@ -455,14 +455,14 @@ test("forms: the catalog names only endpoints and fields that the server declare
         if (!found.some((each) => each.fields.some((field) => field.name === name)))
           missing.push(`${kind}: ${paths[0]} ${name}`);
     };
-    const expectReplaces = (path: string, replaces = false) => {
-      const summary = declared.find((each) => each.method === "POST" && each.shape === shapeOf(path))?.summary ?? "";
-      if (!replaces && /replace|reset/i.test(summary)) missing.push(`${kind}: ${path} replaces`);
+    const expectReplaces = (path: string) => {
+      const writer = declared.find((each) => each.method === "POST" && each.shape === shapeOf(path));
+      if (!writer?.object?.replaces && /replace|reset/i.test(writer?.summary ?? ""))
+        missing.push(`${kind}: ${path} replaces`);
     };
     for (const section of sections) {
-      if ("settings" in section) for (const { path, replaces } of section.settings) expectReplaces(path, replaces);
-      if ("list" in section && section.update !== false)
-        expectReplaces(section.update ?? section.item, section.replaces);
+      if ("settings" in section) for (const { path } of section.settings) expectReplaces(path);
+      if ("list" in section && section.update !== false) expectReplaces(section.update ?? section.item);
       const tasks = [...(section.tasks ?? []), ...("list" in section ? (section.itemTasks ?? []) : [])];
       for (const { method = "POST", path, fields } of tasks) expect(method, [path], fields);
       if ("settings" in section)

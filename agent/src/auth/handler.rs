@@ -22,7 +22,7 @@ use crate::limits::{REJECTED_LOGIN_POLL_MS_MAX, RELOGIN_TTL_DIVISOR, UNWRAP_POLL
 use crate::session::{Clients, Relogin, Session, SessionSender};
 use crate::sink::config::SinkConfig;
 use crate::sink::{SinkToken, wrap_info_json};
-use crate::wait::{Backoff, jitter, until};
+use crate::wait::{backoff_between, jitter, until};
 
 /// The auto-auth task.
 pub(crate) struct AuthHandler {
@@ -80,7 +80,7 @@ impl AuthHandler {
 
         let min = self.method.min_backoff;
         let max = self.method.max_backoff;
-        let mut backoff = Backoff::new(min, max);
+        let mut backoff = backoff_between(min, max);
         let mut previous = None;
         let mut rejected = RejectedCredentials::default();
 
@@ -118,16 +118,16 @@ impl AuthHandler {
 
             // Back off if tokens become invalid right after login, as use-limited ones do.
             if previous.is_some() || started.elapsed() > max {
-                backoff = Backoff::new(min, max);
+                backoff.reset();
             } else {
-                sleep(backoff.next()).await;
+                sleep(backoff.next_delay()).await;
             }
         }
     }
 
     /// Logs in, retrying until it succeeds. Does not publish the token.
     async fn log_in(&mut self, rejected: &mut RejectedCredentials) -> Result<Login, String> {
-        let mut backoff = Backoff::new(self.method.min_backoff, self.method.max_backoff);
+        let mut backoff = backoff_between(self.method.min_backoff, self.method.max_backoff);
         let reloads = Arc::clone(&self.reloads);
 
         loop {
@@ -163,7 +163,7 @@ impl AuthHandler {
                 return Err(problem);
             }
 
-            let mut wait = backoff.next();
+            let mut wait = backoff.next_delay();
             if !rejected.is_empty() {
                 wait = wait.min(Duration::from_millis(REJECTED_LOGIN_POLL_MS_MAX));
             }
@@ -391,7 +391,7 @@ impl AuthHandler {
                     if self.method.reauth_on_new_credentials {
                         self.method.method.changed().await;
                     } else {
-                        pending().await;
+                        pending::<()>().await;
                     }
                     tracing::info!("auth method found new credentials, re-authenticating");
                     return;

@@ -100,7 +100,7 @@ impl Draft {
     ) -> Result<ClusterConfig, ConfigError> {
         from_env(env, "NAMESPACE", namespace::check_variable)?;
 
-        let path = |parse_string| from_env(env, parse_string, |text| Ok(PathBuf::from(text)));
+        let path = |variable| from_env(env, variable, |text| Ok(PathBuf::from(text)));
         let parse_flag = |text: &str| {
             Ok(!matches!(
                 text,

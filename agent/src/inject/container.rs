@@ -37,11 +37,12 @@ pub(super) fn volumes(annotations: &Annotations<'_>) -> Vec<Value> {
         .iter()
         .filter_map(|(annotation, name, _)| {
             let source = annotations.non_empty(annotation)?;
-            Some(if annotation.name == table::CONFIG_MAP.name {
+            let volume = if annotation.name == table::CONFIG_MAP.name {
                 json!({ "name": name, "configMap": { "name": source } })
             } else {
                 json!({ "name": name, "secret": { "secretName": source } })
-            })
+            };
+            Some(volume)
         });
     annotated_volumes.collect()
 }

@@ -39,11 +39,12 @@ pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret
 
     let peer = UnparsedPublicKey::new(&X25519, reader_public.as_slice());
     let key = agree_ephemeral(private, peer, "invalid public key", |secret| {
-        Ok(if config.derives_key {
+        let key = if config.derives_key {
             derive(secret, public, &reader_public)
         } else {
             Zeroizing::new(<[u8; KEY_BYTES]>::try_from(secret).unwrap_or_default())
-        })
+        };
+        Ok(key)
     })
     .map_err(|problem| format!("{}: {problem}", config.public_key.display()))?;
 

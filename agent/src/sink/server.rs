@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::config::SinkConfig;
 use super::{SinkToken, encrypted, file, wrap_info_json};
 use crate::limits::{SINK_RETRY_MS_MAX, SINK_RETRY_MS_MIN};
-use crate::wait::Backoff;
+use crate::wait::backoff_between;
 
 /// Log target of the file sink.
 const FILE_LOG: &str = "tenure_agent::sink::file";
@@ -93,7 +93,7 @@ impl SinkServer {
 }
 
 async fn write_with_retries(sink: Arc<Sink>, issued: Arc<SinkToken>, sequence: u64) {
-    let mut backoff = Backoff::new(
+    let mut backoff = backoff_between(
         Duration::from_millis(SINK_RETRY_MS_MIN),
         Duration::from_millis(SINK_RETRY_MS_MAX),
     );
@@ -102,7 +102,7 @@ async fn write_with_retries(sink: Arc<Sink>, issued: Arc<SinkToken>, sequence: u
         match write(&sink, &issued, sequence).await {
             Ok(()) => return tracing::info!(target: FILE_LOG, %path, "token written"),
             Err(problem) => {
-                let wait = backoff.next();
+                let wait = backoff.next_delay();
                 tracing::error!(
                     %path, error = problem, backoff = ?wait,
                     "error returned by sink function, retrying"

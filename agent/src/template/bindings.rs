@@ -2,7 +2,6 @@
 //! paths and fields, but never a value.
 
 use std::collections::BTreeSet;
-use std::collections::btree_map::Entry;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 
@@ -111,26 +110,24 @@ impl Bindings {
                 .filter(|(_, value)| **value != Value::Nil)
             {
                 let name = format!("{prefix}{field}");
-                let problem = if self.fields.iter().any(|(explicit, ..)| *explicit == name) {
+                if self.fields.iter().any(|(explicit, ..)| *explicit == name) {
                     continue;
-                } else if self.inherited.contains(&OsString::from(&name)) {
+                }
+                if self.inherited.contains(&OsString::from(&name)) {
                     tracing::warn!(target: "tenure_agent::run", "{query}: {name} is already set, and -env-all does not override it");
                     continue;
-                } else if !is_name(&name) {
-                    "is not a valid variable name"
-                } else if executes_code(&name) {
-                    "can make a program execute code"
-                } else if let Entry::Vacant(entry) = variables.entry(name.clone()) {
-                    let value =
-                        to_value(&name, value).map_err(|problem| format!("{query}: {problem}"))?;
-                    entry.insert(value);
-                    continue;
-                } else {
-                    "is also set by another -env-all"
-                };
-                return Err(format!(
-                    "{query}: {name:?} {problem}; rename the field {field:?}, or select fields with -env"
-                ));
+                }
+
+                if let Some(problem) = name_problem(&name, &variables) {
+                    return Err(format!(
+                        "{query}: {name:?} {problem}; rename the field {field:?}, or select fields \
+                         with -env"
+                    ));
+                }
+
+                let value =
+                    to_value(&name, value).map_err(|problem| format!("{query}: {problem}"))?;
+                variables.insert(name, value);
             }
         }
 
@@ -171,6 +168,19 @@ fn executes_code(name: &str) -> bool {
             Some(prefix) => name.starts_with(prefix),
             None => name == pattern,
         })
+}
+
+/// Returns the reason, if any, why `-env-all` may not add this name to `variables`.
+fn name_problem(name: &str, variables: &Variables) -> Option<&'static str> {
+    if !is_name(name) {
+        Some("is not a valid variable name")
+    } else if executes_code(name) {
+        Some("can make a program execute code")
+    } else if variables.contains_key(name) {
+        Some("is also set by another -env-all")
+    } else {
+        None
+    }
 }
 
 /// Returns a string unchanged, and any other value as JSON.

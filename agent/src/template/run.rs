@@ -322,7 +322,7 @@ impl<U: Upstream> Renderer<U> {
         let Some(job) = self.jobs.get_mut(job_index) else {
             return;
         };
-        job.next_render_at = Some(Instant::now() + job.backoff.next());
+        job.next_render_at = Some(Instant::now() + job.backoff.next_delay());
         tracing::error!(target: LOG, "{}: {problem}", job.name);
         if self.store.settings.exit_on_failure && job.fatal {
             self.failure = Some(format!("{}: {problem}", job.name));

@@ -20,7 +20,7 @@ use crate::limits::{
     TEMPLATE_CHANGE_MS_MIN, TEMPLATE_FILE_MS, TEMPLATE_LEASE_MS_MIN, TEMPLATE_RETRY_MS,
     TEMPLATE_RETRY_MS_MAX,
 };
-use crate::wait::{Backoff, jitter};
+use crate::wait::{Backoff, backoff_between, jitter};
 
 /// Longer TTLs are treated as this, so that they cannot overflow an `Instant`.
 const TTL_MAX: Duration = Duration::from_secs(3_650 * 86_400);
@@ -275,18 +275,19 @@ impl<U: Upstream> Store<U> {
                     }
                     None => during_fetch.refresh_requested && !query.is_write(),
                 };
-                entry.next_fetch_at = Some(if may_be_stale {
-                    now + Duration::from_millis(TEMPLATE_LEASE_MS_MIN)
+                let delay = if may_be_stale {
+                    Duration::from_millis(TEMPLATE_LEASE_MS_MIN)
                 } else {
-                    now + refresh_delay(fetched.validity, &self.settings)
-                });
+                    refresh_delay(fetched.validity, &self.settings)
+                };
+                entry.next_fetch_at = Some(now + delay);
 
                 self.store_value(query.clone(), fetched, was_notified)
             }
             Err(problem) => {
                 entry.failures = entry.failures.saturating_add(1);
                 let failures = entry.failures;
-                entry.next_fetch_at = Some(Instant::now() + entry.backoff.next());
+                entry.next_fetch_at = Some(Instant::now() + entry.backoff.next_delay());
                 FetchEvent::Failed(query.clone(), failures, problem)
             }
         };
@@ -334,7 +335,7 @@ fn refresh_delay(validity: Validity, settings: &Settings) -> Duration {
 
 /// Returns the backoff for failed secret reads and file writes.
 pub(super) fn backoff() -> Backoff {
-    Backoff::new(
+    backoff_between(
         Duration::from_millis(TEMPLATE_RETRY_MS),
         Duration::from_millis(TEMPLATE_RETRY_MS_MAX),
     )

@@ -15,7 +15,7 @@ use super::LOG;
 use super::language::Query;
 use crate::limits::{TEMPLATE_WATCH_RETRY_MS, TEMPLATE_WATCH_RETRY_MS_MAX, TEMPLATE_WATCHES_MAX};
 use crate::session::Sessions;
-use crate::wait::Backoff;
+use crate::wait::{Backoff, backoff_between};
 
 /// A secret or static role that can be watched.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl Context {
             if !std::mem::replace(&mut retry.has_logged, true) {
                 tracing::info!(target: LOG, path, %error, "cannot watch the secret; polling it until the watch can be opened");
             }
-            sleep(retry.backoff.next()).await;
+            sleep(retry.backoff.next_delay()).await;
         }
     }
 
@@ -174,7 +174,7 @@ impl Retry {
     fn new() -> Self {
         let min = Duration::from_millis(TEMPLATE_WATCH_RETRY_MS);
         Self {
-            backoff: Backoff::new(min, Duration::from_millis(TEMPLATE_WATCH_RETRY_MS_MAX)),
+            backoff: backoff_between(min, Duration::from_millis(TEMPLATE_WATCH_RETRY_MS_MAX)),
             has_logged: false,
         }
     }

@@ -316,11 +316,10 @@ impl Request<'_> {
             .last()
             .map(|row| row.key.member.unwrap_or(row.key.name));
         let Some(last) = last else {
-            return if is_first {
-                Err(NOT_FOUND)
-            } else {
-                Ok(Reply::default())
-            };
+            if is_first {
+                return Err(NOT_FOUND);
+            }
+            return Ok(Reply::default());
         };
 
         // A page of large records may be shorter than the limit, so check for another row.

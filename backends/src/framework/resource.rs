@@ -1,10 +1,11 @@
-//! Declares which endpoints of a backend are configuration, for `tenure plan`, `apply` and `export`.
+//! Declares which endpoints of a backend are configuration. `tenure plan`, `apply`, `export` and
+//! `migrate` use the declarations directly, and the console through the OpenAPI document.
 //!
 //! A path that can be written and read back is a resource without any declaration, provided that
 //! its parent lists the names. A [`Configuration`] excludes the other writes, and describes the
 //! resources that behave differently.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::backend::{Backend, Endpoint, EndpointAuth, Verb};
 
@@ -48,7 +49,7 @@ pub struct Resource {
     pub update_suffix: Option<&'static str>,
     /// Whether names are case-insensitive.
     pub folds_case: bool,
-    /// Whether a write clears the write-only and computed fields that it omits.
+    /// Whether a write resets the fields that it omits.
     pub is_replaced: bool,
     /// Whether deleting the object can destroy key material, or the only copy of a password.
     pub holds_key: bool,
@@ -81,9 +82,13 @@ pub struct Resource {
     pub policies_field: &'static str,
     /// A JSON object of fields with which a write calls no external service.
     pub offline: &'static str,
-    /// Converts a read response to the fields of a write. Returns `None` for an object that is not
-    /// configuration.
-    pub flatten: fn(Value) -> Option<Value>,
+    /// The member of a read response that contains further fields of a write.
+    pub nested: Option<&'static str>,
+    /// The members of a read response that a write knows by another name, each with that name.
+    pub renamed: &'static [(&'static str, &'static str)],
+    /// Converts the result of [`Self::to_write_fields`] to the values that a file would declare.
+    /// Returns `None` for an object that is not configuration.
+    pub normalize: fn(Value) -> Option<Value>,
     /// The error with which a read reports that the object does not exist, if it is not a 404.
     pub absent_error: Option<&'static str>,
     /// The side effect of creating the object.
@@ -114,7 +119,9 @@ impl Resource {
             references: &[],
             policies_field: "token_policies",
             offline: "{}",
-            flatten: Some,
+            nested: None,
+            renamed: &[],
+            normalize: Some,
             absent_error: None,
             on_create: None,
             on_update: None,
@@ -129,12 +136,57 @@ impl Resource {
         }
     }
 
+    /// Like [`Self::new`], for a write that resets the fields that it omits.
+    pub const fn replaced(path: &'static str) -> Self {
+        Self {
+            is_replaced: true,
+            ..Self::new(path)
+        }
+    }
+
+    /// Moves the members of a read response to where a write has them.
+    pub fn to_write_fields(&self, data: &mut Map<String, Value>) {
+        if let Some(Value::Object(nested)) = self.nested.and_then(|name| data.remove(name)) {
+            data.extend(nested);
+        }
+
+        for (read_name, write_name) in self.renamed {
+            if let Some(value) = data.remove(*read_name) {
+                data.insert((*write_name).to_owned(), value);
+            }
+        }
+    }
+
     /// Returns the path under which the objects are named, or `None` if there is only one object.
     pub fn parent(&self) -> Option<&'static str> {
         let (parent, _) = self.path.split_once('{')?;
         Some(parent.trim_end_matches('/'))
     }
 }
+
+/// An ACL policy.
+pub const POLICY: Resource = Resource {
+    is_replaced: true,
+    ..Resource::case_insensitive("sys/policies/acl/{name}")
+};
+
+/// A rate limit.
+pub const RATE_LIMIT_QUOTA: Resource = Resource::replaced("sys/quotas/rate-limit/{name}");
+
+/// A lease count quota.
+pub const LEASE_COUNT_QUOTA: Resource = Resource::replaced("sys/quotas/lease-count/{name}");
+
+/// The resources that belong to no backend, and whose writes replace them.
+pub const SYSTEM: &[Resource] = &[
+    POLICY,
+    Resource {
+        path: "sys/policy/{name}",
+        renamed: &[("rules", "policy")],
+        ..POLICY
+    },
+    RATE_LIMIT_QUOTA,
+    LEASE_COUNT_QUOTA,
+];
 
 impl Backend {
     /// Returns the endpoint with exactly this pattern.

@@ -70,13 +70,14 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.txn.append(plan.txn);
 
     let written = plan.response;
-    Ok(if written.is_new {
-        let id = written.entity.id.to_string();
-        let name = written.entity.name;
-        Reply::json(json!({ "aliases": null, "id": id, "name": name }).to_string())
-    } else {
-        Reply::default()
-    })
+    if !written.is_new {
+        return Ok(Reply::default());
+    }
+
+    let id = written.entity.id.to_string();
+    let name = written.entity.name;
+    let data = json!({ "aliases": null, "id": id, "name": name });
+    Ok(Reply::json(data.to_string()))
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {

@@ -67,12 +67,12 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     request.txn.append(plan.txn);
 
     let written = plan.response;
+    if !written.is_new {
+        return Ok(Reply::default());
+    }
+
     let data = json!({ "id": written.id.to_string(), "name": written.name });
-    Ok(if written.is_new {
-        Reply::json(data.to_string())
-    } else {
-        Reply::default()
-    })
+    Ok(Reply::json(data.to_string()))
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {

@@ -20,6 +20,7 @@ use crate::{
     errors::NOT_FOUND,
     records::{self, Record},
     request::{Request, Scope},
+    resource::{Configuration, Resource},
     unsupported::Unsupported,
 };
 
@@ -31,6 +32,10 @@ pub static BACKEND: Backend = Backend::new(
      generated. This backend is always mounted at sys/policies/password.",
     ENDPOINTS,
 )
+.with_configuration(Configuration {
+    resources: &[Resource::replaced("{name}")],
+    excluded: &[],
+})
 .built_in();
 
 const ENDPOINTS: &[Endpoint] = &[

@@ -196,11 +196,11 @@ pub(crate) fn oid(oid: &ObjectIdentifier) -> Vec<u8> {
 /// on. Returns `None` after the year 9999.
 pub(crate) fn time(seconds: u64) -> Option<Vec<u8>> {
     let text = time_text(seconds)?;
-    Some(if text.as_str() < "2050" {
-        element(UTC_TIME, &[text.get(2..)?])
+    if text.as_str() < "2050" {
+        Some(element(UTC_TIME, &[text.get(2..)?]))
     } else {
-        element(GENERALIZED_TIME, &[text])
-    })
+        Some(element(GENERALIZED_TIME, &[text]))
+    }
 }
 
 /// Encodes Unix seconds as a GeneralizedTime. Returns `None` after the year 9999.

@@ -59,11 +59,11 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
         .output
         .show(&report, context.env, context.console)?;
 
-    Ok(if deleted {
+    if deleted {
         // Like Vault's 404 for a deleted version, the response has metadata. The exit code reports
         // the deletion.
-        code::REJECTED
+        Ok(code::REJECTED)
     } else {
-        code::OK
-    })
+        Ok(code::OK)
+    }
 }

@@ -94,9 +94,15 @@ pub(super) fn run(args: RunArgs, context: &mut Context<'_>) -> Result<u8, Failur
         None if args.path.is_some() || !args.login.is_empty() => {
             return Err(Failure::local("Error: -path and -login require -method"));
         }
-        None => Login::Token(token_file::find(context.env, context.console)?.ok_or_else(|| {
-            Failure::local("Error: no token was found. Run `tenure login`, set TENURE_TOKEN, or use -method")
-        })?),
+        None => {
+            let Some(token) = token_file::find(context.env, context.console)? else {
+                return Err(Failure::local(
+                    "Error: no token was found. Run `tenure login`, set TENURE_TOKEN, or use \
+                     -method",
+                ));
+            };
+            Login::Token(token)
+        }
     };
 
     let launch = Launch {

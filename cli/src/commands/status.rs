@@ -33,11 +33,11 @@ pub(crate) async fn run(args: StatusArgs, context: &mut Context<'_>) -> Result<u
     args.common
         .output
         .show(&report, context.env, context.console)?;
-    Ok(if status.sealed || !status.initialized {
-        code::REJECTED
+    if status.sealed || !status.initialized {
+        Ok(code::REJECTED)
     } else {
-        code::OK
-    })
+        Ok(code::OK)
+    }
 }
 
 /// The fields of Vault's `sys/seal-status` and `sys/leader`, combined as in `vault status

@@ -123,7 +123,13 @@ impl RenewerState {
             increment: settings.increment,
             plan: settings.plan,
         };
-        state.leases.insert(id, lease);
+        let previous = state.leases.insert(id.clone(), lease);
+        if let Some(name) = previous.and_then(|lease| lease.owner)
+            && owner != Some(name.as_str())
+            && let Some(token) = state.tokens.get_mut(&name)
+        {
+            token.leases.remove(&id);
+        }
         drop(state);
 
         self.schedule_changed.notify_one();
@@ -440,6 +446,25 @@ mod tests {
         BatchContents {
             leases: vec!["a".to_owned()],
             tokens: Vec::new(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_lease_is_removed_only_with_its_current_token() {
+        let settings = || RenewalSettings::immediate(None);
+
+        for (new_owner, remaining) in [(None, 1), (Some("old"), 0)] {
+            let state = RenewerState::default();
+            state
+                .add_token("old".into(), Secret::new("token".to_owned()), settings())
+                .unwrap();
+            state
+                .add_lease("a".into(), Some("old"), settings())
+                .unwrap();
+            state.add_lease("a".into(), new_owner, settings()).unwrap();
+
+            state.lock().remove(&Renewable::NamedToken("old".into()));
+            assert_eq!(state.lease_count(), remaining);
         }
     }
 

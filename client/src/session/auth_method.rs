@@ -263,13 +263,16 @@ impl AuthMethod {
                 };
                 Ok(Login { client, auth })
             }
-            Credentials::Custom(login) => login(client.clone()).await.map_err(|error| match error
-                .downcast::<Error>(
-            ) {
-                Ok(error) => *error,
-                Err(error) => Error::config(format!("the custom login failed: {error}")),
-            }),
+            Credentials::Custom(login) => login(client.clone()).await.map_err(custom_login_error),
         }
+    }
+}
+
+/// Returns a client error unchanged, and reports any other error as a configuration error.
+fn custom_login_error(error: BoxError) -> Error {
+    match error.downcast::<Error>() {
+        Ok(error) => *error,
+        Err(error) => Error::config(format!("the custom login failed: {error}")),
     }
 }
 

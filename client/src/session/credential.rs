@@ -10,7 +10,7 @@ use super::{
     Session,
     handle::{Handle, Publisher},
     lifetime::Lifetime,
-    task::Backoff,
+    task::{BACKOFF, wait_after},
     token::{Revocation, Token},
 };
 use crate::{
@@ -245,13 +245,13 @@ async fn wait_for_revocation<F: Future<Output = Result<v1::LeaseInfo, Error>>>(
             // The owner holds the sender, so an error only means that reports were skipped.
             Ok(Revocation::Unknown) | Err(_) => {}
         }
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             match look_up().await {
                 // A revoked lease has no time left until its credential has been deleted.
                 Ok(lease) if lease.ttl.is_some_and(|ttl| to_std_duration(ttl).is_zero()) => return,
                 Err(error) if error.code() == Code::NotFound => return,
-                Err(error) if !error.is_permanent() => backoff.wait_after(&error).await,
+                Err(error) if !error.is_permanent() => wait_after(&mut backoff, &error).await,
                 _ => break,
             }
         }
@@ -300,7 +300,7 @@ async fn obtain_replacement<I: Issuer>(
     issuer: &I,
     publisher: &Publisher<I::Credential>,
 ) -> (I::Credential, Lease) {
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     loop {
         let token = session.token();
         let error = if token.lifetime.is_valid() {
@@ -317,7 +317,7 @@ async fn obtain_replacement<I: Issuer>(
         tracing::warn!(%error, "failed to replace a credential");
         publisher.report(&error);
         tokio::select! {
-            () = backoff.wait_after(&error) => {}
+            () = wait_after(&mut backoff, &error) => {}
             () = session.replaced(&token) => {}
         }
     }

@@ -6,7 +6,12 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Status, metadata::AsciiMetadataValue, service::Interceptor};
 use zeroize::Zeroizing;
 
-use super::{Session, handle::Handle, lifetime::Lifetime, task::Backoff};
+use super::{
+    Session,
+    handle::Handle,
+    lifetime::Lifetime,
+    task::{BACKOFF, wait_after},
+};
 use crate::{call::Client, error::Error, secret::Secret};
 
 /// A signed JWT that proves the session's entity to another service.
@@ -83,18 +88,19 @@ impl Session {
             first.token,
             first.lifetimes,
             |publisher| async move {
-                let mut backoff = Backoff::default();
+                let mut backoff = BACKOFF;
                 loop {
                     sleep_until(replace_at).await;
                     match issue(&client, &path).await {
                         Ok(next) => {
-                            (replace_at, backoff) = (next.replace_at, Backoff::default());
+                            replace_at = next.replace_at;
+                            backoff.reset();
                             publisher.publish(next.token, next.lifetimes);
                         }
                         Err(error) => {
                             tracing::warn!(%error, "failed to replace an identity token");
                             publisher.report(&error);
-                            backoff.wait_after(&error).await;
+                            wait_after(&mut backoff, &error).await;
                         }
                     }
                 }

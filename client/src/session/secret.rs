@@ -7,7 +7,7 @@ use super::{
     Session,
     credential::DatabaseCredential,
     handle::{Handle, Publisher},
-    task::Backoff,
+    task::{BACKOFF, wait_after, wait_at_most},
     token::Token,
 };
 use crate::{
@@ -120,7 +120,7 @@ impl<T: Watchable> Tracker<T> {
 
     /// Watches the secret with one token. After each failure, it reads the secret and tries again.
     async fn follow(&self, token: &Token) {
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             let mut watch = token
                 .client
@@ -136,7 +136,7 @@ impl<T: Watchable> Tracker<T> {
 
                         // Only a watch that stays open resets the backoff.
                         if !message.state_complete {
-                            backoff = Backoff::default();
+                            backoff.reset();
                         }
                     }
                     Err(error) => break error,
@@ -145,13 +145,13 @@ impl<T: Watchable> Tracker<T> {
 
             tracing::debug!(%error, path = self.request.path, "failed to watch a secret; polling it");
             self.refresh(token).await;
-            backoff.wait_at_most(SECRET_POLL_MS_MAX).await;
+            wait_at_most(&mut backoff, SECRET_POLL_MS_MAX).await;
         }
     }
 
     /// Reads the secret into the handle, retrying until the server returns it or rejects the read.
     async fn refresh(&self, token: &Token) {
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             let error = match T::read(&token.client, &self.request.mount, &self.request.path).await
             {
@@ -173,7 +173,7 @@ impl<T: Watchable> Tracker<T> {
             }
 
             tracing::warn!(%error, path = self.request.path, "failed to read a secret");
-            backoff.wait_after(&error).await;
+            wait_after(&mut backoff, &error).await;
         }
     }
 }

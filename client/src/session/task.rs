@@ -2,13 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tenure_backoff::Backoff;
 use tokio::{task::AbortHandle, time::sleep};
 
 use crate::{
     error::Error,
     limits::{SESSION_REJECTED_RETRY_MS_MAX, SESSION_RETRY_FIRST_MS, SESSION_RETRY_MS_MAX},
-    renewer::plan::jitter,
-    retry::random_u64,
 };
 
 /// A background task, which stops when this is dropped.
@@ -30,27 +29,23 @@ impl Drop for Task {
     }
 }
 
-/// Delays that double with each failure. Half of each is random.
-#[derive(Default)]
-pub(super) struct Backoff {
-    failures: u32,
+/// Delays that double with each failure. Half of each is random, and each wait has its own maximum.
+pub(super) const BACKOFF: Backoff = Backoff::new(
+    Duration::from_millis(SESSION_RETRY_FIRST_MS),
+    Duration::MAX,
+    50,
+);
+
+/// Waits before the retry of a call that failed with `error`.
+pub(super) async fn wait_after(backoff: &mut Backoff, error: &Error) {
+    let max_ms = if error.is_outage() {
+        SESSION_RETRY_MS_MAX
+    } else {
+        SESSION_REJECTED_RETRY_MS_MAX
+    };
+    wait_at_most(backoff, max_ms).await;
 }
 
-impl Backoff {
-    /// Waits before the retry of a call that failed with `error`.
-    pub(super) async fn wait_after(&mut self, error: &Error) {
-        self.wait_at_most(if error.is_outage() {
-            SESSION_RETRY_MS_MAX
-        } else {
-            SESSION_REJECTED_RETRY_MS_MAX
-        })
-        .await;
-    }
-
-    pub(super) async fn wait_at_most(&mut self, max_ms: u64) {
-        let delay_ms = (SESSION_RETRY_FIRST_MS << self.failures.min(16)).min(max_ms);
-        self.failures = self.failures.saturating_add(1);
-        let delay = Duration::from_millis(delay_ms);
-        sleep(delay - jitter(delay / 2, random_u64())).await;
-    }
+pub(super) async fn wait_at_most(backoff: &mut Backoff, max_ms: u64) {
+    sleep(backoff.next_delay_up_to(Duration::from_millis(max_ms))).await;
 }

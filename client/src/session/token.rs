@@ -8,7 +8,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{auth_method::AuthMethod, lifetime::Lifetime, task::Backoff};
+use super::{
+    auth_method::AuthMethod,
+    lifetime::Lifetime,
+    task::{BACKOFF, wait_after, wait_at_most},
+};
 use crate::{
     call::Client,
     error::{Error, INVALID_TOKEN},
@@ -122,12 +126,12 @@ impl Token {
     /// Reports the revocation of the token and of its leases. Without this watch, the next renewal
     /// finds it.
     async fn watch_revocations(&self, mut watch: Watch) {
-        let mut backoff = Backoff::default();
+        let mut backoff = BACKOFF;
         loop {
             let has_gap = watch.revision().is_none();
             match watch.next().await {
                 Ok(message) => {
-                    backoff = Backoff::default();
+                    backoff.reset();
                     if has_gap {
                         let _ = self.invalid_leases.send(Revocation::Unknown);
                     }
@@ -147,7 +151,7 @@ impl Token {
                 }
             }
 
-            backoff.wait_at_most(SESSION_REJECTED_RETRY_MS_MAX).await;
+            wait_at_most(&mut backoff, SESSION_REJECTED_RETRY_MS_MAX).await;
         }
     }
 }
@@ -194,13 +198,13 @@ async fn log_in_again(
         return pending().await;
     }
 
-    let mut backoff = Backoff::default();
+    let mut backoff = BACKOFF;
     loop {
         match Token::log_in(client, method).await {
             Ok(login) => return login,
             Err(error) => {
                 report(&error);
-                backoff.wait_after(&error).await;
+                wait_after(&mut backoff, &error).await;
             }
         }
     }

@@ -114,11 +114,10 @@ pub fn combine(shares: &[Share]) -> Result<Secret<Vec<u8>>, CombineError> {
         return Err(CombineError::TooMany);
     }
     if shares.len() == 1 {
-        return if first.is_empty() {
-            Err(CombineError::Short)
-        } else {
-            Ok(Secret::new(first.clone()))
-        };
+        if first.is_empty() {
+            return Err(CombineError::Short);
+        }
+        return Ok(Secret::new(first.clone()));
     }
 
     if shares

@@ -77,7 +77,8 @@ impl Parser<'_> {
             "02" => self.day = Some(self.number(2, 2)?),
             "2" | "_2" => self.day = Some(self.number(1, 2)?),
             "002" | "__2" => self.day_of_year = Some(self.number(1, 3)?),
-            "15" | "3" | "03" => self.hour = self.number(1, 2)?,
+            "15" => self.hour = self.number(1, 2).filter(|hour| *hour < 24)?,
+            "3" | "03" => self.hour = self.number(1, 2).filter(|hour| *hour <= 12)?,
             "04" | "4" => self.minute = self.number(element.len(), 2)?,
             "05" | "5" => {
                 self.second = self.number(element.len(), 2)?;

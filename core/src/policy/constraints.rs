@@ -182,14 +182,14 @@ impl RuleValue {
             (None, _) => return None,
         };
         let are_patterns = !matches!(value, Value::List(_));
-        Some(if are_patterns && entries.len() == 1 {
-            Self::Entry(entries.pop()?)
+        if are_patterns && entries.len() == 1 {
+            Some(Self::Entry(entries.pop()?))
         } else {
-            Self::Whole {
+            Some(Self::Whole {
                 entries,
                 are_patterns,
-            }
-        })
+            })
+        }
     }
 
     fn matches_entry(&self, entry: &str) -> bool {

@@ -215,11 +215,10 @@ impl Tail {
         for part in rest.trim_end_matches('/').split('/') {
             match remaining.split_first() {
                 Some((Some(start), [])) if *glob => {
-                    return if part.starts_with(&**start) {
-                        expand_glob(prefix)
-                    } else {
-                        Vec::new()
-                    };
+                    if part.starts_with(&**start) {
+                        return expand_glob(prefix);
+                    }
+                    return Vec::new();
                 }
                 Some((segment, after)) if segment.as_ref().is_none_or(|s| **s == *part) => {
                     remaining = after;

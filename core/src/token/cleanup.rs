@@ -13,8 +13,8 @@ use crate::{
     barrier::TokenHash,
     lease,
     state::{
-        OrphanMarkers, ReadError, TokenChildren, Tokens, Tombstones, Txn, View, key_of, range_of,
-        successor,
+        OrphanMarkers, ReadError, Row, TokenChildren, Tokens, Tombstones, Txn, View, key_of,
+        range_of, successor,
     },
 };
 
@@ -100,6 +100,29 @@ fn plan_step(
         };
     }
 
+    walk_tree(context, &mut txn, &mut cursor, tombstone_revision, budget)?;
+
+    let response = if !cursor.stack.is_empty() {
+        TreeProgress::More(cursor)
+    } else if cursor.found_revoked {
+        // Verify with another pass: nothing may remain when the tombstone is deleted.
+        TreeProgress::More(TreeCursor::default())
+    } else {
+        delete_root_or_tombstone(view, &mut txn, tree_root, tombstone_revision)?
+    };
+    Ok(Plan { txn, response })
+}
+
+/// Deletes revoked tokens and their leases depth-first, until the pass is complete or the budget
+/// is spent. Does not delete the tree's root token.
+fn walk_tree(
+    context: Context<'_>,
+    txn: &mut Txn,
+    cursor: &mut TreeCursor,
+    tombstone_revision: u64,
+    budget: &mut usize,
+) -> Result<(), TokenError> {
+    let view = context.view;
     while *budget > 0 {
         let Some((node, after)) = cursor.stack.last_mut() else {
             break;
@@ -107,7 +130,7 @@ fn plan_step(
         let node = *node;
         let Some(child) = next_child(view, &node, after.as_ref())? else {
             let deleted =
-                lease::delete_token_leases(context, &mut txn, &node, tombstone_revision, *budget)?;
+                lease::delete_token_leases(context, txn, &node, tombstone_revision, *budget)?;
             cursor.found_revoked |= deleted > 0;
             if deleted > 0 && deleted >= *budget {
                 // More leases may remain, so the next step checks again.
@@ -118,19 +141,12 @@ fn plan_step(
             *budget -= deleted;
             cursor.stack.pop();
             if !cursor.stack.is_empty() {
-                if let Some(row) = view.get::<Tokens>(&node)? {
-                    let create_revision = row.create_revision;
-                    let above = context
-                        .revocations
-                        .effective_ancestors(&row.value.ancestors, create_revision);
-                    // Check the revocation again: a new token may have reused this custom ID since
-                    // the token was pushed onto the stack.
-                    if context
-                        .revocations
-                        .revokes_token(&node, above, create_revision)
-                    {
-                        remove(view, &mut txn, &node, &row.value, create_revision)?;
-                    }
+                // Check the revocation again: a new token may have reused this custom ID since the
+                // token was pushed onto the stack.
+                if let Some(row) = view.get::<Tokens>(&node)?
+                    && is_revoked(context, &node, &row)
+                {
+                    remove(view, txn, &node, &row.value, row.create_revision)?;
                 }
                 cursor.found_revoked = true;
             }
@@ -144,56 +160,39 @@ fn plan_step(
 
         match view.get::<Tokens>(&child)? {
             None => txn.delete::<TokenChildren>(&(node, child)),
-            Some(row) => {
-                let create_revision = row.create_revision;
-                let ancestors = context
-                    .revocations
-                    .effective_ancestors(&row.value.ancestors, create_revision);
-                // An orphaned child is no longer part of this tree and stays valid.
-                if context
-                    .revocations
-                    .revokes_token(&child, ancestors, create_revision)
-                {
-                    cursor.stack.push((child, None));
-                }
-            }
+            Some(row) if is_revoked(context, &child, &row) => cursor.stack.push((child, None)),
+            // An orphaned child is no longer part of this tree and stays valid.
+            Some(_) => {}
         }
     }
 
-    if !cursor.stack.is_empty() {
-        return Ok(Plan {
-            txn,
-            response: TreeProgress::More(cursor),
-        });
-    }
+    Ok(())
+}
 
-    if cursor.found_revoked {
-        // Verify with another pass: nothing may remain when the tombstone is deleted.
-        return Ok(Plan {
-            txn,
-            response: TreeProgress::More(TreeCursor::default()),
-        });
-    }
+fn is_revoked(context: Context<'_>, hash: &TokenHash, row: &Row<Tokens>) -> bool {
+    let revocations = context.revocations;
+    let ancestors = revocations.effective_ancestors(&row.value.ancestors, row.create_revision);
+    revocations.revokes_token(hash, ancestors, row.create_revision)
+}
 
-    if let Some(row) = view
-        .get::<Tokens>(tree_root)?
-        .filter(|row| row.create_revision <= tombstone_revision)
+/// Deletes the root token of an otherwise empty tree, or the tombstone once that token is gone.
+fn delete_root_or_tombstone(
+    view: &View<'_>,
+    txn: &mut Txn,
+    tree_root: &TokenHash,
+    tombstone_revision: u64,
+) -> Result<TreeProgress, TokenError> {
+    if let Some(row) = view.get::<Tokens>(tree_root)?
+        && row.create_revision <= tombstone_revision
     {
         // Delete the tombstone in a later transaction, so that any view that still sees the record
         // also finds the tombstone.
-        let create_revision = row.create_revision;
-        remove(view, &mut txn, tree_root, &row.value, create_revision)?;
-        return Ok(Plan {
-            txn,
-            response: TreeProgress::More(TreeCursor::default()),
-        });
+        remove(view, txn, tree_root, &row.value, row.create_revision)?;
+        return Ok(TreeProgress::More(TreeCursor::default()));
     }
 
     txn.delete::<Tombstones>(tree_root);
-    Ok(Plan {
-        txn,
-        response: TreeProgress::Done,
-    })
+    Ok(TreeProgress::Done)
 }
 
 /// Deletes up to `limit` leases of a token that was revoked with `revoke-orphan`, which leaves its

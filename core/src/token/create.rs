@@ -263,11 +263,11 @@ fn child_policies(
     let policies = allowed_policies(permit, request, role)?;
     let role_omits_default =
         role.is_some_and(|role| role.no_default_policy) && request.policies.is_empty();
-    Ok(if request.no_default_policy || role_omits_default {
-        policies.without_default()
+    if request.no_default_policy || role_omits_default {
+        Ok(policies.without_default())
     } else {
-        policies
-    })
+        Ok(policies)
+    }
 }
 
 /// Returns the policies that the caller may assign. A role's allow and deny lists take precedence.

@@ -46,7 +46,7 @@ impl Action for ManageRoles {
         let role_path = |name: &RoleName| format!("auth/token/roles/{name}");
         match self {
             Self::Write(name, exists) => {
-                let operation = if exists {
+                let operation = if *exists {
                     Operation::Update
                 } else {
                     Operation::Create

@@ -3,6 +3,8 @@
 //! is an error.
 
 mod filter;
+#[doc(hidden)]
+pub mod fuzz;
 
 use std::cmp::Ordering;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
@@ -12,6 +14,8 @@ use ipnet::IpNet;
 use self::filter::{UP, filter, is_private};
 use super::units::{HostPort, parse_listen_address};
 use super::values::{Value, as_string};
+
+use crate::limits::TEMPLATE_ADDRESSES_MAX;
 
 /// The pipeline that the `GetPrivate*` and `GetPublic*` functions start with.
 const REACHABLE: &str =
@@ -235,6 +239,13 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
             for value in values.splitn(parts, '|') {
                 let included = filter(selector, value)?;
                 found.extend(list.iter().filter(|interface| included(interface)).cloned());
+
+                // An address appears once for each value that it matches.
+                if found.len() > TEMPLATE_ADDRESSES_MAX {
+                    return Err(format!(
+                        "selects more than {TEMPLATE_ADDRESSES_MAX} addresses"
+                    ));
+                }
             }
             list = found;
         }

@@ -23,6 +23,8 @@ pub use address::{ListenAddress, UnixAddress, as_group, as_user, group_id, user_
 pub(crate) use ciphers::suite_has_name;
 pub use env::Environment;
 pub use error::{ConfigError, Origin};
+#[doc(hidden)]
+pub use interfaces::fuzz;
 pub use interfaces::{as_address, expand_address_templates, listen_address};
 pub use listener::ListenerDraft;
 pub use mode::{MODE_BITS, PERMISSION_BITS};

@@ -277,8 +277,7 @@ where
 {
     let activity = info.activity.clone();
     let opened = Instant::now();
-    let preface_deadline = opened + limits.handshake_max;
-    let max_age_at = opened + jittered(limits.connection_age_max, info.remote);
+    let mut lifecycle = Lifecycle::new(&activity, limits, opened, info.remote);
 
     let shedder = Arc::new(ConnectionShedder::new(shedding));
     let shed_delay = jittered(Duration::from_millis(limits::SHED_IDLE_MS), info.remote);
@@ -296,16 +295,14 @@ where
     let service = TowerToHyperService::new(service);
     let mut connection = Box::pin(builder.serve_connection_with_upgrades(io, service));
 
-    // Set when a graceful shutdown starts: the time at which to close forcibly.
-    let mut force_close_at: Option<Instant> = None;
     loop {
-        let check_at = force_close_at
-            .unwrap_or_else(|| next_check(&activity, limits, preface_deadline, max_age_at));
+        let check_at = lifecycle.next_check();
+        let is_closing = lifecycle.force_close_at.is_some();
         let event = when_woken(async {
             tokio::select! {
                 biased;
                 () = force_close.cancelled() => Event::ForceClose,
-                () = activity.preempted(), if force_close_at.is_none() => Event::Preempted,
+                () = activity.preempted(), if !is_closing => Event::Preempted,
                 () = &mut shed => Event::Shed,
                 () = &mut stopped => Event::Stopped,
                 () = tokio::time::sleep_until(check_at) => Event::Timer,
@@ -323,45 +320,9 @@ where
             event = event => event,
         };
 
-        match event {
-            Event::ForceClose => return CloseReason::Forced,
-            Event::Preempted => {
-                if !activity.is_authenticated() {
-                    return CloseReason::Preempted;
-                }
-
-                // Shut an authenticated client down gracefully, so that it loses no request.
-                connection.as_mut().graceful_shutdown();
-                force_close_at = Some(Instant::now() + IDLE_GRACE);
-            }
-            // Calls in progress are not interrupted: the idle and age limits still apply.
-            Event::Shed => connection.as_mut().graceful_shutdown(),
-            Event::Stopped => {
-                connection.as_mut().graceful_shutdown();
-                // The listener's drain timeout normally fires first; this is a fallback.
-                force_close_at = Some(Instant::now() + limits.drain_max + IDLE_GRACE);
-            }
-            Event::Timer => {
-                let now = Instant::now();
-                if force_close_at.is_some() {
-                    return CloseReason::Forced;
-                }
-
-                if activity.is_silent() {
-                    if now >= preface_deadline {
-                        return CloseReason::NoPreface;
-                    }
-                } else if now >= max_age_at {
-                    connection.as_mut().graceful_shutdown();
-                    force_close_at = Some(now + limits.connection_age_grace);
-                } else if activity
-                    .idle_since()
-                    .is_some_and(|t| now >= t + limits.connection_idle_max)
-                {
-                    connection.as_mut().graceful_shutdown();
-                    force_close_at = Some(now + IDLE_GRACE);
-                }
-            }
+        let shut_down = || connection.as_mut().graceful_shutdown();
+        if let Some(reason) = lifecycle.on_event(event, shut_down) {
+            return reason;
         }
     }
 
@@ -376,7 +337,7 @@ where
             () = stop.cancelled() => {}
             () = activity.preempted() => {}
             () = shedder.due(shed_delay) => {}
-            () = tokio::time::sleep_until(max_age_at) => {}
+            () = tokio::time::sleep_until(lifecycle.max_age_at) => {}
         }
     };
     Box::pin(session.run(must_close, force_close)).await
@@ -423,27 +384,100 @@ where
     })
 }
 
-/// Returns the next time at which a timeout may fire.
-fn next_check(
-    activity: &Activity,
-    limits: &EdgeLimits,
+/// Decides when a connection is shut down gracefully, and when it is closed forcibly.
+struct Lifecycle<'a> {
+    activity: &'a Activity,
+    limits: &'a EdgeLimits,
     preface_deadline: Instant,
     max_age_at: Instant,
-) -> Instant {
-    let now = Instant::now();
-    let idle_at = activity.idle_since().unwrap_or(now) + limits.connection_idle_max;
-    let next = idle_at.min(max_age_at);
-    if activity.is_silent() && now < preface_deadline {
-        // While the connection stays silent, only the preface deadline applies. It may also become
-        // active before then.
-        return if next > now {
-            next.min(preface_deadline)
-        } else {
-            preface_deadline
-        };
+    /// Set when a graceful shutdown starts: the time at which to close forcibly.
+    force_close_at: Option<Instant>,
+}
+
+impl<'a> Lifecycle<'a> {
+    fn new(
+        activity: &'a Activity,
+        limits: &'a EdgeLimits,
+        opened: Instant,
+        remote: Option<SocketAddr>,
+    ) -> Self {
+        Self {
+            activity,
+            limits,
+            preface_deadline: opened + limits.handshake_max,
+            max_age_at: opened + jittered(limits.connection_age_max, remote),
+            force_close_at: None,
+        }
     }
-    // A minimum delay prevents a busy loop.
-    next.max(now + Duration::from_millis(10))
+
+    /// Returns the next time at which a timeout may fire.
+    fn next_check(&self) -> Instant {
+        if let Some(force_close_at) = self.force_close_at {
+            return force_close_at;
+        }
+
+        let now = Instant::now();
+        let idle_at = self.activity.idle_since().unwrap_or(now) + self.limits.connection_idle_max;
+        let next = idle_at.min(self.max_age_at);
+        if self.activity.is_silent() && now < self.preface_deadline {
+            // While the connection stays silent, only the preface deadline applies. It may also
+            // become active before then.
+            if next > now {
+                return next.min(self.preface_deadline);
+            }
+            return self.preface_deadline;
+        }
+
+        // A minimum delay prevents a busy loop.
+        next.max(now + Duration::from_millis(10))
+    }
+
+    /// Returns a reason if the connection must close immediately. Calls `shut_down` if a graceful
+    /// shutdown must start.
+    fn on_event(&mut self, event: Event, shut_down: impl FnOnce()) -> Option<CloseReason> {
+        match event {
+            Event::ForceClose => return Some(CloseReason::Forced),
+            Event::Preempted => {
+                if !self.activity.is_authenticated() {
+                    return Some(CloseReason::Preempted);
+                }
+
+                // Shut an authenticated client down gracefully, so that it loses no request.
+                shut_down();
+                self.force_close_at = Some(Instant::now() + IDLE_GRACE);
+            }
+            // Calls in progress are not interrupted: the idle and age limits still apply.
+            Event::Shed => shut_down(),
+            Event::Stopped => {
+                shut_down();
+                // The listener's drain timeout normally fires first; this is a fallback.
+                self.force_close_at = Some(Instant::now() + self.limits.drain_max + IDLE_GRACE);
+            }
+            Event::Timer => return self.on_timer(shut_down),
+        }
+        None
+    }
+
+    fn on_timer(&mut self, shut_down: impl FnOnce()) -> Option<CloseReason> {
+        let now = Instant::now();
+        if self.force_close_at.is_some() {
+            return Some(CloseReason::Forced);
+        }
+        if self.activity.is_silent() {
+            return (now >= self.preface_deadline).then_some(CloseReason::NoPreface);
+        }
+
+        if now >= self.max_age_at {
+            shut_down();
+            self.force_close_at = Some(now + self.limits.connection_age_grace);
+        } else if let Some(idle_since) = self.activity.idle_since()
+            && now >= idle_since + self.limits.connection_idle_max
+        {
+            shut_down();
+            self.force_close_at = Some(now + IDLE_GRACE);
+        }
+        None
+    }
 }
 
 /// Adds ±10% of jitter, so that connections opened together do not all close together.

@@ -6,6 +6,8 @@ mod browser;
 mod client_certificate;
 mod conn;
 mod counting_io;
+#[doc(hidden)]
+pub mod fuzz;
 mod handshake;
 mod layers;
 mod methods;

@@ -161,21 +161,21 @@ impl ForwardedFor {
         remote: SocketAddr,
     ) -> Result<SocketAddr, &'static str> {
         if !headers.contains_key(FORWARDED_FOR) {
-            return if self.reject_not_present {
-                Err("missing x-forwarded-for header and configured to reject when not present")
-            } else {
-                Ok(remote)
-            };
+            if self.reject_not_present {
+                return Err(
+                    "missing x-forwarded-for header and configured to reject when not present",
+                );
+            }
+            return Ok(remote);
         }
 
         if !self.authorized.allows(Some(remote.ip())) {
-            return if self.reject_not_authorized {
-                Err(
+            if self.reject_not_authorized {
+                return Err(
                     "client address not authorized for x-forwarded-for and configured to reject connection",
-                )
-            } else {
-                Ok(remote)
-            };
+                );
+            }
+            return Ok(remote);
         }
 
         // The nearest hop is last, whether there is one header line or several.

@@ -44,7 +44,7 @@ pub(super) struct JoinToken {
 }
 
 impl JoinToken {
-    fn encode(&self) -> String {
+    pub(super) fn encode(&self) -> String {
         let mut bytes = Zeroizing::new(self.cluster_id.to_vec());
         bytes.extend_from_slice(self.secret.as_ref());
         bytes.extend(self.fingerprints.iter().flatten());

@@ -12,6 +12,8 @@ mod background;
 mod cluster_version;
 mod compaction;
 mod duplicate;
+#[doc(hidden)]
+pub mod fuzz;
 mod init_status;
 mod join;
 mod join_gate;

@@ -66,9 +66,9 @@ impl PeerHandler for Node {
             "stopping: the Raft log lacks entries that this node acknowledged, so its data \
              directory is an older copy. Move it aside and join the cluster as a new node"
         );
-        // Spawn a task, so that the log is marked even if the leader's request is cancelled.
         let log = core.log.clone();
         let stop = self.shared.stop.clone();
+        // Spawn a task, so that the log is marked even if the leader's request is cancelled.
         tokio::spawn(async move {
             if let Err(error) = log.mark_reverted(acknowledged).await {
                 tracing::error!(%error, "failed to mark the Raft log as incomplete");

@@ -158,11 +158,12 @@ pub(super) fn respond(request: &Request<Body>) -> Response<Body> {
             .headers_mut()
             .insert(name, HeaderValue::from_static(value));
     }
-    response.extensions_mut().insert(if is_read {
+    let code = if is_read {
         Code::Ok
     } else {
         Code::Unimplemented
-    });
+    };
+    response.extensions_mut().insert(code);
 
     response
 }

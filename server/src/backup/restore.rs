@@ -3,20 +3,20 @@
 //! the stream. Nothing changes before the final log entry, even if the caller disconnects, the file
 //! is truncated or leadership is lost.
 
-use std::{pin::Pin, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use tenure_core::{
     event,
-    state::{ExpirationHolds, RestoreMarks, StoredRootKeys, Txn, View},
+    state::{ExpirationHolds, RestoreMarks, StoredRootKey, StoredRootKeys, Txn, View},
     types::UnixMillis,
 };
 use tenure_edge::listen::Applied;
 use tenure_proto::{Rpc, v1};
 use tenure_raft::{
     backup::{BackupFrame, Decoder, Summary},
-    node::{Restore, RestoreError},
+    node::{Restore, RestoreError, VerifiedBackup},
 };
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
@@ -27,7 +27,7 @@ use crate::{
     limits::{RESTORE_IDLE_MS, RESTORE_SWAP_MS_MAX},
     operations::timestamp,
     pipeline::{CallResponse, Context, Execution, Pipeline, forward::is_no_active_node},
-    state::{StateView, transaction},
+    state::{StateView, Unsealed, transaction},
 };
 
 /// The maximum number of attempts to activate the staged snapshot. An attempt is repeated if the
@@ -96,38 +96,12 @@ async fn restore_unaudited(
     pipeline.audit_request(&options, context, None).await?;
 
     let seal_records = SealRecords::for_keys(&pipeline.state.keys)?;
-    let mut restore = pipeline
-        .state
-        .node
-        .begin_restore()
-        .await
-        .map_err(Error::from)?;
+    let node = &pipeline.state.node;
+    let mut restore = node.begin_restore().await.map_err(Error::from)?;
     let (summary, seal_records) = stage(&mut restore, file, seal_records, context.deadline).await?;
 
-    let snapshot_keys = seal_records.unseal_with(&pipeline.state.keys)?;
+    let keys = check_keys(pipeline, options, &seal_records)?;
     let sealer = &pipeline.instance.sealer;
-    if !options.recover {
-        sealer.check_snapshot_seal_type(&seal_records)?;
-    }
-
-    let has_same_recovery_unseal = {
-        let state = StateView(pipeline.state.node.view().map_err(Error::from)?);
-        seal_records.has_same_recovery_unseal(&state)?
-    };
-    if !has_same_recovery_unseal && !options.force {
-        return Err(recovery_unseal_mismatch().into());
-    }
-
-    // Being able to decrypt the snapshot is not enough. One from before a rekey can be decrypted
-    // too, but restoring it would make the old shares valid again, so it requires `force`.
-    let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
-    let has_same_root_key = snapshot_keys
-        .as_ref()
-        .is_some_and(|snapshot_keys| snapshot_keys.has_same_root_key(&current));
-    if !has_same_root_key && !options.force {
-        return Err(keyring_mismatch().into());
-    }
-
     let wrapped_key = if options.recover {
         sealer.wrapped_key_for_recovery(&seal_records).await?
     } else {
@@ -139,54 +113,20 @@ async fn restore_unaudited(
         return Err(Error::internal("the staged snapshot does not match the uploaded one").into());
     }
 
-    let now = UnixMillis::new(pipeline.state.node.cluster_time_ms());
-    // Pause lease expiration until an operator resumes it.
-    let mut txn = Txn::default();
-    txn.insert_plain::<ExpirationHolds>(&(), &now)
-        .map_err(Error::from)?;
-
-    // Write a record that marks the restore. It invalidates existing watches, whatever revision
-    // they have reached.
-    txn.insert_plain::<RestoreMarks>(&(), &())
-        .map_err(Error::from)?;
-
-    {
-        let state = StateView(pipeline.state.node.view().map_err(Error::from)?);
-        let view = View::new(&state, &current.barrier);
-        event::resume_recording(&view, &mut txn, summary.cluster_version);
-    }
-
-    if let Some(wrapped_key) = &wrapped_key {
-        txn.insert_plain::<StoredRootKeys>(&(), wrapped_key)
-            .map_err(Error::from)?;
-    }
-
-    let deadline = Instant::now() + Duration::from_millis(RESTORE_SWAP_MS_MAX);
-    let mut attempts = 1;
-    let revision = loop {
-        // The upload may have taken a long time. The caller must still be authorized at the moment
-        // when the snapshot is activated.
-        let auth_reads = pipeline.check_still_allowed(&options, context).await?;
-        // The transaction emits no events, so the barrier has nothing more to encrypt.
-        let keys = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
-        let extra_txn = transaction(auth_reads, txn.clone(), &keys.barrier).map_err(Error::from)?;
-        match restore.activate(&verified, extra_txn, deadline).await {
-            Err(RestoreError::Changed) if attempts < ACTIVATION_ATTEMPTS_MAX => attempts += 1,
-            done => break done.map_err(Error::from)?,
-        }
-    };
+    let txn = activation_txn(pipeline, &keys.current, &summary, wrapped_key.as_ref())?;
+    let revision = activate(pipeline, options, context, &mut restore, &verified, txn).await?;
 
     tracing::warn!(
         revision,
         snapshot_revision = summary.revision,
         records = summary.records,
         forced = options.force,
-        sealed = snapshot_keys.is_none(),
+        sealed = keys.snapshot.is_none(),
         remote = context.remote,
         request_id = context.trace_id,
         "a snapshot was restored; expiration is held until it is resumed"
     );
-    if !has_same_recovery_unseal {
+    if !keys.has_same_recovery_unseal {
         tracing::warn!(
             "the restore replaced the recovery unseal setting; {RECOVERY_UNSEAL_ADVICE}"
         );
@@ -235,6 +175,105 @@ async fn stage(
     unpacker.finish().map_err(format_error)?;
     let summary = decoder.finish().map_err(format_error)?;
     Ok((summary, seal_records))
+}
+
+/// The keys of the cluster and of a snapshot that may be restored.
+struct RestoreKeys {
+    current: Arc<Unsealed>,
+    /// `None` if this node cannot decrypt the snapshot's keyring.
+    snapshot: Option<Unsealed>,
+    has_same_recovery_unseal: bool,
+}
+
+/// Rejects a snapshot whose seal or keys differ from the cluster's, unless `options` allows that.
+fn check_keys(
+    pipeline: &Pipeline,
+    options: v1::RestoreOptions,
+    seal_records: &SealRecords,
+) -> Result<RestoreKeys, Error> {
+    let snapshot_keys = seal_records.unseal_with(&pipeline.state.keys)?;
+    let sealer = &pipeline.instance.sealer;
+    if !options.recover {
+        sealer.check_snapshot_seal_type(seal_records)?;
+    }
+
+    let has_same_recovery_unseal = {
+        let state = StateView(pipeline.state.node.view()?);
+        seal_records.has_same_recovery_unseal(&state)?
+    };
+    if !has_same_recovery_unseal && !options.force {
+        return Err(recovery_unseal_mismatch());
+    }
+
+    // Being able to decrypt the snapshot is not enough. One from before a rekey can be decrypted
+    // too, but restoring it would make the old shares valid again, so it requires `force`.
+    let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
+    let has_same_root_key = snapshot_keys
+        .as_ref()
+        .is_some_and(|snapshot_keys| snapshot_keys.has_same_root_key(&current));
+    if !has_same_root_key && !options.force {
+        return Err(keyring_mismatch());
+    }
+
+    Ok(RestoreKeys {
+        current,
+        snapshot: snapshot_keys,
+        has_same_recovery_unseal,
+    })
+}
+
+/// Returns the writes that are applied on top of the snapshot when it is activated.
+fn activation_txn(
+    pipeline: &Pipeline,
+    current: &Unsealed,
+    summary: &Summary,
+    wrapped_key: Option<&StoredRootKey>,
+) -> Result<Txn, Error> {
+    let now = UnixMillis::new(pipeline.state.node.cluster_time_ms());
+    // Pause lease expiration until an operator resumes it.
+    let mut txn = Txn::default();
+    txn.insert_plain::<ExpirationHolds>(&(), &now)?;
+
+    // Write a record that marks the restore. It invalidates existing watches, whatever revision
+    // they have reached.
+    txn.insert_plain::<RestoreMarks>(&(), &())?;
+
+    {
+        let state = StateView(pipeline.state.node.view()?);
+        let view = View::new(&state, &current.barrier);
+        event::resume_recording(&view, &mut txn, summary.cluster_version);
+    }
+
+    if let Some(wrapped_key) = wrapped_key {
+        txn.insert_plain::<StoredRootKeys>(&(), wrapped_key)?;
+    }
+
+    Ok(txn)
+}
+
+/// Replaces the current state with the staged snapshot, and returns the new revision.
+async fn activate(
+    pipeline: &Pipeline,
+    options: v1::RestoreOptions,
+    context: &Context,
+    restore: &mut Restore,
+    verified: &VerifiedBackup,
+    txn: Txn,
+) -> Result<u64, Error> {
+    let deadline = Instant::now() + Duration::from_millis(RESTORE_SWAP_MS_MAX);
+    let mut attempts = 1;
+    loop {
+        // The upload may have taken a long time. The caller must still be authorized at the moment
+        // when the snapshot is activated.
+        let auth_reads = pipeline.check_still_allowed(&options, context).await?;
+        // The transaction emits no events, so the barrier has nothing more to encrypt.
+        let keys = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
+        let extra_txn = transaction(auth_reads, txn.clone(), &keys.barrier)?;
+        match restore.activate(verified, extra_txn, deadline).await {
+            Err(RestoreError::Changed) if attempts < ACTIVATION_ATTEMPTS_MAX => attempts += 1,
+            done => return done.map_err(Error::from),
+        }
+    }
 }
 
 fn format_error(error: tenure_raft::backup::FormatError) -> Status {

@@ -8,6 +8,8 @@ mod changes;
 mod cloud_seal;
 pub mod defaults;
 mod env;
+#[doc(hidden)]
+pub mod fuzz;
 mod initialize;
 pub mod keys;
 mod listener;

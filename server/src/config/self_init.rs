@@ -122,15 +122,14 @@ impl Draft {
             name: name.value,
         });
         let Some(stanza) = self.stanza else {
-            return if self.initialize.is_empty() {
-                Ok((None, claim_from_env))
-            } else {
-                Err(ConfigError::Missing {
-                    key: "initialize",
-                    problem: "requires a self_init stanza, which names the founder, the claim \
-                         and the holders of the recovery keys",
-                })
-            };
+            if self.initialize.is_empty() {
+                return Ok((None, claim_from_env));
+            }
+            return Err(ConfigError::Missing {
+                key: "initialize",
+                problem: "requires a self_init stanza, which names the founder, the claim \
+                     and the holders of the recovery keys",
+            });
         };
 
         let invalid = |problem: &str| ConfigError::Key {
@@ -261,11 +260,10 @@ fn read_recovery(section: &mut Section) -> Result<Option<RecoveryRecipients>, Co
     let threshold = section.number("recovery_threshold")?;
     if section.flag("waive_recovery_keys")? {
         let problem = "cannot be combined with recovery_pgp_keys or recovery_threshold";
-        return if files.is_empty() && threshold.is_none() {
-            Ok(None)
-        } else {
-            Err(section.error("waive_recovery_keys", problem))
-        };
+        if !files.is_empty() || threshold.is_some() {
+            return Err(section.error("waive_recovery_keys", problem));
+        }
+        return Ok(None);
     }
 
     if files.is_empty() {

@@ -2,9 +2,12 @@
 //! Nothing else may call them.
 
 use super::{
-    ldap::message::MessageReader,
+    ldap::{entry, message::MessageReader},
     mysql::dsn::Dsn,
-    postgres::address::{Address, TlsMode},
+    postgres::{
+        address::{Address, TlsMode},
+        transaction_control,
+    },
 };
 use crate::limits::LDAP_RESPONSE_DEPTH_MAX;
 
@@ -23,4 +26,20 @@ pub fn postgres_uses_tls(url: &str) -> Option<bool> {
 pub fn ldap_message_parses(bytes: &[u8]) -> Option<bool> {
     let checked = MessageReader::default().check(bytes, LDAP_RESPONSE_DEPTH_MAX);
     (checked.is_ok() && !bytes.is_empty()).then(|| ldap3::asn1::parse_tag(bytes).is_ok())
+}
+
+/// Returns the attribute names in a message that carries a search result entry.
+pub fn ldap_attribute_names(bytes: &[u8]) -> Option<Vec<String>> {
+    ldap_message_parses(bytes)?;
+
+    let (_, message) = ldap3::asn1::parse_tag(bytes).ok()?;
+    let operation = message.expect_constructed()?.into_iter().nth(1)?;
+    let attributes = entry::parse(operation)?.attributes;
+
+    Some(attributes.into_iter().map(|(name, _)| name).collect())
+}
+
+/// Returns a PostgreSQL script without the statements that would commit its transaction.
+pub fn postgres_without_commit(sql: &str) -> String {
+    transaction_control::without_commit(sql)
 }

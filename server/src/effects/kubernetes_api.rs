@@ -45,9 +45,9 @@ fn api_url() -> Result<String, String> {
     let variable = |name| env::var(name).map_err(|_| format!("{name} is not set"));
     let host = variable("KUBERNETES_SERVICE_HOST")?;
     let port = variable("KUBERNETES_SERVICE_PORT")?;
-    Ok(if host.contains(':') {
-        format!("https://[{host}]:{port}")
+    if host.contains(':') {
+        Ok(format!("https://[{host}]:{port}"))
     } else {
-        format!("https://{host}:{port}")
-    })
+        Ok(format!("https://{host}:{port}"))
+    }
 }

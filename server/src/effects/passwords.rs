@@ -300,11 +300,12 @@ pub async fn rotate(
     // There are no statements if the operation is `LogIn`. Such an attempt sets no password, and
     // only determines the outcome of an earlier attempt.
     let statements = rotation.call.operation.statements();
-    let update = statements.map(if rotation.target.is_root {
+    let to_update = if rotation.target.is_root {
         PasswordUpdate::Admin
     } else {
         PasswordUpdate::StaticRole
-    });
+    };
+    let update = statements.map(to_update);
     let (result, statement_outcome) = driver
         .set_password(server, update, &may_start, statement_deadline)
         .await;
@@ -329,6 +330,17 @@ pub async fn rotate(
         }
     };
 
+    record_outcome(state, rotation, outcome, is_partly_done).await?;
+    to_caller_result(rotation, result, outcome)
+}
+
+/// Commits an attempt's outcome, together with the idempotency record of its request.
+async fn record_outcome(
+    state: &State,
+    rotation: &Rotation,
+    outcome: RotationOutcome,
+    is_partly_done: bool,
+) -> Result<(), Error> {
     let is_recorded = AtomicBool::new(false);
     let finish: TxnPlanner<'_> = &|context, random| {
         let attempt = (&rotation.target, rotation.started_at);
@@ -358,6 +370,15 @@ pub async fn rotate(
         ));
     }
 
+    Ok(())
+}
+
+/// Converts the database's response and the recorded outcome into the result for the caller.
+fn to_caller_result(
+    rotation: &Rotation,
+    result: DatabaseOutcome,
+    outcome: RotationOutcome,
+) -> Result<(), Error> {
     let rejected = |problem: &str| {
         let message = format!("the external system rejected the request: {problem}");
         Err(Error::new(

@@ -35,11 +35,11 @@ impl Call for v1::RestoreOptions {
         if self.recover && !self.force {
             return Err(Error::invalid_argument("recover: requires force"));
         }
-        Ok(if self.force {
-            Administer::ForceRestoreSnapshot
+        if self.force {
+            Ok(Administer::ForceRestoreSnapshot)
         } else {
-            Administer::RestoreSnapshot
-        })
+            Ok(Administer::RestoreSnapshot)
+        }
     }
 }
 

@@ -176,11 +176,11 @@ impl Call for v1::RevokePrefixRequest {
 
     fn action(&self) -> Result<RevokePrefix, Error> {
         let prefix = parse_path("prefix", &self.prefix)?;
-        Ok(if self.force {
-            RevokePrefix::Forced(prefix)
+        if self.force {
+            Ok(RevokePrefix::Forced(prefix))
         } else {
-            RevokePrefix::Normal(prefix)
-        })
+            Ok(RevokePrefix::Normal(prefix))
+        }
     }
 
     fn plan(

@@ -179,24 +179,25 @@ impl AuthorizedCall for Renewals<'_> {
                 ))
             };
 
-            results.push(match renewed {
+            match renewed {
                 Ok(renewed) => {
                     bytes += renewed.txn.size_bytes();
                     txn.append(renewed.txn);
-                    renewed.response
+                    results.push(renewed.response);
                 }
                 Err(error) if is_lease_error(&error) => {
-                    let result = v1::LeaseRenewed {
+                    results.push(v1::LeaseRenewed {
                         lease_id: id.to_owned(),
                         reason: error.reason.to_owned(),
                         message: error.message.clone(),
                         ..v1::LeaseRenewed::default()
-                    };
-                    denied = denied.or(Some(error).filter(|error| error.denial.is_some()));
-                    result
+                    });
+                    if denied.is_none() && error.denial.is_some() {
+                        denied = Some(error);
+                    }
                 }
                 Err(error) => return Err(error),
-            });
+            }
         }
 
         if let Some(denied) = denied

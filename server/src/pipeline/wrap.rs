@@ -177,11 +177,10 @@ impl Pipeline {
         // responses that cannot be requested again, such as key shares and root tokens, cannot be
         // wrapped.
         if self.has_effect(call, context) {
-            return if self.state.node.is_active() && call.share_charge().is_none() {
-                Ok(planned)
-            } else {
-                Err(wrapping_unsupported())
-            };
+            if self.state.node.is_active() && call.share_charge().is_none() {
+                return Ok(planned);
+            }
+            return Err(wrapping_unsupported());
         }
 
         let wrapped = wrapping.wrap(token_context, planned.response)?;

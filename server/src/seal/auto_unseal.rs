@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tenure_core::random;
+use tenure_backoff::Backoff;
 use tenure_raft::reads::Consistency;
 use tokio::time::{Instant, sleep};
 
@@ -17,7 +17,6 @@ use crate::{
     error::Error,
     limits::{AUTO_UNSEAL_AFTER_SEAL_MS, SEAL_RETRY_MS_MAX, SEAL_RETRY_MS_MIN},
     problems::Problems,
-    random::SystemRandom,
 };
 
 /// Interval at which the node's seal and leadership state is polled.
@@ -28,24 +27,12 @@ const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// stored one. If they still differ, the server exits.
 const SEAL_MISMATCH_WAIT: Duration = Duration::from_secs(10);
 
-/// Exponential backoff with jitter, so that nodes that start together do not retry together.
-pub(super) struct Backoff(u64);
-
-impl Default for Backoff {
-    fn default() -> Self {
-        Self(SEAL_RETRY_MS_MIN)
-    }
-}
-
-impl Backoff {
-    pub(super) fn next(&mut self) -> Duration {
-        let ms = self.0;
-        self.0 = (ms * 2).min(SEAL_RETRY_MS_MAX);
-        let jitter = u64::from(u16::from_be_bytes(random::array(&mut SystemRandom)));
-        // Between half of the nominal delay and all of it.
-        Duration::from_millis(ms / 2 + ms / 2 * jitter / u64::from(u16::MAX))
-    }
-}
+/// The delays between attempts to reach the provider.
+pub(super) const PROVIDER_BACKOFF: Backoff = Backoff::new(
+    Duration::from_millis(SEAL_RETRY_MS_MIN),
+    Duration::from_millis(SEAL_RETRY_MS_MAX),
+    50,
+);
 
 impl Sealer {
     /// Checks that the configured seal is the one that the cluster uses, or that the configuration
@@ -129,13 +116,13 @@ impl Sealer {
     }
 
     async fn unseal_when_sealed(&self, provider: &dyn SealProvider, health: &ProviderHealth) {
-        let mut backoff = Backoff::default();
+        let mut backoff = PROVIDER_BACKOFF;
         let mut was_unsealed = false;
         loop {
             if !self.keys.is_sealed() {
                 was_unsealed = true;
                 health.record(UNSEAL, false);
-                backoff = Backoff::default();
+                backoff.reset();
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
@@ -155,7 +142,7 @@ impl Sealer {
                     if error.reason == "SEAL_PROVIDER" && !is_migrating {
                         health.record(UNSEAL, true);
                     }
-                    sleep(backoff.next()).await;
+                    sleep(backoff.next_delay()).await;
                 }
             }
         }
@@ -212,18 +199,18 @@ impl Sealer {
 /// Renews the provider's credentials, also while the node is sealed: it needs them to unseal.
 /// `report` receives whether each attempt failed.
 async fn renew_credentials(provider: &dyn SealProvider, report: impl Fn(bool)) {
-    let mut backoff = Backoff::default();
+    let mut backoff = PROVIDER_BACKOFF;
     loop {
         let renewed = provider.renew().await;
         report(renewed.is_err());
         let delay = match renewed {
             Ok(delay) => {
-                backoff = Backoff::default();
+                backoff.reset();
                 delay
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to renew the seal token; retrying");
-                backoff.next()
+                backoff.next_delay()
             }
         };
         sleep(delay).await;
@@ -289,10 +276,10 @@ mod tests {
 
     #[test]
     fn backoff_doubles_up_to_a_limit_with_jitter() {
-        let mut backoff = Backoff::default();
+        let mut backoff = PROVIDER_BACKOFF;
         for round in 0..20 {
             let nominal = (SEAL_RETRY_MS_MIN << round.min(16)).min(SEAL_RETRY_MS_MAX);
-            let wait = backoff.next().as_millis() as u64;
+            let wait = backoff.next_delay().as_millis() as u64;
             assert!(
                 (nominal / 2..=nominal).contains(&wait),
                 "{round}: {wait} of {nominal}"

@@ -71,12 +71,12 @@ impl Sealer {
             }
 
             // A rejection is unlikely to be resolved quickly.
-            sleep(if is_rejected {
+            let delay = if is_rejected {
                 RETRY_AFTER_REJECTION
             } else {
                 RETRY_AFTER
-            })
-            .await;
+            };
+            sleep(delay).await;
         }
 
         self.set_join_error("");

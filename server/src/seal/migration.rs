@@ -22,7 +22,7 @@ use tonic::Code;
 
 use super::{
     CATCH_UP_WAIT, Sealer,
-    auto_unseal::{Backoff, POLL_INTERVAL},
+    auto_unseal::{POLL_INTERVAL, PROVIDER_BACKOFF},
     configured::SealMatch,
     provider::{decrypt_stored_key, encrypt_and_verify},
 };
@@ -176,12 +176,12 @@ impl Sealer {
     /// Commits an approved migration when this node is active, and reports a configuration that no
     /// longer matches the cluster's seal. Never returns.
     pub(super) async fn watch_migration(&self, problems: &Problems) {
-        let mut backoff = Backoff::default();
+        let mut backoff = PROVIDER_BACKOFF;
         loop {
             let delay = match self.advance_migration().await {
                 Ok(()) => {
                     problems.clear(PROBLEM);
-                    backoff = Backoff::default();
+                    backoff.reset();
                     POLL_INTERVAL
                 }
                 Err(error) => {
@@ -191,7 +191,7 @@ impl Sealer {
                         error.message
                     );
                     problems.set(PROBLEM, text);
-                    backoff.next()
+                    backoff.next_delay()
                 }
             };
 

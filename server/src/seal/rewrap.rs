@@ -16,7 +16,7 @@ use tonic::Code;
 
 use super::{
     Sealer,
-    auto_unseal::{Backoff, POLL_INTERVAL},
+    auto_unseal::{POLL_INTERVAL, PROVIDER_BACKOFF},
     configured::SealMatch,
     provider::{SealProvider, decrypt_stored_key, encrypt_and_verify, provider_failed},
     provider_health::{CHECK, FAILURES_BEFORE_PROBLEM, ProviderHealth},
@@ -44,7 +44,7 @@ impl Sealer {
     ) {
         let is_active = || self.node.is_active() && !self.keys.is_sealed();
         loop {
-            let mut backoff = Backoff::default();
+            let mut backoff = PROVIDER_BACKOFF;
             let mut failures = 0_u32;
             let mut check_at = Instant::now();
             let mut decrypt_at = Instant::now();
@@ -58,7 +58,8 @@ impl Sealer {
                 let decrypt = Instant::now() >= decrypt_at;
                 let delay = match self.check_stored_key(provider, decrypt).await {
                     Ok(()) => {
-                        (backoff, failures) = (Backoff::default(), 0);
+                        backoff.reset();
+                        failures = 0;
                         problems.clear(PROBLEM);
                         if decrypt {
                             decrypt_at =
@@ -70,7 +71,7 @@ impl Sealer {
                         failures = failures.saturating_add(1);
                         health.count_failure(CHECK);
                         report(problems, failures, &error);
-                        backoff.next()
+                        backoff.next_delay()
                     }
                 };
                 check_at = Instant::now() + delay;

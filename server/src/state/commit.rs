@@ -4,7 +4,7 @@ use tenure_core::state::{Txn, View};
 use tenure_raft::batch::SubmitError;
 use tokio::time::Instant;
 
-use super::{Backoff, Pinned, Prepared, State, Submitter, Unsealed};
+use super::{ConflictRetries, Pinned, Prepared, State, Submitter, Unsealed};
 use crate::error::Error;
 
 impl State {
@@ -23,7 +23,7 @@ impl State {
         let mut submitter = Submitter::new(self, None, deadline);
         let mut needs_quorum_read = false;
         let mut on_latest_state = false;
-        let mut overload_backoff = Backoff::default();
+        let mut overload_backoff = ConflictRetries::default();
 
         // The loop ends by the deadline, because `pin` checks it.
         loop {

@@ -34,7 +34,7 @@ use tenure_raft::{
 };
 use tokio::time::{Instant, sleep};
 
-use self::backoff::Backoff;
+use self::backoff::ConflictRetries;
 pub use self::{
     contention::Contention,
     expiry_wait::{ExpiryWait, PendingExpiry},

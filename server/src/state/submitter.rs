@@ -22,7 +22,7 @@ use tenure_raft::{
 };
 use tokio::time::Instant;
 
-use super::{Backoff, Pinned, State, StateView, contention::Turn, transaction};
+use super::{ConflictRetries, Pinned, State, StateView, contention::Turn, transaction};
 use crate::error::Error;
 
 /// How long a turn may last while its holder waits for a commit, unless the holder extends it.
@@ -84,7 +84,7 @@ pub(crate) struct Submitter<'a> {
     turn: Option<Turn<'a>>,
     /// A conflicting write that the next attempt can read only once it is applied.
     must_be_applied: Option<Revision>,
-    backoff: Backoff,
+    backoff: ConflictRetries,
 }
 
 impl<'a> Submitter<'a> {
@@ -97,7 +97,7 @@ impl<'a> Submitter<'a> {
             contended,
             turn: None,
             must_be_applied: None,
-            backoff: Backoff::default(),
+            backoff: ConflictRetries::default(),
         }
     }
 

@@ -172,11 +172,12 @@ impl<K: Clone + Eq + Hash> FairLimiter<K> {
                         shard.remove(&client);
                     }
                     let share_is_total = shared.limits.per_client >= shared.limits.total;
-                    return Err(if share_is_total {
+                    let error = if share_is_total {
                         AdmissionError::Exhausted
                     } else {
                         AdmissionError::ClientLimit
-                    });
+                    };
+                    return Err(error);
                 }
             }
 

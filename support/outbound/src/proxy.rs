@@ -25,10 +25,10 @@ pub(crate) fn proxy_for(
         return Ok(None);
     };
 
-    // Go, and therefore Vault, also accepts `*.domain` and `host:port`, and applies `*` to IP
-    // addresses.
     let no_proxy = read("NO_PROXY").unwrap_or_default();
     let port = format!(":{}", url.port());
+    // Go, and therefore Vault, also accepts `*.domain` and `host:port`, and applies `*` to IP
+    // addresses.
     let exceptions = no_proxy.split(',').map(str::trim).map(|entry| match entry {
         "*" => "*,0.0.0.0/0,::/0",
         entry => entry

@@ -166,11 +166,12 @@ impl<T> JobReceiver<T> {
 /// Creates a channel from a [`spawn_blocking`] closure to a task. In a simulation the closure cannot
 /// wait, so `capacity` does not apply. Must be called inside the tokio runtime.
 pub fn channel<T>(capacity: usize) -> (BlockingSender<T>, mpsc::Receiver<T>) {
-    let (sender, receiver) = mpsc::channel(if crate::is_simulated() {
+    let capacity = if crate::is_simulated() {
         tokio::sync::Semaphore::MAX_PERMITS
     } else {
         capacity
-    });
+    };
+    let (sender, receiver) = mpsc::channel(capacity);
     let runtime = Handle::current();
     (BlockingSender { sender, runtime }, receiver)
 }

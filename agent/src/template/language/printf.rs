@@ -1,5 +1,6 @@
 //! Go's `fmt.Sprintf` for template values. The `gotmpl` crate formats the numbers.
 
+use std::cell::Cell;
 use std::sync::LazyLock;
 
 use gotmpl::Template;
@@ -40,14 +41,16 @@ pub(super) fn format(format: &str, values: &[Value]) -> Result<String, String> {
     while let Some((literal, rest)) = parser.rest.split_once('%') {
         output.push_str(literal);
         parser.rest = rest;
-        output.push_str(&match parser.directive()? {
+
+        let formatted = match parser.directive()? {
             None => "%!(NOVERB)".to_owned(),
             Some(Directive { verb: '%', .. }) => "%".to_owned(),
             Some(directive) => match parser.argument() {
                 Some(value) => directive.format(value)?,
                 None => format!("%!{}(MISSING)", directive.verb),
             },
-        });
+        };
+        output.push_str(&formatted);
         if output.len() > TEMPLATE_BYTES_MAX {
             // The caller reports that the result is too long.
             return Ok(output);
@@ -149,8 +152,23 @@ impl Directive<'_> {
                 Err("%#v is not supported for lists and maps; use toJSON".to_owned())
             }
             (verb, Value::Nil) if verb != 'v' => Ok(format!("%!{verb}(<nil>)")),
-            _ => Ok(value.format_with(&|scalar| self.format_scalar(scalar))),
+            _ => Ok(self.format_scalars(value)),
         }
+    }
+
+    /// Formats each scalar in a value, until the result is so long that the caller rejects it.
+    fn format_scalars(&self, value: &Value) -> String {
+        let bytes = Cell::new(0);
+
+        value.format_with(&|scalar| {
+            if bytes.get() > TEMPLATE_BYTES_MAX {
+                return String::new();
+            }
+
+            let text = self.format_scalar(scalar);
+            bytes.set(bytes.get() + text.len());
+            text
+        })
     }
 
     fn format_scalar(&self, value: &Value) -> String {

@@ -99,11 +99,12 @@ fn replace(args: Args<'_>, value: &str, replacement: &str, expands: bool) -> Fun
             .count()
             .saturating_mul(replacement.len()),
     )?;
-    text(if expands {
+    let replaced = if expands {
         regex.replace_all(value, replacement)
     } else {
         regex.replace_all(value, NoExpand(replacement))
-    })
+    };
+    text(replaced)
 }
 
 /// Splits a string as Go does: an empty match at either end produces no empty part.

@@ -22,10 +22,7 @@ pub(super) fn write(value: &Value) -> String {
 fn write_node(out: &mut String, value: &Value, indent: usize, after_key: bool) {
     match value {
         Value::Map(map) if !map.is_empty() => {
-            let mut entries: Vec<_> = map.iter().collect();
-            entries.sort_by(|(one, _), (other, _)| natural_order(one, other));
-
-            for (at, (key, value)) in entries.into_iter().enumerate() {
+            for (at, (key, value)) in in_natural_order(map.iter()).into_iter().enumerate() {
                 if after_key || at > 0 {
                     start_line(out, indent);
                 }
@@ -233,6 +230,20 @@ fn escaped(character: char) -> String {
     };
 
     format!("\\{short}")
+}
+
+/// Sorts entries by key. `sort_by` could panic, because Consul Template's order is not transitive:
+/// `10` < `1a` < `2` < `10`.
+fn in_natural_order<K: AsRef<str>, V>(entries: impl Iterator<Item = (K, V)>) -> Vec<(K, V)> {
+    let mut sorted: Vec<(K, V)> = Vec::new();
+
+    for (key, value) in entries {
+        let at = sorted
+            .partition_point(|(other, _)| natural_order(other.as_ref(), key.as_ref()).is_lt());
+        sorted.insert(at, (key, value));
+    }
+
+    sorted
 }
 
 /// Compares keys in natural order: embedded numbers compare numerically, and letters sort last.

@@ -3,7 +3,7 @@
 
 mod login;
 mod role;
-mod secret_id;
+pub(crate) mod secret_id;
 mod setting;
 
 #[cfg(test)]

@@ -261,7 +261,10 @@ fn effective_ttl_seconds(request: &Request<'_>, role: &Role) -> Result<u64, Requ
 
 /// Parses metadata as OpenBao does: a JSON object or comma-separated `key=value` pairs, optionally
 /// base64-encoded.
-fn parse_metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, RequestError> {
+pub(crate) fn parse_metadata(
+    text: &str,
+    role: &str,
+) -> Result<BTreeMap<String, String>, RequestError> {
     let invalid = || {
         let problem = "must be a string that contains a JSON object of strings, or comma-separated \
              key=value pairs";

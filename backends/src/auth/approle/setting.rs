@@ -128,8 +128,8 @@ fn run_write<const N: usize>(request: &mut Request<'_>) -> Result<Reply, Request
 
 fn run_reset<const N: usize>(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let [field] = SETTINGS[N].1;
-    // An empty string clears a list, a number or a duration.
     let name = field.name;
+    // An empty string clears a list, a number or a duration.
     let default = field.default.unwrap_or(r#""""#);
     let body = format!(r#"{{"{name}":{default}}}"#);
     update_role(request, &Body::read(body.as_bytes())?)?;

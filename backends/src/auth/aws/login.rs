@@ -140,7 +140,7 @@ fn parse_headers(text: &str) -> Option<BTreeMap<String, Secret<String>>> {
 
 /// Returns the signed header names and a rebuilt `Authorization` value. Each component must appear
 /// exactly once, so that AWS cannot interpret the header differently.
-fn parse_authorization(authorization: &str) -> Option<(Vec<&str>, Secret<String>)> {
+pub(crate) fn parse_authorization(authorization: &str) -> Option<(Vec<&str>, Secret<String>)> {
     let parts = authorization.strip_prefix("AWS4-HMAC-SHA256 ")?.split(',');
     let parts: Option<Vec<_>> = parts.map(|part| part.trim().split_once('=')).collect();
     let mut parts = parts?;
@@ -286,12 +286,15 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         arn: arn.to_owned(),
         id: id.to_owned(),
     };
-    let login = authorize_principal(request, &client, &principal, renewal)?;
-    Ok(Reply {
-        login: Some(login.ok_or(LOGIN_DENIED.with_cause(
+    let Some(login) = authorize_principal(request, &client, &principal, renewal)? else {
+        return Err(LOGIN_DENIED.with_cause(
             "the AWS auth role does not exist, or does not allow this principal; to match a role \
              path in another account, config/sts must have that account",
-        ))?),
+        ));
+    };
+
+    Ok(Reply {
+        login: Some(login),
         ..Reply::default()
     })
 }

@@ -2,9 +2,9 @@
 //! secret key.
 
 mod config;
-mod login;
+pub(crate) mod login;
 mod lookup;
-mod principal;
+pub(crate) mod principal;
 mod role;
 mod sts_role;
 

@@ -2,7 +2,7 @@
 
 /// An IAM user or role.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Principal {
+pub(crate) struct Principal {
     /// The partition, such as `aws` or `aws-cn`.
     pub partition: String,
     /// The account ID.

@@ -194,11 +194,12 @@ impl Role {
                 RequestError::argument(Self::FIELD.principals.name, problem)
             })?;
 
-            let id = values.get(if principal.is_role {
+            let id_element = if principal.is_role {
                 "RoleId"
             } else {
                 "UserId"
-            });
+            };
+            let id = values.get(id_element);
             let id =
                 id.ok_or_else(|| external_unreachable("the response contains no unique ID"))?;
             self.ids.push(id.to_owned());

@@ -110,12 +110,13 @@ impl<'a> Client<'a> {
 
     /// Returns the rejection for a client that no role trusts.
     pub fn untrusted(&self) -> Rejection {
-        Rejection::Invalid(if self.leaf.has_supported_signature() {
+        let problem = if self.leaf.has_supported_signature() {
             "there is no valid chain to a role's certificate; check the role name, and that \
                  the client sends its intermediate CAs"
         } else {
             "the certificate is signed with an unsupported algorithm, such as SHA-1"
-        })
+        };
+        Rejection::Invalid(problem)
     }
 
     /// Checks the chain, the role's constraints, the CRLs and OCSP, in that order.

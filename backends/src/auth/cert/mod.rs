@@ -60,7 +60,9 @@ const CONFIGURATION: Configuration = Configuration {
                 "crl",
                 "a CRL's content is not configuration; set url, or use `tenure write`",
             )],
-            flatten: |mut data| Some(data["cdp"].take()).filter(|source| source.is_object()),
+            is_replaced: true,
+            nested: Some("cdp"),
+            normalize: |data| Some(serde_json::json!({ "url": data.get("url")? })),
             ..Resource::case_insensitive("crls/{name}")
         },
     ],

@@ -138,11 +138,13 @@ impl Query<'_> {
                 .max_age_s
                 .is_none_or(|max| now.saturating_sub(this_update) <= max);
 
-        Some(if is_current {
-            Status::Good
+        if is_current {
+            Some(Status::Good)
         } else {
-            Status::Unverified("the response is outdated or from the future")
-        })
+            Some(Status::Unverified(
+                "the response is outdated or from the future",
+            ))
+        }
     }
 
     /// Returns whether a trusted certificate signed the response, or delegated that to its signer.

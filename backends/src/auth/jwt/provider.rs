@@ -37,11 +37,12 @@ const DISCOVERY: DocumentKind = DocumentKind {
         let expected = url.strip_suffix(DISCOVERY_PATH).unwrap_or(url);
         if discovery.issuer().trim_end_matches('/') != expected {
             let issuer: String = discovery.issuer().chars().take(200).collect();
-            return Err(if issuer.is_empty() {
+            let problem = if issuer.is_empty() {
                 "the response is not a discovery document: it has no issuer".to_owned()
             } else {
                 format!("the provider's issuer is {issuer:?}, and oidc_discovery_url must equal it")
-            });
+            };
+            return Err(problem);
         }
         discovery.required_url(JWKS_URI).map(drop)
     },

@@ -7,7 +7,7 @@ mod config;
 mod namespace;
 mod review;
 mod role;
-mod selector;
+pub(crate) mod selector;
 mod signature;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ const SELECTOR_BYTES_MAX: usize = 16 << 10;
 const DEPTH_MAX: usize = 8;
 
 /// Requirements that a set of labels must all meet. There is at least one.
-pub(super) struct Selector(Vec<Requirement>);
+pub(crate) struct Selector(Vec<Requirement>);
 
 struct Requirement {
     key: String,

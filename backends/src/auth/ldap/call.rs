@@ -104,11 +104,12 @@ impl Config {
         if self.enable_samaccountname_login {
             by_name = format!("(|{by_name}(sAMAccountName={username}))");
         }
-        Ok(FilterTemplate(if is_default_filter {
+        let template = if is_default_filter {
             by_name
         } else {
             format!("(&{by_name}{filter})")
-        }))
+        };
+        Ok(FilterTemplate(template))
     }
 
     /// Returns the name for a direct bind, if there is one, and the search for the user's entry.
@@ -137,17 +138,17 @@ impl Config {
     }
 
     fn group_source(&self) -> Result<GroupSource, RequestError> {
-        Ok(if self.use_token_groups {
-            GroupSource::TokenGroups
+        if self.use_token_groups {
+            Ok(GroupSource::TokenGroups)
         } else if self.groupdn.is_empty() {
-            GroupSource::None
+            Ok(GroupSource::None)
         } else {
-            GroupSource::Search {
+            Ok(GroupSource::Search {
                 base: self.groupdn.clone(),
                 filter: self.group_filter()?,
                 attribute: self.groupattr.clone(),
                 page_size: i32::try_from(self.max_page_size.max(0)).unwrap_or(i32::MAX),
-            }
-        })
+            })
+        }
     }
 }

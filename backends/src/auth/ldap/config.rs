@@ -256,6 +256,11 @@ impl Config {
             cluster_version::require(request.context.view, ClusterVersion::V6, feature)?;
         }
 
+        self.check_client_certificate()?;
+        self.check_tls()
+    }
+
+    fn check_client_certificate(&self) -> Result<(), RequestError> {
         let certificate = &self.client_tls_cert;
         let key = self.client_tls_key.expose();
         if certificate.is_empty() != key.is_empty() {
@@ -264,25 +269,37 @@ impl Config {
         }
 
         let fields = Self::FIELD;
-        let mut tls_urls = self.urls();
         check_certificates(&fields.client_tls_cert, certificate.clone())?;
+        if !key.is_empty() && PrivateKeyDer::from_pem_slice(key).is_err() {
+            let problem = "must be an unencrypted PEM key";
+            return Err(RequestError::argument(fields.client_tls_key.name, problem));
+        }
+        Ok(())
+    }
+
+    fn check_tls(&self) -> Result<(), RequestError> {
+        let fields = Self::FIELD;
+        if self.tls_max_version.as_str() < TLS12 {
+            let problem = "must be tls12 or tls13";
+            return Err(RequestError::argument(fields.tls_max_version.name, problem));
+        }
+        if self.tls_max_version < self.tls_min_version {
+            let problem = "must be at least tls_min_version";
+            return Err(RequestError::argument(fields.tls_max_version.name, problem));
+        }
+
+        let mut tls_urls = self.urls();
         tls_urls.retain(|url| url.is_tls || self.starttls);
-        let (field, problem) = if !key.is_empty() && PrivateKeyDer::from_pem_slice(key).is_err() {
-            (fields.client_tls_key, "must be an unencrypted PEM key")
-        } else if self.tls_max_version.as_str() < TLS12 {
-            (fields.tls_max_version, "must be tls12 or tls13")
-        } else if self.tls_max_version < self.tls_min_version {
-            (fields.tls_max_version, "must be at least tls_min_version")
-        } else if self.insecure_tls && !tls_urls.is_empty() {
+        if self.insecure_tls && !tls_urls.is_empty() {
             let problem = "TLS servers are always verified; set it to false, and put the server's \
                            CA in certificate";
-            (fields.insecure_tls, problem)
-        } else if tls_urls.iter().any(LdapUrl::is_ipv6) {
-            (fields.url, "TLS needs a host name or an IPv4 address")
-        } else {
-            return Ok(());
-        };
-        Err(RequestError::argument(field.name, problem))
+            return Err(RequestError::argument(fields.insecure_tls.name, problem));
+        }
+        if tls_urls.iter().any(LdapUrl::is_ipv6) {
+            let problem = "TLS needs a host name or an IPv4 address";
+            return Err(RequestError::argument(fields.url.name, problem));
+        }
+        Ok(())
     }
 
     fn warnings(&self) -> Vec<String> {

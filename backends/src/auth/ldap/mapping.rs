@@ -69,15 +69,7 @@ fn parse_policies(request: &Request<'_>, field: &Field) -> Parsed<Vec<String>> {
 }
 
 /// The key under which a read also returns `groups` as a list.
-const GROUP_LIST: &str = "group_list";
-
-/// Converts the response to a user's read into the fields of a write.
-pub(super) fn flatten_user(mut data: Value) -> Option<Value> {
-    if let Some(groups) = data.as_object_mut()?.remove(GROUP_LIST) {
-        data[User::FIELD.groups.name] = groups;
-    }
-    Some(data)
-}
+pub(super) const GROUP_LIST: &str = "group_list";
 
 impl User {
     /// As in Vault, a read joins `groups` with commas, which is ambiguous if one of them is a DN.

@@ -67,12 +67,14 @@ const CONFIGURATION: Configuration = Configuration {
             ..Resource::new("config")
         },
         Resource {
+            is_replaced: true,
             policies_field: "policies",
             ..Resource::case_insensitive("groups/{name...}")
         },
         Resource {
+            is_replaced: true,
             policies_field: "policies",
-            flatten: mapping::flatten_user,
+            renamed: &[(mapping::GROUP_LIST, "groups")],
             ..Resource::case_insensitive("users/{name...}")
         },
     ],

@@ -51,8 +51,8 @@ pub fn is_attribute(text: &str) -> bool {
 fn value(text: &str) -> Option<(String, &str)> {
     let bytes = text.as_bytes();
     let mut index = 0;
-    // `length` excludes trailing spaces that are not escaped.
     let mut value = Vec::new();
+    // `length` excludes trailing spaces that are not escaped.
     let mut length = 0;
     while let Some(&byte) = bytes.get(index) {
         index += 1;

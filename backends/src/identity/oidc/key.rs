@@ -254,24 +254,13 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     key.update(request)?;
 
     if key.verification_ttl < old_ttl && !key.versions.is_empty() {
-        let roles = roles_using(request, name)?;
-        if let Some((role, _)) = roles
-            .iter()
-            .find(|(_, role)| role.ttl > key.verification_ttl)
-        {
-            let problem = format!(
-                "cannot be shorter than the ttl of the role {role:?}; lower that ttl first"
-            );
-            return Err(RequestError::argument(
-                Key::FIELD.verification_ttl.name,
-                problem,
-            ));
-        }
+        check_role_ttls(request, name, key.verification_ttl)?;
         key.tokens_expire_at = key.tokens_expire_at.max(now.saturating_add(old_ttl));
     }
 
     let mut reply = Reply::default();
-    if !key.initialize(request)? && key.algorithm != old_algorithm {
+    let is_new = key.initialize(request)?;
+    if !is_new && key.algorithm != old_algorithm {
         key.versions.truncate(1);
         key.versions
             .extend(SigningKey::generate(request, &key.algorithm, 1)?);
@@ -285,6 +274,23 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     key.rotates_at = key.rotates_at.min(latest);
     request.put(name, &key)?;
     Ok(reply)
+}
+
+/// Rejects a verification TTL that is shorter than the TTL of a role that uses the key.
+fn check_role_ttls(
+    request: &Request<'_>,
+    key_name: &str,
+    verification_ttl: u64,
+) -> Result<(), RequestError> {
+    let roles = roles_using(request, key_name)?;
+    let Some((role, _)) = roles.iter().find(|(_, role)| role.ttl > verification_ttl) else {
+        return Ok(());
+    };
+
+    let field = Key::FIELD.verification_ttl.name;
+    let problem =
+        format!("cannot be shorter than the ttl of the role {role:?}; lower that ttl first");
+    Err(RequestError::argument(field, problem))
 }
 
 fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {

@@ -110,12 +110,7 @@ fn ends_in_string(json: &str, mut is_in_string: bool) -> bool {
 /// Returns a parameter's value. As in Vault, a missing string is empty, and no groups are `null`.
 fn parameter(name: &str, identity: &Identity, now: u64) -> Option<Value> {
     if let Some(offset) = name.strip_prefix("time.now") {
-        let seconds = |text: &str| text.parse::<Ttl>().ok().map(Ttl::as_seconds);
-        return Some(json!(match offset.strip_prefix(".plus.") {
-            _ if offset.is_empty() => now,
-            Some(duration) => now.saturating_add(seconds(duration)?),
-            None => now.saturating_sub(seconds(offset.strip_prefix(".minus.")?)?),
-        }));
+        return apply_offset(now, offset).map(Value::from);
     }
 
     let name = name.strip_prefix("identity.entity.")?;
@@ -140,6 +135,20 @@ fn parameter(name: &str, identity: &Identity, now: u64) -> Option<Value> {
         "groups.names" => Some(groups.map(|group| group.name.as_str()).collect()),
         _ => select(name, "metadata", &identity.metadata),
     }
+}
+
+/// Applies the suffix of `time.now`: nothing, `.plus.<duration>` or `.minus.<duration>`.
+fn apply_offset(now: u64, offset: &str) -> Option<u64> {
+    if offset.is_empty() {
+        return Some(now);
+    }
+
+    let seconds = |text: &str| text.parse::<Ttl>().ok().map(Ttl::as_seconds);
+    if let Some(duration) = offset.strip_prefix(".plus.") {
+        return Some(now.saturating_add(seconds(duration)?));
+    }
+    let duration = offset.strip_prefix(".minus.")?;
+    Some(now.saturating_sub(seconds(duration)?))
 }
 
 /// Returns the whole map if `name` is `prefix`, or one value if it is `prefix.key`.

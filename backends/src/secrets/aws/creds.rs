@@ -387,14 +387,13 @@ fn session_name(
     if let Some(requested) = requested.filter(|_| kind == IAM_USER_NAME_TYPE) {
         // Policies would compare an asterisk, but AWS would get an underscore.
         let name = sanitize_pattern(&requested);
-        return if (2..=64).contains(&name.len()) && !name.contains('*') {
-            Ok(name)
-        } else {
-            Err(RequestError::argument(
+        if !(2..=64).contains(&name.len()) || name.contains('*') {
+            return Err(RequestError::argument(
                 SESSION_NAME.name,
                 "must be 2 to 64 characters, without *",
-            ))
-        };
+            ));
+        }
+        return Ok(name);
     }
     let name = generate_name(root.template(), kind, role_name, request);
     name.map_err(|problem| RequestError::argument("username_template", problem))

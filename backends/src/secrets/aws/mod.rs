@@ -56,11 +56,14 @@ pub static BACKEND: Backend = Backend::new(
 });
 
 const CONFIGURATION: Configuration = Configuration {
-    resources: &[Resource {
-        rotated: &["access_key"],
-        secrets: Some(&[("secret_key", "access_key")]),
-        ..Resource::new("config/root")
-    }],
+    resources: &[
+        Resource {
+            rotated: &["access_key"],
+            secrets: Some(&[("secret_key", "access_key")]),
+            ..Resource::new("config/root")
+        },
+        Resource::replaced("config/lease"),
+    ],
     excluded: &["config/rotate-root", "creds/*", "sts/*"],
 };
 

@@ -70,7 +70,11 @@ const CONFIGURATION: Configuration = Configuration {
             secrets: Some(&[("password", "username")]),
             references: &[("password_policy", "/sys/policies/password")],
             offline: r#"{"verify_connection":false}"#,
-            flatten: connection::flatten_response,
+            nested: Some("connection_details"),
+            renamed: &[(
+                "root_credentials_rotate_statements",
+                "root_rotation_statements",
+            )],
             ..Resource::new("config/{name}")
         },
         Resource {

@@ -292,11 +292,10 @@ impl<'a> Leaf<'a> {
         let role = self.role;
         if role.key_type == "any" {
             let problem = "is required, because the role's key_type is any";
-            return if key_type.is_empty() {
-                Err(RequestError::argument(KEY_TYPE.name, problem))
-            } else {
-                key_kind(&key_type, bits)
-            };
+            if key_type.is_empty() {
+                return Err(RequestError::argument(KEY_TYPE.name, problem));
+            }
+            return key_kind(&key_type, bits);
         }
         if !key_type.is_empty() && key_type != role.key_type || bits != 0 && bits != role.key_bits {
             self.warn("key_type and key_bits were ignored, because the role sets them");

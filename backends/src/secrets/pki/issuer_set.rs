@@ -237,29 +237,31 @@ pub(super) fn check_name(
     field: &str,
     (id, name): (&str, &str),
 ) -> Result<(), RequestError> {
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
-    let is_taken =
-        |(other, taken): (&String, &String)| other != id && (taken == name || other == name);
-
-    let problem = if name.is_empty() {
+    if name.is_empty() {
         return Ok(());
-    } else if name.eq_ignore_ascii_case(DEFAULT) {
-        "default is reserved".to_owned()
-    } else if name.len() > PKI_REFERENCE_BYTES_MAX
+    }
+    if name.eq_ignore_ascii_case(DEFAULT) {
+        return Err(RequestError::argument(field, "default is reserved"));
+    }
+
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
+    if name.len() > PKI_REFERENCE_BYTES_MAX
         || !name.chars().all(is_allowed)
         || name.trim_matches(['-', '.']) != name
     {
-        format!(
+        let problem = format!(
             "must have at most {PKI_REFERENCE_BYTES_MAX} letters, digits, underscores, hyphens and \
              dots, and must not start or end with a hyphen or dot"
-        )
-    } else if names.iter().any(is_taken) {
-        "the name is already in use".to_owned()
-    } else {
-        return Ok(());
-    };
+        );
+        return Err(RequestError::argument(field, problem));
+    }
 
-    Err(RequestError::argument(field, problem))
+    let is_taken =
+        |(other, taken): (&String, &String)| other != id && (taken == name || other == name);
+    if names.iter().any(is_taken) {
+        return Err(RequestError::argument(field, "the name is already in use"));
+    }
+    Ok(())
 }
 
 /// Compares two SubjectPublicKeyInfo structures, whose algorithm parameters may be encoded

@@ -23,7 +23,7 @@ mod sign_ca;
 mod signature_options;
 mod signer;
 mod store;
-mod syntax;
+pub(crate) mod syntax;
 mod urls;
 mod validity;
 
@@ -78,7 +78,7 @@ const CONFIGURATION: Configuration = Configuration {
     resources: &[
         Resource {
             references: &[("issuer_ref", "issuer")],
-            ..Resource::new("roles/{role}")
+            ..Resource::replaced("roles/{role}")
         },
         Resource {
             is_replaced: true,

@@ -364,7 +364,8 @@ fn save(request: &mut Request<'_>, mut role: Role) -> Result<Reply, RequestError
     }
 
     let mut warnings = Vec::new();
-    if role.no_store && std::mem::take(&mut role.generate_lease) {
+    if role.no_store && role.generate_lease {
+        role.generate_lease = false;
         warnings.push("generate_lease was ignored, because no_store is set".to_owned());
     }
     if Config::load(request)?.issuer_id(&role.issuer_ref).is_none() {

@@ -99,26 +99,33 @@ impl<'a> Signer<'a> {
     ) -> Result<Self, RequestError> {
         let certificate = issuer.parse()?;
         let usage = certificate.extensions.key_usage();
-        let problem = if issuer.revoked_at_ms != 0 {
-            "it has been revoked"
-        } else if !issuer.issues_certificates {
-            "its usage does not include issuing-certificates"
-        } else if usage.is_some_and(|usage| !usage.key_cert_sign()) {
-            "its certificate does not have the key usage CertSign"
-        } else if certificate.not_after <= scope.context.now.as_seconds() {
-            "its certificate has expired"
-        } else {
-            return Ok(Self {
-                issuer,
-                certificate,
-                key: issuer.key(scope)?,
-                urls: urls::for_issuer(config, issuer)?,
-            });
+        let cannot_sign = |problem: &str| {
+            RequestError::invalid(format!("the issuer cannot sign, because {problem}"))
         };
 
-        Err(RequestError::invalid(format!(
-            "the issuer cannot sign, because {problem}"
-        )))
+        if issuer.revoked_at_ms != 0 {
+            return Err(cannot_sign("it has been revoked"));
+        }
+        if !issuer.issues_certificates {
+            return Err(cannot_sign(
+                "its usage does not include issuing-certificates",
+            ));
+        }
+        if usage.is_some_and(|usage| !usage.key_cert_sign()) {
+            return Err(cannot_sign(
+                "its certificate does not have the key usage CertSign",
+            ));
+        }
+        if certificate.not_after <= scope.context.now.as_seconds() {
+            return Err(cannot_sign("its certificate has expired"));
+        }
+
+        Ok(Self {
+            issuer,
+            certificate,
+            key: issuer.key(scope)?,
+            urls: urls::for_issuer(config, issuer)?,
+        })
     }
 
     /// Applies a `leaf_not_after_behavior` to a certificate that would outlive the issuer.

@@ -18,7 +18,7 @@ pub(super) const DNS_NAME: Comparison = Comparison::DeniedAs(|name| {
 
 /// Converts the internationalized labels of a domain to Punycode. ASCII labels are not changed or
 /// checked.
-pub(super) fn to_ascii(domain: &str) -> Option<Cow<'_, str>> {
+pub(crate) fn to_ascii(domain: &str) -> Option<Cow<'_, str>> {
     if domain.is_ascii() {
         return Some(domain.into());
     }
@@ -47,7 +47,7 @@ pub(super) fn to_ascii(domain: &str) -> Option<Cow<'_, str>> {
 
 /// Returns whether an ASCII name is a host name. Its first label may contain one wildcard, and
 /// it may end with a dot.
-pub(super) fn is_host(name: &str) -> bool {
+pub(crate) fn is_host(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     let is_label = |(index, label): (usize, &str)| {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '*' && index == 0;
@@ -67,7 +67,7 @@ pub(super) fn is_visible_ascii(name: &str) -> bool {
 }
 
 /// Returns an e-mail address with its domain in ASCII, or `None` if a certificate cannot hold it.
-pub(super) fn email(address: &str) -> Option<String> {
+pub(crate) fn email(address: &str) -> Option<String> {
     let (local, domain) = address.split_once('@')?;
     let domain = to_ascii(domain)?;
     let is_valid = is_visible_ascii(local) && is_visible_ascii(&domain) && !domain.contains('@');

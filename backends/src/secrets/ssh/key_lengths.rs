@@ -25,11 +25,12 @@ pub(super) fn parse(request: &Request<'_>, field: &Field) -> Parsed<String> {
         };
         lengths.insert(name, Some(sizes).filter(|sizes| !sizes.is_empty()));
     }
-    Ok(Some(if lengths.is_empty() {
+    let encoded = if lengths.is_empty() {
         String::new()
     } else {
         json!(lengths).to_string()
-    }))
+    };
+    Ok(Some(encoded))
 }
 
 /// Returns the setting as it appears in a response.

@@ -83,7 +83,7 @@ pub(super) fn requested_kind(
 }
 
 /// Parses a line of a `.pub` file, or only its base64 part.
-pub(super) fn parse_public(field: &Field, text: &str) -> Result<KeyData, RequestError> {
+pub(crate) fn parse_public(field: &Field, text: &str) -> Result<KeyData, RequestError> {
     let invalid = |problem| Err(RequestError::argument(field.name, problem));
     let encoded = text.split_whitespace().take(2).last();
     let bytes = encoded.and_then(|encoded| STANDARD.decode(encoded).ok());
@@ -97,7 +97,7 @@ pub(super) fn parse_public(field: &Field, text: &str) -> Result<KeyData, Request
 }
 
 /// Returns a public key as a line of a `.pub` file.
-pub(super) fn format_public(key: KeyData) -> Result<String, RequestError> {
+pub(crate) fn format_public(key: KeyData) -> Result<String, RequestError> {
     let line = PublicKey::from(key).to_openssh();
     Ok(line.map_err(|_| NOT_ENCODED)? + "\n")
 }

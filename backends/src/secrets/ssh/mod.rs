@@ -2,7 +2,7 @@
 
 mod ca;
 mod key_lengths;
-mod keys;
+pub(crate) mod keys;
 mod options;
 mod principals;
 mod role;

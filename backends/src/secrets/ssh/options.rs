@@ -226,11 +226,10 @@ pub(super) fn extensions(
     let mut options = parse(request, &EXTENSIONS)?.unwrap_or_default();
     if !options.is_empty() {
         let allowed = &role.allowed_extensions;
-        return if allowed == "*" || options.keys().all(|name| is_listed(allowed, name)) {
-            Ok(options)
-        } else {
-            Err(not_allowed(&EXTENSIONS))
-        };
+        if allowed != "*" && !options.keys().all(|name| is_listed(allowed, name)) {
+            return Err(not_allowed(&EXTENSIONS));
+        }
+        return Ok(options);
     }
 
     check_stored_extensions(&role.default_extensions, warnings)?;

@@ -2,6 +2,8 @@
 //! codes for its own keys, accepting each code once.
 
 mod code;
+#[doc(hidden)]
+pub mod fuzz;
 mod key;
 mod qr;
 mod url;

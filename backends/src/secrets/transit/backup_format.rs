@@ -48,7 +48,7 @@ pub(super) struct KeyBackup {
 }
 
 /// Converts an encoded [`KeyBackup`] to the JSON backup format.
-pub(super) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+pub(crate) fn write(encoded: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let KeyBackup {
         name,
         key,
@@ -157,7 +157,7 @@ fn format_version(
 
 /// Converts a JSON backup to an encoded [`KeyBackup`]. The output is empty if the backup is
 /// invalid.
-pub(super) fn read(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+pub(crate) fn read(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let backup = parse_backup(text).map(|backup| backup.encode_to_vec());
     Some(Zeroizing::new(backup.unwrap_or_default()))
 }

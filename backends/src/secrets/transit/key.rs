@@ -99,7 +99,7 @@ pub(super) const VERSIONED: Comparison = Comparison::Converted(|text| match spli
 });
 
 /// Splits `vault:v1:…` into the key version and the base64 text.
-fn split_prefix(text: &str) -> Result<(u32, &str), &'static str> {
+pub(crate) fn split_prefix(text: &str) -> Result<(u32, &str), &'static str> {
     let rest = trim(text).strip_prefix("vault:v").ok_or("no prefix")?;
     let (version, rest) = rest.split_once(':').ok_or("no version")?;
     let version = version.parse::<u32>();

@@ -3,7 +3,7 @@
 //! OpenBao, so keys can be migrated from them.
 
 mod backup;
-mod backup_format;
+pub(crate) mod backup_format;
 mod batch;
 mod cipher;
 mod config;
@@ -13,7 +13,7 @@ mod export;
 mod hash;
 mod hash_endpoint;
 mod job;
-mod key;
+pub(crate) mod key;
 mod key_type;
 mod manage;
 mod material;
@@ -116,7 +116,7 @@ const CONFIGURATION: Configuration = Configuration {
         fixed: &["type", "derived", "convergent_encryption", "key_size"],
         one_way: &["exportable", "allow_plaintext_backup"],
         computed: &["min_decryption_version", "min_encryption_version"],
-        flatten: |mut data| {
+        normalize: |mut data| {
             // 0 and 1 both allow every version.
             let version = &mut data["min_decryption_version"];
             *version = version.as_u64().max(Some(1)).into();

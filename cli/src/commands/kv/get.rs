@@ -89,11 +89,11 @@ pub(super) async fn run(args: GetArgs, context: &mut Context<'_>) -> Result<u8, 
         common.output.show(&report, context.env, context.console)?;
     }
 
-    Ok(if read.deleted {
-        code::REJECTED
+    if read.deleted {
+        Ok(code::REJECTED)
     } else {
-        code::OK
-    })
+        Ok(code::OK)
+    }
 }
 
 fn print_env(fields: Option<&Fields>, console: &mut Console) -> Result<(), Failure> {

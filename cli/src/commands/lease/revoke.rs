@@ -93,10 +93,12 @@ pub(crate) async fn revoke_prefix(
     let response = response.map_err(|error| Failure::call("revoking leases", &error))?;
 
     print_warnings(&response.warnings, context.console);
-    context.console.line(if response.own_leases_only {
-"Revoked only your own leases under the prefix (if any existed). Leases of other tokens were not revoked."
-} else {
-"Success! Revoked the leases under the prefix (if any existed)"
-})?;
+    let message = if response.own_leases_only {
+        "Revoked only your own leases under the prefix (if any existed). Leases of other tokens \
+         were not revoked."
+    } else {
+        "Success! Revoked the leases under the prefix (if any existed)"
+    };
+    context.console.line(message)?;
     Ok(code::OK)
 }

@@ -1,59 +1,21 @@
-//! `tenure migrate`: copies a running Vault or OpenBao through its HTTP API.
-//!
-//! Every object goes through the same steps: read it from both servers, decide whether it may be
-//! written (`decision`), write it, read it back, and record both sides' fingerprints (`state`).
-//! An object is withheld if one that restricts it has failed (`dependencies`). At the end, `access`
-//! compares the capabilities on both servers. A dry run first writes everything to a temporary
-//! server (`rehearsal`).
+//! `tenure migrate`: the flags and the output of [`tenure_migrate`].
 
-mod access;
-mod aliases;
-mod backends;
-mod compare;
 mod connect;
-mod database;
-mod decision;
-mod dependencies;
-mod error;
-mod fields;
-mod http;
-mod id_map;
-mod identity;
-mod identity_tokens;
-mod kv;
-mod kv_plan;
-mod ldap;
-mod leftovers;
-mod migration;
-mod mounts;
-mod policies;
-mod record;
 mod rehearsal;
 mod report;
-mod source;
-mod ssh;
-mod state;
-mod system_settings;
-mod target;
-mod transit;
-mod withdrawal;
 
 use std::path::PathBuf;
 
 use clap::Args;
+use tenure_migrate::{Migrator, Options, SetupError};
 
-use self::{
-    connect::SourceArgs,
-    migration::{Migration, Options},
-    mounts::Mount,
-    rehearsal::TemporaryServer,
-    state::State,
-};
+use self::{connect::SourceArgs, rehearsal::TemporaryServer};
 use super::common::Context;
 use crate::{
     connection::ConnectionArgs,
+    console::Console,
     failure::{Failure, code},
-    output::OutputArgs,
+    output::{OutputArgs, Report, escape_controls},
 };
 
 pub(super) const HELP: &str = "\
@@ -73,7 +35,7 @@ A dry run rehearses the migration on a temporary server, which stores its encryp
 #[derive(Args, Debug)]
 pub(crate) struct MigrateArgs {
     #[command(flatten)]
-    options: Options,
+    options: CopyArgs,
 
     /// File that records what was copied. It contains paths, but no secrets. Default: a file for
     /// this pair of clusters in ~/.tenure-migrate
@@ -88,6 +50,60 @@ pub(crate) struct MigrateArgs {
     output: OutputArgs,
 }
 
+/// The flags that control what is written.
+#[derive(Args, Debug)]
+struct CopyArgs {
+    /// Report what would be copied, and write nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Also replace objects that were created, changed or deleted in Tenure. Mounts, transit key
+    /// versions and credentials that you wrote are never replaced
+    #[arg(long)]
+    overwrite: bool,
+
+    /// Apply -overwrite only to this path and everything under it, as the report names it. Can be
+    /// repeated
+    #[arg(long, value_name = "PATH", conflicts_with = "overwrite")]
+    overwrite_path: Vec<String>,
+
+    /// Delete unchanged copies of objects that have since been deleted on the source, except mounts
+    /// and transit keys
+    #[arg(long)]
+    prune: bool,
+
+    /// Skip this path and everything under it, as the report names it. Can be repeated
+    #[arg(long, value_name = "PATH")]
+    exclude: Vec<String>,
+
+    /// Number of objects to copy at a time, from 1 to 256
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=256))]
+    parallel: u16,
+}
+
+impl From<CopyArgs> for Options {
+    fn from(args: CopyArgs) -> Self {
+        Self {
+            dry_run: args.dry_run,
+            overwrite: args.overwrite,
+            overwrite_path: args.overwrite_path,
+            prune: args.prune,
+            exclude: args.exclude,
+            parallel: args.parallel,
+            progress: |line| Console::new().error(&escape_controls(line)),
+        }
+    }
+}
+
+impl From<SetupError> for Failure {
+    fn from(error: SetupError) -> Self {
+        match error {
+            SetupError::Local(message) => Self::local(message),
+            SetupError::Rejected(message) => Self::not_found(message),
+        }
+    }
+}
+
 pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     args.output.format(context.env)?;
     let dry_run = args.options.dry_run;
@@ -95,66 +111,30 @@ pub(crate) async fn run(args: MigrateArgs, context: &mut Context<'_>) -> Result<
         return Err(super::needs_server_build("migrate -dry-run"));
     }
 
-    let servers = connect::connect(&args.source, &args.connection, dry_run, context).await?;
-    let default_path = || {
-        context
-            .env
-            .home_file(&format!(".tenure-migrate/{}", servers.pair))
+    let clusters = connect::connect(&args.source, &args.connection, context).await?;
+    let default_file = format!(".tenure-migrate/{}", clusters.pair);
+    let state_file = args
+        .state
+        .or_else(|| context.env.home_file(&default_file))
+        .ok_or_else(|| Failure::local("Error: HOME is not set; use -state"))?;
+    let mut migrator = Migrator::open(clusters, &state_file, args.options.into())?;
+
+    let server = if dry_run {
+        Some(TemporaryServer::rehearse(&mut migrator).await?)
+    } else {
+        None
     };
-    let path = args.state.or_else(default_path);
-    let path = path.ok_or_else(|| Failure::local("Error: HOME is not set; use -state"))?;
-    let state = State::open(&path, &servers.pair, &servers.state_key, dry_run)
-        .map_err(|error| Failure::local(format!("Error in {}: {error}", path.display())))?;
-    let mut migration = Migration::new(servers.source, servers.target, state, args.options);
-
-    // The server must run until access has been compared.
-    let mut server = None;
-    if dry_run {
-        let started = TemporaryServer::start(&migration.target).await?;
-        let rehearsal = server.insert(started).migration(&migration)?;
-        context.console.error("Rehearsing on a temporary server");
-        copy_all(&rehearsal).await;
-        if let Some(error) = rehearsal.fatal_error() {
-            migration
-                .step::<()>("The rehearsal", async { Err(error) })
-                .await;
-        }
-
-        migration.rehearsal = Some(Box::new(rehearsal));
-        context.console.error("Comparing with Tenure");
-    }
-
-    if let Some(mounts) = copy_all(&migration).await {
-        leftovers::report_unsupported(&migration).await;
-        system_settings::report(&migration).await;
-        leftovers::handle_deleted(&migration, &mounts).await;
-        access::compare(&migration, &mounts).await;
-    }
-
+    let result = migrator.run().await;
     if let Some(server) = server {
         server.stop().await;
     }
 
-    let summary = migration.finish();
-    args.output
-        .show(&summary.report()?, context.env, context.console)?;
-    Ok(if summary.has_failures() {
-        code::REJECTED
-    } else {
-        code::OK
-    })
-}
+    let output = Report::flat(report::render(&result), &result)?;
+    args.output.show(&output, context.env, context.console)?;
 
-/// Copies everything, in dependency order: policies refer to mount accessors and identity IDs, and
-/// a role must not allow logins before its policies exist. Returns the source's mounts.
-async fn copy_all(migration: &Migration) -> Option<Vec<Mount>> {
-    let mounts = mounts::copy(migration).await?;
-    let identities = identity::copy(migration, &mounts).await;
-    policies::copy(migration, &mounts).await;
-    identities.enforce_dependencies(migration, &mounts).await;
-    identity_tokens::copy(migration).await;
-    for mount in mounts.iter().filter(|mount| mount.is_ready) {
-        backends::copy(migration, mount).await;
+    if result.success {
+        Ok(code::OK)
+    } else {
+        Ok(code::REJECTED)
     }
-    Some(mounts)
 }

@@ -6,16 +6,17 @@
 
 use std::{fs, io, process::Stdio, time::Duration};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use tempfile::TempDir;
 use tenure_client::Secret;
+use tenure_migrate::Migrator;
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::{Child, Command},
     time::timeout,
 };
 
-use super::{connect, error::Error, migration::Migration, state::State, target::Target};
+use super::connect;
 use crate::{connection::TlsSettings, env::conflicting_variables, failure::Failure};
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -29,29 +30,22 @@ pub(super) struct TemporaryServer {
 }
 
 impl TemporaryServer {
-    /// Starts a server with the TTL limits of `target`, against which mounts are validated.
-    pub async fn start(target: &Target) -> Result<Self, Failure> {
+    /// Starts a server, and rehearses the migration on it. It must run until the dry run has ended.
+    pub async fn rehearse(migrator: &mut Migrator) -> Result<Self, Failure> {
         let failed = |problem: String| {
             Failure::local(format!(
                 "Error starting the dry run's temporary server: {problem}"
             ))
         };
 
-        let limits = target.read("sys/mounts/cubbyhole/tune").await;
-        let limits = limits.and_then(|data| data.ok_or_else(Error::malformed)?.parse::<Value>());
-        let limits = limits.map_err(|error| failed(error.problem))?;
-        let config = json!({
-            "default_lease_ttl": format!("{}s", limits["default_lease_ttl"]),
-            "max_lease_ttl": format!("{}s", limits["max_lease_ttl"]),
-        });
-
+        let config = migrator.rehearsal_config().await.map_err(failed)?;
         let started = timeout(START_TIMEOUT, Self::spawn(&config)).await;
         let started = started.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let server = started.map_err(|error| failed(format!("{error}; check TMPDIR")))?;
 
-        // Unlike a new cluster, a development server has a mount.
-        let removed = server.target()?.delete("sys/mounts/secret").await;
-        removed.map_err(|error| failed(error.problem))?;
+        let tls = TlsSettings::default();
+        let transport = connect::transport("Tenure", &server.address, &tls, &server.token, "")?;
+        migrator.rehearse(transport).await.map_err(failed)?;
         Ok(server)
     }
 
@@ -101,23 +95,6 @@ impl TemporaryServer {
         let log = fs::read_to_string(log)?;
         let cause = log.lines().next_back().unwrap_or("it exited");
         Err(io::Error::other(cause.to_owned()))
-    }
-
-    fn target(&self) -> Result<Target, Failure> {
-        // The report attributes its errors to Tenure, whose errors they predict.
-        let tls = TlsSettings::default();
-        let http = connect::client("Tenure", &self.address, &tls, &self.token, "")?;
-        Ok(Target::new(http, false))
-    }
-
-    /// Returns a run that copies the source of `dry_run` to this server.
-    pub fn migration(&self, dry_run: &Migration) -> Result<Migration, Failure> {
-        let mut options = dry_run.options.clone();
-        options.dry_run = false;
-        let source = dry_run.source.clone();
-        let mut migration = Migration::new(source, self.target()?, State::in_memory(), options);
-        migration.is_rehearsal = true;
-        Ok(migration)
     }
 
     /// Kills the server, and waits for it so that it cannot write while its data is deleted.

@@ -152,9 +152,10 @@ impl State {
         let key = Renewable::NamedToken(name.to_owned());
         if response.reason == INVALID_TOKEN {
             let is_current = self.current_plan(sent_at, &key).is_some();
-            return if is_current {
-                self.mark_gone(&key, INVALID_TOKEN)
-            };
+            if is_current {
+                self.mark_gone(&key, INVALID_TOKEN);
+            }
+            return;
         }
 
         for result in response.results {

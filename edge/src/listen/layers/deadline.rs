@@ -97,7 +97,7 @@ fn expired(applied: Applied) -> Status {
 }
 
 /// Parses `grpc-timeout`: up to 8 digits followed by a unit.
-fn parse_timeout(value: &HeaderValue) -> Option<Duration> {
+pub(in crate::listen) fn parse_timeout(value: &HeaderValue) -> Option<Duration> {
     let text = value.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|b| b.is_ascii_digit()) {

@@ -6,7 +6,7 @@ mod assemble;
 mod bodies;
 mod catch_panic;
 mod client_address;
-mod deadline;
+pub(super) mod deadline;
 mod dependencies;
 mod http_errors;
 mod message;

@@ -15,6 +15,8 @@ mod error;
 mod error_messages;
 mod events;
 mod fields;
+#[doc(hidden)]
+pub mod fuzz;
 mod generate_root;
 pub mod generic;
 mod key_fields;
@@ -66,7 +68,7 @@ use self::{
     fields::Fields,
     query::QueryParams,
     reply::Reply,
-    route_table::{Handler, RouteMatch},
+    route_table::{Handler, RouteEntry, RouteMatch},
     values::{null_if_empty, num_uses, seconds, time},
 };
 pub use self::{
@@ -188,14 +190,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     }
 
     if !route::is_api_path(uri.path()) {
-        let status = StatusCode::NOT_FOUND;
-        let code = Code::NotFound;
-        let message = if uri.path().starts_with(super::console::ROOT) {
-            "the web console is disabled: set ui = true in the server's configuration"
-        } else {
-            "unknown path: the API is served under /v1"
-        };
-        return Ok(Reply::error(status, code, message));
+        return Ok(unknown_path(uri.path()));
     }
 
     let query = QueryParams::from_query(uri.query().unwrap_or_default())?;
@@ -208,7 +203,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     let content_type = parts.headers.get(CONTENT_TYPE).cloned();
     let accept = parts.headers.get(ACCEPT).cloned();
     let request_id = parts.headers.get(REQUEST_ID_HEADER).cloned();
-    let mut caller = HttpCaller {
+    let caller = HttpCaller {
         metadata: MetadataMap::from_headers(parts.headers),
         extensions: parts.extensions,
         path: path.strip_prefix("/v1/").unwrap_or(&path).to_owned(),
@@ -245,74 +240,140 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         RouteMatch::NoRoute => return reject(&services, &caller, Refused::no_route()).await,
     };
 
-    // An invalid ID is rejected later, by the call itself.
-    let request_id = request_id.map_or_else(String::new, |id| {
-        String::from_utf8_lossy(id.as_bytes()).into_owned()
-    });
-
-    // Writes take their parameters only from the body, and reads only from the query.
-    let (query, raw_parameters) = match operation {
-        Operation::Write | Operation::Patch => (
-            query.disabled(),
-            body::json_text(content_type.as_ref(), &bytes),
-        ),
-        _ => {
-            let text = query.to_json();
-            (query, Ok(text.into()))
-        }
-    };
-    caller.raw_parameters = match entry.handler {
-        Handler::Call(binding) if binding.takes_bytes => None,
-        // A malformed body is reported below.
-        _ => Some(RawParameters(raw_parameters.unwrap_or_default())),
-    };
-
-    let fields = match entry.handler {
-        Handler::Call(binding) if binding.takes_bytes => Ok(Fields::default()),
-        // A DELETE needs no body, so one that cannot be parsed is not an error.
-        _ if operation == Operation::Delete => {
-            Ok(body::fields(content_type.as_ref(), &bytes).unwrap_or_default())
-        }
-        _ => body::fields(content_type.as_ref(), &bytes),
-    };
-
-    let input = |fields| Input {
-        pattern: entry.route.pattern,
-        declared: &entry.fields,
-        unsupported: entry.route.unsupported,
+    let request = RoutedRequest {
+        operation,
+        entry,
         captures,
         query,
-        fields,
         bytes,
         content_type,
         accept,
-        own_token: caller.own_token(),
-        is_async: false,
-        window: ListWindow::default(),
-        request_id: request_id.clone(),
+        request_id,
     };
+    call_handler(services, caller, request).await
+}
 
-    match (entry.handler, fields) {
+/// Decodes a request's parameters and passes them to its route's handler.
+async fn call_handler(
+    services: Arc<Services>,
+    mut caller: HttpCaller,
+    request: RoutedRequest,
+) -> Result<Reply, Status> {
+    let entry = request.entry;
+    caller.raw_parameters = request.raw_parameters();
+
+    match (entry.handler, request.body_fields()) {
         (Handler::Unauthenticated(handler), fields) => {
-            if operation == Operation::Write {
+            if request.operation == Operation::Write {
                 let path = entry.route.pattern.trim_start_matches("/v1/");
                 IncomingRequest::begin(&caller.extensions, &services.pipeline.audit, path).await;
             }
-            handler(services, caller.clone(), input(fields?)).await
+            let input = request.into_input(fields?, &caller);
+            handler(services, caller.clone(), input).await
         }
         (Handler::Call(binding), Ok(fields)) => {
-            let input = input(fields);
+            let input = request.into_input(fields, &caller);
             serve(&services, caller, input, binding).await
         }
         (Handler::WebSocket(handler), Ok(fields)) => {
-            handler(services, caller.clone(), input(fields)).await
+            let input = request.into_input(fields, &caller);
+            handler(services, caller.clone(), input).await
         }
-        // Unreachable in practice: streamed routes were served above.
+        // Unreachable in practice: `dispatch` serves streamed routes.
         (Handler::Streamed(_), Ok(_)) => {
             reject(&services, &caller, Refused::unsupported_operation()).await
         }
         (_, Err(error)) => reject(&services, &caller, Refused::from_error(&error)).await,
     }
+}
+
+/// A request that matched a route, with its body read but not yet parsed.
+struct RoutedRequest {
+    operation: Operation,
+    entry: &'static RouteEntry,
+    captures: Vec<String>,
+    query: QueryParams,
+    bytes: Bytes,
+    content_type: Option<HeaderValue>,
+    accept: Option<HeaderValue>,
+    request_id: Option<HeaderValue>,
+}
+
+impl RoutedRequest {
+    fn is_write(&self) -> bool {
+        matches!(self.operation, Operation::Write | Operation::Patch)
+    }
+
+    fn takes_bytes(&self) -> bool {
+        matches!(self.entry.handler, Handler::Call(binding) if binding.takes_bytes)
+    }
+
+    /// Returns the parameters as the client sent them. Writes take them only from the body, and
+    /// reads only from the query.
+    fn raw_parameters(&self) -> Option<RawParameters> {
+        if self.takes_bytes() {
+            return None;
+        }
+
+        let json = if self.is_write() {
+            // `body_fields` reports a malformed body.
+            body::json_text(self.content_type.as_ref(), &self.bytes).unwrap_or_default()
+        } else {
+            Bytes::from(self.query.to_json())
+        };
+        Some(RawParameters(json))
+    }
+
+    fn body_fields(&self) -> Result<Fields, Error> {
+        if self.takes_bytes() {
+            return Ok(Fields::default());
+        }
+
+        let fields = body::fields(self.content_type.as_ref(), &self.bytes);
+        // A DELETE needs no body, so one that cannot be parsed is not an error.
+        if self.operation == Operation::Delete {
+            return Ok(fields.unwrap_or_default());
+        }
+        fields
+    }
+
+    fn into_input(self, fields: Fields, caller: &HttpCaller) -> Input {
+        let entry = self.entry;
+        let query = if self.is_write() {
+            self.query.disabled()
+        } else {
+            self.query
+        };
+        // An invalid ID is rejected later, by the call itself.
+        let request_id = self.request_id.map_or_else(String::new, |id| {
+            String::from_utf8_lossy(id.as_bytes()).into_owned()
+        });
+
+        Input {
+            pattern: entry.route.pattern,
+            declared: &entry.fields,
+            unsupported: entry.route.unsupported,
+            captures: self.captures,
+            query,
+            fields,
+            bytes: self.bytes,
+            content_type: self.content_type,
+            accept: self.accept,
+            own_token: caller.own_token(),
+            is_async: false,
+            window: ListWindow::default(),
+            request_id,
+        }
+    }
+}
+
+fn unknown_path(path: &str) -> Reply {
+    let message = if path.starts_with(super::console::ROOT) {
+        "the web console is disabled: set ui = true in the server's configuration"
+    } else {
+        "unknown path: the API is served under /v1"
+    };
+    Reply::error(StatusCode::NOT_FOUND, Code::NotFound, message)
 }
 
 fn unsupported_method(verb: &Method) -> Reply {

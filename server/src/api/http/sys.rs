@@ -207,11 +207,11 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
 
     let reply = Reply::bare(code, body);
     // A 204 must not have a body, even if it comes from an override.
-    Ok(if code == StatusCode::NO_CONTENT {
-        reply.without_body()
+    if code == StatusCode::NO_CONTENT {
+        Ok(reply.without_body())
     } else {
-        reply
-    })
+        Ok(reply)
+    }
 }
 
 fn problem_json(problem: &v1::Problem) -> Value {

@@ -134,11 +134,12 @@ impl History {
         let mut older = self.names.snapshots(self.list().await?);
         older.retain(|snapshot| snapshot.time < verified.time);
 
-        // Only older files are deleted, so the verified snapshot survives even if two nodes overlap
-        // or a clock was wrong.
         let mut kept = 1;
         let mut obsolete = Vec::new();
         let mut result = Ok(());
+
+        // Only older files are deleted, so the verified snapshot survives even if two nodes overlap
+        // or a clock was wrong.
         for snapshot in older.into_iter().rev() {
             if kept >= retain {
                 obsolete.push(snapshot);

@@ -141,7 +141,7 @@ impl AwsDriver {
         let deletions = stream::iter(deletions).buffered(AWS_CONCURRENT_USER_DELETIONS);
         let deletions: Vec<_> = deletions.collect().await;
 
-        let results = deletions.into_iter().map(|deletions| match deletions {
+        let results = deletions.into_iter().map(|deletion| match deletion {
             Ok(()) => Ok(None),
             // An error that is not specific to this user must not count as a failed attempt to
             // revoke the user.

@@ -98,7 +98,7 @@ impl RevocationWorker {
                 () = self.deps.credentials.wake.notified() => rechecks = RECHECK_DELAYS.map(Some),
                 Some(joined) = self.tasks.join_next() => {
                     match joined {
-                        Ok(connection) => self.busy_connections.retain(|busy_connections| *busy_connections != connection),
+                        Ok(connection) => self.busy_connections.retain(|busy| *busy != connection),
                         // A task panicked. The error does not identify its connection, so stop all
                         // tasks.
                         Err(_) => self.stop_all().await,
@@ -201,7 +201,7 @@ fn due_connections(
 
     let busy_retries = busy_connections
         .iter()
-        .filter(|busy_connections| outages.contains_key(busy_connections))
+        .filter(|connection| outages.contains_key(connection))
         .count();
     schedule_retries(&mut due, retries, (busy_connections.len(), busy_retries));
     Ok((due, next_due_in))

@@ -4,7 +4,7 @@ use ldap3::asn1::StructureTag;
 use tenure_backends::ldap::LdapEntry;
 
 /// Decodes a `SearchResultEntry` (RFC 4511, section 4.5.2), without its password hash.
-pub(super) fn parse(tag: StructureTag) -> Option<LdapEntry> {
+pub(crate) fn parse(tag: StructureTag) -> Option<LdapEntry> {
     let (dn, attributes) = named_list(tag)?;
     let mut entry = LdapEntry {
         dn,

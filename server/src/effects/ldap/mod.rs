@@ -3,7 +3,7 @@
 
 mod account;
 mod connection;
-mod entry;
+pub(super) mod entry;
 mod groups;
 pub(super) mod message;
 mod transport;

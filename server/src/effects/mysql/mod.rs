@@ -4,6 +4,8 @@ mod accounts;
 mod connect;
 mod creation;
 pub(super) mod dsn;
+#[doc(hidden)]
+pub mod fuzz;
 mod marker;
 mod revocation;
 mod rotation;

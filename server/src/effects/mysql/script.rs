@@ -159,7 +159,7 @@ impl Statement<'_> {
     }
 
     /// Escapes a password for the statement's `count` placeholders.
-    fn escape(&self, password: &str, count: usize) -> Result<Zeroizing<String>, String> {
+    pub fn escape(&self, password: &str, count: usize) -> Result<Zeroizing<String>, String> {
         if !password.contains(QUOTES) && !password.contains('\\') {
             return Ok(Zeroizing::new(password.to_owned()));
         }

@@ -341,11 +341,12 @@ impl HostLists {
             let name = self.names.get(index).filter(|name| !name.is_empty());
             let name = name.or(ip_text).cloned().ok_or("a host is empty")?;
 
-            Ok(if ip.is_none() && name.starts_with('/') {
-                Host::Unix(PathBuf::from(name).join(format!(".s.PGSQL.{port}")))
+            if ip.is_none() && name.starts_with('/') {
+                let socket = PathBuf::from(name).join(format!(".s.PGSQL.{port}"));
+                Ok(Host::Unix(socket))
             } else {
-                Host::Tcp { name, ip, port }
-            })
+                Ok(Host::Tcp { name, ip, port })
+            }
         };
 
         (0..count).map(host).collect()

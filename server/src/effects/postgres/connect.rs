@@ -191,9 +191,9 @@ impl Connector<'_> {
 
         let allowed = addresses
             .into_iter()
-            .filter(|addresses| is_allowed_address(addresses.ip()));
+            .filter(|address| is_allowed_address(address.ip()));
         let endpoints: Vec<_> = allowed
-            .map(|addresses| Endpoint::Tcp(addresses, name))
+            .map(|address| Endpoint::Tcp(address, name))
             .collect();
         if endpoints.is_empty() {
             Err("link-local and cloud metadata addresses are blocked"

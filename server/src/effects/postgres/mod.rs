@@ -9,7 +9,7 @@ mod script;
 mod session;
 mod statements;
 mod tls;
-mod transaction_control;
+pub(super) mod transaction_control;
 
 use std::time::Duration;
 

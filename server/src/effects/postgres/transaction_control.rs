@@ -4,7 +4,7 @@
 /// Returns `sql` without its plain `COMMIT` and `END` statements. A `BEGIN` can stay, because
 /// PostgreSQL only warns about it inside a transaction. Other forms of commit also stay, and are
 /// detected when they run.
-pub(super) fn without_commit(sql: &str) -> String {
+pub(crate) fn without_commit(sql: &str) -> String {
     let mut retained = String::with_capacity(sql.len());
     let mut rest = sql;
     while !rest.is_empty() {

@@ -168,7 +168,7 @@ where
         }
 
         if let Some((id, mut rest)) = self.long_responses.pop_front() {
-            let outcome = Some(if rest.body.len() > limit!(FORWARD_PART_BYTES) {
+            let outcome = if rest.body.len() > limit!(FORWARD_PART_BYTES) {
                 let part = ForwardResponse {
                     body: rest.body.split_to(limit!(FORWARD_PART_BYTES)),
                     ..ForwardResponse::default()
@@ -177,8 +177,11 @@ where
                 Outcome::Part(part)
             } else {
                 Outcome::Response(rest)
+            };
+            results.push(ForwardBatchResult {
+                id,
+                outcome: Some(outcome),
             });
-            results.push(ForwardBatchResult { id, outcome });
         }
 
         results

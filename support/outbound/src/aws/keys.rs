@@ -3,7 +3,7 @@
 //! source that has credentials wins.
 
 mod endpoints;
-mod files;
+pub(crate) mod files;
 mod services;
 
 use std::time::{Duration, SystemTime};

@@ -255,11 +255,12 @@ impl Bucket {
                 .insert(header::CONTENT_LENGTH, call.body.len().into());
         }
 
-        let time_limit = Duration::from_millis(if call.is_transfer {
+        let time_limit_ms = if call.is_transfer {
             S3_TRANSFER_MS_MAX
         } else {
             OUTBOUND_REQUEST_MS_MAX
-        });
+        };
+        let time_limit = Duration::from_millis(time_limit_ms);
         let response = client.send(
             request,
             Delivery::Repeatable,

@@ -12,8 +12,6 @@ export interface Task {
   method?: Operation["method"];
   fields?: string;
   danger?: boolean;
-  /** Of a setting: a write resets the omitted fields. */
-  replaces?: boolean;
   /** Of a setting: only its tasks change it. */
   readOnly?: boolean;
   /** Shows the response-wrapping TTL as a required field. */
@@ -33,8 +31,6 @@ export interface Collection {
   /** Where items are created and updated, if not at `item`. False if they cannot be. */
   create?: string | false;
   update?: string | false;
-  /** Whether an update resets the omitted fields. */
-  replaces?: boolean;
   /** Returns why an item is no longer valid, given its entry in the list or its read. */
   status?: (item: Record<string, unknown>) => string | undefined;
   itemTasks?: Task[];
@@ -68,17 +64,15 @@ const roles = (directory: string, fields: string, rest: Partial<Collection> = {}
 });
 const authRoles = (directory: string, fields: string, rest?: Partial<Collection>) =>
   roles(directory, `${fields} ${TOKEN}`, { columns: "token_policies token_ttl", ...rest });
-const configuration = (path: string, fields?: string, { replaces = false } = {}): Settings => ({
+const configuration = (path: string, fields?: string): Settings => ({
   title: "Configuration",
-  settings: [{ title: "Configuration", path, fields, replaces }],
+  settings: [{ title: "Configuration", path, fields }],
 });
 const credentials: Task = { title: "Generate credentials", path: "creds/*", method: "GET" };
 
 const jwt = [
   authRoles("role", "role_type user_claim allowed_redirect_uris bound_audiences bound_claims groups_claim oidc_scopes"),
-  configuration("config", "oidc_discovery_url oidc_client_id oidc_client_secret default_role jwks_url bound_issuer", {
-    replaces: true,
-  }),
+  configuration("config", "oidc_discovery_url oidc_client_id oidc_client_secret default_role jwks_url bound_issuer"),
 ];
 
 const aliases = (title: string, kind: string): Collection => ({
@@ -134,7 +128,6 @@ export const CATALOG: Record<string, Section[]> = {
   pki: [
     roles("roles", "allowed_domains allow_subdomains allow_bare_domains key_type ttl max_ttl", {
       columns: "allowed_domains max_ttl",
-      replaces: true,
       itemTasks: [
         { title: "Issue certificate", path: "issue/*", fields: SUBJECT },
         { title: "Sign CSR", path: "sign/*", fields: `csr ${SUBJECT}` },
@@ -161,7 +154,6 @@ export const CATALOG: Record<string, Section[]> = {
       list: "issuers/",
       item: "issuer/*",
       create: false,
-      replaces: true,
       fields: "issuer_name usage",
       columns: "issuer_name is_default",
       itemTasks: [{ title: "Sign intermediate", path: "issuer/*/sign-intermediate", fields: "csr common_name ttl" }],
@@ -183,7 +175,7 @@ export const CATALOG: Record<string, Section[]> = {
       title: "Configuration",
       settings: [
         { title: "URLs", path: "config/urls" },
-        { title: "Default issuer", path: "config/issuers", replaces: true },
+        { title: "Default issuer", path: "config/issuers" },
         { title: "Revocation", path: "config/crl", fields: "expiry auto_rebuild enable_delta" },
         {
           title: "Automatic tidy",
@@ -199,7 +191,6 @@ export const CATALOG: Record<string, Section[]> = {
       "key_type allow_user_certificates allowed_users default_user allow_host_certificates allowed_domains ttl max_ttl",
       {
         columns: "allowed_users allowed_domains max_ttl",
-        replaces: true,
         itemTasks: [
           { title: "Sign key", path: "sign/*", fields: "public_key valid_principals cert_type ttl" },
           { title: "Issue key", path: "issue/*", fields: "key_type valid_principals cert_type ttl" },
@@ -250,7 +241,7 @@ export const CATALOG: Record<string, Section[]> = {
       title: "Configuration",
       settings: [
         { title: "Root credentials", path: "config/root", fields: "access_key secret_key region" },
-        { title: "Leases", path: "config/lease", replaces: true },
+        { title: "Leases", path: "config/lease" },
       ],
       tasks: [{ title: "Rotate root credentials", path: "config/rotate-root", danger: true }],
     },
@@ -276,11 +267,11 @@ export const CATALOG: Record<string, Section[]> = {
   "auth/jwt": jwt,
   "auth/kubernetes": [
     authRoles("role", "bound_service_account_names bound_service_account_namespaces audience"),
-    configuration("config", "kubernetes_host kubernetes_ca_cert token_reviewer_jwt", { replaces: true }),
+    configuration("config", "kubernetes_host kubernetes_ca_cert token_reviewer_jwt"),
   ],
   "auth/cert": [
     authRoles("certs", "certificate allowed_common_names allowed_dns_sans"),
-    { title: "CRLs", noun: "CRL", list: "crls/", item: "crls/*", replaces: true },
+    { title: "CRLs", noun: "CRL", list: "crls/", item: "crls/*" },
     configuration("config"),
   ],
   "auth/aws": [
@@ -294,8 +285,8 @@ export const CATALOG: Record<string, Section[]> = {
   ],
   "auth/ldap": [
     configuration("config", `url starttls certificate binddn bindpass userdn userattr groupdn ${TOKEN}`),
-    { title: "Groups", noun: "group", list: "groups/", item: "groups/*", columns: "policies", replaces: true },
-    { title: "Users", noun: "user", list: "users/", item: "users/*", columns: "policies groups", replaces: true },
+    { title: "Groups", noun: "group", list: "groups/", item: "groups/*", columns: "policies" },
+    { title: "Users", noun: "user", list: "users/", item: "users/*", columns: "policies groups" },
   ],
   "auth/token": [
     roles("roles", "allowed_policies orphan renewable token_period token_explicit_max_ttl", {
@@ -354,7 +345,6 @@ export const CATALOG: Record<string, Section[]> = {
       noun: "rate limit",
       list: "quotas/rate-limit/",
       item: "quotas/rate-limit/*",
-      replaces: true,
       fields: "path rate interval",
       columns: "path rate interval",
     },
@@ -363,7 +353,6 @@ export const CATALOG: Record<string, Section[]> = {
       noun: "quota",
       list: "quotas/lease-count/",
       item: "quotas/lease-count/*",
-      replaces: true,
       fields: "path max_leases",
       columns: "path max_leases",
     },
@@ -372,7 +361,6 @@ export const CATALOG: Record<string, Section[]> = {
       noun: "password policy",
       list: "policies/password/",
       item: "policies/password/*",
-      replaces: true,
       itemTasks: [{ title: "Generate password", path: "policies/password/*/generate", method: "GET" }],
     },
     {
@@ -405,9 +393,8 @@ function derive(backend: Backend): Section[] {
       noun: "item",
       list: shape,
       item: `${shape}*`,
-      replaces: true,
     })),
-    configuration("config", undefined, { replaces: true }),
+    configuration("config"),
   ];
 }
 

@@ -24,16 +24,17 @@ export interface Change {
   after: unknown;
 }
 
-/** Moves the values of a read to where a write has them. It mirrors each `flatten` of the server's resources. */
+/** Moves the values of a read to where a write has them, as the server declares it. */
 export function toWriteShape(response: Data, writer?: Operation): Data {
-  const { connection_details, cdp, root_credentials_rotate_statements, group_list, ...data } = response;
-  for (const nested of [connection_details, cdp]) if (isObject(nested)) Object.assign(data, nested);
-  if (root_credentials_rotate_statements !== undefined)
-    data.root_rotation_statements = root_credentials_rotate_statements;
-  // An LDAP user's `groups` is joined with commas, which a DN also contains.
-  if (group_list !== undefined) data.groups = group_list;
-  // The legacy policy endpoint returns the text as `rules`.
-  if (writer?.shape === "policy/{}") data.policy ??= data.rules;
+  const { nested, renamed = {} } = writer?.object ?? {};
+  const isMoved = (name: string) => name === nested || Object.hasOwn(renamed, name);
+  const data = Object.fromEntries(Object.entries(response).filter(([name]) => !isMoved(name)));
+
+  if (nested && isObject(response[nested])) Object.assign(data, response[nested]);
+
+  for (const [readName, writeName] of Object.entries(renamed))
+    if (response[readName] !== undefined) data[writeName] = response[readName];
+
   return data;
 }
 

@@ -110,7 +110,6 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
         writer={updater}
         values={[name]}
         readPath={path}
-        replaces={collection.replaces && updating === writing}
         first={collection.fields}
         success={`Saved the ${collection.noun}`}
         back={here}

@@ -40,6 +40,7 @@ interface Props {
   values: string[];
   /** The API path that returns the object. */
   readPath: string;
+  /** Whether saving resets the omitted fields. By default, as the server declares it. */
   replaces?: boolean;
   /** Whether saving may create the object. */
   creates?: boolean;
@@ -55,7 +56,7 @@ export function ObjectForm({
   writer,
   values,
   readPath,
-  replaces = false,
+  replaces = writer.object?.replaces ?? false,
   creates,
   first,
   success,
@@ -65,9 +66,13 @@ export function ObjectForm({
   const state = useLoad(
     async (signal) => {
       backend.checkParameters(writer, values);
-      const found = await orElse(reread(signal), null, "denied");
-      if (found === undefined && !creates) throw new ApiError("not-found", "Nothing exists at this path.");
-      return { found };
+
+      const readable = reread(signal).then((current) => ({ current, isDenied: false }));
+      const stored = await orElse(readable, { current: undefined, isDenied: true }, "denied");
+      if (!stored.current && !stored.isDenied && !creates)
+        throw new ApiError("not-found", "Nothing exists at this path.");
+
+      return stored;
     },
     [readPath],
   );
@@ -77,9 +82,9 @@ export function ObjectForm({
   };
   return (
     <Async state={state}>
-      {({ found }) => (
+      {({ current, isDenied }) => (
         <div class="narrow stack">
-          {found === null && (
+          {isDenied && (
             <Notice tone="warning">
               Your token cannot read the stored values.{" "}
               {replaces ? "Saving replaces all of them." : "Each field that you fill in replaces its stored value."}
@@ -90,7 +95,7 @@ export function ObjectForm({
             operation={writer}
             parameters={values}
             first={first}
-            target={{ current: found ?? undefined, reread: found === null ? undefined : reread, replaces }}
+            target={{ current, reread: isDenied ? undefined : reread, replaces }}
             submit="Save"
             cancel={back}
             onDone={saved}

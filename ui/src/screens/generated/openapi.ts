@@ -36,6 +36,12 @@ interface StoredObject {
   inputs?: string[];
   /** The fields that cannot change after creation. */
   fixed?: string[];
+  /** Whether the write resets the fields that it omits. */
+  replaces?: boolean;
+  /** The member of a read that contains further fields of the write. */
+  nested?: string;
+  /** The members of a read that the write knows by another name, each with that name. */
+  renamed?: Record<string, string>;
   /** The error with which a read reports that the object does not exist, if it is not a 404. */
   absentError?: string;
 }

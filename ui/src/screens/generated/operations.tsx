@@ -32,21 +32,20 @@ function asUpdate(
   { method, shape, object, freeform }: Operation,
 ): { replaces: boolean } | undefined {
   if ((method !== "POST" && method !== "PATCH") || freeform || !backend.find("GET", shape)) return undefined;
-  const described = ({ replaces = false }) => ({ replaces: replaces && method === "POST" });
+  const declared = { replaces: object?.replaces ?? false };
   // The catalog describes entities and groups by name. A write by ID behaves the same.
   const item = shape.replace(/^(entity|group)\/id\//, "$1/name/");
   for (const section of sections) {
     if (section.tasks?.some(({ path }) => shapeOf(path) === shape)) return undefined;
-    if ("list" in section && shapeOf(section.item) === item)
-      return section.update === undefined ? described(section) : undefined;
+    if ("list" in section && shapeOf(section.item) === item) return section.update === undefined ? declared : undefined;
     const setting = "settings" in section && section.settings.find(({ path }) => shapeOf(path) === shape);
-    if (setting) return described(setting);
+    if (setting) return declared;
   }
   // Under sys/, a path that can also be deleted may be a ceremony, whose response is needed.
   const deletable = backend.find("DELETE", shape) && (backend.prefix !== "sys/" || /^polic(y|ies)\//.test(shape));
-  if (shape.endsWith("/tune")) return { replaces: false };
-  // Any other write may replace the object, as a policy's does. Sending every value loses none in either case.
-  return object || deletable ? described({ replaces: true }) : undefined;
+  if (object || shape.endsWith("/tune")) return declared;
+  // An undeclared write may replace the object. Sending every value loses none in either case.
+  return deletable ? { replaces: method === "POST" } : undefined;
 }
 
 /** Asks for the object's name, and then edits or creates it. */

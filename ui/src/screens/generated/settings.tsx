@@ -53,7 +53,6 @@ export function SettingCard({ tab, backend, setting, item }: Props) {
             writer={writer}
             values={item === undefined ? [] : [item]}
             readPath={path}
-            replaces={setting.replaces}
             creates
             first={setting.fields}
             success="Saved"

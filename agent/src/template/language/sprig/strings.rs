@@ -87,11 +87,12 @@ pub(crate) const FUNCTIONS: &[Function] = &[
             let size = usize::try_from(count.unsigned_abs())
                 .unwrap_or(usize::MAX)
                 .min(value.len());
-            text(to_text(if count < 0 {
+            let truncated = if count < 0 {
                 value.split_at(value.len() - size).1
             } else {
                 value.split_at(size).0
-            }))
+            };
+            text(to_text(truncated))
         },
     ),
     function(

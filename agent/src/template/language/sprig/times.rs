@@ -68,11 +68,11 @@ fn parse_duration(text: &str) -> Option<Duration> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let length =
         Duration::try_from(duration::parse(unsigned, std::time::Duration::MAX).ok()?).ok()?;
-    Some(if text.starts_with('-') {
-        -length
+    if text.starts_with('-') {
+        Some(-length)
     } else {
-        length
-    })
+        Some(length)
+    }
 }
 
 /// Formats a duration as Go does, such as `1h0m5s`.

@@ -104,11 +104,12 @@ fn satisfies_all(version: &Version, comparisons: &str) -> Option<bool> {
             "-" => "<=",
             operator => operator,
         };
-        let (bound, given) = parse_partial(if bound.is_empty() {
+        let bound = if bound.is_empty() {
             words.next()?
         } else {
             bound
-        })?;
+        };
+        let (bound, given) = parse_partial(bound)?;
 
         is_satisfied &= satisfies(version, operator, &bound, given)?;
         allows_prerelease |= !bound.pre.is_empty();

@@ -86,15 +86,7 @@ fn check_rollback(
 pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let name = request.segment("name");
     let fields = Connection::FIELD;
-    let found = request.get::<Connection>(name)?;
-    if found.is_none() && request.text(&fields.plugin_name)?.is_none() {
-        return Err(RequestError::argument(
-            fields.plugin_name.name,
-            "this field is required",
-        ));
-    }
-
-    let mut connection = found.unwrap_or_else(Connection::with_defaults);
+    let mut connection = load_or_default(request, name)?;
     let old_url = connection.url.clone();
     let old_ca = connection.tls_ca.clone();
     let old_target = connection.target();
@@ -112,78 +104,34 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     pinning::check(request, &connection.tls_ca, &old_ca)?;
     let mut warnings = Vec::from_iter(connection.update_pool_size(request)?);
 
-    let change = connection.password_change.take();
-    let changes_login = request.is_given(&fields.password)
-        || old_user != connection.username
-        || old_target != connection.target();
-    if changes_login
-        && change
-            .as_ref()
-            .is_some_and(|change| change.is_in_flight(request.context.now))
-    {
-        return Err(rotation_pending_error());
-    }
-    if change.is_some() && old_user != connection.username {
-        let problem = "cannot be changed until the unfinished password rotation is resolved; run \
-             rotate-root first";
-        return Err(RequestError::argument(fields.username.name, problem));
-    }
+    let changes_user = old_user != connection.username;
+    let changes_target = old_target != connection.target();
+    connection.check_unfinished_rotation(request, changes_user, changes_target)?;
 
     let verify_connection: bool = request.value_or_default(&fields.verify_connection)?;
     // A password that the request supplies and the database accepts supersedes an unfinished
     // rotation.
-    if !(request.is_given(&fields.password) && verify_connection) {
-        connection.password_change = change;
+    if request.is_given(&fields.password) && verify_connection {
+        connection.password_change = None;
     }
 
-    if old_target != connection.target()
-        && !request.boolean(&fields.same_database)?.unwrap_or(false)
-        && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
-    {
-        return Err(connection_in_use_error(
-            "connection_url points to a different database, and users issued by this \
-             connection still exist; revoke their leases first, or set same_database if only \
-             the address has changed",
-        ));
+    if changes_target {
+        check_target_change(request, name)?;
     }
-
     if verify_connection {
-        let call = DatabaseCall {
-            server: connection.server(request, name),
-            operation: DatabaseOperation::TestConnection,
-        };
-        if let DatabaseOutcome::Refused(problem) | DatabaseOutcome::Unreachable(problem) =
-            request.call_database(call)?
-        {
-            let message = format!("failed to log in to the database: {problem}");
-            return Err(RequestError::argument(fields.url.name, message));
-        }
+        test_connection(request, connection.server(request, name))?;
     }
 
     warnings.extend(settings::update(&mut connection.settings, request)?);
-    let url_warning = (connection.plugin().url_warning)(&connection.url);
-    warnings.extend(url_warning.map(|warning| format!("{}: {warning}", fields.url.name)));
-    for field in ignored_fields
-        .iter()
-        .filter(|field| request.is_given(field))
-    {
-        let field = field.name;
-        let plugin = connection.plugin().name;
-        warnings.push(format!(
-            "{field} was ignored: it does not apply to {plugin}"
-        ));
-    }
+    warnings.extend(connection.plugin_warnings(request, &ignored_fields));
 
     // A changed URL may also change the admin, because the URL can contain a user name.
-    let may_change_admin = old_user != connection.username || old_url != connection.url;
+    let may_change_admin = changes_user || old_url != connection.url;
     if may_change_admin
         && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
     {
-        warnings.extend(check_admin(
-            request,
-            connection.server(request, name),
-            verify_connection,
-        )?);
+        let server = connection.server(request, name);
+        warnings.extend(check_admin(request, server, verify_connection)?);
     }
 
     request.put(name, &connection)?;
@@ -197,6 +145,45 @@ pub(crate) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         warnings,
         ..Reply::default()
     })
+}
+
+/// Returns the stored connection, or the defaults for a new one, which requires `plugin_name`.
+fn load_or_default(request: &Request<'_>, name: &str) -> Result<Connection, RequestError> {
+    if let Some(connection) = request.get::<Connection>(name)? {
+        return Ok(connection);
+    }
+
+    let field = Connection::FIELD.plugin_name;
+    if request.text(&field)?.is_none() {
+        return Err(RequestError::argument(field.name, "this field is required"));
+    }
+    Ok(Connection::with_defaults())
+}
+
+/// Rejects a switch to another database while issued users exist.
+fn check_target_change(request: &Request<'_>, name: &str) -> Result<(), RequestError> {
+    let same_database = request.boolean(&Connection::FIELD.same_database)?;
+    if !same_database.unwrap_or(false)
+        && credential::connection_has_credentials(request.context.view, request.mount.id, name)?
+    {
+        return Err(connection_in_use_error(
+            "connection_url points to a different database, and users issued by this \
+             connection still exist; revoke their leases first, or set same_database if only \
+             the address has changed",
+        ));
+    }
+    Ok(())
+}
+
+fn test_connection(request: &Request<'_>, server: DatabaseServer) -> Result<(), RequestError> {
+    let operation = DatabaseOperation::TestConnection;
+    match request.call_database(DatabaseCall { server, operation })? {
+        DatabaseOutcome::Done | DatabaseOutcome::PartlyDone(_) => Ok(()),
+        DatabaseOutcome::Refused(problem) | DatabaseOutcome::Unreachable(problem) => {
+            let message = format!("failed to log in to the database: {problem}");
+            Err(RequestError::argument(Connection::FIELD.url.name, message))
+        }
+    }
 }
 
 /// Rejects an admin that could not revoke the connection's existing users.
@@ -312,5 +299,48 @@ impl Connection {
         };
         let field = Self::FIELD.username_template.name;
         username::check(field, &self.username_template, &params, request.random)
+    }
+
+    /// Rejects a change of the login that conflicts with an unfinished password rotation.
+    fn check_unfinished_rotation(
+        &self,
+        request: &Request<'_>,
+        changes_user: bool,
+        changes_target: bool,
+    ) -> Result<(), RequestError> {
+        let Some(change) = &self.password_change else {
+            return Ok(());
+        };
+
+        let fields = Self::FIELD;
+        let changes_login = request.is_given(&fields.password) || changes_user || changes_target;
+        if changes_login && change.is_in_flight(request.context.now) {
+            return Err(rotation_pending_error());
+        }
+        if changes_user {
+            let problem = "cannot be changed until the unfinished password rotation is resolved; \
+                 run rotate-root first";
+            return Err(RequestError::argument(fields.username.name, problem));
+        }
+        Ok(())
+    }
+
+    /// Returns warnings about the URL, and about fields of the request that the plugin ignores.
+    fn plugin_warnings(&self, request: &Request<'_>, ignored_fields: &[Field]) -> Vec<String> {
+        let plugin = self.plugin();
+        let mut warnings = Vec::new();
+        if let Some(warning) = (plugin.url_warning)(&self.url) {
+            warnings.push(format!("{}: {warning}", Self::FIELD.url.name));
+        }
+
+        for field in ignored_fields {
+            if request.is_given(field) {
+                warnings.push(format!(
+                    "{} was ignored: it does not apply to {}",
+                    field.name, plugin.name
+                ));
+            }
+        }
+        warnings
     }
 }

@@ -11,7 +11,7 @@ use tenure_core::{
 
 pub(super) use self::{
     endpoints::{FIELDS, delete, exists, list, read, write},
-    record::{Connection, flatten_response},
+    record::Connection,
 };
 use crate::{
     database::{DatabaseCall, DatabaseOperation, DatabaseServer},

@@ -113,15 +113,6 @@ record! {
     respond = Self::arrange_response;
 }
 
-/// Moves the fields of a read response to where a write has them.
-pub(crate) fn flatten_response(mut data: Value) -> Option<Value> {
-    let mut fields = data["connection_details"].take();
-    let statements = data["root_credentials_rotate_statements"].take();
-    fields.as_object_mut()?.append(data.as_object_mut()?);
-    fields[Connection::FIELD.rotation_statements.name] = statements;
-    Some(fields)
-}
-
 impl Record for Connection {
     const KIND: u8 = 0;
 }

@@ -201,11 +201,12 @@ fn versioned_write(secret: &str, cas: Option<u64>) -> Vec<u8> {
 
 /// Returns the warnings of a call that was a `Delete` or a `Write`.
 fn removal_warnings(response: CallResponse, is_delete: bool) -> Result<Vec<String>, Error> {
-    Ok(if is_delete {
+    let warnings = if is_delete {
         response.into_message::<v1::DeleteResponse>()?.warnings
     } else {
         response.into_message::<v1::WriteResponse>()?.warnings
-    })
+    };
+    Ok(warnings)
 }
 
 impl TypedCall for v1::GetSecretRequest {
@@ -318,7 +319,7 @@ impl TypedCall for v1::ListSecretsRequest {
         let path = location.path("metadata");
         let page_size = self.page_size;
         let page_token = self.page_token.clone();
-        Ok(if self.recursive {
+        let call = if self.recursive {
             location.call(v1::ScanRequest {
                 path,
                 page_size,
@@ -330,7 +331,8 @@ impl TypedCall for v1::ListSecretsRequest {
                 page_size,
                 page_token,
             })
-        })
+        };
+        Ok(call)
     }
 
     fn respond(&self, response: CallResponse, _: Version) -> Result<Self::Answer, Error> {
@@ -362,11 +364,12 @@ impl TypedCall for v1::DeleteSecretRequest {
     fn translate(&self, kv_version: Version) -> Result<GenericCall, Error> {
         let kv_version = kv_version.or_two_if(!self.versions.is_empty());
         let location = Location::secret(self.mount(), &self.path, kv_version)?;
-        Ok(if self.versions.is_empty() {
+        let call = if self.versions.is_empty() {
             location.delete("data", &self.request_id)
         } else {
             location.write_versions("delete", &self.versions, &self.request_id)
-        })
+        };
+        Ok(call)
     }
 
     fn respond(&self, response: CallResponse, _: Version) -> Result<Self::Answer, Error> {

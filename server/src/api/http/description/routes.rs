@@ -4,10 +4,11 @@
 use std::sync::LazyLock;
 
 use prost_reflect::{DescriptorPool, FileDescriptor, MethodDescriptor};
+use tenure_backends::resource;
 
 use super::EndpointDescription;
 use crate::api::http::{
-    route::LOGICAL,
+    route::{LOGICAL, Operation},
     route_table::{self, Handler, RouteEntry},
 };
 
@@ -34,15 +35,22 @@ fn describe(pool: &DescriptorPool, entry: &'static RouteEntry) -> EndpointDescri
         }
         (help, _) => help.to_owned(),
     };
+
+    let path = entry.route.pattern.trim_start_matches("/v1/");
+    let is_write = entry.route.operation == Operation::Write;
+    let resource = resource::SYSTEM
+        .iter()
+        .find(|one| is_write && one.path == path);
+
     EndpointDescription {
         operation: entry.route.operation,
-        path: entry.route.pattern.trim_start_matches("/v1/"),
+        path,
         summary,
         fields: &entry.fields,
         requires_token: !matches!(entry.handler, Handler::Unauthenticated(_)),
         requires_sudo: false,
         supports_create: false,
-        resource: None,
+        resource: resource.copied(),
     }
 }
 

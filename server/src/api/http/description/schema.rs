@@ -91,6 +91,9 @@ pub(super) fn object_description(resource: &Resource) -> Value {
         ("references", map(resource.references)),
         ("inputs", json!(resource.inputs)),
         ("fixed", json!(resource.fixed)),
+        ("replaces", json!(resource.is_replaced.then_some(true))),
+        ("nested", json!(resource.nested)),
+        ("renamed", map(resource.renamed)),
         ("absentError", json!(resource.absent_error)),
     ];
     let is_empty = |value: &Value| [Value::Null, json!([]), json!({})].contains(value);

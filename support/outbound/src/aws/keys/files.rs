@@ -109,7 +109,7 @@ impl Profile {
 }
 
 /// Returns the non-empty settings of an INI section, or `None` if there is no such section.
-fn section(text: &str, name: &str) -> Option<Section> {
+pub(crate) fn section(text: &str, name: &str) -> Option<Section> {
     let mut found = None::<Section>;
     let mut in_section = false;
     // Lines that are indented further than the previous setting belong to its value.

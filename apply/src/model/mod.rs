@@ -1,0 +1,11 @@
+//! The objects of a configuration: their types, addresses and values. It performs no I/O.
+
+pub(crate) mod address;
+pub(crate) mod issuer;
+pub(crate) mod names;
+pub(crate) mod object;
+pub(crate) mod reference;
+pub(crate) mod schema;
+pub(crate) mod stored;
+pub(crate) mod system;
+pub(crate) mod value;

@@ -1,0 +1,329 @@
+//! Finds everyone who has policies, and which of them can be parts of one token.
+//!
+//! A token has one login, at most one entity, and any number of groups. A single rule decides on a
+//! path, so whatever such a token gains or loses, two of its parts together gain or lose too: the
+//! one with the old rule, and the one with the new. Single principals and pairs are therefore enough,
+//! apart from the entity that fills their templates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tenure_core::{policy::DEFAULT_POLICY_TEXT, token::matches_glob};
+
+use super::{
+    DEFAULT,
+    world::{AliasKey, Entry, World},
+};
+use crate::model::{
+    address::{Address, TOKEN_METHOD, auth_method},
+    names::role_of_alias,
+    schema::Kind,
+    value::{Values, names, text},
+};
+
+/// The part that a principal has in a token.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    /// A user or a role, or the `config` that applies to all of an auth method's users.
+    Login,
+    /// A token role, with the one policy that a caller requests from it.
+    Request,
+    Entity,
+    /// Whichever entity an alias has, if that changes.
+    EntityAlias,
+    Group,
+    /// Whichever external group an alias has, if that changes.
+    GroupAlias,
+    /// The mapping of an LDAP group or a GitHub team.
+    Mapping,
+}
+
+impl Role {
+    /// Returns the part of an object that has policies.
+    pub fn for_address(address: &Address) -> Option<Self> {
+        let r#type = address.r#type;
+        match address.kind() {
+            Kind::Entity => return Some(Self::Entity),
+            Kind::Group => return Some(Self::Group),
+            _ => auth_method(address).and(r#type.field(r#type.resource.policies_field))?,
+        };
+        Some(match r#type.resource.parent() {
+            Some("groups" | "map/teams") => Self::Mapping,
+            Some("map/users") if address.name == DEFAULT => Self::Mapping,
+            _ => Self::Login,
+        })
+    }
+
+    pub(super) fn is_login(self) -> bool {
+        self <= Self::Request
+    }
+
+    pub(super) fn is_entity(self) -> bool {
+        matches!(self, Self::Entity | Self::EntityAlias)
+    }
+}
+
+/// Someone who has policies in at least one of the compared worlds.
+pub(super) struct Principal {
+    pub role: Role,
+    pub address: Address,
+    pub label: String,
+    /// The policy of a [`Role::Request`].
+    pub policy: String,
+    /// An entity's or a group's aliases. A login or a mapping has its auth method, with each pattern
+    /// of the aliases that a token role allows.
+    pub aliases: BTreeSet<AliasKey>,
+    /// Whether this is a token role whose tokens have their creator's entity.
+    inherits_entity: bool,
+}
+
+impl Principal {
+    pub fn mounts(&self) -> impl Iterator<Item = &String> {
+        self.aliases.iter().map(|(mount, _)| mount)
+    }
+
+    /// Returns whether a client of this login can have the entity with this alias, unless the
+    /// login's own token already has it.
+    fn admits(&self, (mount, name): &AliasKey) -> bool {
+        let method = self.address.r#type.backend.map(|backend| backend.name);
+        self.inherits_entity
+            || self.aliases.iter().any(|(own, pattern)| {
+                own == mount
+                    && match method {
+                        None => matches_glob(pattern, &name.to_lowercase()),
+                        Some("approle") => role_of_alias(name).is_none(),
+                        Some(_) => !is_user(&self.address),
+                    }
+            })
+    }
+}
+
+/// Returns whether a login is that of one user, whose alias has the same name.
+pub(super) fn is_user(address: &Address) -> bool {
+    matches!(
+        address.r#type.resource.parent(),
+        Some("users" | "map/users")
+    )
+}
+
+/// Returns whether a policy is the built-in `default`, which only lets a token manage itself.
+pub(super) fn is_built_in_default(name: &str, values: &Values) -> bool {
+    let source = values.get("policy").map_or("", text);
+    name == DEFAULT && source.trim_end() == DEFAULT_POLICY_TEXT.trim_end()
+}
+
+/// Returns whether one of a token role's lists, `allowed` or `disallowed`, has a policy.
+pub(super) fn lists_policy(role: &Values, list: &str, policy: &str) -> bool {
+    let mut globs = names(role, &format!("{list}_policies_glob"));
+    names(role, &format!("{list}_policies")).any(|name| name.eq_ignore_ascii_case(policy))
+        || globs.any(|glob| matches_glob(&glob.to_lowercase(), policy))
+}
+
+/// Returns whether a token role decides on policies. If not, its callers' own policies do.
+pub(super) fn has_policy_lists(role: &Values) -> bool {
+    role.keys().any(|field| field.contains("allowed_policies"))
+}
+
+/// Returns whether a caller can request a policy from a token role, without having it.
+pub(super) fn issues(role: &Values, policy: &str) -> bool {
+    let is_limited = role
+        .keys()
+        .any(|field| field.starts_with("allowed_policies"));
+    let is_added = policy == DEFAULT && !role.contains_key("token_no_default_policy");
+    has_policy_lists(role)
+        && !lists_policy(role, "disallowed", policy)
+        && (!is_limited || is_added || lists_policy(role, "allowed", policy))
+}
+
+/// The principals of several worlds.
+pub(super) struct Principals {
+    /// Sorted by role.
+    pub all: Vec<Principal>,
+    /// The indexes of the principals at each auth method.
+    by_mount: BTreeMap<String, BTreeSet<usize>>,
+    /// The auth methods that share an entity with each one. The entity keeps its external groups.
+    linked: BTreeMap<String, BTreeSet<String>>,
+}
+
+type Found = BTreeMap<(Role, String, String), Principal>;
+
+impl Principals {
+    /// Labels come from the last world that has the principal.
+    pub fn new(worlds: &[&World<'_>]) -> Self {
+        let mut found = Found::new();
+        for world in worlds {
+            for (key, entry) in &world.objects {
+                add_object(&mut found, world, key, *entry);
+            }
+            add_moved_aliases(&mut found, world, worlds);
+        }
+        let all: Vec<_> = found.into_values().collect();
+
+        let mut by_mount = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut linked = BTreeMap::<_, BTreeSet<_>>::new();
+        for (index, principal) in all.iter().enumerate() {
+            for mount in principal.mounts() {
+                by_mount.entry(mount.clone()).or_default().insert(index);
+                linked
+                    .entry(mount.clone())
+                    .or_default()
+                    .extend(principal.mounts().cloned());
+            }
+        }
+
+        if all.iter().any(|principal| principal.inherits_entity) {
+            for near in linked.values_mut() {
+                near.insert(TOKEN_METHOD.to_owned());
+            }
+            linked.insert(TOKEN_METHOD.to_owned(), by_mount.keys().cloned().collect());
+        }
+
+        Self {
+            all,
+            by_mount,
+            linked,
+        }
+    }
+
+    /// Returns the indexes of the principals that may satisfy [`Self::can_combine`].
+    pub fn neighbours(&self, principal: &Principal) -> BTreeSet<usize> {
+        let mounts = principal
+            .mounts()
+            .filter_map(|mount| self.linked.get(mount));
+        mounts
+            .flatten()
+            .filter_map(|mount| self.by_mount.get(mount))
+            .flatten()
+            .copied()
+            .collect()
+    }
+
+    /// Returns whether one token can have the policies of both principals.
+    pub fn can_combine(&self, one: usize, other: usize) -> bool {
+        let first = &self.all[one.min(other)];
+        let second = &self.all[one.max(other)];
+        let is_near = |mount: &String| match second.role {
+            Role::Mapping if first.role.is_login() => second.mounts().any(|own| own == mount),
+            _ => self
+                .linked
+                .get(mount)
+                .is_some_and(|near| second.mounts().any(|own| near.contains(own))),
+        };
+        match second.role {
+            _ if one == other => false,
+            Role::Login | Role::Request => false,
+            Role::Entity | Role::EntityAlias => {
+                first.role.is_login() && second.aliases.iter().any(|alias| first.admits(alias))
+            }
+            Role::Group | Role::GroupAlias | Role::Mapping => first.mounts().any(is_near),
+        }
+    }
+
+    /// Returns the label of a token with these parts.
+    pub fn label(&self, parts: &[usize]) -> String {
+        let labels = BTreeSet::from_iter(parts)
+            .into_iter()
+            .map(|part| self.all[*part].label.as_str());
+        Vec::from_iter(labels).join(" with ")
+    }
+}
+
+fn add(found: &mut Found, key: String, mut principal: Principal) {
+    let key = (principal.role, key, principal.policy.clone());
+    if let Some(old) = found.remove(&key) {
+        principal.aliases.extend(old.aliases);
+        principal.inherits_entity |= old.inherits_entity;
+    }
+    found.insert(key, principal);
+}
+
+fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>) {
+    let address = entry.address;
+    let Some(role) = Role::for_address(address) else {
+        return;
+    };
+
+    let own = world.aliases.get(key).into_iter().flatten();
+    let mut aliases: BTreeSet<_> = own.map(|(alias, _)| alias.clone()).collect();
+    let mut label = address.to_string();
+    if let Some(mount) = auth_method(address) {
+        let patterns = names(entry.values, "allowed_entity_aliases").chain([""]);
+        aliases.extend(patterns.map(|pattern| (mount.to_owned(), pattern.to_lowercase())));
+        label = address.path();
+    }
+
+    let groups = world.with_ancestors(world.parents(key));
+    if !groups.is_empty() {
+        let names: Vec<_> = groups
+            .iter()
+            .map(|group| group.address.name.as_str())
+            .collect();
+        label += &format!(" (in {})", names.join(", "));
+    }
+
+    let principal = |role, policy: &str| Principal {
+        role,
+        address: address.clone(),
+        label: label.clone(),
+        policy: policy.to_owned(),
+        aliases: aliases.clone(),
+        inherits_entity: auth_method(address) == Some(TOKEN_METHOD)
+            && !entry.values.contains_key("orphan"),
+    };
+    add(found, key.to_owned(), principal(role, ""));
+
+    if auth_method(address) == Some(TOKEN_METHOD) {
+        // A caller can leave out the policies that restrict another one.
+        for (name, values) in &world.policies {
+            if issues(entry.values, name) && !is_built_in_default(name, values) {
+                add(found, key.to_owned(), principal(Role::Request, name));
+            }
+        }
+    }
+}
+
+/// Adds the aliases of `world` that have another owner, or none, in one of `worlds`.
+fn add_moved_aliases(found: &mut Found, world: &World<'_>, worlds: &[&World<'_>]) {
+    for (owner, aliases) in &world.aliases {
+        for (alias @ (mount, name), entry) in aliases {
+            let is_entity = entry.address.kind() == Kind::EntityAlias;
+            let is_moved = worlds.iter().any(|other| {
+                let owners = if is_entity {
+                    &other.entities
+                } else {
+                    &other.external_groups
+                };
+                owners.get(alias) != Some(owner)
+            });
+
+            // The login's own token has these entities.
+            let is_known = is_entity
+                && (world.method_type(mount) == "userpass" || role_of_alias(name).is_some());
+            if is_moved && !is_known {
+                let principal = Principal {
+                    role: if is_entity {
+                        Role::EntityAlias
+                    } else {
+                        Role::GroupAlias
+                    },
+                    address: entry.address.clone(),
+                    label: match world.method_type(mount) {
+                        // Its name is a credential.
+                        "approle" => entry.address.to_string(),
+                        _ => format!(
+                            "{} {name:?} of {mount}",
+                            if is_entity {
+                                "the login"
+                            } else {
+                                "the external group"
+                            }
+                        ),
+                    },
+                    policy: String::new(),
+                    aliases: BTreeSet::from([alias.clone()]),
+                    inherits_entity: false,
+                };
+                add(found, format!("{mount}\n{name}"), principal);
+            }
+        }
+    }
+}

@@ -1,0 +1,378 @@
+//! Builds the policies and the identity that a principal contributes to a token, as a login does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tenure_core::policy::{Alias, Group, Identity};
+
+use super::{
+    DEFAULT,
+    principals::{Principal, Role, is_user, issues, lists_policy},
+    world::{Entry, World, group_alias_key},
+};
+use crate::model::{
+    address::{Address, auth_method},
+    names::{Names, alias_for_role},
+    system::string_map,
+    value::names,
+};
+
+/// Stands for the name of an AppRole's alias, which is a credential.
+const ROLE_ID: &str = "<role ID>";
+
+/// A token, or the part of one that a principal contributes.
+#[derive(Clone, Default)]
+pub(super) struct Token {
+    /// The policies, each with the objects that attach it.
+    pub policies: BTreeMap<String, BTreeSet<String>>,
+    pub identity: Identity,
+    /// The key of the entity.
+    pub entity: Option<String>,
+    /// Whether the token is known to have this entity, or a new one if there is none.
+    is_identified: bool,
+    pub is_disabled: bool,
+}
+
+impl Token {
+    /// Returns a token that has only one policy.
+    pub fn with_policy(name: &str) -> Self {
+        let mut token = Self::default();
+        token.attach([name.to_owned()], "");
+        token
+    }
+
+    /// Returns the token that has both parts.
+    pub fn with(mut self, other: &Self) -> Self {
+        for (name, sources) in &other.policies {
+            self.policies
+                .entry(name.clone())
+                .or_default()
+                .extend(sources.iter().cloned());
+        }
+        let mut identity = other.identity.clone();
+        if other.is_identified {
+            std::mem::swap(&mut self.identity, &mut identity);
+            (self.entity, self.is_identified) = (other.entity.clone(), true);
+        }
+        self.identity.groups.extend(identity.groups);
+        self.is_disabled |= other.is_disabled;
+        self
+    }
+
+    /// Returns a value that differs between identities that may fill a template differently.
+    pub fn fingerprint(&self) -> impl PartialEq + use<'_> {
+        let Identity {
+            id,
+            name,
+            metadata,
+            aliases,
+            groups,
+        } = &self.identity;
+        let aliases = aliases
+            .iter()
+            .map(|(mount, one)| (mount, &one.name, &one.metadata, &one.custom_metadata));
+        let groups = groups.iter().map(|group| (&group.id, &group.metadata));
+        (
+            id,
+            name,
+            metadata,
+            Vec::from_iter(aliases),
+            Vec::from_iter(groups),
+        )
+    }
+
+    fn attach(&mut self, policies: impl IntoIterator<Item = String>, source: &str) {
+        for name in policies {
+            self.policies
+                .entry(name)
+                .or_default()
+                .insert(source.to_owned());
+        }
+    }
+
+    /// Returns the identity. Each of `variables` whose value is not known before a login has its own
+    /// name in angle brackets as its value.
+    pub fn identity_for<'v>(&self, variables: impl Iterator<Item = &'v String>) -> Identity {
+        let mut identity = self.identity.clone();
+        let variables = variables.filter(|variable| value(&self.identity, variable).is_none());
+        for variable in variables {
+            self.add_placeholder(&mut identity, variable);
+        }
+        identity
+    }
+
+    fn add_placeholder(&self, identity: &mut Identity, variable: &str) -> Option<()> {
+        let placeholder = format!("<{}>", variable.replace('/', ":"));
+        let (field, id, name, metadata) =
+            if let Some(rest) = variable.strip_prefix("identity.entity.aliases.") {
+                let (accessor, field) = rest.split_once('.')?;
+                let is_custom = field.starts_with("custom_");
+                if self.is_identified && (is_custom || !identity.aliases.contains_key(accessor)) {
+                    return None;
+                }
+
+                let alias = identity.aliases.entry(accessor.to_owned()).or_default();
+                let metadata = if is_custom {
+                    &mut alias.custom_metadata
+                } else {
+                    &mut alias.metadata
+                };
+                (field, &mut alias.id, &mut alias.name, metadata)
+            } else if let Some(field) = variable.strip_prefix("identity.entity.") {
+                if self.is_identified && field.starts_with("metadata.") {
+                    return None;
+                }
+                (
+                    field,
+                    &mut identity.id,
+                    &mut identity.name,
+                    &mut identity.metadata,
+                )
+            } else {
+                let (index, rest) = variable.strip_prefix("identity.groups.")?.split_once('.')?;
+                let (key, field) = rest.split_once('.')?;
+                let is_match = |group: &Group| {
+                    key == if index == "ids" {
+                        &group.id
+                    } else {
+                        &group.name
+                    }
+                };
+                if self.is_identified || self.identity.groups.iter().any(is_match) {
+                    return None;
+                }
+
+                if !identity.groups.iter().any(is_match) {
+                    let mut group = Group::default();
+                    key.clone_into(if index == "ids" {
+                        &mut group.id
+                    } else {
+                        &mut group.name
+                    });
+                    identity.groups.push(group);
+                }
+
+                let group = identity.groups.iter_mut().find(|group| is_match(group))?;
+                (field, &mut group.id, &mut group.name, &mut group.metadata)
+            };
+
+        let value = match field.split_once('.') {
+            Some((_, key)) => metadata.entry(key.to_owned()).or_default(),
+            None if field == "id" => id,
+            None => name,
+        };
+        value.is_empty().then(|| *value = placeholder)
+    }
+}
+
+/// Returns the value of a template variable.
+pub(super) fn value(identity: &Identity, variable: &str) -> Option<String> {
+    identity.fill(&["{{", variable, "}}"].concat(), |_| true)
+}
+
+/// Builds the tokens of one world.
+pub(super) struct Issuer<'w> {
+    pub world: &'w World<'w>,
+    /// The IDs, including stand-ins for those of new objects.
+    pub names: &'w Names,
+}
+
+impl Issuer<'_> {
+    /// Returns `None` if the principal does not exist in this world.
+    pub fn token(&self, principal: &Principal) -> Option<Token> {
+        let world = self.world;
+        let address = &principal.address;
+        let mut token = Token::default();
+        let alias = principal.aliases.first();
+
+        match principal.role {
+            Role::Login => return self.log_in(address),
+            Role::Request => {
+                let is_issued = issues(world.get(address)?.values, &principal.policy);
+                (is_issued && world.policies.contains_key(principal.policy.as_str()))
+                    .then_some(())?;
+                token.attach([principal.policy.clone()], &address.path());
+            }
+            Role::Entity => self.add_entity(&mut token, world.get(address)?, &[]),
+            Role::EntityAlias => {
+                if let Some(entity) = world
+                    .entities
+                    .get(alias?)
+                    .and_then(|key| world.objects.get(key))
+                {
+                    self.add_entity(&mut token, *entity, &[]);
+                }
+            }
+            Role::Group => self.add_groups(&mut token, [&world.get(address)?.address.key()]),
+            Role::GroupAlias => self.add_groups(&mut token, world.external_groups.get(alias?)),
+            Role::Mapping => self.add_mapping(&mut token, &address.path()),
+        }
+
+        Some(token)
+    }
+
+    fn log_in(&self, address: &Address) -> Option<Token> {
+        let world = self.world;
+        let mount = auth_method(address)?;
+        let mut token = Token::default();
+        let method = address
+            .r#type
+            .backend
+            .map_or("token", |backend| backend.name);
+        world.mount(mount)?;
+
+        // These methods accept users without a mapping.
+        let own = world.get(address);
+        let config = format!("{mount}/config");
+        let settings = match method {
+            "ldap" | "github" => world.objects.get(&config).copied(),
+            _ => Some(own?),
+        };
+
+        for entry in own.iter().chain(&settings) {
+            token.attach(entry.policies(), &entry.address.path());
+        }
+        if !settings.is_some_and(|entry| entry.values.contains_key("token_no_default_policy")) {
+            token.attach([DEFAULT.to_owned()], &address.path());
+        }
+        if let Some(role) = own {
+            token
+                .policies
+                .retain(|name, _| !lists_policy(role.values, "disallowed", name));
+        }
+
+        if method == "github" {
+            self.add_mapping(&mut token, &format!("{mount}/map/teams/{DEFAULT}"));
+            self.add_mapping(&mut token, &format!("{mount}/map/users/{DEFAULT}"));
+        }
+
+        let alias = match method {
+            "approle" => alias_for_role(&address.name),
+            "ldap" if is_user(address) => address.name.clone(),
+            _ if is_user(address) => address.name.to_lowercase(),
+            _ => return Some(token),
+        };
+
+        let external = |name: &str| world.external_groups.get(&group_alias_key(mount, name));
+        match world
+            .entities
+            .get(&world.alias_key(mount, &alias))
+            .and_then(|key| world.objects.get(key))
+        {
+            Some(entity) => {
+                // The next login replaces the groups that came from the user's mapping.
+                let old = world.snapshot.objects.get(&address.key()).into_iter();
+                let old = old
+                    .flat_map(|old| names(&old.values, "groups"))
+                    .filter_map(external);
+                self.add_entity(&mut token, *entity, &Vec::from_iter(old));
+            }
+            None => {
+                let name = if method == "approle" {
+                    ROLE_ID.to_owned()
+                } else {
+                    alias
+                };
+                let alias = Alias {
+                    name,
+                    ..Alias::default()
+                };
+                token
+                    .identity
+                    .aliases
+                    .insert(self.id(&Address::for_mount(mount)), alias);
+                token.is_identified = true;
+            }
+        }
+
+        for group in own.iter().flat_map(|user| names(user.values, "groups")) {
+            self.add_mapping(&mut token, &format!("{mount}/groups/{group}"));
+            self.add_groups(&mut token, external(group));
+        }
+
+        Some(token)
+    }
+
+    fn add_mapping(&self, token: &mut Token, path: &str) {
+        let world = self.world;
+        // A key has the mapping's name in lower case.
+        let found = path.match_indices('/').find_map(|(index, _)| {
+            let (parent, name) = path.split_at(index);
+            world
+                .objects
+                .get(&format!("{parent}{}", name.to_lowercase()))
+        });
+        if let Some(entry) = found
+            .filter(|entry| !world.keeps_case(&entry.address.mount) || entry.address.path() == path)
+        {
+            token.attach(entry.policies(), &entry.address.path());
+        }
+    }
+
+    /// Adds an entity and its groups, apart from the direct groups in `left`.
+    fn add_entity(&self, token: &mut Token, entity: Entry<'_>, left: &[&String]) {
+        let key = entity.address.key();
+        token.attach(entity.policies(), &entity.address.to_string());
+        token.identity.id = self.id(entity.address);
+        token.identity.name.clone_from(
+            &entity
+                .stored
+                .map_or(entity.address, |stored| &stored.address)
+                .name,
+        );
+        token.identity.metadata = entity.map("metadata");
+
+        for ((mount, _), alias) in self.world.aliases.get(&key).into_iter().flatten() {
+            let metadata = alias
+                .unchanged_alias()
+                .map(|stored| string_map(&stored.data["metadata"]));
+            let is_role_id = self.world.method_type(mount) == "approle";
+            let details = Alias {
+                id: alias
+                    .stored
+                    .map(|stored| stored.id.clone())
+                    .unwrap_or_default(),
+                name: if is_role_id {
+                    ROLE_ID
+                } else {
+                    alias.text("name")
+                }
+                .to_owned(),
+                metadata: metadata.unwrap_or_default(),
+                custom_metadata: alias.map("custom_metadata"),
+            };
+            token
+                .identity
+                .aliases
+                .insert(self.id(&Address::for_mount(mount)), details);
+        }
+
+        self.add_groups(
+            token,
+            self.world
+                .parents(&key)
+                .filter(|group| !left.contains(group)),
+        );
+
+        token.is_disabled = entity.values.contains_key("disabled");
+        (token.entity, token.is_identified) = (Some(key), true);
+    }
+
+    fn add_groups<'k>(&'k self, token: &mut Token, keys: impl IntoIterator<Item = &'k String>) {
+        for group in self.world.with_ancestors(keys) {
+            token.attach(group.policies(), &group.address.to_string());
+            token.identity.groups.push(Group {
+                id: self.id(group.address),
+                name: group
+                    .stored
+                    .map_or(group.address, |stored| &stored.address)
+                    .name
+                    .clone(),
+                metadata: group.map("metadata"),
+            });
+        }
+    }
+
+    fn id(&self, address: &Address) -> String {
+        self.names.id_or_sample(address)
+    }
+}

@@ -1,0 +1,240 @@
+//! The objects of a cluster at one time, with the indexes that a login uses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    model::{
+        address::Address,
+        names::auth_mount,
+        schema::Kind,
+        stored::Stored,
+        system::{MEMBER_ENTITIES, MEMBER_GROUPS, string_map},
+        value::{Values, names, strings, text},
+    },
+    planning::diff::Change,
+    reading::snapshot::Snapshot,
+};
+
+#[derive(Clone, Copy)]
+pub(super) struct Entry<'a> {
+    pub address: &'a Address,
+    pub values: &'a Values,
+    /// The object before the plan.
+    pub stored: Option<&'a Stored>,
+}
+
+impl<'a> Entry<'a> {
+    pub fn map(&self, field: &str) -> BTreeMap<String, String> {
+        self.values.get(field).map(string_map).unwrap_or_default()
+    }
+
+    pub fn text(&self, field: &str) -> &'a str {
+        self.values.get(field).map_or("", text)
+    }
+
+    /// Returns the policies that the object lists.
+    pub fn policies(&self) -> impl Iterator<Item = String> + use<'a> {
+        let field = match self.address.kind() {
+            Kind::Entity | Kind::Group => "policies",
+            _ => self.address.r#type.resource.policies_field,
+        };
+        names(self.values, field).map(str::to_lowercase)
+    }
+
+    /// Returns the stored alias, unless it now stands for another login or external group.
+    pub fn unchanged_alias(&self) -> Option<&'a Stored> {
+        let is_same = |stored: &Stored, field| stored.values.get(field) == self.values.get(field);
+        self.stored
+            .filter(|stored| is_same(stored, "name") && is_same(stored, "auth"))
+    }
+}
+
+/// An auth method's path, and a name that its logins report, in normal form.
+pub(super) type AliasKey = (String, String);
+
+/// The objects of a cluster at one time.
+pub(super) struct World<'a> {
+    pub snapshot: &'a Snapshot,
+    pub objects: BTreeMap<String, Entry<'a>>,
+    pub policies: BTreeMap<&'a str, &'a Values>,
+    /// The keys of the groups that directly contain each entity or group.
+    parents: BTreeMap<String, Vec<String>>,
+    /// The aliases of each entity and group, by its key.
+    pub aliases: BTreeMap<String, Vec<(AliasKey, Entry<'a>)>>,
+    /// The key of each alias's entity.
+    pub entities: BTreeMap<AliasKey, String>,
+    /// The key of each alias's external group.
+    pub external_groups: BTreeMap<AliasKey, String>,
+}
+
+impl<'a> World<'a> {
+    /// Returns the cluster after `changes`.
+    pub fn new(snapshot: &'a Snapshot, changes: impl IntoIterator<Item = &'a Change>) -> Self {
+        let mut objects = BTreeMap::new();
+        for (key, stored) in &snapshot.objects {
+            let address = &stored.address;
+            let values = &stored.values;
+            let stored = Some(stored);
+            objects.insert(
+                key.clone(),
+                Entry {
+                    address,
+                    values,
+                    stored,
+                },
+            );
+        }
+
+        for change in changes {
+            let address = &change.address;
+            let values = &change.after;
+            let stored = change.before.as_ref();
+            if let Some(displaced) = &change.displaced {
+                objects.remove(&displaced.key());
+            }
+
+            if change.object.is_some() {
+                objects.insert(
+                    address.key(),
+                    Entry {
+                        address,
+                        values,
+                        stored,
+                    },
+                );
+            } else if matches!(address.kind(), Kind::Mount(_)) {
+                objects.retain(|_, entry| entry.address.mount != address.mount);
+            } else {
+                objects.remove(&address.key());
+            }
+        }
+
+        let mut world = Self {
+            snapshot,
+            objects,
+            policies: BTreeMap::new(),
+            parents: BTreeMap::new(),
+            aliases: BTreeMap::new(),
+            entities: BTreeMap::new(),
+            external_groups: BTreeMap::new(),
+        };
+
+        for entry in Vec::from_iter(world.objects.values().copied()) {
+            match entry.address.kind() {
+                Kind::Policy => drop(world.policies.insert(&entry.address.name, entry.values)),
+                Kind::Group => world.add_members(entry, &names_of_members(entry)),
+                _ => world.add_alias(entry),
+            }
+        }
+
+        world
+    }
+
+    fn add_members(&mut self, group: Entry<'_>, members: &[Address]) {
+        for member in members {
+            self.parents
+                .entry(member.key())
+                .or_default()
+                .push(group.address.key());
+        }
+    }
+
+    fn add_alias(&mut self, alias: Entry<'a>) {
+        let owner = alias.address.owner().and_then(|owner| self.get(&owner));
+        let Some(owner) = owner else {
+            return;
+        };
+
+        let (key, index) = match alias.address.kind() {
+            Kind::EntityAlias => (
+                self.alias_key(&alias.address.mount, alias.text("name")),
+                &mut self.entities,
+            ),
+            _ => (
+                group_alias_key(&auth_mount(alias.text("auth")).mount, alias.text("name")),
+                &mut self.external_groups,
+            ),
+        };
+        index.insert(key.clone(), owner.address.key());
+
+        let is_current = alias.unchanged_alias().is_some() && self.mount(&key.0).is_some();
+        self.aliases
+            .entry(owner.address.key())
+            .or_default()
+            .push((key, alias));
+
+        // Logins set the members of an external group.
+        if let Some(group) = owner.stored.filter(|_| is_current) {
+            let ids = strings(&group.data["member_entity_ids"]);
+            let members = ids.map(|id| Address::entity(self.snapshot.names.name(id)));
+            self.add_members(owner, &Vec::from_iter(members));
+        }
+    }
+
+    pub fn get(&self, address: &Address) -> Option<Entry<'a>> {
+        self.objects.get(&address.key()).copied()
+    }
+
+    pub fn mount(&self, path: &str) -> Option<Entry<'a>> {
+        self.get(&Address::for_mount(path))
+    }
+
+    /// Returns the type of an auth method.
+    pub fn method_type(&self, path: &str) -> &'a str {
+        self.mount(path).map_or("", |mount| mount.text("type"))
+    }
+
+    /// Returns whether an LDAP auth method matches its mappings in one spelling only.
+    pub fn keeps_case(&self, mount: &str) -> bool {
+        let config = self.objects.get(&format!("{mount}/config"));
+        config.is_some_and(|config| config.values.contains_key("case_sensitive_names"))
+    }
+
+    pub fn alias_key(&self, mount: &str, name: &str) -> AliasKey {
+        // A directory decides on the spelling of an LDAP alias.
+        let ignores_case = self.mount(mount).is_some_and(|entry| {
+            entry.values.contains_key("case_insensitive_aliases")
+                || (entry.text("type") == "ldap" && !self.keeps_case(mount))
+        });
+        if ignores_case {
+            group_alias_key(mount, name)
+        } else {
+            (mount.to_owned(), name.to_owned())
+        }
+    }
+
+    /// Returns the keys of the groups that directly contain an entity or a group.
+    pub fn parents(&self, key: &str) -> impl Iterator<Item = &String> + use<'_> {
+        self.parents.get(key).into_iter().flatten()
+    }
+
+    /// Returns the groups with these keys, and those that contain them, directly or through others.
+    pub fn with_ancestors<'k>(
+        &'k self,
+        keys: impl IntoIterator<Item = &'k String>,
+    ) -> Vec<Entry<'a>> {
+        let mut found = BTreeSet::new();
+        let mut pending = Vec::from_iter(keys);
+        while let Some(key) = pending.pop() {
+            if found.insert(key) {
+                pending.extend(self.parents(key));
+            }
+        }
+        found
+            .into_iter()
+            .filter_map(|key| self.objects.get(key).copied())
+            .collect()
+    }
+}
+
+pub(super) fn group_alias_key(mount: &str, name: &str) -> AliasKey {
+    (mount.to_owned(), name.to_lowercase())
+}
+
+/// Returns the members that an internal group lists.
+pub(super) fn names_of_members(group: Entry<'_>) -> Vec<Address> {
+    let entities = names(group.values, MEMBER_ENTITIES).map(Address::entity);
+    entities
+        .chain(names(group.values, MEMBER_GROUPS).map(Address::group))
+        .collect()
+}

@@ -1,0 +1,494 @@
+//! Compares all declared objects with a cluster. It writes nothing, and resolves no reference.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use tenure_core::{cluster_version::RAISE_COMMAND, types::ClusterVersion};
+
+use super::{
+    access::{Engine, Report},
+    caller::Caller,
+    conflicts,
+    diff::Change,
+    issuer_ttl,
+    options::Options,
+    order, prune,
+    rehearse::Rehearser,
+    schedule, warnings,
+};
+use crate::{
+    error::{Error, Result, printable},
+    model::{
+        issuer,
+        names::{alias_for_role, for_each_string, role_of_alias},
+        object::Objects,
+        schema::{self, Kind, Mounts},
+        stored::Stored,
+        system::{self, ALIAS_CASE},
+        value::text,
+    },
+    reading::{
+        api::Api,
+        cluster::Cluster,
+        config::Config,
+        secrets::{self, SecretSources},
+        snapshot::Snapshot,
+    },
+};
+
+/// The changes that make a cluster match the files. `Display` prints them, without any secret.
+pub struct Plan {
+    pub(crate) changes: Vec<Change>,
+    pub(crate) access: Report,
+    pub(crate) warnings: Vec<String>,
+    /// The reasons for which the plan cannot be applied with the same options.
+    pub(crate) obstacles: Vec<String>,
+    /// The number of objects that `prune` would delete or reset, if it is not set.
+    pub(crate) undeclared_count: usize,
+    /// The cluster before the changes.
+    pub(crate) snapshot: Snapshot,
+    /// The mounts after the changes, including those that are deleted.
+    pub(crate) mounts: Mounts,
+}
+
+/// Compares the files with the cluster.
+///
+/// # Errors
+/// Fails if the cluster cannot be read, or if it would reject an object.
+pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> Result<Plan> {
+    let api = Api(cluster);
+    let mut snapshot = Snapshot::read_mounts(api).await?;
+    let (objects, mounts) = config.bind_all(&snapshot.mounts)?;
+    snapshot.read_objects(api, &objects).await?;
+
+    let token = match api.get("auth/token/lookup-self").await {
+        Err(error) if error.status == Some(403) && !options.prune => None,
+        token => Some(token?),
+    };
+    if options.prune {
+        snapshot.require_complete("-prune")?;
+    }
+
+    let mut plan = Plan::new(objects, mounts, snapshot, token.as_ref(), options)?;
+    if !plan.is_empty() {
+        let status = api.get("sys/cluster-version").await.unwrap_or_default();
+        plan.check_cluster_version(status["cluster_version"].as_u64().unwrap_or(u64::MAX))?;
+    }
+
+    for change in plan.changes.iter().filter(|change| change.object.is_none()) {
+        let (address, Some(stored)) = (&change.address, &change.before) else {
+            continue;
+        };
+
+        if !options.allows_deleting(address) && prune::holds_data(api, stored).await? {
+            let name = address.flag_name();
+            plan.obstacles.push(format!(
+                "deleting {address} destroys data; to allow that, add -delete={name}"
+            ));
+        }
+
+        let field = address.r#type.resource.deletion_field;
+        if let Some(field) = field.filter(|field| !stored.values.contains_key(field)) {
+            plan.obstacles.push(format!(
+                "{address} cannot be deleted until {field} = true is applied"
+            ));
+        }
+    }
+
+    if let Some(denial) = &plan.snapshot.role_id_denial {
+        let written = plan
+            .changes
+            .iter()
+            .filter_map(|change| change.object.as_ref());
+        for alias in written.filter(|one| one.aliased_role(&plan.mounts).is_some()) {
+            let problem = format!("name: needs the role's ID: {denial}");
+            plan.obstacles.push(alias.error(&problem).to_string());
+        }
+    }
+
+    for path in &options.delete {
+        let mut deletions = plan.changes.iter().filter(|change| change.object.is_none());
+        if !deletions.any(|change| change.address.flag_name() == path.trim_matches('/')) {
+            plan.warnings
+                .push(format!("-delete={path} names no object that is deleted"));
+        }
+    }
+
+    if plan
+        .changes
+        .iter()
+        .any(|change| issuer_ttl::requested(change).is_some())
+    {
+        // This mount cannot be tuned, so it has the server's limit.
+        let tuning = api
+            .get("sys/mounts/cubbyhole/tune")
+            .await
+            .unwrap_or_default();
+        issuer_ttl::check(
+            &plan.changes,
+            &plan.mounts,
+            &plan.snapshot,
+            tuning["max_lease_ttl"].as_u64(),
+        )?;
+    }
+
+    plan.check_sources(&options.sources);
+    Ok(plan)
+}
+
+impl Plan {
+    /// Returns whether nothing would change.
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
+    /// Returns whether it is known that nobody gains access: the report is complete, and has neither
+    /// a gain nor a change that is not modelled.
+    pub fn adds_no_access(&self) -> bool {
+        self.access.has_only_losses()
+    }
+
+    /// Returns the side effects of the changes, and their likely mistakes.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.warnings.iter().map(|warning| printable(warning))
+    }
+
+    /// Returns a hash of the changes, and of the objects that they replace.
+    pub fn id(&self) -> String {
+        let changes = self.changes.iter().map(|change| {
+            let before = change
+                .before
+                .as_ref()
+                .map(|stored| (&stored.id, &stored.values));
+            let secrets = change
+                .secrets()
+                .map(|(field, source)| format!("{field}={source}"));
+            let secrets: Vec<_> = secrets.collect();
+            json!([
+                change.address.key(),
+                change.object.is_some(),
+                before,
+                change.body,
+                secrets
+            ])
+        });
+
+        let text = changes.collect::<Value>().to_string();
+        let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
+        hex::encode(&digest.as_ref()[..16])
+    }
+
+    pub(crate) fn new(
+        mut objects: Objects,
+        mounts: Mounts,
+        mut snapshot: Snapshot,
+        token: Option<&Value>,
+        options: &Options,
+    ) -> Result<Self> {
+        let rehearser = Rehearser::new()?;
+        complete_alias_case(&mut objects, &snapshot);
+        for (mount, _) in mounts
+            .0
+            .iter()
+            .filter(|(_, backend)| backend.name == "approle")
+        {
+            snapshot.names.roles.entry(mount.clone()).or_default();
+        }
+
+        normalize(&mut objects, &mounts, &snapshot);
+        add_initial_objects(&objects, &mut snapshot, &rehearser);
+        let dependencies = order::dependencies(&objects, &mounts);
+
+        let mut warnings = Vec::new();
+        let mut changes = declared_changes(
+            &objects,
+            &mounts,
+            &snapshot,
+            &dependencies,
+            &rehearser,
+            options,
+            &mut warnings,
+        )?;
+
+        let caller = token
+            .map(|token| Caller::new(token, &snapshot))
+            .unwrap_or_default();
+        let undeclared = prune::undeclared(
+            &objects,
+            &changes,
+            &dependencies,
+            &snapshot,
+            &caller,
+            options,
+        )?;
+
+        let mut undeclared_count = undeclared.changes.len();
+        let mut errors = Error::default();
+        if options.prune {
+            undeclared_count = 0;
+            errors = undeclared.undecided;
+            changes.extend(undeclared.changes);
+            warnings.extend(undeclared.kept);
+            warnings.extend(
+                snapshot
+                    .skipped
+                    .iter()
+                    .map(|object| format!("-prune ignores {object}")),
+            );
+        }
+
+        conflicts::check_quotas(&changes, &snapshot, &mut errors);
+        errors.into_result()?;
+
+        warnings.extend(schedule::sort(
+            &mut changes,
+            &dependencies,
+            &snapshot,
+            &caller.own,
+        )?);
+        warnings.extend(warnings::for_changes(
+            &changes,
+            &objects,
+            &snapshot,
+            &caller.own,
+        ));
+
+        let access = if changes.is_empty() {
+            Report::default()
+        } else {
+            Engine::new(&snapshot, &changes).report()
+        };
+
+        Ok(Self {
+            access,
+            changes,
+            warnings,
+            obstacles: Vec::new(),
+            undeclared_count,
+            snapshot,
+            mounts,
+        })
+    }
+
+    /// Notes the references outside the allowed places. Only `apply` needs any place to be allowed.
+    fn check_sources(&mut self, sources: &SecretSources) {
+        if sources.directories.is_empty()
+            && sources.variables.is_empty()
+            && sources.kv_paths.is_empty()
+        {
+            return;
+        }
+        for change in &self.changes {
+            for (field, reference) in change.secrets() {
+                if let (Err(problem), Some(object)) = (reference.check(sources), &change.object) {
+                    self.obstacles
+                        .push(object.error(&format!("{field}: {problem}")).to_string());
+                }
+            }
+        }
+    }
+
+    fn check_cluster_version(&self, version: u64) -> Result<()> {
+        let mut errors = Error::default();
+        for object in self
+            .changes
+            .iter()
+            .filter_map(|change| change.object.as_ref())
+        {
+            let backend = schema::backend(&object.address, &object.values);
+            let is_identity = object.address.mount == schema::IDENTITY;
+            let fields = object.address.r#type.fields.iter();
+            let fields = fields.filter(|field| object.values.contains_key(field.name));
+            let mut required = fields
+                .map(|field| (field.name, field.min_cluster_version))
+                .chain(backend.map(|backend| ("type", backend.min_cluster_version)))
+                .chain(is_identity.then_some(("resource", ClusterVersion::V5)))
+                .chain(system::gated_policy_feature(
+                    &object.address,
+                    &object.values,
+                ));
+
+            if let Some((field, needed)) =
+                required.find(|(_, needed)| u64::from(needed.get()) > version)
+            {
+                errors.add(object.error(&format!(
+                    "{field}: requires cluster version {needed}: upgrade every node, then run `{RAISE_COMMAND}`"
+                )));
+            }
+        }
+
+        errors.into_result()
+    }
+}
+
+/// Returns the creations and updates, in dependency order.
+fn declared_changes(
+    objects: &Objects,
+    mounts: &Mounts,
+    snapshot: &Snapshot,
+    dependencies: &order::Dependencies<'_>,
+    rehearser: &Rehearser,
+    options: &Options,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Change>> {
+    let mut errors = Error::default();
+    conflicts::check(objects, mounts, snapshot, &mut errors);
+    let resent = resent_objects(objects, options, &mut errors);
+
+    let mut changes = Vec::new();
+    for (key, object) in order::sort(objects, dependencies)? {
+        let stored = snapshot.objects.get(key);
+        let change = match stored {
+            Some(stored) => Change::update(object, stored, resent.contains(key), rehearser),
+            None => Change::creation(object, rehearser).map(Some),
+        };
+        let Some(change) = errors.collect(change).flatten() else {
+            warnings.extend(stored.and_then(|stored| warnings::for_rotation(object, stored)));
+            continue;
+        };
+
+        for (field, address) in dependencies.get(key).into_iter().flatten() {
+            let key = address.key();
+            if !objects.contains_key(&key) && !snapshot.objects.contains_key(&key) {
+                errors.add(object.error(&format!(
+                    "{field}: {address} is not declared, and was not found"
+                )));
+            }
+        }
+
+        changes.push(change);
+    }
+
+    conflicts::find_displaced_aliases(&mut changes, objects, snapshot, &mut errors);
+    errors.into_result()?;
+    mark_default_issuers(&mut changes);
+
+    Ok(changes)
+}
+
+/// Where [`ALIAS_CASE`] is the default, a file that omits it leaves an existing mount unchanged,
+/// because the setting decides which entity a login gets.
+fn complete_alias_case(objects: &mut Objects, snapshot: &Snapshot) {
+    for (key, object) in objects {
+        let stored = snapshot.objects.get(key);
+        if system::ignores_alias_case_by_default(&object.address, &object.values)
+            && !object.is_given(ALIAS_CASE)
+            && stored.is_none_or(|stored| stored.values.contains_key(ALIAS_CASE))
+        {
+            object.values.insert(ALIAS_CASE, true.into());
+        }
+    }
+}
+
+/// Rewrites the values that only this cluster can normalize: its accessors and IDs, and user names.
+fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
+    let keeps_case: BTreeMap<_, _> = snapshot
+        .objects
+        .values()
+        .map(|one| (&one.address, &one.values))
+        .chain(objects.values().map(|one| (&one.address, &one.values)))
+        .filter(|(address, _)| matches!(address.kind(), Kind::Mount(_)))
+        .map(|(address, values)| (address.mount.clone(), values.contains_key(ALIAS_CASE)))
+        .collect();
+
+    for object in objects.values_mut() {
+        for value in object
+            .values
+            .values_mut()
+            .chain(object.written.values_mut())
+        {
+            for_each_string(value, &mut |text| snapshot.names.name_templates(text));
+        }
+
+        let is_role = object.aliased_role(mounts).is_some();
+        if let Some(name) = object.values.get_mut("name") {
+            snapshot.names.name_role_id(&object.address, name);
+            if let Some(role) = role_of_alias(text(name)).filter(|_| is_role) {
+                *name = alias_for_role(role).into();
+            }
+        }
+
+        let mount = &object.address.mount;
+        if object.address.kind() == Kind::EntityAlias
+            && keeps_case.get(mount) == Some(&false)
+            && let Some(logins) = mounts
+                .0
+                .get(mount)
+                .and_then(|backend| backend.logins.as_ref())
+            && let Some(name) = object.values.get_mut("name")
+        {
+            *name = logins.normalize_name(text(name)).into();
+        }
+    }
+}
+
+/// Adds the declared settings that a new mount has from the start.
+fn add_initial_objects(objects: &Objects, snapshot: &mut Snapshot, rehearser: &Rehearser) {
+    // A cluster that is not initialized yet cannot be asked for its default key.
+    let default_key = Mounts::default().resource("identity/oidc/key/default");
+    let default_key = default_key.ok().flatten();
+
+    let declared = objects.values().map(|object| &object.address);
+    for address in declared
+        .filter(|address| address.name.is_empty())
+        .chain(&default_key)
+    {
+        let key = address.key();
+        if !snapshot.objects.contains_key(&key)
+            && let Some(values) = rehearser.initial(address)
+        {
+            let stored = Stored {
+                address: address.clone(),
+                values,
+                id: String::new(),
+                data: Value::Null,
+            };
+            snapshot.objects.insert(key, stored);
+        }
+    }
+}
+
+/// Returns the keys of the objects whose write-only fields are sent again.
+fn resent_objects<'o>(
+    objects: &'o Objects,
+    options: &Options,
+    errors: &mut Error,
+) -> BTreeSet<&'o str> {
+    let mut keys = BTreeSet::new();
+    for pattern in &options.resend {
+        let matching = objects.iter().filter(|(_, object)| {
+            let pattern = pattern.trim_matches('/');
+            let address = &object.address;
+            // Without a reference, the stored secret is cleared, so the object must be named in full.
+            let can_be_cleared =
+                address.r#type.resource.secrets.is_some() && !pattern.ends_with('*');
+            (can_be_cleared || !object.secrets.is_empty())
+                && address.kind() != Kind::Issuer
+                && secrets::matches(pattern, &address.flag_name())
+        });
+
+        let matching: Vec<_> = matching.map(|(key, _)| key.as_str()).collect();
+        if matching.is_empty() {
+            errors.add(Error::new(format!(
+                "-resend={pattern}: matches no object with a secret that can be sent again"
+            )));
+        }
+        keys.extend(matching);
+    }
+
+    keys
+}
+
+/// Creating an issuer can change its mount's default issuer.
+fn mark_default_issuers(changes: &mut [Change]) {
+    let new = changes
+        .iter()
+        .filter(|change| change.address.kind() == Kind::Issuer && change.before.is_none());
+    let mounts: BTreeSet<_> = new.map(|change| change.address.mount.clone()).collect();
+    for change in changes
+        .iter_mut()
+        .filter(|change| mounts.contains(&change.address.mount))
+    {
+        change.volatile.push(issuer::DEFAULT);
+    }
+}

@@ -1,0 +1,128 @@
+//! The side effects of a plan, and its likely mistakes.
+
+use std::collections::BTreeSet;
+
+use tenure_backends::fields::Field;
+
+use super::diff::Change;
+use crate::{
+    model::{
+        address::Address,
+        object::{Object, Objects},
+        schema::Kind,
+        stored::Stored,
+        value::{self, names},
+    },
+    reading::snapshot::Snapshot,
+};
+
+/// The fields other than a URL that decide where stored credentials are used, or who can read them.
+const TRANSPORT_FIELDS: [&str; 6] = [
+    "certificate",
+    "insecure_tls",
+    "starttls",
+    "endpoint",
+    "iam_endpoint",
+    "sts_endpoint",
+];
+
+/// Returns a warning if an unchanged object has another credential than the file names.
+pub(crate) fn for_rotation(object: &Object, stored: &Stored) -> Option<String> {
+    let address = &object.address;
+    let r#type = object.address.r#type;
+    let mut rotated = r#type
+        .resource
+        .rotated
+        .iter()
+        .filter_map(|name| r#type.field(name));
+    let field = rotated.find(|field| value::differs(field, &object.values, &stored.values))?;
+    Some(format!(
+        "{address}: {} differs, as it does after a root rotation; to overwrite it, add -resend={}",
+        field.name,
+        address.flag_name()
+    ))
+}
+
+/// Returns the side effects of the changes, and their likely mistakes.
+pub(crate) fn for_changes(
+    changes: &[Change],
+    objects: &Objects,
+    snapshot: &Snapshot,
+    callers: &BTreeSet<String>,
+) -> Vec<String> {
+    let deleted = changes.iter().filter(|change| change.object.is_none());
+    let deleted: BTreeSet<_> = deleted.map(|change| change.address.key()).collect();
+
+    let mut warnings = Vec::new();
+    for change in changes {
+        let address = &change.address;
+        let resource = &change.address.r#type.resource;
+        let is_mount = matches!(address.kind(), Kind::Mount(_));
+        let is_resent = change.is_resent || change.secrets().next().is_some();
+        let has_password = change.before.as_ref().is_some_and(|stored| {
+            let mut secrets = resource.secrets.unwrap_or_default().iter();
+            secrets.any(|(_, evidence)| !value::text(&stored.data[evidence]).is_empty())
+        });
+        let is_moved = change.changed_fields().any(|field| {
+            resource.redacted.contains(&field.name) || (field.name == "url" && has_password)
+        });
+
+        let is_exposed = |field: &&Field| has_password && TRANSPORT_FIELDS.contains(&field.name);
+        let exposing = change
+            .changed_fields()
+            .filter(is_exposed)
+            .filter(|_| change.object.is_some());
+        warnings.extend(exposing.map(|field| {
+            format!(
+                "{address}: {} changes who can receive its stored credentials",
+                field.name
+            )
+        }));
+
+        let effect = match (&change.before, &change.object) {
+            (None, _) => resource.on_create,
+            (_, None) if is_mount => {
+                Some("its contents are deleted, and its leases and tokens revoked")
+            }
+            (_, None) => None,
+            _ if is_mount && change.changed_fields().any(|field| field.name == "options") => {
+                Some("the upgrade to kv version 2 changes the paths that clients and policies use")
+            }
+            _ if is_moved => Some("its password is sent to the new address"),
+            _ if is_resent => Some("its stored secrets are overwritten, even if they were rotated"),
+            _ if callers.contains(&address.key()) => Some("the caller's own access depends on it"),
+            _ => resource.on_update,
+        };
+        warnings.extend(effect.map(|effect| format!("{address}: {effect}")));
+
+        if let Some(owner) = change.displaced.as_ref().and_then(Address::owner) {
+            let whose = if callers.contains(&owner.key()) {
+                ", which is the caller's"
+            } else {
+                ""
+            };
+            warnings.push(format!("{address}: moves from {owner}{whose}"));
+        }
+    }
+
+    let changed: BTreeSet<_> = changes.iter().map(|change| change.address.key()).collect();
+    for (key, object) in objects {
+        let values = &object.values;
+        for name in names(values, object.address.r#type.resource.policies_field)
+            .chain(names(values, "policies"))
+        {
+            let policy = Address::policy(name).key();
+            let address = &object.address;
+            let exists = name == "root"
+                || objects.contains_key(&policy)
+                || snapshot.objects.contains_key(&policy);
+            if deleted.contains(&policy)
+                || (!exists && changed.contains(key) && snapshot.denied.is_empty())
+            {
+                warnings.push(format!("{address}: the policy {name:?} will not exist"));
+            }
+        }
+    }
+
+    warnings
+}

@@ -1,0 +1,112 @@
+//! JSON requests to a cluster. Errors quote only the server's message.
+
+use futures_util::{StreamExt, stream};
+use serde_json::Value;
+use zeroize::Zeroizing;
+
+use super::cluster::{BoxFuture, Cluster, Method, Request};
+use crate::{
+    error::{Error, Result},
+    limits::CONCURRENT_READS_MAX,
+    model::value::strings,
+};
+
+/// A successful response.
+#[derive(Default)]
+pub(crate) struct Reply {
+    pub data: Value,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Api<'a>(pub &'a dyn Cluster);
+
+impl Api<'_> {
+    pub async fn send(self, method: Method, path: &str, body: String) -> Result<Reply> {
+        let request = Request {
+            method,
+            path: path.to_owned(),
+            body: Zeroizing::new(body),
+        };
+        let verb = match method {
+            Method::Get => "read",
+            Method::List => "list",
+            Method::Post => "write",
+            Method::Delete => "delete",
+        };
+
+        let response = self.0.send(request).await;
+        let response = response
+            .map_err(|problem| Error::transient(format!("failed to {verb} {path}: {problem}")))?;
+        let body = match response.body.as_slice() {
+            [] => Ok(Value::Null),
+            body => serde_json::from_slice::<Value>(body),
+        };
+
+        let status = response.status;
+        match body {
+            Ok(mut body) if (200..300).contains(&status) => Ok(Reply {
+                data: body.get_mut("data").map(Value::take).unwrap_or_default(),
+                warnings: strings(&body["warnings"]).map(str::to_owned).collect(),
+            }),
+            body => {
+                let body = body.unwrap_or_default();
+                let words = strings(&body["errors"]).flat_map(str::split_whitespace);
+                let message = words.collect::<Vec<_>>().join(" ");
+                let mut error = Error::new(match message.as_str() {
+                    "" => format!("failed to {verb} {path}: unexpected response (HTTP {status})"),
+                    message => format!("failed to {verb} {path} (HTTP {status}): {message}"),
+                });
+                error.status = Some(status);
+                error.is_transient = matches!(status, 412 | 429 | 500..);
+                Err(error)
+            }
+        }
+    }
+
+    /// Returns the data at a path, or `None` if there is none.
+    pub async fn find(self, method: Method, path: &str) -> Result<Option<Value>> {
+        match self.send(method, path, String::new()).await {
+            Err(error) if error.status == Some(404) => Ok(None),
+            reply => Ok(Some(reply?.data)),
+        }
+    }
+
+    /// Like [`Self::find`], with `null` for missing data.
+    pub async fn get(self, path: &str) -> Result<Value> {
+        Ok(self.find(Method::Get, path).await?.unwrap_or_default())
+    }
+
+    /// Returns the data of a list response, or `null` if there are no names.
+    pub async fn list(self, path: &str) -> Result<Value> {
+        Ok(self.find(Method::List, path).await?.unwrap_or_default())
+    }
+
+    /// Returns the data of a write's response, and adds its warnings to `warnings`.
+    pub async fn post(self, path: &str, body: &Value, warnings: &mut Vec<String>) -> Result<Value> {
+        let reply = self.send(Method::Post, path, body.to_string()).await?;
+        warnings.extend(reply.warnings);
+        Ok(reply.data)
+    }
+}
+
+/// Runs requests concurrently, and returns their results in order. The first failure ends all of
+/// them, unless it is a denial.
+pub(crate) async fn concurrently<T>(
+    requests: Vec<BoxFuture<'_, Result<T>>>,
+) -> Result<Vec<Result<T>>> {
+    let mut results = Vec::with_capacity(requests.len());
+    let mut responses = stream::iter(requests).buffered(CONCURRENT_READS_MAX);
+    while let Some(result) = responses.next().await {
+        match result {
+            Err(error) if error.status != Some(403) => return Err(error),
+            result => results.push(result),
+        }
+    }
+    Ok(results)
+}
+
+/// Returns the details that a listing has for each key.
+pub(crate) fn key_info(listing: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    listing["key_info"].as_object().into_iter().flatten()
+}

@@ -1,0 +1,9 @@
+//! Reads objects from files and from a cluster, and resolves references to secrets.
+
+pub(crate) mod api;
+pub(crate) mod cluster;
+pub(crate) mod config;
+pub(crate) mod files;
+pub(crate) mod role_ids;
+pub(crate) mod secrets;
+pub(crate) mod snapshot;

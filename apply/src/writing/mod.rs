@@ -1,0 +1,4 @@
+//! Applies a plan to a cluster.
+
+mod new_issuer;
+pub(crate) mod write;

@@ -1,0 +1,25 @@
+//! Entry points into private parsers, for the targets in `tests/fuzz`.
+//! Nothing else may call them.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    dotenv::{self, Export, Import},
+    output::{ExactJson, Fields},
+};
+
+/// Returns the variables of a dotenv file.
+pub fn import_dotenv(file: &[u8]) -> Option<BTreeMap<String, String>> {
+    let import = Import::parse(&dotenv::decode(file)?).ok()?;
+    Some(import.values)
+}
+
+/// Writes variables as a dotenv file.
+pub fn export_dotenv(variables: BTreeMap<String, String>) -> Option<String> {
+    let fields = variables
+        .into_iter()
+        .map(|(name, value)| (name, ExactJson::Text(value)));
+    let export = Export::new(&Fields(fields.collect())).ok()?;
+
+    Some(export.text.as_str().to_owned())
+}

@@ -1,0 +1,130 @@
+//! Identifies both clusters, and checks that the right one receives the writes.
+
+use serde_json::Value;
+use tenure_core::cluster_version::{ClusterVersion, RAISE_COMMAND};
+use tenure_outbound::api_transport::{ApiTransport, REQUEST_TIMEOUT, SealStatus};
+use zeroize::Zeroizing;
+
+use crate::{
+    error::{Error, SetupError},
+    http::Http,
+    source::Source,
+    target::Target,
+};
+
+/// Two different, unsealed clusters, of which the target is Tenure.
+pub struct Clusters {
+    /// Identifies this source and target. It is a valid file name.
+    pub pair: String,
+    pub(crate) source: Source,
+    /// It is read-only.
+    pub(crate) target: Target,
+    /// A value that only authenticated clients of the target can read.
+    pub(crate) state_key: Zeroizing<String>,
+}
+
+impl Clusters {
+    /// Contacts both clusters. `namespace` is the one that `source` selects.
+    ///
+    /// # Errors
+    /// A cluster is unavailable, or the target cannot receive a copy of the source.
+    pub async fn connect(
+        source: ApiTransport,
+        namespace: &str,
+        target: ApiTransport,
+    ) -> Result<Self, SetupError> {
+        let source_status = seal_status("the source", &source).await?;
+        let target_status = seal_status("Tenure", &target).await?;
+        let pair = pair_name(&source_status, namespace, &target_status)?;
+
+        let target = Target::read_only(target);
+        let state_key = state_key(&target).await.map_err(|error| {
+            SetupError::Rejected(format!("Error reading Tenure's mounts: {}", error.problem))
+        })?;
+        check_cluster_version(&target).await?;
+
+        Ok(Self {
+            pair,
+            source: Source::new(Http::new("The source", source), &source_status),
+            target,
+            state_key,
+        })
+    }
+}
+
+async fn seal_status(name: &str, cluster: &ApiTransport) -> Result<SealStatus, SetupError> {
+    cluster
+        .find_unsealed_node(REQUEST_TIMEOUT)
+        .await
+        .map_err(|problem| SetupError::Local(format!("Error connecting to {name}: {problem}")))
+}
+
+/// Checks the direction of the copy, and returns a name for it.
+fn pair_name(
+    source: &SealStatus,
+    namespace: &str,
+    target: &SealStatus,
+) -> Result<String, SetupError> {
+    if target.tenure_version.is_none() {
+        let message = "Error: the target is not a Tenure server; check TENURE_ADDR or -address";
+        return Err(SetupError::Local(message.to_owned()));
+    }
+    if source.cluster_id == target.cluster_id {
+        let message = "Error: the source and the target are the same cluster";
+        return Err(SetupError::Local(message.to_owned()));
+    }
+    let namespace = match namespace {
+        "" | "root" => String::new(),
+        namespace => format!("-{}", hex::encode(namespace)),
+    };
+    let name = format!("{}{namespace}-to-{}", source.cluster_id, target.cluster_id);
+    Ok(name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-"))
+}
+
+/// Checks that Tenure can store the settings that make policies and aliases behave as on the source.
+async fn check_cluster_version(target: &Target) -> Result<(), SetupError> {
+    let status = target.read("sys/cluster-version").await;
+    let status = status.and_then(|data| data.map(|data| data.parse::<Value>()).transpose());
+    let status = status.map_err(|Error { problem, .. }| {
+        SetupError::Rejected(format!("Error reading Tenure's cluster version: {problem}"))
+    })?;
+    let required = ClusterVersion::V5;
+    if status.unwrap_or_default()["cluster_version"].as_u64() >= Some(required.get().into()) {
+        Ok(())
+    } else {
+        Err(SetupError::Local(format!(
+            "Error: a migration requires cluster version {required}: upgrade every node, then run \
+             `{RAISE_COMMAND}`"
+        )))
+    }
+}
+
+/// Returns the UUID of `sys/`, which Tenure derives from its barrier keys.
+async fn state_key(target: &Target) -> Result<Zeroizing<String>, Error> {
+    let mounts = target.read("sys/mounts").await?;
+    let mounts: Value = mounts.ok_or_else(Error::malformed)?.parse()?;
+    let uuid = mounts["sys/"]["uuid"]
+        .as_str()
+        .ok_or_else(Error::malformed)?;
+    Ok(Zeroizing::new(uuid.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_target_must_be_another_cluster_and_run_tenure() {
+        let status = |id: &str, is_tenure: bool| SealStatus {
+            sealed: false,
+            cluster_id: id.to_owned(),
+            version: String::new(),
+            tenure_version: is_tenure.then(String::new),
+        };
+        let (vault, tenure) = (status("../v", false), status("t", true));
+        assert_eq!(pair_name(&vault, "", &tenure).unwrap(), "---v-to-t");
+        assert_eq!(pair_name(&vault, "a", &tenure).unwrap(), "---v-61-to-t");
+        assert!(pair_name(&tenure, "", &vault).is_err());
+        assert!(pair_name(&tenure, "", &tenure).is_err());
+    }
+}

@@ -1,0 +1,47 @@
+//! Copies a running Vault or OpenBao through its HTTP API.
+//!
+//! Every object goes through the same steps: read it from both servers, decide whether it may be
+//! written (`decision`), write it, read it back, and record both sides' fingerprints (`state`).
+//! An object is withheld if one that restricts it has failed (`dependencies`). At the end, `access`
+//! compares the capabilities on both servers. A dry run first writes everything to a temporary
+//! server ([`Migrator::rehearse`]).
+
+#![forbid(unsafe_code)]
+
+mod access;
+mod aliases;
+mod backends;
+mod clusters;
+mod compare;
+mod database;
+mod decision;
+mod dependencies;
+mod error;
+mod fields;
+mod http;
+mod id_map;
+mod identity;
+mod identity_tokens;
+mod kv;
+mod kv_plan;
+mod ldap;
+mod leftovers;
+mod migration;
+mod migrator;
+mod mounts;
+mod policies;
+mod record;
+mod report;
+mod source;
+mod ssh;
+mod state;
+mod system_settings;
+mod target;
+mod transit;
+mod withdrawal;
+
+pub use clusters::Clusters;
+pub use error::SetupError;
+pub use migration::Options;
+pub use migrator::Migrator;
+pub use report::{Counts, Finding, Kind, Level, Report};

@@ -1,0 +1,338 @@
+//! The context of a run, which executes steps, records their results and shows progress.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, HashMap},
+    time::{Duration, Instant},
+};
+
+use futures_util::{StreamExt, stream};
+
+use crate::{
+    decision::{Decision, Observed},
+    error::{Error, Result},
+    http::check_path,
+    id_map::IdMap,
+    report::{Kind, Level, Outcome, Summary},
+    source::Source,
+    state::{Entry, State},
+    target::Target,
+};
+
+/// The time between progress lines of one stage.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Controls what is written. Paths are those of the report, and include everything under them.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Whether to write nothing, and report what would be copied.
+    pub dry_run: bool,
+    /// Whether to replace objects that were created, changed or deleted in Tenure.
+    pub overwrite: bool,
+    /// The paths at which to do so.
+    pub overwrite_path: Vec<String>,
+    /// Whether to delete unchanged copies of objects that the source no longer has.
+    pub prune: bool,
+    /// The paths to skip.
+    pub exclude: Vec<String>,
+    /// The number of objects to copy at a time. It must not be 0.
+    pub parallel: u16,
+    /// Receives the progress. A line can contain control characters from the source.
+    pub progress: fn(&str),
+}
+
+/// One run. Its steps are concurrent, but all run on one thread.
+pub(crate) struct Migration {
+    pub source: Source,
+    pub target: Target,
+    pub state: State,
+    pub options: Options,
+    pub ids: RefCell<IdMap>,
+    /// Whether the target is the temporary server of a dry run.
+    pub is_rehearsal: bool,
+    /// In a dry run: the finished run against the temporary server.
+    pub rehearsal: Option<Box<Self>>,
+    /// The failures that keep a mount's roles from being copied, by the mount's path.
+    pub blocked_mounts: RefCell<HashMap<String, Error>>,
+    summary: RefCell<Summary>,
+    /// The objects that this run found on the source, with their outcomes.
+    seen: RefCell<HashMap<String, (Kind, Option<Outcome>)>>,
+    failures: RefCell<BTreeMap<String, Error>>,
+    is_stopped: Cell<bool>,
+}
+
+impl Migration {
+    pub fn new(source: Source, target: Target, state: State, options: Options) -> Self {
+        Self {
+            source,
+            target,
+            state,
+            options,
+            ids: RefCell::default(),
+            is_rehearsal: false,
+            rehearsal: None,
+            blocked_mounts: RefCell::default(),
+            failures: RefCell::default(),
+            summary: RefCell::default(),
+            seen: RefCell::default(),
+            is_stopped: Cell::new(false),
+        }
+    }
+
+    pub fn finish(self) -> Summary {
+        let seen = self.seen.take();
+        let mut summary = self.summary.take();
+        for (name, (kind, outcome)) in seen {
+            if outcome.is_some() || self.failure(&name).is_some() {
+                summary.count(kind, outcome);
+            }
+        }
+        summary.dry_run = self.options.dry_run;
+        summary
+    }
+
+    /// Returns whether steps for this object are not run.
+    pub fn skips(&self, name: &str) -> bool {
+        self.is_stopped.get() || is_under_any(name, &self.options.exclude)
+    }
+
+    /// Returns whether changes to this object in Tenure may be replaced.
+    pub fn overwrites(&self, name: &str) -> bool {
+        self.options.overwrite || is_under_any(name, &self.options.overwrite_path)
+    }
+
+    pub fn has_seen(&self, name: &str) -> bool {
+        self.seen.borrow().contains_key(name)
+    }
+
+    /// Calls `visit` with the name, kind and outcome of each object found so far.
+    pub fn visit_seen(&self, mut visit: impl FnMut(&str, Kind, Option<Outcome>)) {
+        for (name, (kind, outcome)) in self.seen.borrow().iter() {
+            visit(name, *kind, *outcome);
+        }
+    }
+
+    /// Returns whether this run wrote the object or, in a dry run, would write it.
+    pub fn has_written(&self, name: &str) -> bool {
+        let outcome = self
+            .seen
+            .borrow()
+            .get(name)
+            .and_then(|(_, outcome)| *outcome);
+        outcome.is_some_and(Outcome::is_write)
+    }
+
+    /// Returns the error of the step with this name, if it failed.
+    pub fn failure(&self, name: &str) -> Option<Error> {
+        self.failures.borrow().get(name).cloned()
+    }
+
+    /// Returns the name of a failed step that starts with `prefix`.
+    pub fn failure_under(&self, prefix: &str) -> Option<String> {
+        let failures = self.failures.borrow();
+        let (name, _) = failures.range(prefix.to_owned()..).next()?;
+        name.starts_with(prefix).then(|| name.clone())
+    }
+
+    /// Returns the error that stopped the run, if one did.
+    pub fn fatal_error(&self) -> Option<Error> {
+        let failures = self.failures.borrow();
+        failures.values().find(|error| error.is_fatal).cloned()
+    }
+
+    /// Fails if this is a dry run, and the object failed in its rehearsal.
+    pub fn check_rehearsal(&self, name: &str) -> Result<()> {
+        let failure = self
+            .rehearsal
+            .as_ref()
+            .and_then(|rehearsal| rehearsal.failure(name));
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Runs a step for an object unless it is excluded, and reports its failure.
+    pub async fn step<T>(&self, name: &str, step: impl Future<Output = Result<T>>) -> Option<T> {
+        if self.skips(name) {
+            return None;
+        }
+        let error = match step.await {
+            Ok(value) => return Some(value),
+            Err(error) => error,
+        };
+        // Concurrent steps fail for the same reason, which is reported once.
+        if !(error.is_fatal && self.is_stopped.replace(true)) {
+            let mut summary = self.summary.borrow_mut();
+            summary.add(Level::Failed, name, &error.problem, &error.remedy);
+        }
+        self.failures.borrow_mut().insert(name.to_owned(), error);
+        None
+    }
+
+    /// Runs the step that copies an object, and counts its outcome.
+    pub async fn copy(
+        &self,
+        kind: Kind,
+        name: &str,
+        step: impl Future<Output = Result<Outcome>>,
+    ) -> Option<Outcome> {
+        let checked = async {
+            // Only a mount's name ends in a slash, and an object with an empty name would too.
+            // Entities and groups can have any name.
+            if !matches!(kind, Kind::Mounts | Kind::Entities | Kind::Groups) {
+                check_path(name)?;
+            }
+            let outcome = step.await?;
+            if outcome.is_write() {
+                self.check_rehearsal(name)?;
+            }
+            Ok(outcome)
+        };
+        let outcome = self.step(name, checked).await;
+        self.seen
+            .borrow_mut()
+            .insert(name.to_owned(), (kind, outcome));
+        outcome
+    }
+
+    /// Applies the decision for an object. Returns its outcome, or `None` if the caller must write
+    /// it. `paths` are those of [`Entry`].
+    pub fn resolve(
+        &self,
+        name: &str,
+        observed: &Observed<'_>,
+        paths: Option<(String, String)>,
+    ) -> Result<Option<Outcome>> {
+        let last = self.state.get(name);
+        let outcome = match observed.decide(last.as_ref(), self.overwrites(name))? {
+            Decision::Skip => Some(Outcome::Unchanged),
+            Decision::Adopt => {
+                self.remember(name, observed.source, observed.target, paths)?;
+                Some(Outcome::Unchanged)
+            }
+            Decision::Keep => {
+                self.differs(
+                    name,
+                    "It was changed or deleted in Tenure after it was copied, and stays that way.",
+                    "To copy it again, use -overwrite-path=PATH.",
+                );
+                Some(Outcome::Skipped)
+            }
+            Decision::Write => self
+                .options
+                .dry_run
+                .then(|| Outcome::written(!observed.target.is_empty())),
+        };
+
+        Ok(outcome)
+    }
+
+    /// Records the fingerprints of a verified copy.
+    pub fn remember(
+        &self,
+        name: &str,
+        source: &str,
+        target: &str,
+        paths: Option<(String, String)>,
+    ) -> Result<()> {
+        let entry = Entry {
+            source: source.to_owned(),
+            target: target.to_owned(),
+            paths,
+            ..Entry::default()
+        };
+        self.state.set(name, Some(entry))
+    }
+
+    pub fn count_pruned(&self) {
+        self.summary.borrow_mut().pruned += 1;
+    }
+
+    pub fn count_compared(&self) {
+        self.summary.borrow_mut().compared += 1;
+    }
+
+    /// Reports that an object behaves differently in Tenure.
+    pub fn differs(&self, name: &str, problem: &str, remedy: &str) {
+        self.note(Level::Differs, name, problem, remedy);
+    }
+
+    /// Reports a warning from Tenure.
+    pub fn report_warning(&self, name: &str, warning: &str) {
+        self.differs(name, warning, "Check whether your clients depend on this.");
+    }
+
+    /// Reports that an object, or a part of it, cannot be copied.
+    pub fn not_copied(&self, name: &str, problem: &str, remedy: &str) {
+        self.note(Level::NotCopied, name, problem, remedy);
+    }
+
+    /// Reports a finding, unless its object is excluded.
+    pub fn note(&self, level: Level, name: &str, problem: &str, remedy: &str) {
+        if !self.skips(name) {
+            self.summary.borrow_mut().add(level, name, problem, remedy);
+        }
+    }
+
+    /// Runs `step` for each item, several at a time, and reports the progress.
+    pub async fn for_each<T>(&self, label: &str, items: &[T], step: impl AsyncFn(&T)) {
+        let print = |done| {
+            let line = format!("{label}: {done} of {}", items.len());
+            (self.options.progress)(&line);
+        };
+        let steps = stream::iter(items).map(|item| step(item));
+        let mut steps = steps.buffer_unordered(self.options.parallel.into());
+        let mut done = 0;
+        let mut printed = Instant::now();
+        while steps.next().await.is_some() && !self.is_stopped.get() {
+            done += 1;
+            if done == items.len() || printed.elapsed() >= PROGRESS_INTERVAL {
+                print(done);
+                printed = Instant::now();
+            }
+        }
+    }
+
+    /// Returns the source's objects under `path` at any depth, relative to it. The report calls
+    /// that directory `name`. Both end in a slash.
+    pub async fn walk(&self, name: &str, path: &str) -> Vec<String> {
+        let mut objects = Vec::new();
+        let mut directories = vec![String::new()];
+        let mut printed = Instant::now();
+
+        while !directories.is_empty() {
+            let listings =
+                stream::iter(std::mem::take(&mut directories)).map(|directory| async move {
+                    let name = format!("{name}{directory}");
+                    let path = format!("{path}{directory}");
+                    (self.step(&name, self.source.list(&path)).await, directory)
+                });
+
+            let mut listings = listings.buffer_unordered(self.options.parallel.into());
+            while let Some((children, directory)) = listings.next().await {
+                for child in children.into_iter().flatten() {
+                    if child.ends_with('/') {
+                        directories.push(format!("{directory}{child}"))
+                    } else {
+                        objects.push(format!("{directory}{child}"))
+                    }
+                }
+
+                if printed.elapsed() >= PROGRESS_INTERVAL {
+                    let line = format!("{name}: {} found", objects.len());
+                    (self.options.progress)(&line);
+                    printed = Instant::now();
+                }
+            }
+        }
+
+        objects.sort_unstable();
+        objects
+    }
+}
+
+/// Returns whether a name equals one of these paths, or is under one.
+fn is_under_any(name: &str, paths: &[String]) -> bool {
+    paths.iter().any(|path| {
+        let rest = name.strip_prefix(path.trim_matches('/'));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    })
+}

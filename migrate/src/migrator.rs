@@ -1,0 +1,138 @@
+//! The stages of a migration, in order.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use tenure_outbound::api_transport::ApiTransport;
+
+use crate::{
+    access, backends,
+    clusters::Clusters,
+    error::{Error, SetupError},
+    identity, identity_tokens, leftovers,
+    migration::{Migration, Options},
+    mounts::{self, Mount},
+    policies,
+    report::Report,
+    state::State,
+    system_settings,
+    target::Target,
+};
+
+/// A migration that is ready to run.
+pub struct Migrator(Migration);
+
+impl Migrator {
+    /// Opens the state file, which records what earlier runs copied.
+    ///
+    /// # Errors
+    /// The file is unreadable, is in use, or belongs to other clusters.
+    pub fn open(
+        clusters: Clusters,
+        state_file: &Path,
+        options: Options,
+    ) -> Result<Self, SetupError> {
+        let Clusters {
+            pair,
+            source,
+            mut target,
+            state_key,
+        } = clusters;
+
+        let state =
+            State::open(state_file, &pair, &state_key, options.dry_run).map_err(|error| {
+                SetupError::Local(format!("Error in {}: {error}", state_file.display()))
+            })?;
+
+        if !options.dry_run {
+            target.allow_writes();
+        }
+        Ok(Self(Migration::new(source, target, state, options)))
+    }
+
+    /// Returns the configuration for the server of [`Self::rehearse`]: the target's TTL limits,
+    /// against which mounts are validated.
+    ///
+    /// # Errors
+    /// The limits cannot be read.
+    pub async fn rehearsal_config(&self) -> Result<Value, String> {
+        let limits: Value = self
+            .0
+            .target
+            .read("sys/mounts/cubbyhole/tune")
+            .await
+            .and_then(|data| data.ok_or_else(Error::malformed)?.parse())
+            .map_err(|error| error.problem)?;
+
+        Ok(json!({
+            "default_lease_ttl": format!("{}s", limits["default_lease_ttl"]),
+            "max_lease_ttl": format!("{}s", limits["max_lease_ttl"]),
+        }))
+    }
+
+    /// Prepares a dry run by copying the source to a new, disposable development server. The report
+    /// attributes that server's errors to Tenure, whose errors they predict.
+    ///
+    /// # Errors
+    /// The server cannot be emptied.
+    pub async fn rehearse(&mut self, server: ApiTransport) -> Result<(), String> {
+        let dry_run = &mut self.0;
+        let progress = dry_run.options.progress;
+
+        let mut target = Target::read_only(server);
+        target.allow_writes();
+        // Unlike a new cluster, a development server has a mount.
+        target
+            .delete("sys/mounts/secret")
+            .await
+            .map_err(|error| error.problem)?;
+
+        let options = Options {
+            dry_run: false,
+            ..dry_run.options.clone()
+        };
+        let mut rehearsal =
+            Migration::new(dry_run.source.clone(), target, State::in_memory(), options);
+        rehearsal.is_rehearsal = true;
+
+        progress("Rehearsing on a temporary server");
+        copy_all(&rehearsal).await;
+        if let Some(error) = rehearsal.fatal_error() {
+            dry_run
+                .step::<()>("The rehearsal", async { Err(error) })
+                .await;
+        }
+
+        dry_run.rehearsal = Some(Box::new(rehearsal));
+        progress("Comparing with Tenure");
+        Ok(())
+    }
+
+    /// Copies the source, lists what remains there, and compares access.
+    pub async fn run(self) -> Report {
+        let migration = self.0;
+
+        if let Some(mounts) = copy_all(&migration).await {
+            leftovers::report_unsupported(&migration).await;
+            system_settings::report(&migration).await;
+            leftovers::handle_deleted(&migration, &mounts).await;
+            access::compare(&migration, &mounts).await;
+        }
+
+        migration.finish().into_report()
+    }
+}
+
+/// Copies everything, in dependency order: policies refer to mount accessors and identity IDs, and
+/// a role must not allow logins before its policies exist. Returns the source's mounts.
+async fn copy_all(migration: &Migration) -> Option<Vec<Mount>> {
+    let mounts = mounts::copy(migration).await?;
+    let identities = identity::copy(migration, &mounts).await;
+    policies::copy(migration, &mounts).await;
+    identities.enforce_dependencies(migration, &mounts).await;
+    identity_tokens::copy(migration).await;
+    for mount in mounts.iter().filter(|mount| mount.is_ready) {
+        backends::copy(migration, mount).await;
+    }
+    Some(mounts)
+}

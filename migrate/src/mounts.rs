@@ -1,0 +1,372 @@
+//! Copies secrets engines and auth methods, without their contents.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use tenure_backends::has_case_insensitive_aliases;
+use tenure_core::types::limits::MOUNT_DESCRIPTION_BYTES_MAX;
+
+use crate::{
+    compare::{Fields, is_equivalent, is_set, select, text},
+    dependencies,
+    error::{Error, Result},
+    ldap::{self, BindDnAliases},
+    migration::Migration,
+    record::Record,
+    report::{Kind, Outcome},
+};
+
+/// The types of mounts whose contents are copied.
+const ENGINES: [&str; 7] = ["aws", "database", "kv", "pki", "ssh", "totp", "transit"];
+const AUTH_METHODS: [&str; 9] = [
+    "approle",
+    "aws",
+    "cert",
+    "github",
+    "jwt",
+    "kubernetes",
+    "ldap",
+    "token",
+    "userpass",
+];
+/// The engines that every server has, and that cannot be mounted.
+const BUILT_IN_ENGINES: [&str; 4] = ["agent_registry", "cubbyhole", "identity", "system"];
+/// Tenure's setting for matching aliases in any case, as Vault and OpenBao always do.
+pub(crate) const ALIAS_CASE: &str = "case_insensitive_aliases";
+/// The settings that can be changed after a mount is created.
+const TUNABLE: [&str; 11] = [
+    "allowed_response_headers",
+    "audit_non_hmac_request_keys",
+    "audit_non_hmac_response_keys",
+    ALIAS_CASE,
+    "default_lease_ttl",
+    "description",
+    "listing_visibility",
+    "max_lease_ttl",
+    "passthrough_request_headers",
+    "token_type",
+    "user_lockout_config",
+];
+
+/// A mount of the source.
+pub(crate) struct Mount {
+    /// Its path with a trailing slash. An auth method's starts with `auth/`.
+    pub path: String,
+    /// Its type, without aliases such as `generic` and `oidc`.
+    pub backend: String,
+    pub accessor: String,
+    /// Whether it is kv version 2.
+    pub is_versioned: bool,
+    /// Whether Tenure has it or, in a dry run, would have it.
+    pub is_ready: bool,
+    /// Set for an LDAP method whose aliases have other names in Tenure.
+    bind_dn_aliases: Option<BindDnAliases>,
+    entry: Fields,
+}
+
+impl Mount {
+    fn new(path: String, entry: Fields) -> Self {
+        // The built-in mounts of a namespace have types such as `ns_token`.
+        let backend = match text(&entry, "type").trim_start_matches("ns_") {
+            "generic" | "kv-v2" => "kv",
+            "oidc" => "jwt",
+            backend => backend,
+        };
+        let version = entry.get("options").map(|options| &options["version"]);
+        Self {
+            path,
+            is_versioned: backend == "kv" && version.is_some_and(|version| version == "2"),
+            backend: backend.to_owned(),
+            accessor: text(&entry, "accessor").to_owned(),
+            is_ready: false,
+            bind_dn_aliases: None,
+            entry,
+        }
+    }
+
+    /// Returns the name in Tenure of one of the source's entity aliases, or `None` if no login on the
+    /// source can find that alias.
+    pub fn entity_alias_name(&self, name: &str) -> Option<String> {
+        match &self.bind_dn_aliases {
+            Some(aliases) => aliases.translate(name),
+            None => Some(name.to_owned()),
+        }
+    }
+
+    pub fn is_auth(&self) -> bool {
+        self.path.starts_with("auth/")
+    }
+
+    /// Returns the path that creates and describes the mount.
+    pub fn api_path(&self) -> String {
+        let prefix = if self.is_auth() { "sys" } else { "sys/mounts" };
+        format!("{prefix}/{}", self.path.trim_end_matches('/'))
+    }
+}
+
+/// Copies the mounts, and returns all of the source's. Returns `None` if they cannot be listed.
+pub(crate) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
+    let mut mounts = Vec::new();
+    let mut existing = BTreeMap::new();
+    for (table, prefix) in [("sys/mounts", ""), ("sys/auth", "auth/")] {
+        let read = async {
+            let tables = [
+                migration.source.read(table).await?,
+                migration.target.read(table).await?,
+            ];
+            let [source, target] = tables.map(|table| -> Result<Vec<Mount>> {
+                let entries: BTreeMap<String, Fields> =
+                    table.ok_or_else(Error::malformed)?.parse()?;
+                let mount = |(path, entry)| Mount::new(format!("{prefix}{path}"), entry);
+                Ok(entries.into_iter().map(mount).collect())
+            });
+            Ok((source?, target?))
+        };
+
+        // The name is not a path, so that `-exclude` cannot skip this step.
+        let (source, target) = migration.step("The list of mounts", read).await?;
+        mounts.extend(source);
+        existing.extend(target.into_iter().map(|mount| (mount.path.clone(), mount)));
+    }
+
+    for mount in &mut mounts {
+        let existing = existing.get(&mount.path);
+        if mount.is_auth() {
+            let same_type = existing.filter(|existing| existing.backend == mount.backend);
+            let accessor = same_type.map(|existing| existing.accessor.as_str());
+            migration.ids.borrow_mut().insert(&mount.accessor, accessor);
+        } else if BUILT_IN_ENGINES.contains(&mount.backend.as_str()) {
+            continue;
+        }
+
+        adapt(migration, mount);
+        let outcome = migration
+            .copy(
+                Kind::Mounts,
+                &mount.path,
+                create(migration, mount, existing),
+            )
+            .await;
+        mount.is_ready = outcome.is_some_and(|outcome| outcome != Outcome::Skipped);
+        if mount.is_ready {
+            tune(migration, mount, outcome == Some(Outcome::Created)).await;
+        }
+
+        if mount.is_ready && mount.backend == "ldap" {
+            let path = format!("{}config", mount.path);
+            let aliases = migration.step(&path, ldap::bind_dn_aliases(migration, &path));
+            mount.bind_dn_aliases = aliases.await.flatten();
+        }
+    }
+
+    migration
+        .step("sys/mounts/cubbyhole/tune", compare_system_ttls(migration))
+        .await;
+    Some(mounts)
+}
+
+/// Gives a mount the settings with which Tenure accepts it, and treats it as the source does.
+fn adapt(migration: &Migration, mount: &mut Mount) {
+    if mount.is_auth() && mount.backend != "token" && !migration.source.is_tenure {
+        mount.entry.insert(ALIAS_CASE.into(), true.into());
+    }
+
+    let original = text(&mount.entry, "description");
+    let mut description = String::new();
+    for letter in original.chars() {
+        if description.len() + letter.len_utf8() > MOUNT_DESCRIPTION_BYTES_MAX {
+            break;
+        }
+        if !letter.is_control() || letter.is_ascii_whitespace() {
+            description.push(letter);
+        }
+    }
+
+    if description != original {
+        migration.differs(
+            &mount.path,
+            &format!(
+                "Its description is limited to {MOUNT_DESCRIPTION_BYTES_MAX} bytes of text, and \
+                 the rest is dropped."
+            ),
+            "Shorten the description on the source.",
+        );
+        mount.entry.insert("description".into(), description.into());
+    }
+}
+
+async fn create(migration: &Migration, mount: &Mount, existing: Option<&Mount>) -> Result<Outcome> {
+    let supported: &[&str] = if mount.is_auth() {
+        &AUTH_METHODS
+    } else {
+        &ENGINES
+    };
+    if !supported.contains(&mount.backend.as_str()) {
+        migration.not_copied(
+            &mount.path,
+            &format!("Tenure does not support the type {}.", mount.backend),
+            "Keep it on the source, or move its clients to a supported type.",
+        );
+        return Ok(Outcome::Skipped);
+    }
+
+    if let Some(existing) = existing {
+        if (&existing.backend, existing.is_versioned) != (&mount.backend, mount.is_versioned) {
+            return Err(Error::new(
+                "Conflict: Tenure has a mount of another type or kv version at this path.",
+                "Move or disable Tenure's mount, upgrade it with `tenure kv enable-versioning`, \
+                 or skip it with -exclude.",
+            ));
+        }
+
+        migration.remember(&mount.path, "", "", None)?;
+        return Ok(Outcome::Unchanged);
+    }
+
+    // Copies in an earlier mount at this path are gone.
+    for prefix in [mount.path.clone(), format!("{}/", mount.api_path())] {
+        for (name, _) in migration.state.under(&prefix) {
+            migration.state.set(&name, None)?;
+        }
+    }
+
+    migration.check_rehearsal(&mount.path)?;
+    let mut accessor = mount.accessor.clone();
+    if !migration.options.dry_run {
+        let names = [
+            "type",
+            "description",
+            "options",
+            "local",
+            "seal_wrap",
+            "external_entropy_access",
+        ];
+        let mut body = select(mount.entry.clone(), &names);
+        let config = mount.entry.get("config").and_then(Value::as_object);
+        if config.is_some_and(|config| is_set(config, "force_no_cache")) {
+            body.insert("config".into(), json!({ "force_no_cache": true }));
+        }
+        if has_case_insensitive_aliases(&mount.backend) {
+            // The source's setting is copied with the tunable ones.
+            body.entry("config").or_insert(Value::Null)[ALIAS_CASE] = false.into();
+        }
+
+        migration
+            .target
+            .write(&mount.api_path(), &body.into())
+            .await?;
+
+        let created = migration.target.read(&mount.api_path()).await?;
+        let created = Mount::new(
+            mount.path.clone(),
+            created.ok_or_else(Error::malformed)?.parse()?,
+        );
+        if (&created.backend, created.is_versioned) != (&mount.backend, mount.is_versioned) {
+            return Err(Error::not_verified("its type"));
+        }
+        accessor = created.accessor;
+    }
+
+    if mount.is_auth() {
+        migration
+            .ids
+            .borrow_mut()
+            .insert(&mount.accessor, Some(&accessor));
+    }
+    migration.remember(&mount.path, "", "", None)?;
+    Ok(Outcome::Created)
+}
+
+async fn tune(migration: &Migration, mount: &Mount, is_new: bool) {
+    let mut fields = mount.entry.clone();
+    flatten_settings(&mut fields);
+    if mount.backend == "token" {
+        fields.remove("description");
+    }
+
+    let path = format!("{}/tune", mount.api_path());
+    let is_only_planned = is_new && migration.options.dry_run;
+    let mut record = Record {
+        read_path: (!is_only_planned).then(|| mount.api_path()),
+        source_path: None,
+        normalize: flatten_settings,
+        defaults: Some(json!({ "token_type": "default-service" })),
+        update_body: Some(nest_lockout),
+        ..Record::at(&path, fields)
+    };
+    let copy = async { Ok(record.copy(migration).await?.0) };
+    migration.copy(Kind::Settings, &path, copy).await;
+
+    // The settings limit the TTLs of tokens and leases, and decide which entity a login gets.
+    dependencies::block_mount(migration, mount, dependencies::on(migration, &path));
+}
+
+/// Converts an entry of the mount table to its tunable settings, including those that are unset.
+fn flatten_settings(entry: &mut Fields) {
+    if let Some(Value::Object(config)) = entry.remove("config") {
+        entry.extend(config);
+    }
+    *entry = select(std::mem::take(entry), &TUNABLE);
+    let lockout = entry.remove("user_lockout_config").unwrap_or_default();
+    for setting in ["threshold", "duration", "counter_reset_duration", "disable"] {
+        let value = lockout[format!("user_lockout_{setting}")].clone();
+        entry.insert(format!("lockout_{setting}"), value);
+    }
+    for name in TUNABLE
+        .into_iter()
+        .filter(|name| *name != "user_lockout_config")
+    {
+        entry.entry(name).or_insert(Value::Null);
+    }
+    if text(entry, "listing_visibility") == "hidden" {
+        entry.insert("listing_visibility".into(), Value::Null);
+    }
+}
+
+/// Converts flattened settings to the body of a tune request.
+fn nest_lockout(settings: Fields) -> Fields {
+    let settings = settings.into_iter();
+    let (lockout, mut body): (Fields, Fields) =
+        settings.partition(|(name, _)| name.starts_with("lockout_"));
+    if !lockout.is_empty() {
+        body.insert("user_lockout_config".into(), lockout.into());
+    }
+    for (name, value) in &mut body {
+        // 0 would leave a TTL unchanged.
+        if name.ends_with("_lease_ttl") && *value == 0 {
+            *value = "system".into();
+        }
+        if name == "listing_visibility" && *value == "" {
+            *value = "hidden".into();
+        }
+    }
+    body
+}
+
+/// Reports if the servers' configuration files set different TTLs. A cubbyhole cannot be tuned, so
+/// it shows them.
+async fn compare_system_ttls(migration: &Migration) -> Result<()> {
+    let path = "sys/mounts/cubbyhole/tune";
+    let (Some(source), Some(target)) = (
+        migration.source.read(path).await?,
+        migration.target.read(path).await?,
+    ) else {
+        return Ok(());
+    };
+
+    let source: Value = source.parse()?;
+    let target: Value = target.parse()?;
+    for name in ["default_lease_ttl", "max_lease_ttl"] {
+        let wanted = &source[name];
+        let found = &target[name];
+        if !is_equivalent(wanted, found) {
+            migration.differs(
+                "Server configuration",
+                &format!("{name} is {wanted} seconds on the source and {found} in Tenure."),
+                &format!("Set {name} in Tenure's configuration file."),
+            );
+        }
+    }
+
+    Ok(())
+}

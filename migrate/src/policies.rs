@@ -1,0 +1,275 @@
+//! Copies ACL policies and password policies.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tenure_backends::matches_any_event_type;
+use tenure_core::{
+    policy::{self, Acl, DEFAULT_POLICY_TEXT, NameInPath, Policy},
+    state::TemplateOptions,
+    types::{PolicyName, UnixMillis},
+};
+
+use crate::{
+    compare::{Fields, is_set, text},
+    error::{Error, Result},
+    id_map::id_variables,
+    migration::Migration,
+    mounts::Mount,
+    record::Record,
+    report::{Kind, Outcome},
+};
+
+/// The directory of ACL policies.
+pub(crate) const ACL: &str = "sys/policies/acl/";
+const PASSWORD: &str = "sys/policies/password/";
+/// The rule of Tenure's `default` policy that a customized one from Vault lacks.
+const WATCH_RULE: &str = "
+# Allow a token to watch its own leases.
+path \"sys/leases/watch-self\" {
+  capabilities = [\"read\"]
+}
+";
+/// The rules that the unmodified `default` policy has on some servers but not on others.
+const SERVER_SPECIFIC_RULES: [&str; 5] = [
+    r#"sys/renew"{capabilities=["update"]}"#,
+    r#"sys/control-group/request"{capabilities=["update"]}"#,
+    r#"sys/leases/lookup"{capabilities=["update"]}"#,
+    r#"sys/leases/lookup"{capabilities=["list","update"]}"#,
+    r#"sys/leases/watch-self"{capabilities=["read"]}"#,
+];
+/// OpenBao's settings that restrict a policy, and that Tenure lacks.
+const SETTINGS: [&str; 2] = ["cas_required", "expiration"];
+/// The setting that lets a template value contain slashes.
+pub(crate) const ALLOW_SLASHES: &str = "allow_slashes_in_identity_templates";
+const ALLOW_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
+
+/// Returns how a server fills the templates of the policy that it returned as `fields`.
+pub(crate) fn template_options(fields: &Fields, is_tenure: bool) -> TemplateOptions {
+    TemplateOptions {
+        // Vault and older releases of OpenBao have no such setting, and accept slashes.
+        allow_slashes: is_set(fields, ALLOW_SLASHES)
+            || !is_tenure && !fields.contains_key(ALLOW_SLASHES),
+        allow_wildcards: is_set(fields, ALLOW_WILDCARDS),
+    }
+}
+
+pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) {
+    let has_agent_registry = mounts.iter().any(|mount| mount.backend == "agent_registry");
+    let mut names = migration.walk(ACL, ACL).await;
+    names.retain(|name| match name.as_str() {
+        "root" | "response-wrapping" | "control-group" => false,
+        "default-ceiling" => !has_agent_registry,
+        _ => true,
+    });
+
+    let copy_one = async |name: &String| {
+        let path = format!("{ACL}{name}");
+        migration
+            .copy(Kind::Policies, &path, copy_acl(migration, name, &path))
+            .await;
+    };
+    migration.for_each(ACL, &names, copy_one).await;
+
+    let copy_one = async |name: &String| {
+        let path = format!("{PASSWORD}{name}");
+        let copy = async {
+            let fields = migration.source.fields(&path).await?;
+            Ok(Record::at(&path, fields).copy(migration).await?.0)
+        };
+        migration.copy(Kind::Policies, &path, copy).await;
+    };
+    migration
+        .for_each(
+            PASSWORD,
+            &migration.walk(PASSWORD, PASSWORD).await,
+            copy_one,
+        )
+        .await;
+}
+
+async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outcome> {
+    let source = migration.source.fields(path).await?;
+    let mut rewritten = migration.ids.borrow().rewrite(text(&source, "policy"));
+    if name == "default" {
+        if is_unmodified_default(&rewritten.text) {
+            if migration.state.get(path).is_none() {
+                return Ok(Outcome::Unchanged);
+            }
+            rewritten.text = DEFAULT_POLICY_TEXT.to_owned();
+        } else if !rewritten.text.contains("sys/leases/watch-self")
+            && !rewritten.text.trim_start().starts_with('{')
+        {
+            rewritten.text.push_str(WATCH_RULE);
+        }
+    }
+
+    let invalid = |problem: String| {
+        Error::rejection(
+            format!("Tenure cannot accept the policy: {problem}"),
+            "Write a corrected policy to Tenure, and skip this one with -exclude.",
+        )
+    };
+    PolicyName::parse(name).map_err(|error| invalid(error.to_string()))?;
+    let parsed = policy::parse(&rewritten.text).map_err(|error| invalid(error.to_string()))?;
+
+    let settings = SETTINGS
+        .into_iter()
+        .filter(|setting| is_set(&source, setting));
+    let settings: Vec<_> = settings.collect();
+    if !settings.is_empty() {
+        return Err(invalid(format!("{} is not supported", settings.join(", "))));
+    }
+
+    if name != "default" {
+        report_rules(migration, path, &parsed);
+    }
+    for variable in id_variables(text(&source, "policy")) {
+        migration.differs(
+            path,
+            &format!(
+                "It uses {variable}, which has another value in Tenure, so those rules no longer \
+                 grant or deny the same paths."
+            ),
+            "Move the secrets to paths with the new IDs, or use a name in the template.",
+        );
+    }
+    for id in &rewritten.missing {
+        migration.differs(
+            path,
+            &format!("It refers to {id}, which was not copied, so those rules never match."),
+            "Replace the accessor or ID in the policy.",
+        );
+    }
+
+    let mut fields = Fields::new();
+    if rewritten.text.contains("{{") {
+        let options = template_options(&source, migration.source.is_tenure);
+        fields.insert(ALLOW_SLASHES.into(), options.allow_slashes.into());
+        fields.insert(ALLOW_WILDCARDS.into(), options.allow_wildcards.into());
+    }
+    fields.insert("policy".into(), Value::from(rewritten.text));
+
+    let mut record = Record {
+        defaults: (name == "default").then(|| json!({ "policy": DEFAULT_POLICY_TEXT })),
+        ..Record::at(path, fields)
+    };
+    Ok(record.copy(migration).await?.0)
+}
+
+/// Returns whether a `default` policy is the one that a current Vault, OpenBao or Tenure creates.
+fn is_unmodified_default(text: &str) -> bool {
+    let rules = |text: &str| -> BTreeSet<String> {
+        let lines = text
+            .lines()
+            .filter(|line| !line.trim_start().starts_with('#'));
+        let compact: String = lines.flat_map(str::split_whitespace).collect();
+        compact.split("path\"").map(str::to_owned).collect()
+    };
+    let found = rules(text);
+    let built_in = rules(DEFAULT_POLICY_TEXT);
+    let mut differences = found.symmetric_difference(&built_in);
+    text.contains("\"sys/leases/lookup\"")
+        && differences.all(|rule| SERVER_SPECIFIC_RULES.contains(&rule.as_str()))
+}
+
+/// Reports the rules that Tenure accepts, but that grant less than on the source.
+fn report_rules(migration: &Migration, path: &str, policy: &Policy) {
+    let acl = Acl::compile(&[policy], None, UnixMillis::default());
+    for rule in acl.effective_rules().unwrap_or_default() {
+        if let Some((problem, remedy)) = rule_difference(&rule.path, &rule.capabilities) {
+            migration.differs(path, problem, remedy);
+        }
+        for pattern in rule
+            .event_types
+            .iter()
+            .filter(|one| !matches_any_event_type(one))
+        {
+            migration.differs(
+                path,
+                &format!("Tenure sends no events of the type {pattern:?}."),
+                "Make the subscribers of these events poll instead.",
+            );
+        }
+    }
+}
+
+fn rule_difference(path: &str, capabilities: &[&str]) -> Option<(&'static str, &'static str)> {
+    let starts_with_any =
+        |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
+
+    if path == "sys/policy" || path.starts_with("sys/policy/") {
+        Some((
+            "Rules for sys/policy have no effect: Tenure authorizes those requests as \
+             sys/policies/acl.",
+            "Add the same rules for sys/policies/acl.",
+        ))
+    } else if starts_with_any(&[
+        "sys/renew",
+        "sys/revoke",
+        "sys/leases/renew/",
+        "sys/leases/revoke/",
+    ]) {
+        Some((
+            "Rules for sys/renew, sys/revoke and paths that contain a lease ID have no effect.",
+            "Add rules for sys/leases/renew, sys/leases/revoke or sys/leases/revoke-prefix.",
+        ))
+    } else if path.starts_with("sys/leases")
+        && !capabilities.contains(&"sudo")
+        && capabilities != ["deny"]
+    {
+        Some((
+            "Without sudo, rules for sys/leases cover only the token's own leases.",
+            "Add sudo if the token manages the leases of other tokens.",
+        ))
+    } else if NameInPath::is_possible(path) && path.contains(char::is_uppercase) {
+        Some((
+            "Rules ignore the case of role, user, entity, group and policy names, so a rule with \
+             capitals also applies to the other spellings.",
+            "Write these names in lower case, and review the rules that then have the same path.",
+        ))
+    } else {
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_default_policy_with_an_added_or_removed_rule_is_modified() {
+        let renew = r#"path "sys/renew" { capabilities = ["update"] }"#;
+        assert!(is_unmodified_default(&format!(
+            "# Comment\n{renew}\n{DEFAULT_POLICY_TEXT}"
+        )));
+        let added = renew.replace("sys/renew", "secret/*");
+        assert!(!is_unmodified_default(&format!(
+            "{DEFAULT_POLICY_TEXT}\n{added}"
+        )));
+        assert!(!is_unmodified_default(
+            &DEFAULT_POLICY_TEXT.replace("\"delete\", ", "")
+        ));
+        assert!(!is_unmodified_default(renew));
+    }
+
+    #[test]
+    fn rules_that_grant_less_are_found() {
+        for (path, capability, expected) in [
+            ("sys/policy/*", "read", true),
+            ("sys/policies/acl/*", "read", false),
+            ("sys/leases/revoke/database/*", "sudo", true),
+            ("sys/leases/revoke-prefix/database/*", "sudo", false),
+            ("sys/leases/*", "update", true),
+            ("sys/leases/*", "deny", false),
+            ("auth/approle/role/Prod/*", "deny", true),
+            ("secret/Prod/*", "deny", false),
+        ] {
+            assert_eq!(
+                rule_difference(path, &[capability]).is_some(),
+                expected,
+                "{path}"
+            );
+        }
+    }
+}

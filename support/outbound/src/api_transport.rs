@@ -1,0 +1,186 @@
+//! Sends requests of Vault's HTTP API to the nodes of one cluster. It never retries, and does not
+//! parse bodies: each caller has its own rules for both.
+
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
+
+use serde::Deserialize;
+use tenure_core::outbound::HttpsRequest;
+use zeroize::Zeroizing;
+
+use crate::https::{Delivery, HttpClient, SendError};
+
+/// The timeout of each request. Listing a large directory is slow on some storage backends.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// The maximum size of a response, which is enough to list millions of names.
+const RESPONSE_BYTES_MAX: usize = 512 << 20;
+
+/// A header's name and value.
+type Header = (String, Zeroizing<String>);
+
+/// The fields of `sys/seal-status` that identify a cluster.
+#[derive(Deserialize)]
+pub struct SealStatus {
+    /// Whether the node is sealed or uninitialized.
+    pub sealed: bool,
+    /// The cluster's ID.
+    #[serde(default)]
+    pub cluster_id: String,
+    /// The version of Vault or OpenBao that the node reports.
+    #[serde(default)]
+    pub version: String,
+    /// Present only if the node runs Tenure.
+    pub tenure_version: Option<String>,
+}
+
+/// The nodes of a cluster, and the credentials to send to them.
+pub struct ApiTransport {
+    /// Each node's base URL and client.
+    nodes: Vec<(String, HttpClient)>,
+    /// The index of the node in use.
+    current: AtomicUsize,
+    credentials: Vec<Header>,
+}
+
+/// The node that one attempt of a request uses.
+pub struct Attempt<'a> {
+    transport: &'a ApiTransport,
+    index: usize,
+    base: &'a str,
+    client: &'a HttpClient,
+}
+
+impl ApiTransport {
+    /// Creates a transport without credentials, given each node's base URL and client.
+    pub fn new(nodes: Vec<(String, HttpClient)>) -> Self {
+        Self {
+            nodes,
+            current: AtomicUsize::new(0),
+            credentials: Vec::new(),
+        }
+    }
+
+    /// Sends this token with every request.
+    ///
+    /// # Errors
+    /// The token is not a valid header value.
+    pub fn add_token(&mut self, token: &str) -> Result<(), String> {
+        self.add_credential("token", "X-Vault-Token", token.trim())
+    }
+
+    /// Sends every request to this namespace, unless it is empty.
+    ///
+    /// # Errors
+    /// The namespace is not a valid header value.
+    pub fn add_namespace(&mut self, namespace: &str) -> Result<(), String> {
+        self.add_credential("namespace", "X-Vault-Namespace", namespace)
+    }
+
+    fn add_credential(&mut self, label: &str, name: &str, value: &str) -> Result<(), String> {
+        if value.contains(char::is_control) {
+            return Err(format!("the {label} contains a control character"));
+        }
+
+        if !value.is_empty() {
+            self.credentials.push(header(name, value));
+        }
+        Ok(())
+    }
+
+    /// Selects the first unsealed node, and returns its status. It sends no credentials.
+    ///
+    /// # Errors
+    /// Returns the last node's problem, if none is unsealed.
+    pub async fn find_unsealed_node(&self, timeout: Duration) -> Result<SealStatus, String> {
+        let mut problem = String::new();
+
+        for (index, (base, client)) in self.nodes.iter().enumerate() {
+            match seal_status(base, client, timeout).await {
+                Ok(status) if !status.sealed => {
+                    self.current.store(index, Ordering::Relaxed);
+                    return Ok(status);
+                }
+                Ok(_) => problem = format!("{base} is sealed or uninitialized"),
+                Err(error) => problem = error,
+            }
+        }
+
+        Err(problem)
+    }
+
+    /// Starts an attempt at the node in use. Returns `None` if there are no nodes.
+    pub fn attempt(&self) -> Option<Attempt<'_>> {
+        let index = self.current.load(Ordering::Relaxed);
+        let (base, client) = self.nodes.get(index)?;
+
+        Some(Attempt {
+            transport: self,
+            index,
+            base,
+            client,
+        })
+    }
+}
+
+impl Attempt<'_> {
+    /// Sends a request to `target`, an escaped path and query. Returns the status and the body.
+    ///
+    /// # Errors
+    /// No complete response arrived.
+    pub async fn send(
+        &self,
+        method: &'static str,
+        target: &str,
+        body: &str,
+        delivery: Delivery,
+    ) -> Result<(u16, Zeroizing<Vec<u8>>), SendError> {
+        let mut request = request(method, format!("{}{target}", self.base), body);
+        request
+            .headers
+            .extend_from_slice(&self.transport.credentials);
+
+        self.client
+            .request_up_to(&request, delivery, RESPONSE_BYTES_MAX, REQUEST_TIMEOUT)
+            .await
+    }
+
+    /// Makes later attempts use the next node. Attempts that fail together skip only one node.
+    pub fn fail_over(self) {
+        let next = (self.index + 1) % self.transport.nodes.len();
+        self.transport.current.store(next, Ordering::Relaxed);
+    }
+}
+
+async fn seal_status(
+    base: &str,
+    client: &HttpClient,
+    timeout: Duration,
+) -> Result<SealStatus, String> {
+    let request = request("GET", format!("{base}/v1/sys/seal-status"), "");
+    let (code, body) = client
+        .request(&request, Delivery::Repeatable, timeout)
+        .await
+        .map_err(|error| format!("{base}: {}", error.problem))?;
+
+    serde_json::from_slice(&body)
+        .map_err(|_| format!("{base} returned HTTP {code} and no seal status"))
+}
+
+fn request(method: &'static str, url: String, body: &str) -> HttpsRequest {
+    HttpsRequest {
+        method,
+        url,
+        headers: vec![
+            header("X-Vault-Request", "true"),
+            header("Content-Type", "application/json"),
+        ],
+        body: Zeroizing::new(body.as_bytes().to_vec()),
+        ca_certs: String::new(),
+    }
+}
+
+fn header(name: &str, value: &str) -> Header {
+    (name.to_owned(), Zeroizing::new(value.to_owned()))
+}
