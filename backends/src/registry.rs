@@ -42,15 +42,19 @@ pub static ALL: &[&Backend] = &[
     &auth::ldap::BACKEND,
 ];
 
+/// Returns the versions of a backend. A secrets engine and an auth method may share a name.
+fn backends_named(kind: MountKind, name: &str) -> impl Iterator<Item = &'static Backend> {
+    ALL.iter()
+        .copied()
+        .filter(move |backend| backend.kind == kind && backend.name == name)
+}
+
 impl Backend {
     /// Returns the mount's backend, or `None` if this build does not include it.
     pub fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
-        let mut matching = ALL.iter().copied().filter(|backend| {
-            // A secrets engine and an auth method may share a name.
-            backend.kind == mount.kind() && backend.name == mount.backend
-        });
         let version = mount.version();
-        matching.find(|backend| backend.version.is_none_or(|supported| supported == version))
+        backends_named(mount.kind(), &mount.backend)
+            .find(|backend| backend.version.is_none_or(|supported| supported == version))
     }
 }
 
@@ -88,40 +92,47 @@ pub fn check_mount(
     name: &str,
     options: &BTreeMap<String, String>,
 ) -> Result<(), RequestError> {
-    let matching = ALL
-        .iter()
-        .filter(|backend| backend.kind == kind && backend.name == name);
-    let versions: Vec<_> = matching
+    let versions: Vec<_> = backends_named(kind, name)
         .filter(|backend| !backend.built_in)
         .map(|backend| backend.version)
         .collect();
     if versions.is_empty() {
-        let problem = match kind {
-            MountKind::Secrets => "no such secrets engine",
-            MountKind::Auth => "no such auth method",
-        };
-        let available = ALL
-            .iter()
-            .filter(|backend| backend.kind == kind && !backend.built_in);
-        let mut available: Vec<_> = available.map(|backend| backend.name).collect();
-        available.sort_unstable();
-        available.dedup();
-        let problem = format!("{problem}; available types: {}", available.join(", "));
-        return Err(RequestError::argument("type", problem));
+        return Err(unknown_type_error(kind));
     }
 
     let versions: Vec<_> = versions.iter().flatten().map(u32::to_string).collect();
-    let problem = match options.get(MountRecord::VERSION) {
-        _ if versions.is_empty() && !options.is_empty() => format!("{name} accepts no options"),
-        _ if options.keys().any(|option| option != MountRecord::VERSION) => {
-            format!("{name} accepts only the \"version\" option")
-        }
-        Some(version) if !versions.contains(version) => {
-            format!("version must be {}", versions.join(" or "))
-        }
-        _ => return Ok(()),
+    let invalid = |problem: String| Err(RequestError::argument("options", problem));
+
+    if versions.is_empty() && !options.is_empty() {
+        return invalid(format!("{name} accepts no options"));
+    }
+    if options.keys().any(|option| option != MountRecord::VERSION) {
+        return invalid(format!("{name} accepts only the \"version\" option"));
+    }
+    if let Some(version) = options.get(MountRecord::VERSION)
+        && !versions.contains(version)
+    {
+        return invalid(format!("version must be {}", versions.join(" or ")));
+    }
+
+    Ok(())
+}
+
+fn unknown_type_error(kind: MountKind) -> RequestError {
+    let problem = match kind {
+        MountKind::Secrets => "no such secrets engine",
+        MountKind::Auth => "no such auth method",
     };
-    Err(RequestError::argument("options", problem))
+
+    let available = ALL
+        .iter()
+        .filter(|backend| backend.kind == kind && !backend.built_in);
+    let mut available: Vec<_> = available.map(|backend| backend.name).collect();
+    available.sort_unstable();
+    available.dedup();
+
+    let problem = format!("{problem}; available types: {}", available.join(", "));
+    RequestError::argument("type", problem)
 }
 
 /// Checks that every node of the cluster can serve a mount of this type.
@@ -133,8 +144,7 @@ pub fn check_cluster_version(
     kind: MountKind,
     name: &str,
 ) -> Result<(), RequestError> {
-    let backends = ALL.iter();
-    for backend in backends.filter(|backend| backend.kind == kind && backend.name == name) {
+    for backend in backends_named(kind, name) {
         cluster_version::require(view, backend.min_cluster_version, backend.name)?;
     }
     Ok(())

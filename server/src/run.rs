@@ -53,7 +53,7 @@ pub fn serve(paths: &[PathBuf], applier: Arc<dyn FileApplier>) -> Result<(), Run
     let config = Config::load(paths, &Environment::from_process())?;
     let temporary_data = config.storage.temporary.clone();
     with_runtimes(temporary_data, async |raft| {
-        run(config, paths.to_vec(), None, Some(applier), raft).await
+        run_as_process(config, paths.to_vec(), None, Some(applier), raft).await
     })
 }
 
@@ -69,7 +69,7 @@ pub fn dev(dev: Dev) -> Result<(), RunError> {
     let config = config.dev_with(&dev.config)?;
     let temporary_data = config.storage.temporary.clone();
     with_runtimes(temporary_data, async |raft| {
-        run(config, Vec::new(), Some(dev), None, raft).await
+        run_as_process(config, Vec::new(), Some(dev), None, raft).await
     })
 }
 
@@ -94,7 +94,8 @@ pub fn serve_until(
     })
 }
 
-async fn run(
+/// Sets up logging and hardening, and runs the server until a stop signal.
+async fn run_as_process(
     mut config: Config,
     paths: Vec<PathBuf>,
     dev: Option<Dev>,
@@ -138,7 +139,7 @@ async fn run_server(
     let server = Components::start(&config, applier.clone(), metrics, raft_runtime).await?;
 
     // From here on, a signal triggers a graceful shutdown.
-    let control = control.listen()?;
+    let control = control.install_handlers()?;
 
     let mut tasks = Tasks::default();
     let mut listeners = listen(&config, &server, &mut tasks).await?;
@@ -149,7 +150,7 @@ async fn run_server(
         "server started"
     );
 
-    // This comes first, so that a dev server does not report healthy before `secret/` is mounted.
+    // A dev server must not report healthy before `secret/` is mounted.
     if let Some(dev) = dev {
         dev::set_up(
             &server.instance.sealer,

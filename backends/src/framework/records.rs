@@ -49,17 +49,19 @@ pub struct RecordName<'a> {
 
 impl<'a, S: AsRef<str> + ?Sized> From<&'a S> for RecordName<'a> {
     fn from(name: &'a S) -> Self {
-        let group = None;
-        let name = name.as_ref();
-        Self { group, name }
+        Self {
+            group: None,
+            name: name.as_ref(),
+        }
     }
 }
 
 impl<'a, G: AsRef<str> + ?Sized, S: AsRef<str> + ?Sized> From<(&'a G, &'a S)> for RecordName<'a> {
     fn from((group, name): (&'a G, &'a S)) -> Self {
-        let group = Some(group.as_ref());
-        let name = name.as_ref();
-        Self { group, name }
+        Self {
+            group: Some(group.as_ref()),
+            name: name.as_ref(),
+        }
     }
 }
 
@@ -180,28 +182,30 @@ impl Request<'_> {
 
     /// Deletes all records of a group with one range deletion.
     pub fn delete_group<R: Record>(&mut self, group: &str) {
-        let (prefix, _) = self.key_prefix::<R>(Some(group));
+        let prefix = self.key_prefix::<R>(Some(group));
         self.txn.delete_range(range_of::<BackendRows>(&prefix));
     }
 
-    /// Returns the key prefix of these records, and a function that builds a record's key from its
-    /// name hash.
-    fn key_prefix<R: Record>(
-        &self,
-        group: Option<&str>,
-    ) -> (Vec<u8>, impl Fn(NameHash) -> BackendKey + use<R>) {
-        let mount = self.mount.id;
-        let kind = R::KIND;
+    /// Returns the key prefix of the records in a group, or else of all records of the type.
+    fn key_prefix<R: Record>(&self, group: Option<&str>) -> Vec<u8> {
+        let mut prefix = [self.mount.id.as_bytes().as_slice(), &[R::KIND]].concat();
+        if let Some(group) = group {
+            prefix.extend(self.key::<R>(group.into()).name.as_bytes());
+        }
+        prefix
+    }
+
+    /// Returns the key of the record whose name has this hash. In a group, the key's `name` is the
+    /// group's hash, and its `member` the record's.
+    fn key_for_hash<R: Record>(&self, group: Option<&str>, hash: NameHash) -> BackendKey {
         let group = group.map(|group| self.key::<R>(group.into()).name);
-        let mut prefix = [mount.as_bytes().as_slice(), &[kind]].concat();
-        prefix.extend(group.iter().flat_map(|group| group.as_bytes()));
-        let key = move |hash| BackendKey {
-            mount,
-            kind,
+
+        BackendKey {
+            mount: self.mount.id,
+            kind: R::KIND,
             name: group.unwrap_or(hash),
             member: group.map(|_| hash),
-        };
-        (prefix, key)
+        }
     }
 
     /// Returns all records of a type that has no groups, with their names, sorted by name. Use it
@@ -210,7 +214,7 @@ impl Request<'_> {
     /// # Errors
     /// Fails if the state cannot be read.
     pub fn all_records<R: Record>(&self) -> Result<Vec<(String, R)>, RequestError> {
-        let (prefix, _) = self.key_prefix::<R>(None);
+        let prefix = self.key_prefix::<R>(None);
         let (mut start, end) = range_of::<BackendRows>(&prefix);
         let mut records = Vec::new();
         loop {
@@ -243,7 +247,7 @@ impl Request<'_> {
         cursor: &[u8],
         limit: usize,
     ) -> Result<Vec<PeekedRecord<R>>, RequestError> {
-        let (start, end) = range_of::<BackendRows>(&self.key_prefix::<R>(group).0);
+        let (start, end) = range_of::<BackendRows>(&self.key_prefix::<R>(group));
         let range = (start.max(cursor.to_vec().into()), end);
         let rows = self.context.view.peek::<BackendRows>(range, limit)?;
         let records = rows.into_iter().map(|row| {
@@ -264,7 +268,7 @@ impl Request<'_> {
         group: Option<&str>,
         count: usize,
     ) -> Result<bool, RequestError> {
-        let range = range_of::<BackendRows>(&self.key_prefix::<R>(group).0);
+        let range = range_of::<BackendRows>(&self.key_prefix::<R>(group));
         let keys = self.context.view.peek_keys::<BackendRows>(range, count)?;
         Ok(keys.len() >= count)
     }
@@ -301,11 +305,12 @@ impl Request<'_> {
         include: impl Fn(&BackendRecord) -> Result<bool, RequestError>,
     ) -> Result<Reply, RequestError> {
         let view = self.context.view;
-        let (prefix, key) = self.key_prefix::<R>(group);
+        let prefix = self.key_prefix::<R>(group);
         let (mut start, end) = range_of::<BackendRows>(&prefix);
-        let key_after = |hash| successor(&key_of::<BackendRows>(&key(hash)));
+        let key_after =
+            |hash| successor(&key_of::<BackendRows>(&self.key_for_hash::<R>(group, hash)));
         let after = self.page.start(NameHash::from_slice)?;
-        let is_first = after.is_none();
+        let is_first_page = after.is_none();
         if let Some(name) = after {
             start = key_after(name);
         }
@@ -316,7 +321,7 @@ impl Request<'_> {
             .last()
             .map(|row| row.key.member.unwrap_or(row.key.name));
         let Some(last) = last else {
-            if is_first {
+            if is_first_page {
                 return Err(NOT_FOUND);
             }
             return Ok(Reply::default());

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 const DIGITS_MAX: usize = 1_300;
 /// The number of digits processed at a time.
 const CHUNK_DIGITS: usize = 9;
-const CHUNK: u64 = 1_000_000_000;
+const CHUNK_BASE: u64 = 1_000_000_000;
 
 /// Parses a decimal number into `length` big-endian bytes. Returns `None` if it is invalid or too
 /// large.
@@ -21,15 +21,16 @@ pub(crate) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(vec![0_u8; length]);
     let mut rest = digits;
     while !rest.is_empty() {
-        let first = match rest.len() % CHUNK_DIGITS {
+        let chunk_len = match rest.len() % CHUNK_DIGITS {
             0 => CHUNK_DIGITS,
-            odd => odd,
+            partial => partial,
         };
-        let (chunk, tail) = rest.split_at_checked(first)?;
+        let (chunk, tail) = rest.split_at_checked(chunk_len)?;
 
+        // bytes = bytes * CHUNK_BASE + chunk
         let mut carry: u64 = chunk.parse().ok()?;
         for byte in bytes.iter_mut() {
-            let sum = u64::from(*byte) * CHUNK + carry;
+            let sum = u64::from(*byte) * CHUNK_BASE + carry;
             *byte = sum.to_le_bytes()[0];
             carry = sum >> 8;
         }
@@ -47,12 +48,14 @@ pub(crate) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
 pub(crate) fn format(bytes: &[u8]) -> Zeroizing<String> {
     let mut rest = Zeroizing::new(bytes.to_vec());
     let mut chunks = Zeroizing::new(Vec::new());
+
+    // Divide repeatedly. Each remainder is a chunk of digits, the least significant first.
     while rest.iter().any(|byte| *byte > 0) {
         let mut remainder = 0;
         for byte in rest.iter_mut() {
             let value = remainder * 256 + u64::from(*byte);
-            *byte = (value / CHUNK).to_le_bytes()[0];
-            remainder = value % CHUNK;
+            *byte = (value / CHUNK_BASE).to_le_bytes()[0];
+            remainder = value % CHUNK_BASE;
         }
         chunks.push(remainder);
     }

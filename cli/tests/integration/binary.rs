@@ -481,7 +481,9 @@ async fn operator_init_rejects_a_field_that_would_lose_the_keys() {
         assert!(!setup.fake().state().initialized);
     }
 
-    let output = setup.run(&["operator", "init", "-field=unseal_keys_hex"]).await;
+    let output = setup
+        .run(&["operator", "init", "-field=unseal_keys_hex"])
+        .await;
     assert_eq!(exit_code(&output), 0);
 }
 

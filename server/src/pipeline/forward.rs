@@ -120,8 +120,12 @@ async fn send_unary(
         outcome = tokio::time::timeout(remaining, client.forward(request)) => outcome,
         () = leader_gone(node, leadership) => return Err(Failure::Lost),
     };
-    let response = outcome.map_err(|_| Failure::Expired)?;
-    Ok(response.map_err(Failure::Status)?.into_inner())
+
+    match outcome {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(Failure::Status(status)),
+        Err(_) => Err(Failure::Expired),
+    }
 }
 
 fn client(channel: PeerChannel) -> ForwardServiceClient<PeerChannel> {
@@ -144,11 +148,13 @@ async fn leader_gone(node: &Node, leadership: Leadership) {
     let grace = Duration::from_millis(FORWARD_GRACE_MS);
     let is_gone =
         || node.leadership().borrow().term != leadership.term || node.quorum() != Quorum::Held;
+
+    let poll_interval = grace / 4;
     let mut gone_for = Duration::ZERO;
     while gone_for < grace {
-        tokio::time::sleep(grace / 4).await;
+        tokio::time::sleep(poll_interval).await;
         gone_for = if is_gone() {
-            gone_for + grace / 4
+            gone_for + poll_interval
         } else {
             Duration::ZERO
         };
@@ -175,6 +181,7 @@ pub fn prepare_forward(
         .peer_channel(leader)
         .map_err(|_| Status::from(Error::no_active_node()))?;
 
+    let window = &context.options.list.window;
     let call = ForwardRequest {
         // A request for wrapping carries a higher format version. That makes a node without
         // wrapping support reject the call, instead of returning an unwrapped response.
@@ -189,19 +196,8 @@ pub fn prepare_forward(
         all_pages: context.options.list.all_pages,
         open_rekey: context.unauthenticated_access.rekey,
         open_generate_root: context.unauthenticated_access.generate_root,
-        list_after: context
-            .options
-            .list
-            .window
-            .after
-            .clone()
-            .unwrap_or_default(),
-        list_limit: context
-            .options
-            .list
-            .window
-            .limit
-            .map_or(0, |limit| limit as u64),
+        list_after: window.after.clone().unwrap_or_default(),
+        list_limit: window.limit.map_or(0, |limit| limit as u64),
         raw_parameters: context
             .raw_parameters
             .as_ref()

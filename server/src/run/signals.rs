@@ -31,7 +31,7 @@ pub(super) enum Listening {
 }
 
 impl Control {
-    pub(super) fn listen(self) -> Result<Listening, RunError> {
+    pub(super) fn install_handlers(self) -> Result<Listening, RunError> {
         match self {
             Self::Signals { paths, logs } => {
                 let signals = Signals::listen().map_err(|source| RunError::Io {

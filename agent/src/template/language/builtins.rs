@@ -6,6 +6,7 @@ use std::ops::Range;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::call::{ANY, Args, Function, FunctionResult, function, integer, list, text};
+use super::pass::RenderPass;
 use super::value::Value;
 use super::{bytes, printf};
 
@@ -17,7 +18,7 @@ pub(super) const URL_RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~');
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    // The evaluator stops at the argument that decides `and` or `or`, so these get the other case.
+    // The evaluator short-circuits `and` and `or`. `last` runs only if no argument decided them.
     function(
         "and",
         (1, ANY),
@@ -43,14 +44,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "eq",
         (2, ANY),
         "Returns whether the first argument equals any other.",
-        |_, args| {
-            for other in args.from(1) {
-                if is_equal(args.value(0), other)? {
-                    return Ok(Value::Bool(true));
-                }
-            }
-            Ok(Value::Bool(false))
-        },
+        equals_any,
     ),
     function("ne", (2, 2), "`a != b`.", |_, args| {
         Ok(Value::Bool(!is_equal(args.value(0), args.value(1))?))
@@ -71,12 +65,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "len",
         (1, 1),
         "Returns the number of elements or bytes.",
-        |_, args| match args.value(0) {
-            Value::List(list) => integer(list.len()),
-            Value::Map(map) => integer(map.entries().len()),
-            Value::String(_) | Value::Number(_) => integer(args.bytes(0)?.len()),
-            other => Err(format!("type {} has no length", other.type_name())),
-        },
+        length,
     )
     .shallow(),
     function(
@@ -92,23 +81,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "slice",
         (1, 4),
         "`slice . 1 3`: returns a part of a list or string.",
-        |_, args| match args.value(0) {
-            Value::List(items) => list(
-                items
-                    .get(slice_range(args, items.len())?)
-                    .unwrap_or_default()
-                    .iter()
-                    .cloned(),
-            ),
-            _ => {
-                let value = args.bytes(0)?;
-                text(bytes::to_text(
-                    value
-                        .get(slice_range(args, value.len())?)
-                        .unwrap_or_default(),
-                ))
-            }
-        },
+        slice,
     ),
     function(
         "print",
@@ -120,16 +93,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "println",
         (0, ANY),
         "Joins values with spaces and appends a newline.",
-        |_, args| {
-            text(
-                args.0
-                    .iter()
-                    .map(Value::to_string)
-                    .collect::<Vec<_>>()
-                    .join(" ")
-                    + "\n",
-            )
-        },
+        print_line,
     ),
     function(
         "printf",
@@ -150,28 +114,64 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "urlquery",
         (0, ANY),
         "Escapes a string for a URL's query.",
-        |_, args| {
-            let value = bytes::from_text(&printable(args));
-            text(
-                percent_encode(&value, URL_RESERVED)
-                    .to_string()
-                    .replace("%20", "+"),
-            )
-        },
+        escape_query,
     ),
 ];
 
-fn last(_: &super::pass::RenderPass<'_>, args: Args<'_>) -> FunctionResult {
+fn last(_: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
     Ok(args.0.last().cloned().unwrap_or(Value::Nil))
 }
 
-fn is_equal(one: &Value, other: &Value) -> Result<bool, String> {
-    match (one, other) {
+fn equals_any(_: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
+    for other in args.from(1) {
+        if is_equal(args.value(0), other)? {
+            return Ok(Value::Bool(true));
+        }
+    }
+    Ok(Value::Bool(false))
+}
+
+fn length(_: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
+    match args.value(0) {
+        Value::List(list) => integer(list.len()),
+        Value::Map(map) => integer(map.entries().len()),
+        Value::String(_) | Value::Number(_) => integer(args.bytes(0)?.len()),
+        other => Err(format!("type {} has no length", other.type_name())),
+    }
+}
+
+fn slice(_: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
+    if let Value::List(items) = args.value(0) {
+        let range = slice_range(args, items.len())?;
+        return list(items.get(range).unwrap_or_default().iter().cloned());
+    }
+
+    let value = args.bytes(0)?;
+    let range = slice_range(args, value.len())?;
+    text(bytes::to_text(value.get(range).unwrap_or_default()))
+}
+
+fn print_line(_: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
+    let words: Vec<_> = args.0.iter().map(Value::to_string).collect();
+    text(words.join(" ") + "\n")
+}
+
+fn escape_query(_: &RenderPass<'_>, args: Args<'_>) -> FunctionResult {
+    let value = bytes::from_text(&printable(args));
+    text(
+        percent_encode(&value, URL_RESERVED)
+            .to_string()
+            .replace("%20", "+"),
+    )
+}
+
+fn is_equal(left: &Value, right: &Value) -> Result<bool, String> {
+    match (left, right) {
         (Value::Nil, _)
         | (_, Value::Nil)
         | (Value::Bool(_), Value::Bool(_))
-        | (Value::Time(_), Value::Time(_)) => Ok(one == other),
-        _ => Ok(compare(one, other)? == Some(Ordering::Equal)),
+        | (Value::Time(_), Value::Time(_)) => Ok(left == right),
+        _ => Ok(compare(left, right)? == Some(Ordering::Equal)),
     }
 }
 
@@ -181,23 +181,23 @@ fn is_ordered(args: Args<'_>, accepts: fn(Ordering) -> bool) -> FunctionResult {
 }
 
 /// Compares two numbers or two strings. A number in a secret compares with either.
-fn compare(one: &Value, other: &Value) -> Result<Option<Ordering>, String> {
+fn compare(left: &Value, right: &Value) -> Result<Option<Ordering>, String> {
     let as_integer = |value: &Value| match value.to_numeric()? {
         Value::Int(number) => Some(i128::from(number)),
         Value::Uint(number) => Some(i128::from(number)),
         _ => None,
     };
-    if let Some((one, other)) = as_integer(one).zip(as_integer(other)) {
-        Ok(Some(one.cmp(&other)))
-    } else if let Some((one, other)) = one.to_float().zip(other.to_float()) {
-        Ok(one.partial_cmp(&other))
-    } else if let Some((one, other)) = one.as_str().zip(other.as_str()) {
-        Ok(Some(one.cmp(other)))
+    if let Some((left, right)) = as_integer(left).zip(as_integer(right)) {
+        Ok(Some(left.cmp(&right)))
+    } else if let Some((left, right)) = left.to_float().zip(right.to_float()) {
+        Ok(left.partial_cmp(&right))
+    } else if let Some((left, right)) = left.as_str().zip(right.as_str()) {
+        Ok(Some(left.cmp(right)))
     } else {
         Err(format!(
             "cannot compare {} with {}",
-            one.type_name(),
-            other.type_name()
+            left.type_name(),
+            right.type_name()
         ))
     }
 }

@@ -52,13 +52,15 @@ struct Renewal {
 /// Returns the name of the role that the request selects.
 pub(super) fn role_name(request: &Request<'_>, config: &Config) -> Result<String, RequestError> {
     let name = request.text(&ROLE)?.filter(|name| !name.is_empty());
-    match name.unwrap_or_else(|| config.default_role.clone()) {
-        name if name.is_empty() => Err(RequestError::argument(
+    let name = name.unwrap_or_else(|| config.default_role.clone());
+    if name.is_empty() {
+        return Err(RequestError::argument(
             ROLE.name,
             "missing role, and the auth method has no default_role",
-        )),
-        name => Ok(name.to_lowercase()),
+        ));
     }
+
+    Ok(name.to_lowercase())
 }
 
 /// Returns the role of a login.
@@ -161,9 +163,12 @@ pub(super) fn authorize(
 pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestError> {
     let not_renewable = || TokenError::from(TokenPrecondition::NoLogin);
     let stored = Renewal::decode(renewal).map_err(|_| not_renewable())?;
-    let role = request.get::<Role>(&stored.role)?;
+    let role = request
+        .get::<Role>(&stored.role)?
+        .ok_or_else(not_renewable)?;
+
     Ok(Login {
-        token_params: role.ok_or_else(not_renewable)?.token.to_params()?,
+        token_params: role.token.to_params()?,
         alias: stored.user,
         renewal: renewal.to_vec(),
     })

@@ -89,7 +89,10 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
         .map_err(|error| Failure::call("initializing", &error))?
         .recovery_seal;
 
-    if let Some(field) = &args.common.output.field && !auto_unseal && !field.starts_with("unseal_keys") {
+    if let Some(field) = &args.common.output.field
+        && !auto_unseal
+        && !field.starts_with("unseal_keys")
+    {
         return Err(Failure::local(format!(
             "Error: -field={field} would discard the unseal keys; use -format=json instead"
         )));

@@ -49,3 +49,21 @@ fn a_template_and_a_path_that_depend_on_an_alias_id_are_reported() {
         "{report}"
     );
 }
+
+#[test]
+fn an_ldap_users_group_keeps_the_commas_of_its_dn() {
+    let source = DevServer::start();
+    let target = DevServer::start();
+    source.run(
+        r#"tenure auth enable ldap
+        echo '{"groups": ["cn=a,dc=b"]}' | tenure write auth/ldap/users/ann -"#,
+    );
+
+    target.run(&format!(
+        "VAULT_TOKEN={ROOT_TOKEN} VAULT_ADDR={} tenure migrate",
+        source.address
+    ));
+
+    let groups = target.run("tenure read -format=json -field=group_list auth/ldap/users/ann");
+    assert_eq!(groups, r#"["cn=a,dc=b"]"#);
+}

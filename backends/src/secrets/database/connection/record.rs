@@ -1,4 +1,4 @@
-//! The settings of a connection.
+//! The settings of a connection. [`crate::declare`] explains the syntax of `record!`.
 
 use serde_json::{Value, json};
 use tenure_core::{
@@ -109,8 +109,8 @@ record! {
         #[prost(sint64, tag = 18)]
         pub requested_connections_max: i64;
     }
-    check = Self::complete;
-    respond = Self::arrange_response;
+    check = Self::apply_tls_and_validate;
+    respond = Self::format_vault_response;
 }
 
 impl Record for Connection {
@@ -136,7 +136,7 @@ impl Connection {
     }
 
     /// Applies the TLS fields that depend on the plugin or on each other, and requires a URL.
-    fn complete(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
+    fn apply_tls_and_validate(&mut self, request: &Request<'_>) -> Result<(), RequestError> {
         let fields = Self::FIELD;
         let plugin = self.plugin();
         if !plugin.supports(fields.tls_server_name.name) {
@@ -172,7 +172,7 @@ impl Connection {
 
     /// Redacts the URL, and gives the response Vault's layout: most settings are nested in
     /// `connection_details`.
-    fn arrange_response(&self, data: &mut Value) {
+    fn format_vault_response(&self, data: &mut Value) {
         let fields = Self::FIELD;
         let plugin = self.plugin();
         let mut details = data.take();

@@ -29,7 +29,7 @@ struct EndpointDescription {
     requires_sudo: bool,
     /// Whether a backend's write needs `create` for a new object. Routes do not declare this.
     supports_create: bool,
-    /// The stored object, if this is a backend's write whose result a read of the path returns.
+    /// The stored object, if this is a write whose result a read of the path returns.
     resource: Option<Resource>,
 }
 
