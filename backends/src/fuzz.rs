@@ -47,9 +47,11 @@ pub fn reencode_der(der: &[u8]) -> Option<Vec<u8>> {
         if element.tag & CONSTRUCTED == 0 {
             return Some(asn1::element(element.tag, &[element.content]));
         }
-        let children = element.children(element.tag)?.into_iter();
-        let children = children.map(|child| reencode(child, levels.checked_sub(1)?));
-        let children: Vec<_> = children.collect::<Option<_>>()?;
+        let children: Vec<_> = element
+            .children(element.tag)?
+            .into_iter()
+            .map(|child| reencode(child, levels.checked_sub(1)?))
+            .collect::<Option<_>>()?;
         Some(asn1::element(element.tag, &children))
     }
     reencode(Element::parse(der)?, 32)

@@ -60,8 +60,8 @@ fn reload(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         let auth_path = path
             .strip_prefix("sys/")
             .filter(|path| path.starts_with("auth/"));
-        let path = Path::parse(auth_path.unwrap_or(path));
-        let path = path.map_err(|error| RequestError::argument(MOUNTS.name, error))?;
+        let path = Path::parse(auth_path.unwrap_or(path))
+            .map_err(|error| RequestError::argument(MOUNTS.name, error))?;
         if mount_for_path(request.context, &path)?.is_none() {
             let problem = format!("nothing is mounted at the path of item {}", index + 1);
             return Err(RequestError::argument(MOUNTS.name, problem));

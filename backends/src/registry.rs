@@ -69,10 +69,10 @@ impl WatchSupport {
     /// Returns how the mount's secrets are watched, or `None` if they cannot be.
     pub(crate) fn for_mount(mount: &MountRecord) -> Option<&'static Self> {
         let backend = Backend::for_mount(mount)?;
-        let found = WATCHABLE
+        WATCHABLE
             .iter()
-            .find(|(one, _)| std::ptr::eq(*one, backend));
-        found.map(|(_, support)| *support)
+            .find(|(one, _)| std::ptr::eq(*one, backend))
+            .map(|(_, support)| *support)
     }
 }
 
@@ -124,10 +124,11 @@ fn unknown_type_error(kind: MountKind) -> RequestError {
         MountKind::Auth => "no such auth method",
     };
 
-    let available = ALL
+    let mut available: Vec<_> = ALL
         .iter()
-        .filter(|backend| backend.kind == kind && !backend.built_in);
-    let mut available: Vec<_> = available.map(|backend| backend.name).collect();
+        .filter(|backend| backend.kind == kind && !backend.built_in)
+        .map(|backend| backend.name)
+        .collect();
     available.sort_unstable();
     available.dedup();
 

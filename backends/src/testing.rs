@@ -386,8 +386,10 @@ impl TestCluster {
             if status != 200 {
                 return Err(connection_refused());
             }
-            let checked = options.kind.check_body(&body, &request.url);
-            checked.map_err(HttpError::unusable)?;
+            options
+                .kind
+                .check_body(&body, &request.url)
+                .map_err(HttpError::unusable)?;
         }
         Ok(HttpResponse::new(status, body))
     }
@@ -427,8 +429,8 @@ impl TestCluster {
     pub fn log_in(&mut self, path: &str, data: Value) -> Result<CreatedToken, RequestError> {
         let data = data.to_string();
         self.execute(|context, random, calls| {
-            let target = Target::find_unauthenticated(context, path, Verb::Write, data.as_bytes());
-            let target = target.ok_or(TokenError::InvalidToken)?;
+            let target = Target::find_unauthenticated(context, path, Verb::Write, data.as_bytes())
+                .ok_or(TokenError::InvalidToken)?;
             let mut run = target.run_unauthenticated(context, random, calls)?;
             let Login {
                 alias,
@@ -437,8 +439,8 @@ impl TestCluster {
             } = run.reply.login.take().unwrap();
 
             let mount = target.mount().unwrap();
-            let created = token::login(context, mount, path, &alias, terms, renewal, random);
-            let created = created.map_err(|error| target.login_error(error))?;
+            let created = token::login(context, mount, path, &alias, terms, renewal, random)
+                .map_err(|error| target.login_error(error))?;
             run.txn.append(created.txn);
             Ok(Plan {
                 txn: run.txn,

@@ -88,8 +88,9 @@ impl Upstream {
         for (method, name, body) in [id, secret_id] {
             let path = format!("{role}/{name}");
             let response = upstream.root_request(method, &path, &body).await?;
-            let value = response["data"][name.replace('-', "_")].as_str();
-            let value = value.ok_or_else(|| format!("the response contains no {name}"))?;
+            let value = response["data"][name.replace('-', "_")]
+                .as_str()
+                .ok_or_else(|| format!("the response contains no {name}"))?;
             let written = std::fs::write(dir.join(name), value);
             written.map_err(|error| error.to_string())?;
         }

@@ -62,8 +62,9 @@ impl Etcd {
         let members = members.map(|name| (name, url(free_address()), url(free_address())));
         let peers = members
             .iter()
-            .map(|(name, _, peer)| format!("{name}={peer}"));
-        let peers = peers.collect::<Vec<_>>().join(",");
+            .map(|(name, _, peer)| format!("{name}={peer}"))
+            .collect::<Vec<_>>()
+            .join(",");
 
         let mut nodes = Vec::new();
         for (name, api, peer) in members {
@@ -143,10 +144,11 @@ impl Etcd {
                         _ => Err("the key is missing".to_owned()),
                     }
                 }
-                Operation::GrantLease => {
-                    let granted = leases.lease_grant(GRANT).await;
-                    granted.map(drop).map_err(describe_status)
-                }
+                Operation::GrantLease => leases
+                    .lease_grant(GRANT)
+                    .await
+                    .map(drop)
+                    .map_err(describe_status),
                 _ => put(&mut kv, &keys).await,
             })
         };
@@ -179,21 +181,31 @@ impl Etcd {
             let (sender, requests) = mpsc::channel(KEEP_ALIVE_LEASES);
             // etcd sends the response headers only with its first message.
             let first = ids.first().map(|id| KeepAliveRequest { id: *id });
-            let sent = sender.send(first.unwrap_or_default()).await;
-            sent.map_err(|error| error.to_string())?;
-            let opened = client.lease_keep_alive(ReceiverStream::new(requests)).await;
-            let mut responses = opened.map_err(describe_status)?.into_inner();
+            sender
+                .send(first.unwrap_or_default())
+                .await
+                .map_err(|error| error.to_string())?;
+            let mut responses = client
+                .lease_keep_alive(ReceiverStream::new(requests))
+                .await
+                .map_err(describe_status)?
+                .into_inner();
             responses.message().await.map_err(describe_status)?;
 
             workers.push(Repeat(async move || {
                 for id in &ids {
-                    let sent = sender.send(KeepAliveRequest { id: *id }).await;
-                    sent.map_err(|error| error.to_string())?;
+                    sender
+                        .send(KeepAliveRequest { id: *id })
+                        .await
+                        .map_err(|error| error.to_string())?;
                 }
 
                 for _ in &ids {
-                    let renewed = responses.message().await.map_err(describe_status)?;
-                    let renewed = renewed.filter(|lease| lease.ttl_seconds > 0);
+                    let renewed = responses
+                        .message()
+                        .await
+                        .map_err(describe_status)?
+                        .filter(|lease| lease.ttl_seconds > 0);
                     renewed.ok_or("a lease was not renewed")?;
                 }
                 Ok(())

@@ -34,8 +34,9 @@ pub struct HttpEndpoint {
 pub fn tls_config(ca_pem: &str) -> Outcome<Arc<ClientConfig>> {
     let certificate = CertificateDer::from_pem_slice(ca_pem.as_bytes());
     let mut roots = RootCertStore::empty();
-    let added = roots.add(certificate.map_err(|error| error.to_string())?);
-    added.map_err(|error| error.to_string())?;
+    roots
+        .add(certificate.map_err(|error| error.to_string())?)
+        .map_err(|error| error.to_string())?;
 
     // Servers prefer different key exchanges, whose costs differ.
     let mut provider = aws_lc_rs::default_provider();
@@ -123,13 +124,19 @@ impl HttpClient {
         let request = request
             .body(Full::new(body))
             .map_err(|error| error.to_string())?;
-        let ready = self.send.ready().await;
-        ready.map_err(|error| error.to_string())?;
-        let response = self.send.send_request(request).await;
-        let response = response.map_err(|error| error.to_string())?;
+        self.send.ready().await.map_err(|error| error.to_string())?;
+        let response = self
+            .send
+            .send_request(request)
+            .await
+            .map_err(|error| error.to_string())?;
         let status = response.status().as_u16();
-        let body = response.into_body().collect().await;
-        let body = body.map_err(|error| error.to_string())?.to_bytes();
+        let body = response
+            .into_body()
+            .collect()
+            .await
+            .map_err(|error| error.to_string())?
+            .to_bytes();
         Ok((status, body))
     }
 

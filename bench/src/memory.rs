@@ -14,8 +14,8 @@ pub const PEAK: &str = "VmHWM:";
 /// # Errors
 /// Fails if the process does not exist.
 pub fn mib(pid: u32, kind: &str) -> Outcome<u64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
-    let status = status.map_err(|error| error.to_string())?;
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))
+        .map_err(|error| error.to_string())?;
     let line = status.lines().find_map(|line| line.strip_prefix(kind));
     let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
     kib.map(|kib| kib / 1_024)

@@ -27,8 +27,10 @@ pub async fn scrape(address: SocketAddr) -> Outcome<MetricValues> {
 /// # Errors
 /// Fails if the metric is missing.
 pub fn value(values: &MetricValues, name: &str) -> Outcome<f64> {
-    let found = values.get(name).copied();
-    found.ok_or_else(|| format!("the metric {name} is missing"))
+    values
+        .get(name)
+        .copied()
+        .ok_or_else(|| format!("the metric {name} is missing"))
 }
 
 /// Returns the number of requests that all nodes forwarded to the active node between two scrapes.
@@ -48,8 +50,9 @@ pub fn served_locally(before: &[MetricValues], after: &[MetricValues], method: &
         let value = |name| values.get(name).copied().unwrap_or_default();
         value(&received_total) - value(&forwarded_total)
     };
-    let nodes = before.iter().zip(after);
-    nodes
+    before
+        .iter()
+        .zip(after)
         .map(|(before, after)| (served(after) - served(before)) as u64)
         .collect()
 }

@@ -61,12 +61,11 @@ impl System for OpenBao {
 
     async fn active(&mut self) -> Outcome<usize> {
         let active = self.cluster.active().await?.api.address;
-        let found = self
-            .cluster
+        self.cluster
             .nodes
             .iter()
-            .position(|node| node.api.address == active);
-        found.ok_or_else(|| "no OpenBao node is active".to_owned())
+            .position(|node| node.api.address == active)
+            .ok_or_else(|| "no OpenBao node is active".to_owned())
     }
 
     async fn connect(&self, node: usize, clients: usize) -> Outcome<Vec<Client>> {
@@ -180,15 +179,15 @@ impl SystemClient for Client {
 
     async fn lookup_self(&mut self, token: &String) -> Outcome<()> {
         let path = "/v1/auth/token/lookup-self";
-        let response = self.call(Method::GET, path, token, Bytes::new()).await;
-        response.map(drop)
+        self.call(Method::GET, path, token, Bytes::new())
+            .await
+            .map(drop)
     }
 
     async fn revoke(&mut self, token: &String) -> Outcome<()> {
         let root = self.root.clone();
         let path = "/v1/auth/token/revoke";
         let body = json!({ "token": token }).to_string().into();
-        let response = self.call(Method::POST, path, &root, body).await;
-        response.map(drop)
+        self.call(Method::POST, path, &root, body).await.map(drop)
     }
 }

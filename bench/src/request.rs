@@ -127,8 +127,9 @@ impl Connection {
 /// # Errors
 /// Fails if there is no such string.
 pub fn string_at(response: &Value, pointer: &str) -> Outcome<String> {
-    let found = response.pointer(pointer).and_then(Value::as_str);
-    found
+    response
+        .pointer(pointer)
+        .and_then(Value::as_str)
         .map(str::to_owned)
         .ok_or_else(|| format!("the response has no string at {pointer}"))
 }

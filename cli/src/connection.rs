@@ -101,8 +101,8 @@ impl TlsSettings {
 
         let mut nodes = Vec::new();
         for address in addresses.split(',') {
-            let url = HttpUrl::parse(address.trim());
-            let url = url.map_err(|problem| invalid(&format!("address: {problem}")))?;
+            let url = HttpUrl::parse(address.trim())
+                .map_err(|problem| invalid(&format!("address: {problem}")))?;
             let client = HttpClient::with_pem(&url, ca, identity, self.server_name.clone());
             nodes.push((url.base(), client.map_err(|problem| invalid(&problem))?));
         }

@@ -164,8 +164,9 @@ fn dotenv_values(content: &str) -> Result<Fields, Failure> {
         Console::new().error(&warning);
     }
 
-    let values = import.values.into_iter();
-    values
+    import
+        .values
+        .into_iter()
         .map(|(key, value)| Ok((key, json_string(&value)?)))
         .collect()
 }

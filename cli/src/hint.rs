@@ -32,8 +32,10 @@ pub(crate) fn for_error(error: &Error) -> Option<&'static str> {
         (ErrorKind::Connect | ErrorKind::Transport, _) => {
             let applies = |fragment: &&str| error.message().contains(fragment);
             let mut hints = CONNECTION_HINTS.iter();
-            let found = hints.find(|(fragments, _)| fragments.iter().any(applies));
-            found.map(|(_, hint)| *hint).or_else(|| missing_tls(error))
+            hints
+                .find(|(fragments, _)| fragments.iter().any(applies))
+                .map(|(_, hint)| *hint)
+                .or_else(|| missing_tls(error))
         }
         _ if error.reason() == Some("NO_ACTIVE_NODE") => Some(
             "The cluster has no active node. Unless an election is in progress, it has lost \

@@ -77,10 +77,9 @@ fn section(name: &str, command: &Command, shared: &[&Arg]) -> String {
     });
     text += &argument_table(&command_specific);
     if !common.is_empty() {
-        let others = common
+        let mut names: Vec<_> = common
             .iter()
-            .filter(|arg| arg.get_help_heading() != Some("Connection"));
-        let mut names: Vec<_> = others
+            .filter(|arg| arg.get_help_heading() != Some("Connection"))
             .map(|arg| format!("`-{}`", arg.get_long().unwrap()))
             .collect();
         if names.len() < common.len() {
@@ -100,8 +99,9 @@ fn section(name: &str, command: &Command, shared: &[&Arg]) -> String {
 }
 
 fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
-    let arguments = command.get_arguments();
-    arguments.filter(|arg| !arg.is_hide_set() && arg.get_id() != "help")
+    command
+        .get_arguments()
+        .filter(|arg| !arg.is_hide_set() && arg.get_id() != "help")
 }
 
 fn subcommand_table(name: &str, command: &Command) -> String {
@@ -129,8 +129,10 @@ fn argument_table(arguments: &[&Arg]) -> String {
 
 /// Returns the forms of an argument, such as `-n`, `-key-shares=COUNT`.
 fn syntax(arg: &Arg) -> String {
-    let value = arg.get_value_names().and_then(|names| names.first());
-    let value = value.map_or_else(|| arg.get_id().as_str().to_uppercase(), ToString::to_string);
+    let value = arg
+        .get_value_names()
+        .and_then(|names| names.first())
+        .map_or_else(|| arg.get_id().as_str().to_uppercase(), ToString::to_string);
     let Some(longs) = arg.get_long_and_visible_aliases() else {
         return format!("`{value}`");
     };

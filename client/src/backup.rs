@@ -35,8 +35,11 @@ impl Snapshot {
     /// # Errors
     /// Fails if the stream is interrupted. The data received so far is then incomplete.
     pub async fn next_chunk(&mut self) -> Result<Option<impl AsRef<[u8]> + use<>>, Error> {
-        let chunk = self.chunks.message().await;
-        let chunk = chunk.map_err(|status| Error::from_status(&status, ""))?;
+        let chunk = self
+            .chunks
+            .message()
+            .await
+            .map_err(|status| Error::from_status(&status, ""))?;
         Ok(chunk.map(|chunk| chunk.data))
     }
 

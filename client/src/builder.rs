@@ -206,8 +206,9 @@ impl Builder {
                 Error::config(format!("invalid address {address:?}: {reason}"))
             }
         };
-        let url = HttpUrl::parse(address).and_then(HttpUrl::require_no_path);
-        let url = url.map_err(invalid)?;
+        let url = HttpUrl::parse(address)
+            .and_then(HttpUrl::require_no_path)
+            .map_err(invalid)?;
 
         let mut endpoint = Endpoint::from(url.uri().clone())
             .user_agent(USER_AGENT)
@@ -273,9 +274,10 @@ impl Builder {
 /// Returns whether `text` contains a PEM block of this kind.
 fn is_pem(text: &[u8], kind: &[u8]) -> bool {
     let text = without_byte_order_marks(text);
-    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-    let mut kinds =
-        lines.filter_map(|line| line.strip_prefix(b"-----BEGIN ")?.strip_suffix(b"-----"));
+    let mut kinds = text
+        .split(|byte| *byte == b'\n')
+        .map(<[u8]>::trim_ascii)
+        .filter_map(|line| line.strip_prefix(b"-----BEGIN ")?.strip_suffix(b"-----"));
     // A key's label may include its algorithm, as in "EC PRIVATE KEY".
     kinds.any(|found| found.ends_with(kind))
 }

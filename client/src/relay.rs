@@ -131,9 +131,10 @@ impl Client {
         };
 
         let client = self.for_relay(deadline);
-        let relayed = client.call(Scope::Cluster, idempotency, (), send).await;
-        let mut relayed =
-            relayed.or_else(|error| take_from_slot(&last_error_response).ok_or(error))?;
+        let mut relayed = client
+            .call(Scope::Cluster, idempotency, (), send)
+            .await
+            .or_else(|error| take_from_slot(&last_error_response).ok_or(error))?;
 
         if repeatable && attempts.load(Ordering::Relaxed) > 1 && relayed.is_denial() {
             let maybe = HeaderValue::from_static("maybe");

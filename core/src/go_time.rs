@@ -130,8 +130,9 @@ fn meridiem(time: OffsetDateTime, am: &str, pm: &str) -> String {
 /// Returns the sign and the first `parts` of the offset's hours, minutes and seconds.
 fn offset(time: OffsetDateTime, separator: &str, parts: usize) -> String {
     let (hours, minutes, seconds) = time.offset().as_hms();
-    let numbers = [hours, minutes, seconds].into_iter().take(parts);
-    let numbers: Vec<_> = numbers
+    let numbers: Vec<_> = [hours, minutes, seconds]
+        .into_iter()
+        .take(parts)
         .map(|number| format!("{:02}", number.abs()))
         .collect();
     let sign = if time.offset().is_negative() {

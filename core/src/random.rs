@@ -46,8 +46,11 @@ pub fn push_base62(random: &mut dyn Random, count: usize, text: &mut String) {
     let end = text.len() + count;
     while text.len() < end {
         let batch = Zeroizing::new(array::<BATCH_BYTES>(random));
-        let unbiased = batch.iter().map(|byte| usize::from(*byte));
-        let unbiased = unbiased.filter(|byte| *byte < limit).take(end - text.len());
+        let unbiased = batch
+            .iter()
+            .map(|byte| usize::from(*byte))
+            .filter(|byte| *byte < limit)
+            .take(end - text.len());
         text.extend(unbiased.map(|byte| char::from(BASE62[byte % BASE62.len()])));
     }
 }

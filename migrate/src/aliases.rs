@@ -77,8 +77,9 @@ pub(crate) async fn copy_aliases(
 /// Returns an entity's aliases, or a group's alias.
 pub(crate) fn aliases(object: &Fields) -> impl Iterator<Item = &Fields> {
     let list = object.get("aliases").and_then(Value::as_array);
-    let aliases = list.into_iter().flatten().chain(object.get("alias"));
-    aliases
+    list.into_iter()
+        .flatten()
+        .chain(object.get("alias"))
         .filter_map(Value::as_object)
         .filter(|alias| !text(alias, "id").is_empty())
 }

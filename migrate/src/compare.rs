@@ -22,8 +22,12 @@ pub(crate) fn text<'a>(fields: &'a Fields, name: &str) -> &'a str {
 
 /// Returns the strings in a list field.
 pub(crate) fn strings<'a>(fields: &'a Fields, name: &str) -> impl Iterator<Item = &'a str> {
-    let items = fields.get(name).and_then(Value::as_array);
-    items.into_iter().flatten().filter_map(Value::as_str)
+    fields
+        .get(name)
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
 }
 
 /// Returns whether a field is present and not empty.
@@ -108,10 +112,10 @@ pub(crate) fn without_html_escapes(json: &str) -> Zeroizing<String> {
     let mut out = Zeroizing::new(String::with_capacity(json.len()));
     let mut rest = json;
     while let Some((before, escape)) = rest.find('\\').map(|at| rest.split_at(at)) {
-        let known = ESCAPES
+        let (from, to) = ESCAPES
             .into_iter()
-            .find(|(from, _)| escape.starts_with(from));
-        let (from, to) = known.unwrap_or((r"\", r"\"));
+            .find(|(from, _)| escape.starts_with(from))
+            .unwrap_or((r"\", r"\"));
         out.extend([before, to]);
         rest = escape.get(from.len()..).unwrap_or_default();
     }

@@ -130,8 +130,10 @@ impl Address {
     /// Converts `user:password@tcp(host)/name?options`.
     fn mysql(url: &str) -> Self {
         let server = url.rsplit_once('/').map_or(url, |(server, _)| server);
-        let parts = server.rfind('@').and_then(|at| url.split_at_checked(at));
-        let parts = parts.and_then(|(login, rest)| Some((login.split_once(':')?, rest)));
+        let parts = server
+            .rfind('@')
+            .and_then(|at| url.split_at_checked(at))
+            .and_then(|(login, rest)| Some((login.split_once(':')?, rest)));
         match parts {
             Some(((user, password), rest)) if !password.contains(PASSWORD) => {
                 let (template, user) = split_user(user);

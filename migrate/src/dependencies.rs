@@ -69,11 +69,16 @@ pub(crate) fn for_role(migration: &Migration, mount: &Mount, role: &Fields) -> O
 /// Returns the policies of the tokens that a role, a user or a GitHub mapping gives out.
 pub(crate) fn role_policies(role: &Fields) -> BTreeSet<String> {
     let lists = ["token_policies", "policies", "allowed_policies", "value"];
-    let names = lists.into_iter().flat_map(|list| strings(role, list));
-    let names = names.chain(text(role, "value").split(','));
+    let names = lists
+        .into_iter()
+        .flat_map(|list| strings(role, list))
+        .chain(text(role, "value").split(','));
     let default = (!is_set(role, "token_no_default_policy")).then_some("default");
-    let names = names.chain(default).map(policy_name);
-    names.filter(|name| !name.is_empty()).collect()
+    names
+        .chain(default)
+        .map(policy_name)
+        .filter(|name| !name.is_empty())
+        .collect()
 }
 
 /// Returns the name under which the servers store a policy.

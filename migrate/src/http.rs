@@ -139,8 +139,11 @@ impl Http {
         }
 
         let errors = envelope.unwrap_or_default().errors.unwrap_or_default();
-        let words = errors.iter().flat_map(|error| error.split_whitespace());
-        let message = words.collect::<Vec<_>>().join(" ");
+        let message = errors
+            .iter()
+            .flat_map(|error| error.split_whitespace())
+            .collect::<Vec<_>>()
+            .join(" ");
         let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
         let problem = format!("{} returned HTTP {status}: {message}", self.name);
 
@@ -171,13 +174,12 @@ impl Http {
 /// Rejects a path that a server would normalize, because it would then name another object.
 pub(crate) fn check_path(path: &str) -> Result<()> {
     if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        Err(Error::new(
+        return Err(Error::new(
             "Its path has an empty, `.` or `..` segment.",
             "Rename it on the source, or skip it with -exclude.",
-        ))
-    } else {
-        Ok(())
+        ));
     }
+    Ok(())
 }
 
 #[cfg(test)]

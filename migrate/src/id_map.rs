@@ -110,10 +110,8 @@ pub(crate) fn uuids(text: &str) -> impl Iterator<Item = &str> {
                 _ => byte.is_ascii_hexdigit(),
             })
     };
-    let starts = text
-        .match_indices('-')
-        .filter_map(|(index, _)| index.checked_sub(8));
-    starts
+    text.match_indices('-')
+        .filter_map(|(index, _)| index.checked_sub(8))
         .filter_map(|start| text.get(start..start + LENGTH))
         .filter(is_uuid)
 }

@@ -168,8 +168,9 @@ impl Identities {
 
         // An entity or group that could not be read may restrict any login.
         for directory in ["identity/entity/id/", "identity/group/id/"] {
-            let unread = migration.failure_under(directory);
-            let error = unread.and_then(|name| dependencies::on(migration, &name));
+            let error = migration
+                .failure_under(directory)
+                .and_then(|name| dependencies::on(migration, &name));
             for mount in mounts.iter().filter(|mount| mount.is_auth()) {
                 dependencies::block_mount(migration, mount, error.clone());
             }
@@ -253,8 +254,10 @@ fn group_fields(migration: &Migration, group: &Fields) -> Fields {
     for list in ["member_entity_ids", "member_group_ids"] {
         let ids = migration.ids.borrow();
         // Vault can list a member that has been deleted.
-        let members = strings(group, list).filter(|id| ids.contains(id));
-        let members: Vec<_> = members.map(|id| ids.get(id)).collect();
+        let members: Vec<_> = strings(group, list)
+            .filter(|id| ids.contains(id))
+            .map(|id| ids.get(id))
+            .collect();
         if members.contains(&None) {
             migration.differs(
                 &name_of("group", group),

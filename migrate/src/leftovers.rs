@@ -188,8 +188,11 @@ pub(crate) fn optional<T: Default>(
 pub(crate) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
     let entries = migration.state.under("").into_iter();
     let (seen, unseen): (Vec<_>, Vec<_>) = entries.partition(|(name, _)| migration.has_seen(name));
-    let in_use = seen.iter().filter_map(|(_, entry)| entry.paths.as_ref());
-    let in_use: HashSet<_> = in_use.map(|(_, target)| target).collect();
+    let in_use: HashSet<_> = seen
+        .iter()
+        .filter_map(|(_, entry)| entry.paths.as_ref())
+        .map(|(_, target)| target)
+        .collect();
 
     let mut candidates = Vec::new();
     for (name, entry) in &unseen {

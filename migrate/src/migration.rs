@@ -142,11 +142,10 @@ impl Migration {
 
     /// Fails if this is a dry run, and the object failed in its rehearsal.
     pub fn check_rehearsal(&self, name: &str) -> Result<()> {
-        let failure = self
-            .rehearsal
+        self.rehearsal
             .as_ref()
-            .and_then(|rehearsal| rehearsal.failure(name));
-        failure.map_or(Ok(()), Err)
+            .and_then(|rehearsal| rehearsal.failure(name))
+            .map_or(Ok(()), Err)
     }
 
     /// Runs a step for an object unless it is excluded, and reports its failure.

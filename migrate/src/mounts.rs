@@ -132,8 +132,9 @@ pub(crate) async fn copy(migration: &Migration) -> Option<Vec<Mount>> {
     for mount in &mut mounts {
         let existing = existing.get(&mount.path);
         if mount.is_auth() {
-            let same_type = existing.filter(|existing| existing.backend == mount.backend);
-            let accessor = same_type.map(|existing| existing.accessor.as_str());
+            let accessor = existing
+                .filter(|existing| existing.backend == mount.backend)
+                .map(|existing| existing.accessor.as_str());
             migration.ids.borrow_mut().insert(&mount.accessor, accessor);
         } else if BUILT_IN_ENGINES.contains(&mount.backend.as_str()) {
             continue;

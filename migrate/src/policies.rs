@@ -113,10 +113,10 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
     PolicyName::parse(name).map_err(|error| invalid(error.to_string()))?;
     let parsed = policy::parse(&rewritten.text).map_err(|error| invalid(error.to_string()))?;
 
-    let settings = SETTINGS
+    let settings: Vec<_> = SETTINGS
         .into_iter()
-        .filter(|setting| is_set(&source, setting));
-    let settings: Vec<_> = settings.collect();
+        .filter(|setting| is_set(&source, setting))
+        .collect();
     if !settings.is_empty() {
         return Err(invalid(format!("{} is not supported", settings.join(", "))));
     }
@@ -160,10 +160,11 @@ async fn copy_acl(migration: &Migration, name: &str, path: &str) -> Result<Outco
 /// Returns whether a `default` policy is the one that a current Vault, OpenBao or Tenure creates.
 fn is_unmodified_default(text: &str) -> bool {
     let rules = |text: &str| -> BTreeSet<String> {
-        let lines = text
+        let compact: String = text
             .lines()
-            .filter(|line| !line.trim_start().starts_with('#'));
-        let compact: String = lines.flat_map(str::split_whitespace).collect();
+            .filter(|line| !line.trim_start().starts_with('#'))
+            .flat_map(str::split_whitespace)
+            .collect();
         compact.split("path\"").map(str::to_owned).collect()
     };
     let found = rules(text);

@@ -147,11 +147,13 @@ impl Record {
             }
         };
 
-        let rehearsal = migration
+        let entry = migration
             .rehearsal
             .as_deref()
-            .filter(|_| outcome.is_write());
-        let entry = rehearsal.unwrap_or(migration).state.get(&self.name);
+            .filter(|_| outcome.is_write())
+            .unwrap_or(migration)
+            .state
+            .get(&self.name);
         for warning in entry.unwrap_or_default().warnings {
             migration.report_warning(&self.name, &warning);
         }
@@ -175,8 +177,9 @@ impl Record {
 
     /// Returns whether Tenure's object has a secret which any write would erase.
     fn erases_secret(&self, current: &Fields) -> bool {
-        let replaced = self.resource.filter(|resource| resource.is_replaced);
-        let secrets = replaced
+        let secrets = self
+            .resource
+            .filter(|resource| resource.is_replaced)
             .and_then(|resource| resource.secrets)
             .unwrap_or_default();
 
@@ -233,15 +236,18 @@ impl Record {
 
     /// Returns the fields that have a value, and that Tenure does not return.
     fn unreturned<'a>(&'a self, current: &Fields) -> Vec<&'a str> {
-        let fields = self.fields.iter();
-        let fields =
-            fields.filter(|(name, value)| !is_empty(value) && !current.contains_key(*name));
-        fields.map(|(name, _)| name.as_str()).collect()
+        self.fields
+            .iter()
+            .filter(|(name, value)| !is_empty(value) && !current.contains_key(*name))
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 
     fn is_default(&self, name: &str, fields: &Fields) -> bool {
-        let values = self.defaults.as_ref().zip(fields.get(name));
-        values.is_some_and(|(defaults, found)| is_equivalent(&defaults[name], found))
+        self.defaults
+            .as_ref()
+            .zip(fields.get(name))
+            .is_some_and(|(defaults, found)| is_equivalent(&defaults[name], found))
     }
 
     fn compare(&self, current: Option<&Fields>) -> Comparison {
@@ -322,8 +328,9 @@ impl Record {
         let written = written.ok_or_else(|| Error::not_verified("its existence"))?;
         let differences = self.differences(&written).join(", ");
         let unreturned = self.unreturned(&written);
-        let warnings = warnings.iter();
-        let warnings = warnings.filter_map(|warning| explain(warning, &unreturned));
+        let warnings = warnings
+            .iter()
+            .filter_map(|warning| explain(warning, &unreturned));
 
         let entry = Entry {
             // Without the source's fingerprint, the next run writes the record again.

@@ -123,9 +123,9 @@ impl State {
     /// Returns a copy of the entries whose names start with `prefix`.
     pub fn under(&self, prefix: &str) -> Vec<(String, Entry)> {
         let entries = self.entries.borrow();
-        let entries = entries.range(prefix.to_owned()..);
-        let entries = entries.take_while(|(name, _)| name.starts_with(prefix));
         entries
+            .range(prefix.to_owned()..)
+            .take_while(|(name, _)| name.starts_with(prefix))
             .map(|(name, entry)| (name.clone(), entry.clone()))
             .collect()
     }

@@ -151,8 +151,8 @@ async fn copy_key(migration: &Migration, mount: &str, key: &str, name: &str) -> 
 
     let written = read_target()
         .await?
-        .filter(|written| written.content() == source.content());
-    let written = written.ok_or_else(|| Error::not_verified("its versions or settings"))?;
+        .filter(|written| written.content() == source.content())
+        .ok_or_else(|| Error::not_verified("its versions or settings"))?;
     migration.remember(name, observed.source, &fingerprint(&written), None)?;
     Ok(Outcome::written(target.is_some()))
 }

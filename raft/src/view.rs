@@ -106,8 +106,9 @@ impl View {
 
     /// Returns the revision of the last transaction in this view.
     pub fn revision(&self) -> Revision {
-        let uncommitted = self.1.as_deref();
-        uncommitted.map_or(self.applied_revision(), Uncommitted::revision)
+        self.1
+            .as_deref()
+            .map_or(self.applied_revision(), Uncommitted::revision)
     }
 
     /// Returns the revision of the last applied transaction.
@@ -226,8 +227,11 @@ impl View {
                 later = written.split_off(from.as_slice());
             }
 
-            let applied = page.rows.into_iter();
-            let mut rows: BTreeMap<_, _> = applied.map(|(key, row)| (key, Some(row))).collect();
+            let mut rows: BTreeMap<_, _> = page
+                .rows
+                .into_iter()
+                .map(|(key, row)| (key, Some(row)))
+                .collect();
             rows.extend(std::mem::replace(&mut written, later));
             for (key, record) in rows {
                 let Some(record) = record else { continue };
@@ -372,10 +376,9 @@ impl View {
 
     fn check_not_replaced(&self) -> Result<(), ViewError> {
         if self.is_replaced() {
-            Err(ViewError::GenerationReplaced)
-        } else {
-            Ok(())
+            return Err(ViewError::GenerationReplaced);
         }
+        Ok(())
     }
 }
 

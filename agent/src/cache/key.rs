@@ -29,8 +29,8 @@ impl KeyHasher {
     /// # Errors
     /// The random source failed.
     pub fn new() -> std::io::Result<Self> {
-        let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new());
-        let key = key.map_err(|_| std::io::Error::other("failed to generate random bytes"))?;
+        let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new())
+            .map_err(|_| std::io::Error::other("failed to generate random bytes"))?;
         Ok(Self(key))
     }
 

@@ -83,8 +83,8 @@ impl CachedResponse {
     /// Returns the approximate memory size.
     pub fn bytes(&self) -> usize {
         let header_bytes = |headers: &HeaderMap| -> usize {
-            let pairs = headers.iter();
-            pairs
+            headers
+                .iter()
                 .map(|(name, value)| name.as_str().len() + value.len() + 64)
                 .sum()
         };

@@ -226,8 +226,13 @@ impl Store {
                 slot.entry.owner = None;
             }
         }
-        let token_entry = self.by_token.get(token).copied();
-        let keys = token_entry.into_iter().chain(leases).collect::<Vec<_>>();
+        let keys = self
+            .by_token
+            .get(token)
+            .copied()
+            .into_iter()
+            .chain(leases)
+            .collect::<Vec<_>>();
         keys.iter().filter_map(|key| self.remove(key)).collect()
     }
 
@@ -248,8 +253,12 @@ impl Store {
 
     /// Removes all matching entries, and the descendants of the tokens among them.
     pub fn remove_all(&mut self, predicate: impl Fn(&Entry) -> bool) -> Vec<RemovedEntry> {
-        let matching = self.slots.iter().filter(|(_, slot)| predicate(&slot.entry));
-        let keys: Vec<Key> = matching.map(|(key, _)| *key).collect();
+        let keys: Vec<Key> = self
+            .slots
+            .iter()
+            .filter(|(_, slot)| predicate(&slot.entry))
+            .map(|(key, _)| *key)
+            .collect();
         let mut removed = Vec::new();
         for key in keys {
             let token = match self.slots.get(&key).map(|slot| &slot.entry.credential) {

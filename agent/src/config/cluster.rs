@@ -257,10 +257,14 @@ impl ClusterConfig {
 
     /// Returns the modification time of each certificate file.
     pub(crate) fn certificate_mtimes(&self) -> Vec<Option<SystemTime>> {
-        let identity = self.client_identity.iter();
-        let identity = identity.flat_map(|(certificate, key)| [certificate, key]);
-        let files = self.ca_cert.iter().chain(&self.ca_path).chain(identity);
-        files
+        let identity = self
+            .client_identity
+            .iter()
+            .flat_map(|(certificate, key)| [certificate, key]);
+        self.ca_cert
+            .iter()
+            .chain(&self.ca_path)
+            .chain(identity)
             .map(|file| std::fs::metadata(file).ok()?.modified().ok())
             .collect()
     }

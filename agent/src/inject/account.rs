@@ -56,9 +56,9 @@ pub(super) fn find(
     annotations: &Annotations<'_>,
 ) -> Result<Option<AccountToken>, AnnotationError> {
     let mounts = || {
-        let containers = list(pod, "containers").iter();
-        let mounts = containers.filter_map(|item| item["volumeMounts"].as_array());
-        mounts
+        list(pod, "containers")
+            .iter()
+            .filter_map(|item| item["volumeMounts"].as_array())
             .flatten()
             .filter_map(|mount| Some((mount["name"].as_str()?, mount["mountPath"].as_str()?)))
     };
@@ -71,8 +71,10 @@ pub(super) fn find(
             return reject(format!("the pod has no volume {name:?}"));
         };
 
-        let sources = volume["projected"]["sources"].as_array();
-        let mut sources = sources.into_iter().flatten();
+        let mut sources = volume["projected"]["sources"]
+            .as_array()
+            .into_iter()
+            .flatten();
         let Some(file) = sources.find_map(|item| item["serviceAccountToken"]["path"].as_str())
         else {
             return reject(format!("volume {name:?} has no service account token"));

@@ -24,8 +24,9 @@ pub(super) fn generate(
             secrets::volume_path(annotations, None)?
         ));
     }
-    let sinks = sinks.into_iter();
-    let sinks = sinks.map(|path| json!({ "type": "file", "config": { "path": path } }));
+    let sinks = sinks
+        .into_iter()
+        .map(|path| json!({ "type": "file", "config": { "path": path } }));
 
     let mut config = json!({
         "exit_after_auth": role == Role::Init,

@@ -150,13 +150,16 @@ fn environment(annotations: &Annotations<'_>) -> Vec<Value> {
         });
 
     let ca_certificate = annotations.non_empty(&table::CA_PEM).map(|text| {
-        let decoded = STANDARD.decode(text.trim()).ok();
-        let pem = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
+        let pem = STANDARD
+            .decode(text.trim())
+            .ok()
+            .and_then(|bytes| String::from_utf8(bytes).ok());
         json!({ "name": "VAULT_CACERT_BYTES", "value": pem.as_deref().unwrap_or(text) })
     });
 
-    let base_variables = from_pod.into_iter().chain([home]);
-    base_variables
+    from_pod
+        .into_iter()
+        .chain([home])
         .chain(from_annotations)
         .chain(ca_certificate)
         .collect()

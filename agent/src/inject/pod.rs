@@ -160,15 +160,18 @@ fn target_containers(
     pod: &Value,
     annotations: &Annotations<'_>,
 ) -> Result<Vec<String>, AnnotationError> {
-    let containers = list(pod, "containers").iter();
-    let container_names: Vec<&str> = containers
+    let container_names: Vec<&str> = list(pod, "containers")
+        .iter()
         .filter_map(|container| container["name"].as_str())
         .collect();
     let Some(chosen) = annotations.configured(&table::INJECT_CONTAINERS) else {
         return Ok(container_names.into_iter().map(str::to_owned).collect());
     };
-    let chosen = chosen.split(',').map(str::trim);
-    let chosen: Vec<&str> = chosen.filter(|name| !name.is_empty()).collect();
+    let chosen: Vec<&str> = chosen
+        .split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+        .collect();
     match chosen.iter().find(|name| !container_names.contains(name)) {
         None => Ok(chosen.into_iter().map(str::to_owned).collect()),
         Some(unknown) => {

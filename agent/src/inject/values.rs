@@ -132,8 +132,8 @@ impl<'a> Annotations<'a> {
 
     /// Returns the pod's value, or else the injector's default. `None` means the built-in default.
     pub(super) fn configured(&self, annotation: &Annotation) -> Option<&str> {
-        let from_pod = self.pod_value(annotation, None);
-        from_pod.or_else(|| self.defaults.get(annotation))
+        self.pod_value(annotation, None)
+            .or_else(|| self.defaults.get(annotation))
     }
 
     /// Returns the effective value, or an empty string if there is none.
@@ -165,8 +165,8 @@ impl<'a> Annotations<'a> {
 
     /// Returns the value for one secret, falling back to the effective value for all secrets.
     pub(super) fn for_secret(&self, annotation: &Annotation, name: &str) -> &str {
-        let from_pod = self.pod_value(annotation, Some(name));
-        from_pod.unwrap_or_else(|| self.text(annotation))
+        self.pod_value(annotation, Some(name))
+            .unwrap_or_else(|| self.text(annotation))
     }
 
     /// Returns the value for one secret as a boolean.

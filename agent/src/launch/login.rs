@@ -124,10 +124,10 @@ impl Login {
                 "cert" => names.extend(["CLIENT_CERT", "CLIENT_KEY"]),
                 _ => {}
             }
-            let values = settings
+            let named = settings
                 .iter()
-                .filter_map(|setting| Some(setting.split_once('=')?.1));
-            let named = values.filter_map(|value| value.strip_prefix(VARIABLE_SCHEME));
+                .filter_map(|setting| Some(setting.split_once('=')?.1))
+                .filter_map(|value| value.strip_prefix(VARIABLE_SCHEME));
             variables.extend(named.map(str::to_owned));
         }
         for name in names {

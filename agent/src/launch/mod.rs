@@ -109,10 +109,10 @@ pub fn run(launch: Launch) -> Result<u8, LaunchError> {
         stderr: None,
     };
 
-    let configured = launch
+    let (config, method) = launch
         .login
-        .configure(&launch.options, &Environment::from_process());
-    let (config, method) = configured.map_err(invalid)?;
+        .configure(&launch.options, &Environment::from_process())
+        .map_err(invalid)?;
 
     let metrics = Metrics::new();
     let logs = install_logs(config.log, &metrics).map_err(invalid)?;
@@ -145,8 +145,8 @@ async fn run_and_revoke(
     let (publish_client, clients) = watch::channel(config.cluster.client().map_err(invalid)?);
     let (publish_session, sessions) = watch::channel(None);
     let (publish_variables, variables) = watch::channel(None);
-    let proxy = Proxy::new(&config.proxy, clients.clone(), sessions.clone(), metrics);
-    let proxy = proxy.map_err(invalid)?;
+    let proxy =
+        Proxy::new(&config.proxy, clients.clone(), sessions.clone(), metrics).map_err(invalid)?;
     let ledger = Ledger::new(sessions.clone(), method.method.issues_tokens());
 
     let handler = AuthHandler {

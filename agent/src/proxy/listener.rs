@@ -100,8 +100,8 @@ impl Listeners {
 
     /// Returns handles for reloading the listeners' certificates on SIGHUP.
     pub fn tls_reloads(&self) -> Vec<TlsReload> {
-        let listeners = self.bound.iter();
-        listeners
+        self.bound
+            .iter()
             .filter_map(|(listener, _)| listener.tls_reload())
             .collect()
     }
@@ -170,8 +170,10 @@ fn edge(metrics: &Arc<Metrics>) -> Edge {
     }
     methods.add("/grpc.health.v1.Health/Check");
     methods.add_patterns(api::PATTERNS.into_iter().chain(["/v1/{path...}"]), |path| {
-        let agent_route = api::PATTERNS.into_iter().find(|pattern| *pattern == path);
-        agent_route.unwrap_or("/v1/{path...}")
+        api::PATTERNS
+            .into_iter()
+            .find(|pattern| *pattern == path)
+            .unwrap_or("/v1/{path...}")
     });
     Edge {
         metrics: Arc::clone(metrics),

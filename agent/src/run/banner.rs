@@ -25,16 +25,19 @@ fn text(config: &AgentConfig) -> String {
         LogLevel::Error => "error",
     };
 
-    let addresses = config.proxy.addresses().into_iter().enumerate();
-    let mut fields: Vec<_> = addresses
+    let mut fields: Vec<_> = config
+        .proxy
+        .addresses()
+        .into_iter()
+        .enumerate()
         .map(|(index, address)| (format!("Api Address {}", index + 1), address))
         .collect();
     fields.push(("Log Level".to_owned(), level.to_owned()));
     let version = concat!("Tenure v", env!("CARGO_PKG_VERSION"));
     fields.push(("Version".to_owned(), version.to_owned()));
 
-    let fields = fields.iter();
     let fields: String = fields
+        .iter()
         .map(|(name, value)| format!("{name:>NAME_WIDTH$}: {value}\n"))
         .collect();
     format!(

@@ -117,8 +117,10 @@ async fn write(sink: &Arc<Sink>, issued: &SinkToken, sequence: u64) -> Result<()
     let text = match (sink.config.wrap_ttl, &issued.authenticated) {
         (Some(ttl), Some((client, accessor))) => {
             let data = serde_json::json!({"token": issued.text.expose()}).to_string();
-            let info = client.wrap_data(ttl, data.into_bytes()).await;
-            let info = info.map_err(|error| format!("error wrapping the token: {error}"))?;
+            let info = client
+                .wrap_data(ttl, data.into_bytes())
+                .await
+                .map_err(|error| format!("error wrapping the token: {error}"))?;
             wrap_info_json(&info, accessor)
         }
         _ => issued.text.clone(),

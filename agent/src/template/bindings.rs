@@ -135,9 +135,8 @@ impl Bindings {
             let data = data(query);
             let value = data
                 .get(field.as_str())
-                .filter(|value| **value != Value::Nil);
-            let value =
-                value.ok_or_else(|| format!("{query}: the secret has no field {field:?}"))?;
+                .filter(|value| **value != Value::Nil)
+                .ok_or_else(|| format!("{query}: the secret has no field {field:?}"))?;
             let value = to_value(name, value).map_err(|problem| format!("{query}: {problem}"))?;
             variables.insert(name.clone(), value);
         }

@@ -194,15 +194,21 @@ fn has_names(certificate: &TbsCertificate, parameters: &Parameters) -> bool {
         Err(_) => to_punycode(&name.to_lowercase()),
     };
 
-    let attributes = certificate.subject.0.iter().flat_map(|set| set.0.iter());
-    let common_names: Vec<_> = attributes
+    let common_names: Vec<_> = certificate
+        .subject
+        .0
+        .iter()
+        .flat_map(|set| set.0.iter())
         .filter(|attribute| attribute.oid == COMMON_NAME)
         .map(|attribute| normalize(&String::from_utf8_lossy(attribute.value.value())))
         .collect();
 
-    let alternative_names = certificate.get::<SubjectAltName>().ok().flatten();
-    let alternative_names = alternative_names.into_iter().flat_map(|(_, names)| names.0);
-    let found: Vec<_> = alternative_names
+    let found: Vec<_> = certificate
+        .get::<SubjectAltName>()
+        .ok()
+        .flatten()
+        .into_iter()
+        .flat_map(|(_, names)| names.0)
         .filter_map(name_text)
         .map(|name| normalize(&name))
         .chain(common_names.iter().cloned())
@@ -242,8 +248,9 @@ fn name_text(name: GeneralName) -> Option<String> {
         | GeneralName::Rfc822Name(name)
         | GeneralName::UniformResourceIdentifier(name) => Some(name.to_string()),
         GeneralName::IpAddress(octets) => {
-            let v4 = <[u8; 4]>::try_from(octets.as_bytes()).map(IpAddr::from);
-            let address = v4.or_else(|_| <[u8; 16]>::try_from(octets.as_bytes()).map(IpAddr::from));
+            let address = <[u8; 4]>::try_from(octets.as_bytes())
+                .map(IpAddr::from)
+                .or_else(|_| <[u8; 16]>::try_from(octets.as_bytes()).map(IpAddr::from));
             address.ok().map(|address| address.to_string())
         }
         _ => None,

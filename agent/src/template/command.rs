@@ -37,8 +37,10 @@ pub(super) fn signal_group(group: Option<Pid>, signal: Signal) {
 }
 
 pub(super) fn process_group_id(child: &Child) -> Option<Pid> {
-    let id = child.id().and_then(|id| i32::try_from(id).ok());
-    id.and_then(Pid::from_raw)
+    child
+        .id()
+        .and_then(|id| i32::try_from(id).ok())
+        .and_then(Pid::from_raw)
 }
 
 impl Command {

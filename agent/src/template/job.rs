@@ -76,8 +76,8 @@ fn build_job(body: &TemplateBody, target: Target, to: &Path) -> Result<Job, Stri
         destination: matches!(target, Target::File(_)).then(|| to.to_owned()),
         ..body.options.clone()
     };
-    let program = Program::parse(&name, &text, &options);
-    let program = program.map_err(|problem| format!("{problem} (for {})", to.display()))?;
+    let program = Program::parse(&name, &text, &options)
+        .map_err(|problem| format!("{problem} (for {})", to.display()))?;
 
     Ok(Job {
         name: format!("{name:?} => {:?}", to.display().to_string()),

@@ -108,10 +108,9 @@ fn to_struct(type_name: &'static str, fields: &[Field], object: &Value) -> Value
 
 /// Returns a nested field, or nil.
 pub(super) fn lookup(value: &Value, path: &[&str]) -> Value {
-    let found = path
-        .iter()
-        .try_fold(value.clone(), |value, name| value.field(name));
-    found.unwrap_or(Value::Nil)
+    path.iter()
+        .try_fold(value.clone(), |value, name| value.field(name))
+        .unwrap_or(Value::Nil)
 }
 
 /// Converts a response body to the result of `secret`.
@@ -174,11 +173,11 @@ pub(super) fn lease_or_accessor(value: &Value) -> Option<String> {
         lookup(value, &["LeaseID"]),
         lookup(value, &["Auth", "Accessor"]),
     ];
-    let name = names
+    names
         .iter()
         .filter_map(Value::as_str)
-        .find(|name| !name.is_empty());
-    name.map(str::to_owned)
+        .find(|name| !name.is_empty())
+        .map(str::to_owned)
 }
 
 impl Fetched {

@@ -349,15 +349,17 @@ impl<U: Upstream> Renderer<U> {
             Target::File(to) => {
                 let to = to.clone();
                 let written = tokio::task::spawn_blocking(move || file::write(&to, &text)).await;
-                let written = written.map_err(|error| error.to_string())?;
-                let changed =
-                    written.map_err(|error| format!("failed to write the file: {error}"))?;
+                let changed = written
+                    .map_err(|error| error.to_string())?
+                    .map_err(|error| format!("failed to write the file: {error}"))?;
 
                 (job.has_rendered, job.backoff) = (true, backoff());
                 if changed || extra_changed {
                     tracing::info!(target: LOG, "rendered {}", job.name);
-                    let command = job.command.clone();
-                    let command = command.filter(|one| !self.queued_commands.contains(one));
+                    let command = job
+                        .command
+                        .clone()
+                        .filter(|one| !self.queued_commands.contains(one));
                     self.queued_commands.extend(command);
                 }
             }

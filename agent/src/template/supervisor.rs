@@ -103,8 +103,9 @@ impl Supervisor {
             os::attach(&mut command, terminal);
         }
 
-        let child = command.spawn();
-        let child = child.map_err(|error| format!("{}: {error}", program.path.display()))?;
+        let child = command
+            .spawn()
+            .map_err(|error| format!("{}: {error}", program.path.display()))?;
         if let Some((terminal, group)) = self.terminal.as_mut().zip(process_group_id(&child)) {
             terminal.set_borrower(group);
             self.relay = relay;
@@ -309,8 +310,11 @@ fn open_output(path: Option<&Path>) -> Result<Stdio, String> {
     let Some(path) = path else {
         return Ok(Stdio::inherit());
     };
-    let file = File::options().create(true).append(true).open(path);
-    file.map(Stdio::from)
+    File::options()
+        .create(true)
+        .append(true)
+        .open(path)
+        .map(Stdio::from)
         .map_err(|error| format!("{}: {error}", path.display()))
 }
 

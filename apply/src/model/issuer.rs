@@ -44,11 +44,13 @@ pub(crate) fn signer(object: &Object) -> Option<&str> {
 /// Gives an issuer's values the form that a read returns.
 pub(crate) fn normalize(object: &mut Object) {
     if let Some(usage) = object.written.get("usage") {
-        let given = strings(usage)
+        let all = strings(usage)
             .chain(usage.as_str())
-            .flat_map(|text| text.split(','));
-        let given = given.map(str::trim).filter(|name| !name.is_empty());
-        let all = given.chain(["read-only"]).map(str::to_lowercase);
+            .flat_map(|text| text.split(','))
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .chain(["read-only"])
+            .map(str::to_lowercase);
         object.values.insert("usage", all.collect());
     }
     let chain = object.values.get_mut("manual_chain");
@@ -79,8 +81,9 @@ pub(crate) fn check(object: &Object) -> Result<(), String> {
         let field = fields.iter().find(|field| field.name == name);
         match field.filter(|field| field.public && !RESERVED.contains(&field.name)) {
             Some(field) => {
-                let parsed = field.parse(&value.to_string());
-                parsed.map_err(|error| format!("{GENERATE}: {error}"))?;
+                field
+                    .parse(&value.to_string())
+                    .map_err(|error| format!("{GENERATE}: {error}"))?;
             }
             None if name != SIGNED_BY => return invalid(&format!("{name}: unknown field")),
             None if signer(object).is_some_and(is_issuer_path) => {}

@@ -66,8 +66,10 @@ impl Names {
     }
 
     pub fn id(&self, address: &Address) -> Result<&str, String> {
-        let id = self.by_key.get(&address.key()).map(String::as_str);
-        id.ok_or_else(|| format!("{address} does not exist"))
+        self.by_key
+            .get(&address.key())
+            .map(String::as_str)
+            .ok_or_else(|| format!("{address} does not exist"))
     }
 
     /// Returns the accessor or ID of an object, or a stand-in if it does not exist.
@@ -173,8 +175,10 @@ impl Names {
 
         let mut result = Ok(());
         let mut id = |named: &Address| {
-            let id = self.id(named).map_err(|error| result = Err(error));
-            id.unwrap_or_default().to_owned()
+            self.id(named)
+                .map_err(|error| result = Err(error))
+                .unwrap_or_default()
+                .to_owned()
         };
         for value in body.values_mut() {
             for_each_string(value, &mut |text| fill_templates(text, &mut id));

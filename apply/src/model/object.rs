@@ -167,8 +167,7 @@ impl Object {
                 known.rejection.unwrap_or("it would have no effect")
             );
         }
-        let fields = r#type.fields.iter().map(|field| field.name);
-        let fields: Vec<_> = fields.collect();
+        let fields: Vec<_> = r#type.fields.iter().map(|field| field.name).collect();
         format!("unknown field; the fields are: {}", fields.join(", "))
     }
 

@@ -84,8 +84,9 @@ impl Type {
 
     /// Returns the types of a backend's objects.
     pub fn all_for(backend: &'static Backend) -> impl Iterator<Item = &'static Self> {
-        let types = BACKEND_TYPES.iter();
-        types.filter(move |one| one.backend.is_some_and(|own| ptr::eq(own, backend)))
+        BACKEND_TYPES
+            .iter()
+            .filter(move |one| one.backend.is_some_and(|own| ptr::eq(own, backend)))
     }
 
     /// Returns the field with this name or legacy name.

@@ -291,8 +291,9 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
         }
         (Kind::Policy, _) => {
             let parsed = policy::parse(&with_sample_ids(string("policy")));
-            let checked = parsed.and_then(|policy| policy.check_restrictions_apply());
-            checked.map_err(|error| format!("policy: {error}"))
+            parsed
+                .and_then(|policy| policy.check_restrictions_apply())
+                .map_err(|error| format!("policy: {error}"))
         }
         (Kind::Group, _) => {
             let has_members =
@@ -329,7 +330,10 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
 
 /// Converts a JSON object of strings.
 pub(crate) fn string_map(value: &Value) -> BTreeMap<String, String> {
-    let entries = value.as_object().into_iter().flatten();
-    let entries = entries.map(|(key, value)| (key.clone(), text(value).to_owned()));
-    entries.collect()
+    value
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key.clone(), text(value).to_owned()))
+        .collect()
 }

@@ -16,8 +16,11 @@ pub(crate) type Values = BTreeMap<&'static str, Value>;
 
 /// Returns the strings of a list.
 pub(crate) fn strings(value: &Value) -> impl Iterator<Item = &str> {
-    let items = value.as_array().into_iter().flatten();
-    items.filter_map(Value::as_str)
+    value
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
 }
 
 /// Returns the names in a field that holds one name or a list of them.
@@ -68,12 +71,10 @@ pub(crate) fn from_node(node: &Node, kind: FieldKind) -> Result<Value, String> {
             Value::Number(number.ok_or("has a number that does not fit in 64 bits")?)
         }
         NodeKind::Text(word) => json!(word.text),
-        NodeKind::List(elements, _) => {
-            let items = elements
-                .iter()
-                .map(|element| from_node(&element.node, kind));
-            items.collect::<Result<_, _>>()?
-        }
+        NodeKind::List(elements, _) => elements
+            .iter()
+            .map(|element| from_node(&element.node, kind))
+            .collect::<Result<_, _>>()?,
         NodeKind::Object(items, _) => {
             let mut entries = Map::new();
             for item in items {
@@ -128,8 +129,10 @@ pub(crate) fn default(field: &Field) -> Value {
 
 /// Returns the value of a field, or else its default.
 pub(crate) fn get(values: &Values, field: &Field) -> Value {
-    let value = values.get(field.name).cloned();
-    value.unwrap_or_else(|| default(field))
+    values
+        .get(field.name)
+        .cloned()
+        .unwrap_or_else(|| default(field))
 }
 
 /// Returns whether a field has different values in two objects.
@@ -185,8 +188,9 @@ pub(crate) fn format_field(field: &Field, value: &Value) -> String {
         (seconds / 60 % 60, 'm'),
         (seconds % 60, 's'),
     ];
-    let parts = parts.iter().filter(|(count, _)| *count > 0);
     let parts: Vec<_> = parts
+        .iter()
+        .filter(|(count, _)| *count > 0)
         .map(|(count, unit)| format!("{count}{unit}"))
         .collect();
     quote(&parts.concat())

@@ -38,8 +38,10 @@ struct Login<'a> {
 impl Caller {
     /// `token` is the data of `auth/token/lookup-self`.
     pub fn new(token: &Value, snapshot: &Snapshot) -> Self {
-        let policies = strings(&token["policies"]).chain(strings(&token["identity_policies"]));
-        let mut own: Vec<_> = policies.map(Address::policy).collect();
+        let mut own: Vec<_> = strings(&token["policies"])
+            .chain(strings(&token["identity_policies"]))
+            .map(Address::policy)
+            .collect();
         let stored = || snapshot.objects.values();
         if let Some(entity) =
             stored().find(|one| one.address.kind() == Kind::Entity && token["entity_id"] == one.id)
@@ -108,10 +110,11 @@ impl Caller {
             caller.add_login(login, token, snapshot);
         }
 
-        let values = stored()
+        let needed: Vec<_> = stored()
             .filter(|one| caller.own.contains(&one.address.key()))
-            .flat_map(|one| one.values.values());
-        let needed: Vec<_> = values.flat_map(named_in_templates).collect();
+            .flat_map(|one| one.values.values())
+            .flat_map(named_in_templates)
+            .collect();
         caller.own.extend(needed.iter().map(Address::key));
         caller
     }

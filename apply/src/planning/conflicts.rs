@@ -111,20 +111,18 @@ pub(crate) fn unique_value(address: &Address, values: &Values) -> Option<String>
 
 /// Rejects the quotas whose path another one of their type has once all changes are made.
 pub(crate) fn check_quotas(changes: &[Change], snapshot: &Snapshot, errors: &mut Error) {
-    let changes = changes
-        .iter()
-        .filter(|change| order::is_quota(&change.address));
     let changes: BTreeMap<_, _> = changes
+        .iter()
+        .filter(|change| order::is_quota(&change.address))
         .map(|change| (change.address.key(), change))
         .collect();
 
-    let unchanged = snapshot
+    let mut taken: BTreeMap<_, _> = snapshot
         .objects
         .iter()
-        .filter(|(key, one)| order::is_quota(&one.address) && !changes.contains_key(*key));
-    let taken = unchanged
-        .filter_map(|(_, one)| Some((unique_value(&one.address, &one.values)?, &one.address)));
-    let mut taken: BTreeMap<_, _> = taken.collect();
+        .filter(|(key, one)| order::is_quota(&one.address) && !changes.contains_key(*key))
+        .filter_map(|(_, one)| Some((unique_value(&one.address, &one.values)?, &one.address)))
+        .collect();
 
     for change in changes.values() {
         if let (Some(object), Some(path)) =
@@ -146,11 +144,10 @@ pub(crate) fn find_displaced_aliases(
     snapshot: &Snapshot,
     errors: &mut Error,
 ) {
-    let undeclared = snapshot
+    let taken: BTreeMap<_, _> = snapshot
         .objects
         .iter()
-        .filter(|(key, stored)| stored.address.owner().is_some() && !objects.contains_key(*key));
-    let taken: BTreeMap<_, _> = undeclared
+        .filter(|(key, stored)| stored.address.owner().is_some() && !objects.contains_key(*key))
         .map(|(_, alias)| (alias_key(&alias.address, &alias.values), &alias.address))
         .collect();
 

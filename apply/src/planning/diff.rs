@@ -107,8 +107,8 @@ impl Change {
                 || (resource.rotated.contains(&name) && !resend && before.contains_key(name))
         };
         let changed_fields = |after: &Values| -> Vec<&'static Field> {
-            let fields = r#type.readable_fields();
-            fields
+            r#type
+                .readable_fields()
                 .filter(|field| differs(field, before, after) && !is_kept(field))
                 .collect()
         };
@@ -189,8 +189,9 @@ impl Change {
 
     /// Returns the references that the change sends, by field.
     pub fn secrets(&self) -> impl Iterator<Item = (&str, &Reference)> {
-        let fields = self.secret_fields.iter();
-        fields.filter_map(|field| Some((field.as_str(), self.object.as_ref()?.secrets.get(field)?)))
+        self.secret_fields
+            .iter()
+            .filter_map(|field| Some((field.as_str(), self.object.as_ref()?.secrets.get(field)?)))
     }
 
     /// Returns the fields of an update whose values change.

@@ -58,8 +58,9 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
     let rehearser = Rehearser::new()?;
     let mut export = Export::default();
     let all = || snapshot.objects.values();
-    let members = all().flat_map(|stored| names(&stored.values, MEMBER_ENTITIES));
-    let members: BTreeSet<_> = members.collect();
+    let members: BTreeSet<_> = all()
+        .flat_map(|stored| names(&stored.values, MEMBER_ENTITIES))
+        .collect();
 
     let mut aliases: BTreeMap<_, Vec<_>> = BTreeMap::new();
     let mut objects = Vec::new();

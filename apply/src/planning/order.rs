@@ -58,8 +58,10 @@ pub(crate) fn sort<'o>(
     roots.sort_by_key(|key| stage(&objects[*key].address));
     let needs = |key: &str| dependencies.get(key).into_iter().flatten();
     let declared = |key| {
-        let found = needs(key).filter_map(|(_, address)| objects.get_key_value(&address.key()));
-        found.map(|(key, _)| key.as_str()).collect()
+        needs(key)
+            .filter_map(|(_, address)| objects.get_key_value(&address.key()))
+            .map(|(key, _)| key.as_str())
+            .collect()
     };
     let sorted = topological(roots, declared).map_err(|(key, other)| {
         let field = needs(key)

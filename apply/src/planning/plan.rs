@@ -160,10 +160,10 @@ impl Plan {
                 .before
                 .as_ref()
                 .map(|stored| (&stored.id, &stored.values));
-            let secrets = change
+            let secrets: Vec<_> = change
                 .secrets()
-                .map(|(field, source)| format!("{field}={source}"));
-            let secrets: Vec<_> = secrets.collect();
+                .map(|(field, source)| format!("{field}={source}"))
+                .collect();
             json!([
                 change.address.key(),
                 change.object.is_some(),
@@ -297,8 +297,12 @@ impl Plan {
         {
             let backend = schema::backend(&object.address, &object.values);
             let is_identity = object.address.mount == schema::IDENTITY;
-            let fields = object.address.r#type.fields.iter();
-            let fields = fields.filter(|field| object.values.contains_key(field.name));
+            let fields = object
+                .address
+                .r#type
+                .fields
+                .iter()
+                .filter(|field| object.values.contains_key(field.name));
             let mut required = fields
                 .map(|field| (field.name, field.min_cluster_version))
                 .chain(backend.map(|backend| ("type", backend.min_cluster_version)))
@@ -425,8 +429,10 @@ fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
 /// Adds the declared settings that a new mount has from the start.
 fn add_initial_objects(objects: &Objects, snapshot: &mut Snapshot, rehearser: &Rehearser) {
     // A cluster that is not initialized yet cannot be asked for its default key.
-    let default_key = Mounts::default().resource("identity/oidc/key/default");
-    let default_key = default_key.ok().flatten();
+    let default_key = Mounts::default()
+        .resource("identity/oidc/key/default")
+        .ok()
+        .flatten();
 
     let declared = objects.values().map(|object| &object.address);
     for address in declared
@@ -481,10 +487,11 @@ fn resent_objects<'o>(
 
 /// Creating an issuer can change its mount's default issuer.
 fn mark_default_issuers(changes: &mut [Change]) {
-    let new = changes
+    let mounts: BTreeSet<_> = changes
         .iter()
-        .filter(|change| change.address.kind() == Kind::Issuer && change.before.is_none());
-    let mounts: BTreeSet<_> = new.map(|change| change.address.mount.clone()).collect();
+        .filter(|change| change.address.kind() == Kind::Issuer && change.before.is_none())
+        .map(|change| change.address.mount.clone())
+        .collect();
     for change in changes
         .iter_mut()
         .filter(|change| mounts.contains(&change.address.mount))

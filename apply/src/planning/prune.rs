@@ -170,10 +170,11 @@ impl Undeclared {
 
 /// Returns the deletions of these objects, in order.
 fn deletions(mut candidates: Vec<&Stored>) -> Vec<Change> {
-    let mounts = candidates
+    let mounts: BTreeSet<_> = candidates
         .iter()
-        .filter(|one| matches!(one.address.kind(), Kind::Mount(_)));
-    let mounts: BTreeSet<_> = mounts.map(|one| one.address.mount.clone()).collect();
+        .filter(|one| matches!(one.address.kind(), Kind::Mount(_)))
+        .map(|one| one.address.mount.clone())
+        .collect();
     // A mount takes its contents with it.
     candidates
         .retain(|one| one.address.r#type.backend.is_none() || !mounts.contains(&one.address.mount));
@@ -193,8 +194,10 @@ fn keep_own_members(group: &mut Values, caller: &Caller) {
         (MEMBER_ENTITIES, Address::entity as ToAddress),
         (MEMBER_GROUPS, Address::group),
     ] {
-        let own = names(group, field).filter(|name| caller.own.contains(&member(name).key()));
-        let own: Vec<_> = own.map(Value::from).collect();
+        let own: Vec<_> = names(group, field)
+            .filter(|name| caller.own.contains(&member(name).key()))
+            .map(Value::from)
+            .collect();
         group.remove(field);
         group.extend((!own.is_empty()).then(|| (field, own.into())));
     }

@@ -50,8 +50,9 @@ pub(crate) fn now() -> UnixMillis {
 
 impl Rehearser {
     pub fn new() -> Result<Self> {
-        let rehearsal = Rehearsal::new(now()).map(Self);
-        rehearsal.ok_or_else(|| Error::new("failed to initialize the cipher"))
+        Rehearsal::new(now())
+            .map(Self)
+            .ok_or_else(|| Error::new("failed to initialize the cipher"))
     }
 
     /// Returns the values that a read would return once the object is written.
@@ -150,8 +151,9 @@ impl Rehearser {
         let offline = serde_json::from_str(address.r#type.resource.offline);
         body.append(&mut offline.unwrap_or_default());
         let path = address.relative_path();
-        let writes = creation_writes(address, body).into_iter();
-        let writes = writes.map(|(suffix, body)| (join(&path, suffix), body.to_string()));
+        let writes = creation_writes(address, body)
+            .into_iter()
+            .map(|(suffix, body)| (join(&path, suffix), body.to_string()));
         let writes: Vec<_> = writes.collect();
         let writes = writes
             .iter()
@@ -181,11 +183,11 @@ pub(crate) fn creation_writes(
 /// other objects, and the object's own history.
 fn is_conclusive(object: &Object, problem: &str, target: Target) -> bool {
     let resource = &object.address.r#type.resource;
-    let siblings = resource
+    let mut references = resource
         .references
         .iter()
-        .filter(|(_, parent)| !parent.starts_with('/'));
-    let mut references = siblings.map(|(field, _)| *field);
+        .filter(|(_, parent)| !parent.starts_with('/'))
+        .map(|(field, _)| *field);
     match object.field_named_in(problem) {
         Some(field) if !object.is_given(field) => true,
         Some(field) => {
@@ -214,8 +216,9 @@ pub(crate) fn without_secrets(message: &str, secrets: &Secrets) -> String {
     let lines = secrets.values().flat_map(|secret| secret.lines());
     // An error has the server's message with its white space collapsed.
     let collapsed = |line: &str| printable(&line.split_whitespace().collect::<Vec<_>>().join(" "));
-    let lines = lines.flat_map(|line| [line.trim().to_owned(), collapsed(line)]);
-    let lines = lines.filter(|line| !line.is_empty());
+    let lines = lines
+        .flat_map(|line| [line.trim().to_owned(), collapsed(line)])
+        .filter(|line| !line.is_empty());
     lines.fold(message.to_owned(), |message, line| {
         message.replace(&line, REDACTED)
     })

@@ -238,8 +238,9 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
 }
 
 fn members(group: &Values) -> impl Iterator<Item = Address> {
-    let entities = names(group, MEMBER_ENTITIES).map(Address::entity);
-    entities.chain(names(group, MEMBER_GROUPS).map(Address::group))
+    names(group, MEMBER_ENTITIES)
+        .map(Address::entity)
+        .chain(names(group, MEMBER_GROUPS).map(Address::group))
 }
 
 /// Returns the indexes of the changes by phase, with each moved before those that need it.

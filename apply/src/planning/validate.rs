@@ -67,8 +67,9 @@ impl Config {
             let secrets = change.secrets().map(|(field, reference)| {
                 let missing = || format!("{reference}: a new cluster has no kv secrets");
                 let secret = reference.resolve_locally(sources);
-                let secret = secret.and_then(|secret| secret.ok_or_else(missing));
-                let secret = secret.map_err(|problem| object.error(&format!("{field}: {problem}")));
+                let secret = secret
+                    .and_then(|secret| secret.ok_or_else(missing))
+                    .map_err(|problem| object.error(&format!("{field}: {problem}")));
                 Ok((field.to_owned(), secret?))
             });
             let secrets = secrets.collect::<Result<_>>();

@@ -50,8 +50,11 @@ pub(crate) fn for_changes(
     snapshot: &Snapshot,
     callers: &BTreeSet<String>,
 ) -> Vec<String> {
-    let deleted = changes.iter().filter(|change| change.object.is_none());
-    let deleted: BTreeSet<_> = deleted.map(|change| change.address.key()).collect();
+    let deleted: BTreeSet<_> = changes
+        .iter()
+        .filter(|change| change.object.is_none())
+        .map(|change| change.address.key())
+        .collect();
 
     let mut warnings = Vec::new();
     for change in changes {

@@ -35,9 +35,10 @@ impl Api<'_> {
             Method::Delete => "delete",
         };
 
-        let response = self.0.send(request).await;
-        let response = response
-            .map_err(|problem| Error::transient(format!("failed to {verb} {path}: {problem}")))?;
+        let response =
+            self.0.send(request).await.map_err(|problem| {
+                Error::transient(format!("failed to {verb} {path}: {problem}"))
+            })?;
         let body = match response.body.as_slice() {
             [] => Ok(Value::Null),
             body => serde_json::from_slice::<Value>(body),

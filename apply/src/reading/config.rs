@@ -131,8 +131,10 @@ fn read_block(mut block: Block) -> Result<Vec<Object>> {
     }
 
     let owner = Object::new(address, &block.location, &block.items)?;
-    let aliases = aliases.iter().map(|alias| read_alias(&owner, alias));
-    let mut objects = aliases.collect::<Result<Vec<_>>>()?;
+    let mut objects = aliases
+        .iter()
+        .map(|alias| read_alias(&owner, alias))
+        .collect::<Result<Vec<_>>>()?;
     objects.push(owner);
     Ok(objects)
 }

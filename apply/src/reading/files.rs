@@ -48,8 +48,11 @@ pub(crate) fn read_blocks(paths: &[PathBuf], errors: &mut Error) -> Vec<Block> {
             )));
         }
     }
-    let parsed = files.iter().filter_map(|file| errors.collect(parse(file)));
-    parsed.flatten().collect()
+    files
+        .iter()
+        .filter_map(|file| errors.collect(parse(file)))
+        .flatten()
+        .collect()
 }
 
 fn io_error(path: &Path, error: &io::Error) -> Error {
@@ -79,9 +82,11 @@ fn find_files(
         return Ok(());
     }
 
-    let entries = fs::read_dir(path).map_err(failed)?;
-    let entries = entries.map(|entry| Ok(entry?.path()));
-    let mut entries = entries.collect::<io::Result<Vec<_>>>().map_err(failed)?;
+    let mut entries = fs::read_dir(path)
+        .map_err(failed)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<Vec<_>>>()
+        .map_err(failed)?;
     entries.sort();
 
     for entry in entries {
@@ -114,8 +119,8 @@ pub(crate) fn read_text(path: &Path, bytes_max: u64) -> Result<Zeroizing<String>
 
 fn parse(path: &Path) -> Result<Vec<Block>> {
     let name = path.display().to_string();
-    let content = read_text(path, FILE_BYTES_MAX);
-    let content = content.map_err(|problem| Error::new(format!("{name}: {problem}")))?;
+    let content = read_text(path, FILE_BYTES_MAX)
+        .map_err(|problem| Error::new(format!("{name}: {problem}")))?;
 
     let file = Location {
         file: name.into(),

@@ -50,11 +50,11 @@ impl Snapshot {
                 .is_some_and(|backend| backend.name == "approle")
         });
 
-        let roles = found
+        let roles: Vec<_> = found
             .iter()
             .map(|(address, _)| address)
-            .filter(|one| mounts.contains(one.mount.as_str()));
-        let roles: Vec<_> = roles.collect();
+            .filter(|one| mounts.contains(one.mount.as_str()))
+            .collect();
         let mut reads: Vec<BoxFuture<'_, _>> = Vec::new();
         for role in &roles {
             reads.push(Box::pin(role_id(api, role.path())));
@@ -77,8 +77,12 @@ impl Snapshot {
                         text(&alias["mount_path"]).trim_end_matches('/') == role.mount
                             && alias["metadata"]["role_name"] == role.name
                     };
-                    let own = aliases.iter().copied().filter(is_own);
-                    own.map(|alias| text(&alias["name"]).to_owned()).collect()
+                    aliases
+                        .iter()
+                        .copied()
+                        .filter(is_own)
+                        .map(|alias| text(&alias["name"]).to_owned())
+                        .collect()
                 }
             };
             known.extend(ids.into_iter().map(|id| (id, role.name.clone())));

@@ -121,18 +121,21 @@ pub(crate) fn matches(pattern: &str, name: &str) -> bool {
 
 /// Reads a secret from the first directory that has it, without its final line break.
 fn read_file(name: &str, directories: &[PathBuf]) -> Result<Zeroizing<String>, String> {
-    let roots = directories.iter().map(|directory| directory.canonicalize());
-    let roots: Vec<_> = roots.filter_map(Result::ok).collect();
+    let roots: Vec<_> = directories
+        .iter()
+        .map(|directory| directory.canonicalize())
+        .filter_map(Result::ok)
+        .collect();
     let mut paths = roots.iter().map(|root| root.join(name).canonicalize());
     let path = paths.find_map(Result::ok);
     // A link's target is not examined further, so the error does not reveal whether it exists.
     let path = path.filter(|path| roots.iter().any(|root| path.starts_with(root)));
     let path = path.ok_or("does not exist, or is a link that leaves the allowed directories")?;
     let mut secret = read_text(&path, SECRET_FILE_BYTES_MAX)?;
-    let line = secret
+    let length = secret
         .strip_suffix('\n')
-        .map(|line| line.strip_suffix('\r').unwrap_or(line));
-    let length = line.map_or(secret.len(), str::len);
+        .map(|line| line.strip_suffix('\r').unwrap_or(line))
+        .map_or(secret.len(), str::len);
     secret.truncate(length);
     Ok(secret)
 }

@@ -35,10 +35,12 @@ pub(crate) async fn create(
 
     let generate = body.remove(GENERATE).unwrap_or_default();
     let fields_for = |pattern| {
-        let fields = address.r#type.fields_at(pattern).iter();
-        let given =
-            fields.filter_map(|field| Some((field.name, generate.get(field.name)?.clone())));
-        given.collect::<Value>()
+        address
+            .r#type
+            .fields_at(pattern)
+            .iter()
+            .filter_map(|field| Some((field.name, generate.get(field.name)?.clone())))
+            .collect::<Value>()
     };
 
     let Some(signer) = generate[SIGNED_BY].as_str() else {

@@ -331,16 +331,16 @@ impl Writer<'_> {
 
     async fn write_mount(&mut self, change: &Change, mut body: Map<String, Value>) -> Result<()> {
         let path = change.address.path();
-        let lockout = LOCKOUT
+        let lockout: Map<_, _> = LOCKOUT
             .iter()
-            .filter_map(|field| body.remove_entry(field.name));
-        let lockout: Map<_, _> = lockout.collect();
+            .filter_map(|field| body.remove_entry(field.name))
+            .collect();
 
         if change.before.is_none() {
-            let attributes = MOUNT_ATTRIBUTES
+            let mut mount: Map<_, _> = MOUNT_ATTRIBUTES
                 .iter()
-                .filter_map(|field| body.remove_entry(field.name));
-            let mut mount: Map<_, _> = attributes.collect();
+                .filter_map(|field| body.remove_entry(field.name))
+                .collect();
             mount.insert("config".to_owned(), std::mem::take(&mut body).into());
             self.post(&path, mount.into()).await?;
         } else if !change.changed_fields().any(|field| field.name == "options") {
@@ -397,8 +397,11 @@ fn difference(change: &Change, current: Option<&Stored>) -> Option<String> {
     {
         return Some("was replaced".to_owned());
     }
-    let fields = change.address.r#type.readable_fields();
-    let mut fields = fields.filter(|field| !change.volatile.contains(&field.name));
+    let mut fields = change
+        .address
+        .r#type
+        .readable_fields()
+        .filter(|field| !change.volatile.contains(&field.name));
     let changed = fields.find(|field| differs(field, &before.values, &current.values));
     changed.map(|field| format!("{}: has changed", field.name))
 }

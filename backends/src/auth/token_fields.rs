@@ -46,8 +46,8 @@ pub fn check_login_policies(
     field: &Field,
     names: Vec<String>,
 ) -> Result<Vec<String>, RequestError> {
-    let policies = AsWritten::policies(&names);
-    let policies = policies.map_err(|error| RequestError::argument(field.name, error))?;
+    let policies =
+        AsWritten::policies(&names).map_err(|error| RequestError::argument(field.name, error))?;
     cluster_version::require_for_policies(request.context.view, names.len())?;
 
     if policies.is_root() {

@@ -38,8 +38,9 @@ impl AuditedFields {
             return Self::default();
         };
         let fields = |verb| {
-            let found = backend.endpoint(verb, &segments);
-            found.map_or(&[][..], |(endpoint, _)| endpoint.fields)
+            backend
+                .endpoint(verb, &segments)
+                .map_or(&[][..], |(endpoint, _)| endpoint.fields)
         };
         Self {
             endpoint_fields: fields(operation_verb(operation)),

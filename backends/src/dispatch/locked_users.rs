@@ -84,8 +84,11 @@ pub fn locked_users(
         mount_accessor.is_none_or(|accessor| mount.accessor == accessor)
             && after.is_none_or(|after| after.mount <= mount.id)
     };
-    let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mut mounts: Vec<_> = mounts.filter(is_selected).collect();
+    let mut mounts: Vec<_> = mounts
+        .iter()
+        .flat_map(|mounts| mounts.iter())
+        .filter(is_selected)
+        .collect();
     mounts.sort_by_key(|mount| mount.id);
 
     let mut users = Vec::new();

@@ -24,9 +24,11 @@ use crate::framework::{
 pub fn periodic_mounts(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
     let mounts = context.cache.mounts.singleton(context.view)?;
     let identity = identity_mount(context)?;
-    let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mounts = mounts.chain(identity.as_deref());
-    let mounts = mounts.filter(|mount| periodic_handler(mount).is_some());
+    let mounts = mounts
+        .iter()
+        .flat_map(|mounts| mounts.iter())
+        .chain(identity.as_deref())
+        .filter(|mount| periodic_handler(mount).is_some());
     Ok(mounts.map(|mount| mount.id).collect())
 }
 
@@ -55,8 +57,10 @@ pub fn run_periodic(
 ) -> Result<Planned, RequestError> {
     let mounts = context.cache.mounts.singleton(context.view)?;
     let identity = identity_mount(context)?;
-    let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mut mounts = mounts.chain(identity.as_deref());
+    let mut mounts = mounts
+        .iter()
+        .flat_map(|mounts| mounts.iter())
+        .chain(identity.as_deref());
     let mount = mounts.find(|found| found.id == mount);
     let (Some(mount), Some(run)) = (mount, mount.and_then(periodic_handler)) else {
         return Ok(Planned {

@@ -66,8 +66,8 @@ impl Rehearsal {
             }
         }
         let read = self.request(&store, backend, (Verb::Read, path), "");
-        let data = read.and_then(|read| serde_json::from_slice(&read.ok()?.1.data).ok());
-        data.map_or(Rehearsed::Unknown, Rehearsed::Read)
+        read.and_then(|read| serde_json::from_slice(&read.ok()?.1.data).ok())
+            .map_or(Rehearsed::Unknown, Rehearsed::Read)
     }
 
     /// Returns `None` if the result depends on an external call.
@@ -222,9 +222,11 @@ impl Store for Rows {
         end: &[u8],
         limit: usize,
     ) -> Result<Vec<(Bytes, StoredRecord)>, StoreError> {
-        let rows = self.records.iter();
-        let rows = rows.filter(|(key, _)| (start..end).contains(&key.as_ref()));
-        let rows = rows.map(|(key, record)| (key.clone(), record.clone()));
+        let rows = self
+            .records
+            .iter()
+            .filter(|(key, _)| (start..end).contains(&key.as_ref()))
+            .map(|(key, record)| (key.clone(), record.clone()));
         Ok(rows.take(limit).collect())
     }
 

@@ -248,8 +248,8 @@ impl<'a> Target<'a> {
     ) -> Result<Planned, RequestError> {
         if self.is_unauthenticated() {
             calls.is_unauthenticated.set(true);
-            let planned = self.plan(context, None, page, random, calls);
-            planned.map_err(|error| self.login_error(error))
+            self.plan(context, None, page, random, calls)
+                .map_err(|error| self.login_error(error))
         } else {
             Err(TokenError::InvalidToken.into())
         }
@@ -403,8 +403,11 @@ impl<'a> ResolvedEndpoint<'a> {
 
     /// Returns whether a field only repeats a variable of the path. hvac sends a role's name twice.
     fn is_repeated_from_path(&self, body: &Body<'_>, name: &str) -> bool {
-        let value = body.fields().get(name).copied();
-        let value = value.and_then(crate::json::string);
+        let value = body
+            .fields()
+            .get(name)
+            .copied()
+            .and_then(crate::json::string);
         let mut captures = self.captures.iter();
         captures.any(|capture| {
             capture.name == name && value.as_deref() == Some(capture.segments.join("/").as_str())

@@ -115,8 +115,9 @@ impl Field {
         if is_null_or_empty(value) {
             return Ok(0);
         }
-        let number = json::scalar(value).and_then(|text| integer(&text));
-        number.ok_or_else(|| self.invalid("must be an integer"))
+        json::scalar(value)
+            .and_then(|text| integer(&text))
+            .ok_or_else(|| self.invalid("must be an integer"))
     }
 
     fn parse_integer(&self, text: &str) -> Result<u64, RequestError> {
@@ -140,8 +141,9 @@ impl Field {
         if is_null_or_empty(value) {
             return Ok(false);
         }
-        let boolean = json::scalar(value).and_then(|text| json::boolean(&text));
-        boolean.ok_or_else(|| self.invalid("must be true or false"))
+        json::scalar(value)
+            .and_then(|text| json::boolean(&text))
+            .ok_or_else(|| self.invalid("must be true or false"))
     }
 
     /// Parses a duration. An empty string is zero. A string of whitespace is invalid, so that it
@@ -173,10 +175,11 @@ impl Field {
     pub(crate) fn string_list(&self, value: &str) -> Result<Vec<String>, RequestError> {
         let splits = self.splits_entries || !value.starts_with('[');
         let entries = self.verbatim_list(value)?;
-        let parts = entries
+        let mut texts: Vec<_> = entries
             .iter()
-            .flat_map(|entry| entry.split(|c| c == ',' && splits));
-        let mut texts: Vec<_> = parts.map(|text| text.trim().to_owned()).collect();
+            .flat_map(|entry| entry.split(|c| c == ',' && splits))
+            .map(|text| text.trim().to_owned())
+            .collect();
         let count = texts.len();
         texts.retain(|text| !text.is_empty());
         match self.blanks {
@@ -220,9 +223,11 @@ impl Field {
 
     /// Returns the entries of a list of objects, if the field accepts that and none is empty.
     fn merged_objects<'v>(&self, value: &'v str) -> Option<json::Object<'v>> {
-        let items = json::items(value).filter(|_| self.merges_objects)?;
-        let objects = items.into_iter().map(json::inner_object);
-        let objects = objects.map(|object| object.filter(|entries| !entries.is_empty()));
+        let objects = json::items(value)
+            .filter(|_| self.merges_objects)?
+            .into_iter()
+            .map(json::inner_object)
+            .map(|object| object.filter(|entries| !entries.is_empty()));
         Some(
             objects
                 .collect::<Option<Vec<_>>>()?
@@ -257,8 +262,9 @@ impl Field {
 
     pub(crate) fn objects<'v>(&self, value: &'v str) -> Result<Vec<&'v str>, RequestError> {
         let items = json::items(value);
-        let items = items.filter(|items| items.iter().all(|item| item.starts_with('{')));
-        items.ok_or_else(|| self.invalid("must be a list of objects"))
+        items
+            .filter(|items| items.iter().all(|item| item.starts_with('{')))
+            .ok_or_else(|| self.invalid("must be a list of objects"))
     }
 }
 

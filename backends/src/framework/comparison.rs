@@ -96,12 +96,12 @@ impl Field {
                 .collect(),
             FieldKind::StringList | FieldKind::Networks => typed.string_list(value).ok()?,
             FieldKind::Statements => typed.statements(value).ok()?,
-            FieldKind::Map => {
-                let pairs = typed.entries(value).ok()?.into_iter();
-                pairs
-                    .map(|(name, value)| format!("{name}={}", value.unwrap_or_default()))
-                    .collect()
-            }
+            FieldKind::Map => typed
+                .entries(value)
+                .ok()?
+                .into_iter()
+                .map(|(name, value)| format!("{name}={}", value.unwrap_or_default()))
+                .collect(),
             FieldKind::Object | FieldKind::Objects | FieldKind::Others => return None,
         };
 
@@ -151,10 +151,11 @@ impl Field {
             Some(Comparison::AliasOf(name)) => name,
             _ => field.name,
         };
-        let same = declared
+        let spellings = declared
             .iter()
-            .filter(|field| setting(field) == setting(self));
-        let spellings = same.chain([self]).flat_map(Field::spellings);
+            .filter(|field| setting(field) == setting(self))
+            .chain([self])
+            .flat_map(Field::spellings);
         let mut names = vec![setting(self)];
         names.extend(spellings.map(|field| field.name));
         names.dedup();

@@ -171,11 +171,11 @@ impl FailedLogins {
             return u32::MAX;
         };
         let count = self.with_set(attempt.hash, |set| {
-            let slots = set.iter().filter(|slot| slot.name == Some(attempt.hash));
-            let all = slots
+            set.iter()
+                .filter(|slot| slot.name == Some(attempt.hash))
                 .map(|slot| slot.failures)
-                .chain([attempt.stored_failures]);
-            all.map(|failures| failures.current_count(&rules, now))
+                .chain([attempt.stored_failures])
+                .map(|failures| failures.current_count(&rules, now))
                 .max()
         });
         rules.threshold.saturating_sub(count.unwrap_or(0))

@@ -132,8 +132,9 @@ impl Backend {
 
     /// Returns the endpoints with this pattern.
     pub fn endpoints_at(&self, pattern: &str) -> impl Iterator<Item = &'static Endpoint> {
-        let endpoints = self.endpoints.iter();
-        endpoints.filter(move |endpoint| endpoint.path == pattern)
+        self.endpoints
+            .iter()
+            .filter(move |endpoint| endpoint.path == pattern)
     }
 }
 

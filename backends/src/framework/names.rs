@@ -63,8 +63,10 @@ impl Backend {
     /// Returns the routes with a case-insensitive name in a mount at the full path `mount`.
     /// `keeps_case` is whether the mount's settings turn off those that are optional.
     pub fn name_routes(&self, mount: &str, keeps_case: bool) -> Vec<NameRoute> {
-        let names = self.case_insensitive_names.iter();
-        let names = names.filter(|name| !keeps_case || name.condition.is_none());
+        let names = self
+            .case_insensitive_names
+            .iter()
+            .filter(|name| !keeps_case || name.condition.is_none());
         let routes = names.map(|name| {
             let (prefix, name) = name.position(mount.split('/').count());
             let prefix = format!("{mount}/{prefix}");

@@ -26,10 +26,9 @@ impl Capture<'_> {
         let is_long = self.segments.len() > PATH_SEGMENTS_MAX
             || bytes.sum::<usize>() + slashes > PATH_BYTES_MAX;
         if is_long {
-            Err(RequestError::argument("path", PathError::Length))
-        } else {
-            Ok(())
+            return Err(RequestError::argument("path", PathError::Length));
         }
+        Ok(())
     }
 }
 

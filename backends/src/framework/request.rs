@@ -65,8 +65,9 @@ impl<'a> Scope<'a> {
             .captures
             .iter()
             .find(|capture| capture.name == variable);
-        let normalized = capture.and_then(|capture| capture.normalized.clone());
-        normalized.unwrap_or_else(|| self.segments(variable).join("/"))
+        capture
+            .and_then(|capture| capture.normalized.clone())
+            .unwrap_or_else(|| self.segments(variable).join("/"))
     }
 
     /// Returns the segment that `{name}` captured.
@@ -226,9 +227,12 @@ impl<'a> Request<'a> {
         else {
             return Err(NOT_COMPUTED);
         };
-        let outputs = outputs.iter().map(|output| output.as_ref());
-        let outputs = outputs.map(|output| output.map(|output| output.as_slice()));
-        outputs.collect::<Option<_>>().ok_or(NOT_COMPUTED)
+        outputs
+            .iter()
+            .map(|output| output.as_ref())
+            .map(|output| output.map(|output| output.as_slice()))
+            .collect::<Option<_>>()
+            .ok_or(NOT_COMPUTED)
     }
 
     /// Returns the response to an HTTP request, or why there is none.
@@ -254,8 +258,9 @@ impl<'a> Request<'a> {
     /// if the server is unreachable.
     pub fn call_https(&self, request: HttpsRequest) -> Result<(u16, &'a [u8]), RequestError> {
         let mode = HttpMode::Repeatable;
-        let response = self.call_http(OutboundCall { request, mode })?;
-        let response = response.map_err(|_| UNREACHABLE)?;
+        let response = self
+            .call_http(OutboundCall { request, mode })?
+            .map_err(|_| UNREACHABLE)?;
         Ok((response.status, response.body.as_slice()))
     }
 

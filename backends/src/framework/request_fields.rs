@@ -19,8 +19,10 @@ impl<'a> Request<'a> {
     /// Returns the field under the name that supplies its value: the current name, or else a legacy
     /// name.
     pub fn as_sent(&self, field: &Field) -> Field {
-        let sent = self.body.values.sent(field);
-        sent.map_or(*field, |(field, _)| field)
+        self.body
+            .values
+            .sent(field)
+            .map_or(*field, |(field, _)| field)
     }
 
     /// Returns the raw JSON of a field, under any of its names.

@@ -248,8 +248,10 @@ impl Setting for String {
     }
 
     fn cleared(field: &Field) -> Self {
-        let default = field.default.and_then(Self::from_default);
-        default.unwrap_or_default()
+        field
+            .default
+            .and_then(Self::from_default)
+            .unwrap_or_default()
     }
 }
 
@@ -293,8 +295,10 @@ impl Setting for u64 {
 /// Like `u64`.
 impl Setting for u32 {
     fn parse(request: &Request<'_>, field: &Field) -> Parsed<Self> {
-        let number = u64::parse(request, field)?.map(Self::try_from).transpose();
-        number.map_err(|_| RequestError::argument(field.name, "is too large"))
+        u64::parse(request, field)?
+            .map(Self::try_from)
+            .transpose()
+            .map_err(|_| RequestError::argument(field.name, "is too large"))
     }
 
     fn to_json(&self, _: &Field) -> Value {

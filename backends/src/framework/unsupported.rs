@@ -106,8 +106,11 @@ pub(crate) fn list_names(names: &[impl AsRef<str>]) -> Option<String> {
     if names.is_empty() {
         return None;
     }
-    let listed = names.iter().take(IGNORED_NAMES_MAX);
-    let listed: Vec<_> = listed.map(|name| printable(name.as_ref())).collect();
+    let listed: Vec<_> = names
+        .iter()
+        .take(IGNORED_NAMES_MAX)
+        .map(|name| printable(name.as_ref()))
+        .collect();
     let more = match names.len() - listed.len() {
         0 => String::new(),
         count => format!(" and {count} more"),

@@ -34,13 +34,15 @@ impl<V: AsRef<str>> Values<V> {
     /// that sets the field wins, or else the first that is present.
     pub(crate) fn sent(&self, field: &Field) -> Option<(Field, &str)> {
         let sent = || {
-            let spellings = field.spellings();
-            spellings.filter_map(|field| Some((field, self.0.get(field.name)?.as_ref())))
+            field
+                .spellings()
+                .filter_map(|field| Some((field, self.0.get(field.name)?.as_ref())))
         };
         // A client may send an unused name of a list as `null`.
         let is_unused = |value| value == "null" && field.empty_values == EmptyValues::GrantNothing;
-        let found = sent().find(|(field, value)| field.is_set_by(value) && !is_unused(*value));
-        found.or_else(|| sent().next())
+        sent()
+            .find(|(field, value)| field.is_set_by(value) && !is_unused(*value))
+            .or_else(|| sent().next())
     }
 
     /// Parses a field's value, unless it counts as omitted.

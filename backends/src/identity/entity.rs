@@ -123,8 +123,10 @@ fn reply(scope: &Scope<'_>, entity: Arc<EntityRecord>) -> Result<Reply, RequestE
     let ids = |groups: &[Arc<GroupRecord>]| -> Value {
         groups.iter().map(|group| group.id.to_string()).collect()
     };
-    let aliases = entity.aliases.iter();
-    let aliases = aliases.map(|alias| alias::to_json(scope, entity.id, alias));
+    let aliases = entity
+        .aliases
+        .iter()
+        .map(|alias| alias::to_json(scope, entity.id, alias));
 
     let data = json!({
         "aliases": aliases.collect::<Result<Vec<_>, _>>()?,

@@ -218,10 +218,9 @@ pub(super) fn ids<I: Id>(
 pub(super) fn policies(
     request: &Request<'_>,
 ) -> Result<Option<AsWritten<PolicySet>>, RequestError> {
-    let policies = request
+    request
         .string_list(&POLICIES)?
-        .map(|names| AsWritten::policies(&names));
-    policies
+        .map(|names| AsWritten::policies(&names))
         .transpose()
         .map_err(|error| RequestError::argument(POLICIES.name, error))
 }

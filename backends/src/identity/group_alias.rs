@@ -27,8 +27,8 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let id = AliasId::parse(request.segment("id")).ok_or(NOT_FOUND)?;
-    let group = identity::find_group(request.context, GroupLookup::AliasId(id))?;
-    let group = group.ok_or(NOT_FOUND)?;
+    let group =
+        identity::find_group(request.context, GroupLookup::AliasId(id))?.ok_or(NOT_FOUND)?;
     let alias = group.alias.as_ref().ok_or(NOT_FOUND)?;
     Ok(Reply::json(to_json(request, group.id, alias)?.to_string()))
 }

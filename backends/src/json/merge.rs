@@ -59,8 +59,11 @@ fn fields<'a>(reader: &mut Reader<'a>) -> Result<Fields<'a>, JsonError> {
 
 fn merge_into(out: &mut String, target: Option<&Fields<'_>>, patch: &Fields<'_>) {
     let old = |name: &String| target.and_then(|target| target.get(name));
-    let names = target.into_iter().flat_map(Fields::keys);
-    let names: BTreeSet<_> = names.chain(patch.keys()).collect();
+    let names: BTreeSet<_> = target
+        .into_iter()
+        .flat_map(Fields::keys)
+        .chain(patch.keys())
+        .collect();
 
     out.push('{');
     let mut first = true;

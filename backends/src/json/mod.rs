@@ -54,8 +54,8 @@ pub fn route_body(body: &[u8]) -> Result<Object<'_>, RequestError> {
         return Ok(Object::new());
     }
     let invalid = |problem: String| RequestError::invalid(format!("the body {problem}"));
-    let text = std::str::from_utf8(body);
-    let text = text.map_err(|_| invalid("is not valid JSON: it is not UTF-8".to_owned()))?;
+    let text = std::str::from_utf8(body)
+        .map_err(|_| invalid("is not valid JSON: it is not UTF-8".to_owned()))?;
     match object(text, ROUTE_BOUNDS, Reader::skip) {
         Ok(fields) => fields.ok_or_else(|| invalid("must be a JSON object".to_owned())),
         Err(JsonError::LimitExceeded(what, max)) => {

@@ -109,21 +109,21 @@ impl Policy {
 
         let minimums = self.rules.iter().map(|rule| rule.min_chars);
         if minimums.fold(0, usize::saturating_add) > self.length {
-            Err(invalid_policy(
+            return Err(invalid_policy(
                 "the rules require more characters than length allows",
-            ))
-        } else {
-            Ok(())
+            ));
         }
+        Ok(())
     }
 
     /// Returns the distinct characters of all rules.
     fn charset(&self) -> Vec<char> {
-        let characters = self
-            .rules
+        self.rules
             .iter()
-            .flat_map(|rule| rule.charset.iter().copied());
-        characters.collect::<BTreeSet<_>>().into_iter().collect()
+            .flat_map(|rule| rule.charset.iter().copied())
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect()
     }
 
     /// Generates a password, uniformly among those that satisfy the rules. If the rules are so

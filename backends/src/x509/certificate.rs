@@ -84,8 +84,10 @@ impl<'a> Extensions<'a> {
 
     /// Returns the encoded value of an extension.
     pub fn get(&self, id: &ObjectIdentifier) -> Option<&'a [u8]> {
-        let found = self.0.iter().find(|one| one.id == id.as_bytes());
-        found.map(|extension| extension.value)
+        self.0
+            .iter()
+            .find(|one| one.id == id.as_bytes())
+            .map(|extension| extension.value)
     }
 
     /// Returns the items of an extension whose value is a sequence. There are none if it is absent.

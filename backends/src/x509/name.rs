@@ -52,10 +52,12 @@ pub(crate) fn decode_string(value: Element<'_>) -> Option<String> {
             let units = pairs.iter().copied().map(u16::from_be_bytes);
             char::decode_utf16(units).map(Result::ok).collect()
         }
-        (UNIVERSAL_STRING, _, (quads, [])) => {
-            let code_points = quads.iter().copied().map(u32::from_be_bytes);
-            code_points.map(char::from_u32).collect()
-        }
+        (UNIVERSAL_STRING, _, (quads, [])) => quads
+            .iter()
+            .copied()
+            .map(u32::from_be_bytes)
+            .map(char::from_u32)
+            .collect(),
         _ => None,
     }
 }

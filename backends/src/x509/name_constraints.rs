@@ -25,8 +25,12 @@ pub(crate) type GeneralName<'a> = (u8, &'a [u8]);
 /// Returns the names to which constraints apply: the subject, its e-mail addresses and the subject
 /// alternative names. Returns `None` if they are malformed.
 pub(crate) fn constrained_names<'a>(certificate: &Certificate<'a>) -> Option<Vec<GeneralName<'a>>> {
-    let alternative = certificate.extensions.alt_names()?.into_iter();
-    let mut names: Vec<_> = alternative.map(|name| (name.tag, name.content)).collect();
+    let mut names: Vec<_> = certificate
+        .extensions
+        .alt_names()?
+        .into_iter()
+        .map(|name| (name.tag, name.content))
+        .collect();
     let attributes = name::parse(certificate.subject)?.concat();
     let emails = attributes
         .iter()

@@ -119,13 +119,16 @@ impl Algorithm {
 
     pub fn from_name(name: &str) -> Option<Self> {
         let mut named = Self::NAMED.into_iter();
-        let found = named.find(|(known, _)| known.eq_ignore_ascii_case(name));
-        found.map(|(_, algorithm)| algorithm)
+        named
+            .find(|(known, _)| known.eq_ignore_ascii_case(name))
+            .map(|(_, algorithm)| algorithm)
     }
 
     pub fn name(self) -> &'static str {
-        let found = Self::NAMED.into_iter().find(|(_, known)| *known == self);
-        found.map_or("", |(name, _)| name)
+        Self::NAMED
+            .into_iter()
+            .find(|(_, known)| *known == self)
+            .map_or("", |(name, _)| name)
     }
 
     fn oid(self) -> ObjectIdentifier {

@@ -119,10 +119,10 @@ fn has_strict_layout(text: &str) -> bool {
         Some(body.trim_start_matches([' ', '\t', '\r', '\n']))
     });
     bodies.all(|body| {
-        let parts = body
+        let (headers, data) = body
             .split_once("\n\n")
-            .or_else(|| body.split_once("\r\n\r\n"));
-        let (headers, data) = parts.unwrap_or(("", body));
+            .or_else(|| body.split_once("\r\n\r\n"))
+            .unwrap_or(("", body));
         headers.lines().all(|line| line.contains(':')) && !data.contains(':')
     })
 }

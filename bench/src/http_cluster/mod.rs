@@ -109,8 +109,9 @@ impl Node {
     async fn unseal(&self, share: &str) -> Outcome<()> {
         let mut http = self.api.connect().await?;
         let body = json!({ "key": share });
-        let response = http.json(Method::PUT, "/v1/sys/unseal", "", &body).await;
-        response.map(drop)
+        http.json(Method::PUT, "/v1/sys/unseal", "", &body)
+            .await
+            .map(drop)
     }
 
     async fn wait_for_health(&self, expected: &[u16]) -> Outcome<()> {
@@ -160,8 +161,10 @@ impl Cluster {
             nodes,
             root: String::new(),
         };
-        let initialized = cluster.initialize().await;
-        initialized.map_err(|error| format!("failed to start {}: {error}", product.name()))?;
+        cluster
+            .initialize()
+            .await
+            .map_err(|error| format!("failed to start {}: {error}", product.name()))?;
 
         // Vault's configuration file cannot declare an audit device.
         if certificates.is_some() && product == Product::Vault {

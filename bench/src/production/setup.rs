@@ -62,8 +62,11 @@ pub async fn run(
     // In a cluster that has been running for a while, every node has seen every token.
     sleep(STANDBY_LAG).await;
     for node in &cluster.nodes {
-        let callers = dataset.services.iter().zip(&tokens.services);
-        let reads = callers.map(|(service, token)| service.read(Secret::Own, token));
+        let reads = dataset
+            .services
+            .iter()
+            .zip(&tokens.services)
+            .map(|(service, token)| service.read(Secret::Own, token));
         send_all(&node.api, reads).await?;
     }
 

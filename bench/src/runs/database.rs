@@ -408,8 +408,9 @@ async fn check_no_users_remain(database: &Postgres) -> Outcome<()> {
 async fn run_sql(database: &Postgres, statement: String) -> Outcome<String> {
     let mut client = database.as_user(ADMIN.0, ADMIN.1, &statement);
     let output = tokio::task::spawn_blocking(move || client.output()).await;
-    let output = output.map_err(|error| error.to_string())?;
-    let output = output.map_err(|error| error.to_string())?;
+    let output = output
+        .map_err(|error| error.to_string())?
+        .map_err(|error| error.to_string())?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     } else {

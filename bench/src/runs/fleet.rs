@@ -110,8 +110,11 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         (lost > 0, "lost leases"),
         (elections > 0, "elections"),
     ];
-    let missed = missed.iter().filter(|(is_missed, _)| *is_missed);
-    let missed: Vec<&str> = missed.map(|(_, target)| *target).collect();
+    let missed: Vec<&str> = missed
+        .iter()
+        .filter(|(is_missed, _)| *is_missed)
+        .map(|(_, target)| *target)
+        .collect();
     if missed.is_empty() {
         Ok(())
     } else {
@@ -141,8 +144,11 @@ fn report_memory(cluster: &mut ServerCluster, fleet: &Fleet, nodes: &[usize]) ->
 /// Returns each node's CPU usage during the next period, as a percentage of one core.
 async fn cpu_percent(cluster: &mut ServerCluster, period: Duration) -> Outcome<Vec<f64>> {
     let mut cpu_times = || -> Outcome<Vec<Duration>> {
-        let nodes = cluster.nodes.iter_mut();
-        nodes.map(|node| node.process()?.cpu_time()).collect()
+        cluster
+            .nodes
+            .iter_mut()
+            .map(|node| node.process()?.cpu_time())
+            .collect()
     };
     let before = cpu_times()?;
     let started = Instant::now();

@@ -204,8 +204,8 @@ fn disk_usage(dir: &Path) -> Outcome<u64> {
     let output = std::process::Command::new("du")
         .arg("-sk")
         .arg(dir)
-        .output();
-    let output = output.map_err(|error| format!("failed to run du: {error}"))?;
+        .output()
+        .map_err(|error| format!("failed to run du: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout);
     let kib = text
         .split_whitespace()

@@ -65,8 +65,12 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         );
         times_by_lease_count.push((*leases, median(&mut writes)));
 
-        let remaining = tenure.cluster.client()?.count_leases("").await;
-        let remaining = remaining.map_err(|error| format!("failed to count leases: {error}"))?;
+        let remaining = tenure
+            .cluster
+            .client()?
+            .count_leases("")
+            .await
+            .map_err(|error| format!("failed to count leases: {error}"))?;
         if remaining != *leases as u64 {
             return Err(format!(
                 "{remaining} of {leases} leases remain after the restarts"
@@ -134,8 +138,11 @@ async fn step_down_gap(tenure: &mut Tenure) -> Outcome<Duration> {
     let traffic = Traffic::saturating(cluster, &all, WRITERS)?;
     traffic.wait_acked(WRITES).await?;
     let requested = Instant::now();
-    let stepped = cluster.root_at(active)?.step_down().await;
-    stepped.map_err(|error| format!("failed to step down: {error}"))?;
+    cluster
+        .root_at(active)?
+        .step_down()
+        .await
+        .map_err(|error| format!("failed to step down: {error}"))?;
     cluster.wait_active_except(&[active]).await?;
     traffic.wait_acked(WRITES).await?;
     let gap = traffic.longest_gap(requested);
@@ -156,18 +163,24 @@ async fn measure_restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
     let shares = tenure.keys.quorum().to_vec();
     let (last, first) = shares.split_last().ok_or("no key shares")?;
     for share in first {
-        let submitted = client.unseal(share).await;
-        submitted.map_err(|error| format!("failed to unseal: {error}"))?;
+        client
+            .unseal(share)
+            .await
+            .map_err(|error| format!("failed to unseal: {error}"))?;
     }
 
     let unsealed = Instant::now();
-    let submitted = client.unseal(last).await;
-    submitted.map_err(|error| format!("failed to unseal: {error}"))?;
+    client
+        .unseal(last)
+        .await
+        .map_err(|error| format!("failed to unseal: {error}"))?;
     let root = tenure.cluster.root_at(node)?;
     let root = root.with_retry_window(Duration::ZERO);
     wait_until("the first write succeeds", WAIT_TIMEOUT, async || {
-        let created = root.create_token(token_request(HOUR)).await;
-        created.map(drop).map_err(|error| error.to_string())
+        root.create_token(token_request(HOUR))
+            .await
+            .map(drop)
+            .map_err(|error| error.to_string())
     })
     .await?;
 

@@ -104,13 +104,19 @@ impl Client {
             Operation::LookupSelf => self.lookup_self(token).await,
             Operation::RenewSelf => {
                 let call = with_token(RenewSelfRequest::default(), &token.header);
-                let response = self.tokens.renew_self(call).await;
-                response.map(drop).map_err(describe_status)
+                self.tokens
+                    .renew_self(call)
+                    .await
+                    .map(drop)
+                    .map_err(describe_status)
             }
             Operation::GrantLease => {
                 let call = with_token(lease_request(HOUR), &self.root);
-                let response = self.leases.grant_lease(call).await;
-                response.map(drop).map_err(describe_status)
+                self.leases
+                    .grant_lease(call)
+                    .await
+                    .map(drop)
+                    .map_err(describe_status)
             }
         }
     }
@@ -192,15 +198,21 @@ impl SystemClient for Client {
 
     async fn lookup_self(&mut self, token: &Token) -> Outcome<()> {
         let call = with_token(LookupSelfRequest::default(), &token.header);
-        let response = self.tokens.lookup_self(call).await;
-        response.map(drop).map_err(describe_status)
+        self.tokens
+            .lookup_self(call)
+            .await
+            .map(drop)
+            .map_err(describe_status)
     }
 
     async fn revoke(&mut self, token: &Token) -> Outcome<()> {
         let token = token.text.clone();
         let call = with_token(RevokeTokenRequest { token }, &self.root);
-        let response = self.tokens.revoke_token(call).await;
-        response.map(drop).map_err(describe_status)
+        self.tokens
+            .revoke_token(call)
+            .await
+            .map(drop)
+            .map_err(describe_status)
     }
 }
 
@@ -234,8 +246,12 @@ impl LeaseCreator {
             no_wait: true,
         };
         let call = with_token(request, &self.client.root);
-        let response = self.client.leases.revoke_prefix(call).await;
-        response.map(drop).map_err(describe_status)
+        self.client
+            .leases
+            .revoke_prefix(call)
+            .await
+            .map(drop)
+            .map_err(describe_status)
     }
 }
 

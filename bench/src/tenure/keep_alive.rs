@@ -38,14 +38,23 @@ impl Tenure {
 
             let (sender, requests) = mpsc::channel(1);
             let requests = with_token(ReceiverStream::new(requests), &root);
-            let opened = client.keep_alive(requests).await;
-            let mut responses = opened.map_err(describe_status)?.into_inner();
+            let mut responses = client
+                .keep_alive(requests)
+                .await
+                .map_err(describe_status)?
+                .into_inner();
 
             workers.push(Repeat(async move || {
-                let sent = sender.send(message.clone()).await;
-                sent.map_err(|error| error.to_string())?;
-                let response = responses.message().await.map_err(describe_status)?;
-                let results = response.ok_or("the stream was closed")?.results;
+                sender
+                    .send(message.clone())
+                    .await
+                    .map_err(|error| error.to_string())?;
+                let results = responses
+                    .message()
+                    .await
+                    .map_err(describe_status)?
+                    .ok_or("the stream was closed")?
+                    .results;
                 let renewed = results.iter().filter(|result| result.reason.is_empty());
                 match renewed.count() {
                     KEEP_ALIVE_LEASES => Ok(()),

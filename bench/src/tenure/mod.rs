@@ -228,12 +228,12 @@ impl System for Tenure {
     }
 
     async fn write_creator_policy(&mut self) -> Outcome<()> {
-        let written = self
-            .cluster
+        self.cluster
             .client()?
             .write_policy(CREATOR_POLICY, CREATOR_POLICY_TEXT)
-            .await;
-        written.map(drop).map_err(|error| error.to_string())
+            .await
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 
     async fn is_clean(&mut self) -> Outcome<bool> {

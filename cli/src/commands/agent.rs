@@ -65,8 +65,7 @@ pub(super) fn run(args: AgentArgs) -> Result<u8, Failure> {
         exit_after_auth: args.exit_after_auth,
         ..connection_options(args.connection)
     };
-    let result = tenure_agent::serve(&options);
-    result.map_err(|error| Failure::local(format!("Error: {error}")))
+    tenure_agent::serve(&options).map_err(|error| Failure::local(format!("Error: {error}")))
 }
 
 /// Returns the agent's options for the connection flags.

@@ -104,8 +104,11 @@ pub(crate) async fn run(command: AuditCommand, context: &mut Context<'_>) -> Res
 }
 
 async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let devices = context.client(&args.common)?.list_audit_devices().await;
-    let devices = devices.map_err(|error| Failure::call("listing audits", &error))?;
+    let devices = context
+        .client(&args.common)?
+        .list_audit_devices()
+        .await
+        .map_err(|error| Failure::call("listing audits", &error))?;
     if devices.is_empty() {
         let message = "No audit devices are enabled.";
         return Err(Failure::not_found(message));
@@ -120,9 +123,10 @@ async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
 /// Parses the `key=value` options of a device.
 pub(super) fn parse_options(arguments: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let options = arguments.iter().map(|option| {
-        let parts = option.split_once('=');
-        let parts = parts.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        parts.ok_or_else(|| Failure::local("Error: options must have the form key=value"))
+        option
+            .split_once('=')
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .ok_or_else(|| Failure::local("Error: options must have the form key=value"))
     });
     options.collect()
 }
@@ -137,11 +141,11 @@ async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failu
         options,
         local: None,
     };
-    let enabled = context
+    context
         .client(&args.common)?
         .enable_audit_device(device)
-        .await;
-    enabled.map_err(|error| Failure::call("enabling audit device", &error))?;
+        .await
+        .map_err(|error| Failure::call("enabling audit device", &error))?;
     let kind = &args.kind;
     let message = format!("Success! Enabled the {kind} audit device at: {path}/");
     context.console.line(&message)?;
@@ -150,11 +154,11 @@ async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failu
 
 async fn disable(args: DisableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let path = trim_slashes(&args.path);
-    let disabled = context
+    context
         .client(&args.common)?
         .disable_audit_device(path)
-        .await;
-    disabled.map_err(|error| Failure::call("disabling audit device", &error))?;
+        .await
+        .map_err(|error| Failure::call("disabling audit device", &error))?;
     let message = format!("Success! Disabled audit device (if it was enabled) at: {path}/");
     context.console.line(&message)?;
     Ok(code::OK)
@@ -164,8 +168,8 @@ async fn hash(args: HashArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
     let client = context.client(&args.common)?;
     let hash = client
         .hash_audit_input(trim_slashes(&args.path), &args.input)
-        .await;
-    let hash = hash.map_err(|error| Failure::call("hashing", &error))?;
+        .await
+        .map_err(|error| Failure::call("hashing", &error))?;
     context.console.line(&hash)?;
     Ok(code::OK)
 }

@@ -48,8 +48,10 @@ async fn help(args: HelpArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
 /// Returns the type of the auth method mounted at the given path.
 async fn method_at_path(args: &HelpArgs, context: &mut Context<'_>) -> Result<Method, Failure> {
     let client = context.client(&args.common)?;
-    let enabled = client.list_auth_methods().await;
-    let enabled = enabled.map_err(|error| Failure::call("listing auth methods", &error))?;
+    let enabled = client
+        .list_auth_methods()
+        .await
+        .map_err(|error| Failure::call("listing auth methods", &error))?;
     let path = format!("auth/{}/", args.method.trim_matches('/'));
     let found = enabled.into_iter().find(|mount| mount.path == path);
     let Some(found) = found else {

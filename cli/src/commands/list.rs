@@ -119,8 +119,9 @@ async fn fetch_all(depth: ListDepth, client: &Client, path: &str) -> Result<List
     let mut page_token = String::new();
     let progress = Progress::start("Listing keys", Unit::Rows);
     loop {
-        let page = fetch_page(depth, client, path, &page_token).await;
-        let page = page.map_err(|error| Failure::call("listing", &error))?;
+        let page = fetch_page(depth, client, path, &page_token)
+            .await
+            .map_err(|error| Failure::call("listing", &error))?;
 
         progress.counter().add(page.keys.len());
         listing.keys.extend(page.keys);

@@ -104,8 +104,10 @@ async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure
         allow_wildcards_in_identity_templates: args.allow_wildcards_in_identity_templates,
     };
     let client = context.client(&args.common)?;
-    let written = client.write_policy_with(request).await;
-    let warnings = written.map_err(|error| Failure::call("writing policy", &error))?;
+    let warnings = client
+        .write_policy_with(request)
+        .await
+        .map_err(|error| Failure::call("writing policy", &error))?;
     for warning in warnings {
         context.console.error(&format!("WARNING! {warning}\n"));
     }
@@ -141,8 +143,10 @@ async fn read(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
 
 async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let names = client.list_policies().await;
-    let names = names.map_err(|error| Failure::call("listing policies", &error))?;
+    let names = client
+        .list_policies()
+        .await
+        .map_err(|error| Failure::call("listing policies", &error))?;
     let output = &args.common.output;
     output.show(&names_report(&names), context.env, context.console)?;
     Ok(code::OK)
@@ -150,8 +154,10 @@ async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
 
 async fn delete(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let deleted = client.delete_policy(&args.name).await;
-    deleted.map_err(|error| Failure::call("deleting policy", &error))?;
+    client
+        .delete_policy(&args.name)
+        .await
+        .map_err(|error| Failure::call("deleting policy", &error))?;
     let message = format!("Success! Deleted policy: {}\n", args.name);
     context.console.print(&message)?;
     Ok(code::OK)

@@ -151,8 +151,10 @@ async fn rate_limit(command: RateLimitCommand, context: &mut Context<'_>) -> Res
                 interval: args.interval.map(to_proto_duration),
                 block_interval: args.block_interval.map(to_proto_duration),
             };
-            let written = client.write_rate_limit(limit).await;
-            written.map_err(failed("writing the rate limit"))?;
+            client
+                .write_rate_limit(limit)
+                .await
+                .map_err(failed("writing the rate limit"))?;
 
             let message = format!("Success! Set the rate limit: {}\n", args.name);
             context.console.print(&message)?;
@@ -160,8 +162,10 @@ async fn rate_limit(command: RateLimitCommand, context: &mut Context<'_>) -> Res
         }
         RateLimitCommand::Delete(args) => {
             let client = context.client(&args.common)?;
-            let deleted = client.delete_rate_limit(&args.name).await;
-            deleted.map_err(failed("deleting the rate limit"))?;
+            client
+                .delete_rate_limit(&args.name)
+                .await
+                .map_err(failed("deleting the rate limit"))?;
             let message = format!("Success! Removed the rate limit: {}\n", args.name);
             context.console.print(&message)?;
             return Ok(code::OK);
@@ -214,8 +218,10 @@ async fn lease_count(command: LeaseCountCommand, context: &mut Context<'_>) -> R
         }
         LeaseCountCommand::Delete(args) => {
             let client = context.client(&args.common)?;
-            let deleted = client.delete_lease_count(&args.name).await;
-            deleted.map_err(failed("deleting the quota"))?;
+            client
+                .delete_lease_count(&args.name)
+                .await
+                .map_err(failed("deleting the quota"))?;
             let message = format!("Success! Removed the lease-count quota: {}\n", args.name);
             context.console.print(&message)?;
             return Ok(code::OK);
@@ -258,12 +264,13 @@ async fn config(args: ConfigArgs, context: &mut Context<'_>) -> Result<u8, Failu
         output.show(&report, context.env, context.console)?;
         return Ok(code::OK);
     }
-    let exempt = args.exempt_path.map(|paths| {
-        let non_empty = paths.into_iter().filter(|path| !path.is_empty());
-        non_empty.collect()
-    });
-    let written = client.write_quota_config(exempt, args.headers).await;
-    written.map_err(failed("writing the configuration"))?;
+    let exempt = args
+        .exempt_path
+        .map(|paths| paths.into_iter().filter(|path| !path.is_empty()).collect());
+    client
+        .write_quota_config(exempt, args.headers)
+        .await
+        .map_err(failed("writing the configuration"))?;
     context
         .console
         .print("Success! Updated the rate limit configuration.\n")?;

@@ -13,8 +13,9 @@ impl FileApplier for Applier {
     fn validate(&self, files: &ConfigurationFiles, is_cluster_empty: bool) -> Result<(), String> {
         let config = load(files)?;
         if is_cluster_empty {
-            let checked = config.check_for_new_cluster(&sources(files));
-            checked.map_err(|error| error.to_string())?;
+            config
+                .check_for_new_cluster(&sources(files))
+                .map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -34,13 +35,16 @@ impl FileApplier for Applier {
                 ..Options::default()
             };
             let cluster = ThisNode(api);
-            let plan = tenure_apply::plan(&config, &cluster, &options).await;
-            let plan = plan.map_err(|error| error.to_string())?;
+            let plan = tenure_apply::plan(&config, &cluster, &options)
+                .await
+                .map_err(|error| error.to_string())?;
             for warning in plan.warnings() {
                 progress(&format!("warning: {warning}"));
             }
-            let applied = tenure_apply::apply(&plan, &cluster, &options, &mut progress).await;
-            applied.map(drop).map_err(|error| error.to_string())
+            tenure_apply::apply(&plan, &cluster, &options, &mut progress)
+                .await
+                .map(drop)
+                .map_err(|error| error.to_string())
         })
     }
 }

@@ -29,8 +29,10 @@ pub(crate) async fn run(args: UnwrapArgs, context: &mut Context<'_>) -> Result<u
     };
     let token = token.ok_or_else(|| Failure::local("Error: specify the wrapping token"))?;
     let client = context.anonymous_client(&args.common)?;
-    let unwrapped = client.open_wrapped(token).await;
-    let unwrapped = unwrapped.map_err(|error| Failure::call("unwrapping", &error))?;
+    let unwrapped = client
+        .open_wrapped(token)
+        .await
+        .map_err(|error| Failure::call("unwrapping", &error))?;
     let id = client.last_request_id();
     write::show(unwrapped, id, &args.common.output, context)
 }

@@ -38,8 +38,8 @@ pub(crate) async fn run(
         version: run.version,
     });
     let entries: Vec<_> = entries.collect();
-    let rows = entries.iter();
-    let rows: Vec<_> = rows
+    let rows: Vec<_> = entries
+        .iter()
         .map(|run| vec![run.version.clone(), run.first_active.clone()])
         .collect();
 

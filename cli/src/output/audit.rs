@@ -27,8 +27,10 @@ pub(crate) fn audit_report(devices: &[AuditDevice], detailed: bool) -> Report<Ma
             or_na(&device.description),
         ];
         if detailed {
-            let options = device.options.iter();
-            let options = options.map(|(name, value)| format!("{name}={value}"));
+            let options = device
+                .options
+                .iter()
+                .map(|(name, value)| format!("{name}={value}"));
             row.push(or_na(&options.collect::<Vec<_>>().join(" ")));
         }
         row

@@ -95,8 +95,8 @@ impl ExactJson {
                 format!("[{}]", items.join(" "))
             }
             Self::Object(Fields(fields)) => {
-                let fields = fields.iter();
                 let fields: Vec<_> = fields
+                    .iter()
                     .map(|(key, value)| format!("{key}:{}", value.plain()))
                     .collect();
                 format!("map[{}]", fields.join(" "))
@@ -115,8 +115,9 @@ impl Fields {
     /// Parses a JSON object.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let RawFields(fields) = serde_json::from_str(text)?;
-        let fields = fields.into_iter();
-        let fields = fields.map(|(name, value)| Ok((name, ExactJson::read(value)?)));
+        let fields = fields
+            .into_iter()
+            .map(|(name, value)| Ok((name, ExactJson::read(value)?)));
         fields.collect::<Result<_, _>>().map(Self)
     }
 
@@ -133,8 +134,11 @@ impl Fields {
 
     /// Returns the value of a field. If the name is repeated, the last value wins.
     pub(crate) fn get(&self, name: &str) -> Option<&ExactJson> {
-        let found = self.0.iter().rev().find(|(key, _)| key == name);
-        found.map(|(_, value)| value)
+        self.0
+            .iter()
+            .rev()
+            .find(|(key, _)| key == name)
+            .map(|(_, value)| value)
     }
 }
 

@@ -172,8 +172,10 @@ impl OutputArgs {
         terminal: bool,
     ) -> Result<Zeroizing<String>, Failure> {
         if let Some(name) = &self.field {
-            let value = report.fields.find(name);
-            let value = value.or_else(|| report.fields.implicit(name, &report.document));
+            let value = report
+                .fields
+                .find(name)
+                .or_else(|| report.fields.implicit(name, &report.document));
             let value = value.ok_or_else(|| {
                 let available = match report.fields.names().as_slice() {
                     [] => "it has no fields".to_owned(),

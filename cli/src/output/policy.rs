@@ -74,8 +74,10 @@ pub(crate) fn explained_report(paths: &[proto::PathCapabilities]) -> Report<Valu
             ("allowed", &rule.allowed_parameters),
             ("denied", &rule.denied_parameters),
         ];
-        let parameters = parameters.iter().filter(|(_, names)| !names.is_empty());
-        let parameters = parameters.map(|(label, names)| format!("{label}: {}", names.join(", ")));
+        let parameters = parameters
+            .iter()
+            .filter(|(_, names)| !names.is_empty())
+            .map(|(label, names)| format!("{label}: {}", names.join(", ")));
 
         vec![
             entry.path.clone(),

@@ -12,10 +12,9 @@ type Field = (&'static str, Value, String);
 /// Builds a table of `rows`. Without a header, builds a key/value table of the single row.
 fn quota_report(header: Option<&[&str]>, rows: Vec<Vec<Field>>) -> Report<Value> {
     let object = |row: &[Field]| -> Map<String, Value> {
-        let fields = row
-            .iter()
-            .map(|(name, value, _)| ((*name).to_owned(), value.clone()));
-        fields.collect()
+        row.iter()
+            .map(|(name, value, _)| ((*name).to_owned(), value.clone()))
+            .collect()
     };
 
     let (None, [row]) = (header, &rows[..]) else {

@@ -19,16 +19,17 @@ fn parse_sorted_fields(data: &[u8]) -> Result<Fields, Failure> {
         return Ok(Fields::default());
     }
     let text = std::str::from_utf8(data).ok();
-    let fields = text.and_then(|text| Fields::parse(text).ok());
-    let mut fields = fields
+    let mut fields = text
+        .and_then(|text| Fields::parse(text).ok())
         .ok_or_else(|| Failure::local("Error: the server's response is not a JSON object"))?;
     fields.sort();
     Ok(fields)
 }
 
 fn rows(fields: &Fields) -> Vec<(String, String)> {
-    let fields = fields.0.iter();
     fields
+        .0
+        .iter()
         .map(|(key, value)| (key.clone(), value.plain()))
         .collect()
 }
@@ -283,12 +284,15 @@ pub(crate) fn mounts_report(
         .iter()
         .map(|mount| mount_cells(mount, detailed))
         .collect();
-    let header = rows.first().into_iter().flatten();
-    let header: Vec<_> = header.map(|(title, _)| *title).collect();
-    let rows = rows.into_iter().map(|row| {
-        let cells = row.into_iter().map(|(_, cell)| cell);
-        cells.collect()
-    });
+    let header: Vec<_> = rows
+        .first()
+        .into_iter()
+        .flatten()
+        .map(|(title, _)| *title)
+        .collect();
+    let rows = rows
+        .into_iter()
+        .map(|row| row.into_iter().map(|(_, cell)| cell).collect());
 
     Report {
         table: columns(&header, &rows.collect::<Vec<_>>()),

@@ -30,8 +30,8 @@ pub(crate) fn wrapped_report(info: proto::WrapInfo) -> Report<Envelope<(), ()>> 
     fields.insert("token".to_owned(), json!(info.token));
 
     // Vault's table has a colon after each key.
-    let rows = rows.iter();
     let rows: Vec<_> = rows
+        .iter()
         .map(|(name, value)| (format!("{name}:"), value.clone()))
         .collect();
 

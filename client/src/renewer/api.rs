@@ -85,8 +85,10 @@ impl ClusterApi {
         let deadline = Instant::now() + timeout;
         let response = self.keep_alive.exchange(message, timeout).await;
         let is_invalid_token = |response: &Result<_, Error>| {
-            let failure = response.as_ref().err();
-            failure.is_some_and(|error| error.reason() == Some(INVALID_TOKEN))
+            response
+                .as_ref()
+                .err()
+                .is_some_and(|error| error.reason() == Some(INVALID_TOKEN))
         };
         if !message.renewals.is_empty() || !is_invalid_token(&response) {
             return response;

@@ -219,10 +219,14 @@ impl RenewerState {
         let mut min_ttl = None::<Duration>;
         let mut batch: Vec<(Option<Duration>, BatchItem<'_>)> = Vec::new();
 
-        let tokens = state.tokens.iter();
-        let tokens = tokens.map(|(name, token)| (BatchItem::Token(name), &token.plan));
-        let leases = state.leases.iter();
-        let leases = leases.map(|(id, lease)| (BatchItem::Lease(id), &lease.plan));
+        let tokens = state
+            .tokens
+            .iter()
+            .map(|(name, token)| (BatchItem::Token(name), &token.plan));
+        let leases = state
+            .leases
+            .iter()
+            .map(|(id, lease)| (BatchItem::Lease(id), &lease.plan));
         for (item, plan) in tokens.chain(leases) {
             // A renewal that becomes due while a request is in flight must wait for that request,
             // so the shortest remaining TTL of all entries limits the request's timeout.
@@ -299,13 +303,12 @@ impl State {
     fn check_capacity(&self, is_present: bool) -> Result<(), Error> {
         let full = self.leases.len() + self.tokens.len() >= RENEWER_LEASES_MAX && !is_present;
         if full || self.events.len() > RENEWER_LEASES_MAX {
-            Err(Error::config(format!(
+            return Err(Error::config(format!(
                 "the renewer is full: it holds at most {RENEWER_LEASES_MAX} leases or \
                  unread events"
-            )))
-        } else {
-            Ok(())
+            )));
         }
+        Ok(())
     }
 
     /// Builds the message that renews these items, grouping leases by token.
@@ -335,8 +338,10 @@ impl State {
         }
 
         let ids = |renewals: &[v1::LeaseRenewal]| {
-            let ids = renewals.iter().map(|renewal| renewal.lease_id.clone());
-            ids.collect::<Vec<_>>()
+            renewals
+                .iter()
+                .map(|renewal| renewal.lease_id.clone())
+                .collect::<Vec<_>>()
         };
         let mut contents = BatchContents {
             leases: ids(&own_leases),
@@ -381,13 +386,12 @@ impl State {
     /// Removes a lease, or a token and its leases. Returns everything that was removed.
     fn remove(&mut self, key: &Renewable) -> Vec<Renewable> {
         let leases = match key {
-            Renewable::Token => {
-                let own_leases = self
-                    .leases
-                    .iter()
-                    .filter(|(_, lease)| lease.owner.is_none());
-                own_leases.map(|(id, _)| id.clone()).collect()
-            }
+            Renewable::Token => self
+                .leases
+                .iter()
+                .filter(|(_, lease)| lease.owner.is_none())
+                .map(|(id, _)| id.clone())
+                .collect(),
             Renewable::NamedToken(name) => match self.tokens.remove(name) {
                 Some(token) => token.leases,
                 None => return Vec::new(),

@@ -58,8 +58,9 @@ impl Token {
         let login = method.log_in(client).await?;
         let client = login.client;
         let auth = login.auth;
-        let secret = client.token();
-        let secret = secret.ok_or_else(|| Error::config("the login's client has no token"))?;
+        let secret = client
+            .token()
+            .ok_or_else(|| Error::config("the login's client has no token"))?;
 
         if auth.num_uses.is_some() {
             return Err(Error::config(

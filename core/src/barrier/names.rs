@@ -152,14 +152,16 @@ impl NameChain {
 
     /// Iterates over the segment hashes, starting at the root.
     pub fn names(&self) -> impl Iterator<Item = NameHash> {
-        let names = self.0.chunks_exact(NameHash::BYTES);
-        names.filter_map(NameHash::from_slice)
+        self.0
+            .chunks_exact(NameHash::BYTES)
+            .filter_map(NameHash::from_slice)
     }
 
     /// Iterates over the non-empty prefixes, from the shortest to the chain itself.
     pub fn prefixes(&self) -> impl Iterator<Item = Self> {
-        let ends = (NameHash::BYTES..=self.0.len()).step_by(NameHash::BYTES);
-        ends.map(|end| Self(self.0.slice(..end)))
+        (NameHash::BYTES..=self.0.len())
+            .step_by(NameHash::BYTES)
+            .map(|end| Self(self.0.slice(..end)))
     }
 
     /// Returns the chain without its last segment.

@@ -138,8 +138,10 @@ impl Barrier {
         if plaintext.len() > SEALED_VALUE_BYTES_MAX {
             return Err(BarrierError::TooLarge);
         }
-        let key = self.keys.get(&term);
-        let key = key.ok_or(BarrierError::UnknownTerm(term))?;
+        let key = self
+            .keys
+            .get(&term)
+            .ok_or(BarrierError::UnknownTerm(term))?;
         let nonce: [u8; NONCE_BYTES] = array(random);
         let mut out = CiphertextHeader {
             term,

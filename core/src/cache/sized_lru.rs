@@ -105,8 +105,11 @@ impl<K: Clone + Hash + Eq, V: Clone> SizedLru<K, V> {
     pub fn retain(&self, keep: impl Fn(&V) -> bool) {
         for shard in &self.shards {
             let entries = shard.lock();
-            let unwanted = entries.iter().filter(|(_, (value, _))| !keep(value));
-            let keys: Vec<_> = unwanted.map(|(key, _)| key.clone()).collect();
+            let keys: Vec<_> = entries
+                .iter()
+                .filter(|(_, (value, _))| !keep(value))
+                .map(|(key, _)| key.clone())
+                .collect();
             drop(entries);
 
             keys.iter().for_each(|key| self.remove(key));

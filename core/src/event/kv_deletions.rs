@@ -17,9 +17,11 @@ use crate::{
 /// Returns the number and the deletion time of each version that is still to be deleted, in
 /// ascending order.
 pub fn scheduled_deletions(versions: &[KvVersionInfo], now: UnixMillis) -> Vec<(u64, UnixMillis)> {
-    let readable = versions.iter().filter(|info| info.is_readable(now));
-    let scheduled = readable.filter_map(|info| Some((info.version, info.deletion?)));
-    scheduled.collect()
+    versions
+        .iter()
+        .filter(|info| info.is_readable(now))
+        .filter_map(|info| Some((info.version, info.deletion?)))
+        .collect()
 }
 
 /// Updates the index for a secret whose [`scheduled_deletions`] change from `before` to `after`.
@@ -161,8 +163,10 @@ pub fn backfill_deletions(
         }));
     };
 
-    let after = cursor.filter(|(at, _)| *at == mount);
-    let after = after.map(|(_, name)| name.clone()).unwrap_or_default();
+    let after = cursor
+        .filter(|(at, _)| *at == mount)
+        .map(|(_, name)| name.clone())
+        .unwrap_or_default();
     let page = NamePath::new(view.barrier(), mount, &[]).walk(view, &after, rows)?;
     for name in &page.paths {
         let segments: Vec<_> = name.split('/').collect();

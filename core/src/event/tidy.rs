@@ -179,8 +179,11 @@ impl EventTidy {
             .iter()
             .map(|(_, mark)| mark.bytes)
             .sum();
-        let oldest = self.closed_segments.front().map(|(_, mark)| mark.closed);
-        let age = oldest.map_or(0, |closed| now.get().saturating_sub(closed.get()));
+        let age = self
+            .closed_segments
+            .front()
+            .map(|(_, mark)| mark.closed)
+            .map_or(0, |closed| now.get().saturating_sub(closed.get()));
         bytes.saturating_add(self.open_segment_bytes) > self.bytes_max || age > EVENT_AGE_MS_MAX
     }
 }

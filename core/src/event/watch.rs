@@ -138,10 +138,9 @@ impl WatchFilter {
     /// Fails if the watch covers other tokens' leases and the caller has lost `sudo`.
     pub fn check_still_allowed(&self, permit: &Permit<'_, WatchLeases>) -> Result<(), TokenError> {
         if self.covers_other_tokens && !permit.has_sudo() {
-            Err(MissingPrivilege::NoSudo("watch other tokens' leases").into())
-        } else {
-            Ok(())
+            return Err(MissingPrivilege::NoSudo("watch other tokens' leases").into());
         }
+        Ok(())
     }
 
     /// Returns the topics of the events that the watch may deliver.

@@ -125,8 +125,10 @@ impl Parser<'_> {
     ) -> Option<usize> {
         names.into_iter().position(|name| {
             let name = if abbreviated { abbreviate(&name) } else { name };
-            let parts = self.rest.split_at_checked(name.len());
-            let found = parts.filter(|(start, _)| start.eq_ignore_ascii_case(&name));
+            let found = self
+                .rest
+                .split_at_checked(name.len())
+                .filter(|(start, _)| start.eq_ignore_ascii_case(&name));
             self.rest = found.map_or(self.rest, |(_, rest)| rest);
             found.is_some()
         })

@@ -181,8 +181,10 @@ impl<'t> Lexer<'t> {
     fn escape(&mut self) -> Result<char, SyntaxError> {
         let error = Kind::Escape.at(self.cursor.position());
         let digits = |cursor: &mut Cursor<'_>, count, base| {
-            let code = cursor.digits(count, base).and_then(char::from_u32);
-            code.ok_or(error)
+            cursor
+                .digits(count, base)
+                .and_then(char::from_u32)
+                .ok_or(error)
         };
         // A non-ASCII byte escape would not be valid UTF-8.
         let ascii = |c: char| Some(c).filter(char::is_ascii).ok_or(error);

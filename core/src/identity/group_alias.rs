@@ -59,8 +59,8 @@ pub fn write_group_alias(
     check_mount(context, &alias.mount)?;
 
     let source_id = source.as_ref().map(|group| group.id);
-    let owner = find_group(context, GroupLookup::Alias(&alias.mount, &alias.name))?;
-    let owner = owner.map(|group| group.id);
+    let owner =
+        find_group(context, GroupLookup::Alias(&alias.mount, &alias.name))?.map(|group| group.id);
     if owner.is_some() && owner != source_id {
         return invalid(
             "name",

@@ -75,8 +75,10 @@ pub(super) fn replace(
     }
 
     let members = |entities: &BTreeSet<EntityId>, groups: &BTreeSet<GroupId>| -> Vec<Member> {
-        let entities = entities.iter().copied().map(Member::Entity);
         entities
+            .iter()
+            .copied()
+            .map(Member::Entity)
             .chain(groups.iter().copied().map(Member::Group))
             .collect()
     };

@@ -49,8 +49,10 @@ pub fn merge(
         ..EntityRecord::clone(&target)
     };
     for entity in [&target].into_iter().chain(&sources) {
-        let own = entity.aliases.iter();
-        let kept = own.filter(|alias| aliases.get(alias.mount.as_str()) == Some(&entity.id));
+        let kept = entity
+            .aliases
+            .iter()
+            .filter(|alias| aliases.get(alias.mount.as_str()) == Some(&entity.id));
         merged.aliases.extend(kept.cloned());
     }
 

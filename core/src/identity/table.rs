@@ -159,8 +159,9 @@ pub(super) fn save(
     let before = view.get::<Entities>(&entity.id)?;
     let old_keys = before
         .as_ref()
-        .map(|row| index_keys(context, &row.value, Keys::Stored));
-    let old_keys = old_keys.transpose()?.unwrap_or_default();
+        .map(|row| index_keys(context, &row.value, Keys::Stored))
+        .transpose()?
+        .unwrap_or_default();
     let keys = (old_keys, index_keys(context, entity, Keys::Needed)?);
     update_index::<EntityKeys>(barrier, txn, keys, &entity.id, random)?;
     upsert(barrier, txn, before, &entity.id, entity.clone(), random)

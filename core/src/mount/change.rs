@@ -400,8 +400,9 @@ fn edit(
         return Err(MountPrecondition::BuiltIn.into());
     }
     let mut table = MountTable::load(context.view)?;
-    let index = table.position(path);
-    let index = index.ok_or_else(|| MountError::NoMount(path.clone()))?;
+    let index = table
+        .position(path)
+        .ok_or_else(|| MountError::NoMount(path.clone()))?;
     let mut record = table.mounts_mut().remove(index);
     change(&table, &mut record)?;
     let response = MountInfo::new(record.clone(), context.ttl);

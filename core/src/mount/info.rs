@@ -74,8 +74,12 @@ pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountEr
 /// Fails if storage cannot be read.
 pub fn list_public(context: Context<'_>) -> Result<Vec<MountRecord>, MountError> {
     let table = context.cache.mounts.singleton(context.view)?;
-    let mounts = table.iter().flat_map(|table| table.iter());
-    let mut mounts: Vec<MountRecord> = mounts.filter(|mount| is_public(mount)).cloned().collect();
+    let mut mounts: Vec<MountRecord> = table
+        .iter()
+        .flat_map(|table| table.iter())
+        .filter(|mount| is_public(mount))
+        .cloned()
+        .collect();
     mounts.sort_by(|one, other| one.path.as_str().cmp(other.path.as_str()));
     Ok(mounts)
 }
@@ -94,9 +98,10 @@ fn visible(
         .iter()
         .map(|info| lookup_by_path_action(&info.mount.path, Some(&info.mount)));
     let allowed = allowed(permit.context, &permit.caller, lookups)?;
-    let visible = mounts.into_iter().zip(allowed);
-    let visible =
-        visible.filter_map(|(info, allowed)| (allowed || is_exempt(&info.mount)).then_some(info));
+    let visible = mounts
+        .into_iter()
+        .zip(allowed)
+        .filter_map(|(info, allowed)| (allowed || is_exempt(&info.mount)).then_some(info));
     Ok(visible.map(MountInfo::without_previous_path).collect())
 }
 

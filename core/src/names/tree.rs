@@ -180,8 +180,10 @@ impl<'a> NamePath<'a> {
         let limit = limit.clamp(1, PAGE_ROWS_MAX);
         let range = range_after(self.mount, self.hash(), after);
         let rows = view.scan::<SecretNames>(range, limit)?;
-        let next = rows.last().filter(|_| rows.len() >= limit);
-        let next = next.map(|row| row.key.name);
+        let next = rows
+            .last()
+            .filter(|_| rows.len() >= limit)
+            .map(|row| row.key.name);
 
         let mut names = Vec::with_capacity(rows.len());
         for row in rows {

@@ -249,8 +249,8 @@ impl Acl {
 
     /// Returns whether a request without parameters is allowed. It is not if the state cannot be read.
     pub(crate) fn allows(&self, context: Context<'_>, path: &str, operation: Operation) -> bool {
-        let normalized = self.normalize(context, path);
-        normalized.is_ok_and(|found| found.acl.decide(&found.path, operation, None).allowed())
+        self.normalize(context, path)
+            .is_ok_and(|found| found.acl.decide(&found.path, operation, None).allowed())
     }
 
     /// Returns the grant of the deciding rule, which is the most specific rule that matches.
@@ -312,8 +312,9 @@ impl Acl {
 
     /// Returns the rules that the identity cannot fill, each with its set.
     pub(super) fn rejected_rules(&self) -> impl Iterator<Item = (&RuleSet, &RejectedRule)> {
-        let sets = self.rule_sets().take_while(|_| self.has_rejected);
-        sets.flat_map(|set| set.rejected.iter().map(move |rule| (set, rule)))
+        self.rule_sets()
+            .take_while(|_| self.has_rejected)
+            .flat_map(|set| set.rejected.iter().map(move |rule| (set, rule)))
     }
 
     /// Returns the merged grant of each pattern.

@@ -192,9 +192,9 @@ impl AclCache {
 /// Converts an entity to the values that fill policy templates.
 pub(crate) fn identity(resolved: &ResolvedEntity) -> Identity {
     let to_map = |meta: &Meta| {
-        let entries = meta.iter();
-        let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        entries.collect()
+        meta.iter()
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
     };
 
     let alias = |alias: &AliasRecord| {

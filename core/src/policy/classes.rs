@@ -139,8 +139,10 @@ impl Search<'_> {
         let mut segments = Vec::new();
         for prefix in prefixes.keys() {
             // None of these letters has another case.
-            let letters = ('x'..='z').chain('0'..='9').chain('\u{4e00}'..='\u{9fff}');
-            let mut unnamed = letters.map(|letter| format!("{prefix}{letter}"));
+            let mut unnamed = ('x'..='z')
+                .chain('0'..='9')
+                .chain('\u{4e00}'..='\u{9fff}')
+                .map(|letter| format!("{prefix}{letter}"));
             segments.push(unnamed.find(|segment| {
                 !literals.contains_key(segment.as_str()) && !prefixes.contains_key(segment.as_str())
             })?);

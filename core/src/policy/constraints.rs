@@ -141,8 +141,10 @@ fn listed<'r>(
     rule: &'r ValuesByName,
     parameter: &Parameter<'_>,
 ) -> impl Iterator<Item = (&'r String, &'r Vec<Value<'static>>)> {
-    let names = parameter.names.iter().map(AsRef::as_ref);
-    names
+    parameter
+        .names
+        .iter()
+        .map(AsRef::as_ref)
         .chain(parameter.foreign_names.iter().copied())
         .filter_map(|name| rule.get_key_value(lowercase_name(name).as_ref()))
 }

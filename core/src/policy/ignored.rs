@@ -36,8 +36,9 @@ impl Policy {
         let restricts = |ignored: &&IgnoredPath| {
             let path = PathTemplate::parse(&ignored.path.text).ok();
             let path = path.map(|path| path.with_sample_values().sample());
-            let applied = path.and_then(|path| acl.grant(&path, false));
-            let applied = applied.filter(|grant| !grant.capabilities.grants_nothing());
+            let applied = path
+                .and_then(|path| acl.grant(&path, false))
+                .filter(|grant| !grant.capabilities.grants_nothing());
             ignored.grant.has_restrictions()
                 || applied.is_some_and(|applied| ignored.grant.is_narrower_than(&applied))
         };

@@ -68,8 +68,12 @@ impl HeadIndex {
         prefix: &'s str,
     ) -> impl Iterator<Item = (usize, Vec<String>)> + 's {
         let from = self.heads.partition_point(|head| &*head.text < prefix);
-        let descendants = self.heads.get(from..).unwrap_or_default().iter();
-        let descendants = descendants.take_while(move |head| head.text.starts_with(prefix));
+        let descendants = self
+            .heads
+            .get(from..)
+            .unwrap_or_default()
+            .iter()
+            .take_while(move |head| head.text.starts_with(prefix));
         let mut index = from.checked_sub(1);
         let ancestors = std::iter::from_fn(move || {
             loop {
@@ -81,8 +85,9 @@ impl HeadIndex {
             }
         });
         ancestors.chain(descendants).flat_map(move |head| {
-            let rules = head.rules.iter();
-            rules.map(move |(tail, rule)| (*rule, tail.samples_under(&head.text, prefix)))
+            head.rules
+                .iter()
+                .map(move |(tail, rule)| (*rule, tail.samples_under(&head.text, prefix)))
         })
     }
 

@@ -153,8 +153,9 @@ fn add_rule(
     }
 
     let template = PathTemplate::parse(&path.text).map_err(|e| PolicyError::at(path.at, e));
-    let rule = template.and_then(|template| parse_rule(template, path.at, items));
-    let rule = rule.map_err(|error| error.in_path(&path.text))?;
+    let rule = template
+        .and_then(|template| parse_rule(template, path.at, items))
+        .map_err(|error| error.in_path(&path.text))?;
 
     let unknown = rule.path.has_unknown_directive();
     let ignored = [

@@ -55,8 +55,11 @@ impl Pattern {
             .chain(continued)
             .map(|text| {
                 // A letter's length in bytes can change.
-                let offsets = self.text.match_indices('+').zip(text.match_indices('+'));
-                let wildcards = offsets.filter(|((old, _), _)| self.plus_offsets.contains(old));
+                let wildcards = self
+                    .text
+                    .match_indices('+')
+                    .zip(text.match_indices('+'))
+                    .filter(|((old, _), _)| self.plus_offsets.contains(old));
                 Self {
                     plus_offsets: wildcards.map(|(_, (new, _))| new).collect(),
                     text,

@@ -108,8 +108,9 @@ impl RuleSet {
                 grant,
                 policies,
             });
-        let source_rules = policies.iter().flat_map(|policy| &policy.rules);
-        let expiry_times = source_rules
+        let expiry_times = policies
+            .iter()
+            .flat_map(|policy| &policy.rules)
             .filter(is_unexpired)
             .filter_map(|rule| rule.expires);
 
@@ -214,14 +215,16 @@ impl RuleSet {
         &'s self,
         rule: Option<&'s MergedRule>,
     ) -> impl Iterator<Item = &'s PolicyName> {
-        let indexes = rule.into_iter().flat_map(|rule| &rule.policies);
-        indexes.filter_map(|index| self.names.get(*index))
+        rule.into_iter()
+            .flat_map(|rule| &rule.policies)
+            .filter_map(|index| self.names.get(*index))
     }
 
     /// Returns the rule without wildcards for `path`.
     pub fn exact(&self, path: &str) -> Option<&MergedRule> {
-        let first = self.exact_from(path).next();
-        first.filter(|rule| rule.pattern.head() == path)
+        self.exact_from(path)
+            .next()
+            .filter(|rule| rule.pattern.head() == path)
     }
 
     /// Returns the rules without wildcards whose path starts with `prefix`.
@@ -249,8 +252,9 @@ impl RuleSet {
         &'s self,
         prefix: &'s str,
     ) -> impl Iterator<Item = (&'s MergedRule, Vec<String>)> {
-        let candidates = self.wildcards.candidates_under(prefix);
-        candidates.filter_map(|(index, paths)| Some((self.rules.get(index)?, paths)))
+        self.wildcards
+            .candidates_under(prefix)
+            .filter_map(|(index, paths)| Some((self.rules.get(index)?, paths)))
     }
 }
 

@@ -51,9 +51,12 @@ impl Acl {
     /// [capabilities](Self::capabilities) except `deny`, and `subscribe(<pattern>)` for each
     /// pattern of event types.
     pub fn privileges(&self, path: &str) -> BTreeSet<String> {
-        let capabilities = self.capabilities(path).into_iter();
-        let granted = capabilities.filter(|name| *name != Capability::Deny.as_str());
-        let mut privileges: BTreeSet<_> = granted.map(str::to_owned).collect();
+        let mut privileges: BTreeSet<_> = self
+            .capabilities(path)
+            .into_iter()
+            .filter(|name| *name != Capability::Deny.as_str())
+            .map(str::to_owned)
+            .collect();
         if privileges.contains(Capability::Subscribe.as_str()) {
             let grant = self.grant(path, false);
             let patterns = grant.iter().flat_map(|grant| grant.subscribed_types());

@@ -180,8 +180,10 @@ fn with_count(view: &View<'_>, quota: LeaseQuotaRecord) -> Result<LeaseCount, Re
 /// Fails if storage cannot be read.
 pub fn lease_count_usage(view: &View<'_>) -> Result<Vec<LeaseCount>, ReadError> {
     let row = view.get::<LeaseQuotas>(&())?;
-    let quotas = row.into_iter().flat_map(|row| row.value.quotas);
-    quotas.map(|quota| with_count(view, quota)).collect()
+    row.into_iter()
+        .flat_map(|row| row.value.quotas)
+        .map(|quota| with_count(view, quota))
+        .collect()
 }
 
 /// Returns a quota and its count.
@@ -190,8 +192,11 @@ pub fn lease_count_usage(view: &View<'_>) -> Result<Vec<LeaseCount>, ReadError> 
 /// The quota does not exist.
 pub fn read_lease_count(permit: &Permit<'_, ReadLeaseCount>) -> Result<LeaseCount, QuotaError> {
     let view = permit.context().view;
-    let found = load_quotas(view)?.value.quotas.into_iter();
-    let mut found = found.filter(|quota| quota.name == permit.action().0);
+    let mut found = load_quotas(view)?
+        .value
+        .quotas
+        .into_iter()
+        .filter(|quota| quota.name == permit.action().0);
     Ok(with_count(view, found.next().ok_or(QuotaError::NotFound)?)?)
 }
 

@@ -37,8 +37,11 @@ pub struct RateRule {
 
 /// Omits an empty string that an earlier release stored, which would exempt every request.
 pub(super) fn effective_exemptions(stored: &[QuotaPath]) -> Vec<QuotaPath> {
-    let paths = stored.iter().filter(|path| !path.as_str().is_empty());
-    paths.cloned().collect()
+    stored
+        .iter()
+        .filter(|path| !path.as_str().is_empty())
+        .cloned()
+        .collect()
 }
 
 impl RateRules {
@@ -54,12 +57,12 @@ impl RateRules {
             (limit.path.normalized().to_owned(), rule)
         });
 
-        let paths = record
+        let mut paths = record
             .limits
             .iter()
             .map(|limit| &limit.path)
-            .chain(&record.exempt);
-        let mut paths = paths.map(QuotaPath::normalized);
+            .chain(&record.exempt)
+            .map(QuotaPath::normalized);
 
         Self {
             has_capitals: paths.any(|path| NameInPath::is_possible(path) && has_capitals(path)),

@@ -135,8 +135,11 @@ pub fn write_rate_limit(
 /// The limit does not exist.
 pub fn read_rate_limit(permit: &Permit<'_, ReadRateLimit>) -> Result<RateLimitRecord, QuotaError> {
     let row = load_rate_limits(permit.context().view)?;
-    let found = row.value.limits.into_iter();
-    let mut found = found.filter(|limit| limit.name == permit.action().0);
+    let mut found = row
+        .value
+        .limits
+        .into_iter()
+        .filter(|limit| limit.name == permit.action().0);
     found.next().ok_or(QuotaError::NotFound)
 }
 

@@ -28,14 +28,16 @@ pub fn follow(store: &dyn Store, barrier: &Barrier) -> Result<CurrentKeys, SealE
 
 fn root_key(store: &dyn Store, barrier: &Barrier) -> Result<RootKey, SealError> {
     let key = key_of::<RootKeys>(&());
-    let sealed = store.get(&key).map_err(crate::state::ReadError::from)?;
-    let sealed = sealed.ok_or(SealError::Missing(RootKeys::NAME))?;
+    let sealed = store
+        .get(&key)
+        .map_err(crate::state::ReadError::from)?
+        .ok_or(SealError::Missing(RootKeys::NAME))?;
     let decrypted = match barrier.open(&key, &sealed.value) {
         // The node missed a rotation. Use the copy that is encrypted with its newest key.
         Err(BarrierError::UnknownTerm(_)) => {
             let term = barrier.term();
-            let copy = read_plain::<RootKeysBefore>(store, &term)?;
-            let copy = copy.ok_or(SealError::Missing(RootKeysBefore::NAME))?;
+            let copy = read_plain::<RootKeysBefore>(store, &term)?
+                .ok_or(SealError::Missing(RootKeysBefore::NAME))?;
             barrier.open(&key_of::<RootKeysBefore>(&term), &copy)?
         }
         decrypted => decrypted?,

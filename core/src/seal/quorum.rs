@@ -46,8 +46,8 @@ impl ShareQuorum {
 }
 
 fn shares_revision(view: &View<'_>) -> Result<u64, SealError> {
-    let revision = view.mod_revision::<SealConfigs>(&())?;
-    revision.ok_or(SealError::Missing(SealConfigs::NAME))
+    view.mod_revision::<SealConfigs>(&())?
+        .ok_or(SealError::Missing(SealConfigs::NAME))
 }
 
 /// Returns the key that the cluster's shares reconstruct: the recovery key if there is one,

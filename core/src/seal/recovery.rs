@@ -94,8 +94,8 @@ pub fn disable(
 /// # Errors
 /// Recovery unseal is not enabled, the key is wrong, or storage cannot be read.
 pub fn recover_root_key(store: &dyn Store, recovery_key: &RootKey) -> Result<RootKey, SealError> {
-    let sealed = read_plain::<RecoverableRootKeys>(store, &())?;
-    let sealed = sealed.ok_or(SealError::RecoveryUnsealDisabled)?;
+    let sealed =
+        read_plain::<RecoverableRootKeys>(store, &())?.ok_or(SealError::RecoveryUnsealDisabled)?;
     decrypt_root_key(recovery_key.expose(), CONTEXT, &sealed).map_err(|_| SealError::WrongShares)
 }
 
@@ -133,8 +133,8 @@ fn write_copy(
     root: &RootKey,
     random: &mut dyn Random,
 ) -> Result<(), SealError> {
-    let sealed = encrypt_root_key(recovery_key.expose(), CONTEXT, root, random);
-    let sealed = sealed.map_err(|_| KeyringError::Malformed)?;
+    let sealed = encrypt_root_key(recovery_key.expose(), CONTEXT, root, random)
+        .map_err(|_| KeyringError::Malformed)?;
     txn.insert_plain::<RecoverableRootKeys>(&(), &sealed)?;
     Ok(())
 }

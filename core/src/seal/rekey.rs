@@ -96,8 +96,9 @@ impl CandidateKey {
 
     /// Returns whether `shares` reconstruct this key.
     pub fn matches_shares(&self, shares: &[Share]) -> bool {
-        let combined = shamir::combine(shares).ok();
-        let key = combined.and_then(|key| RootKey::from_slice(key.expose()));
+        let key = shamir::combine(shares)
+            .ok()
+            .and_then(|key| RootKey::from_slice(key.expose()));
         key.is_some_and(|key| key == self.key)
     }
 

@@ -21,10 +21,13 @@ pub struct KeyStatus {
 }
 
 pub(super) fn open_keyring(view: &View<'_>) -> Result<(RootKey, Keyring), SealError> {
-    let root = view.get::<RootKeys>(&())?;
-    let root = root.ok_or(SealError::Missing(RootKeys::NAME))?.value;
-    let sealed = view.get::<Keyrings>(&())?;
-    let sealed = sealed.ok_or(SealError::Missing(Keyrings::NAME))?;
+    let root = view
+        .get::<RootKeys>(&())?
+        .ok_or(SealError::Missing(RootKeys::NAME))?
+        .value;
+    let sealed = view
+        .get::<Keyrings>(&())?
+        .ok_or(SealError::Missing(Keyrings::NAME))?;
     let keyring = Keyring::open(&root, &sealed.value)?;
     Ok((root, keyring))
 }

@@ -36,10 +36,10 @@ const TRACKED_PREFIXES: [(&[u8], RowClass); 5] = [
 
 impl RowClass {
     fn for_key(key: &[u8]) -> Self {
-        let tracked = TRACKED_PREFIXES
+        TRACKED_PREFIXES
             .iter()
-            .find(|(prefix, _)| key.starts_with(prefix));
-        tracked.map_or(Self::Untracked, |(_, class)| *class)
+            .find(|(prefix, _)| key.starts_with(prefix))
+            .map_or(Self::Untracked, |(_, class)| *class)
     }
 
     /// Returns a revision after which `store` has no change to these rows, if one is known. Two

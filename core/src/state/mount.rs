@@ -140,8 +140,9 @@ impl MountRecord {
     /// Returns the backend version, which defaults to 1. A non-numeric option yields 0, which no
     /// backend supports.
     pub fn version(&self) -> u32 {
-        let version = self.options.get(Self::VERSION);
-        version.map_or(1, |text| text.parse().unwrap_or_default())
+        self.options
+            .get(Self::VERSION)
+            .map_or(1, |text| text.parse().unwrap_or_default())
     }
 }
 
@@ -214,8 +215,11 @@ impl Table for Mounts {
         };
 
         let mount = |mount: proto::Mount| {
-            let options = mount.options.into_iter();
-            let mut options: BTreeMap<_, _> = options.map(|one| (one.key, one.value)).collect();
+            let mut options: BTreeMap<_, _> = mount
+                .options
+                .into_iter()
+                .map(|one| (one.key, one.value))
+                .collect();
             let backend = match mount.engine {
                 Some(proto::mount::Engine::Kv(kv)) => {
                     options.insert(MountRecord::VERSION.to_owned(), kv.version.to_string());

@@ -181,10 +181,10 @@ impl ReadLog {
 /// Returns the keys of `shared`, and skips the repetitions of a cached value.
 fn shared_keys(shared: &[Arc<Dependencies>]) -> impl Iterator<Item = &[u8]> {
     let mut seen = BTreeSet::new();
-    let distinct = shared
+    shared
         .iter()
-        .filter(move |rows| seen.insert(Arc::as_ptr(rows)));
-    distinct.flat_map(|rows| rows.keys())
+        .filter(move |rows| seen.insert(Arc::as_ptr(rows)))
+        .flat_map(|rows| rows.keys())
 }
 
 fn key_positions(ends: &[usize], first: usize) -> impl Iterator<Item = Range<usize>> {

@@ -160,7 +160,10 @@ impl Table for SecretEvents {
         let plain = proto::SecretEvents::decode(bytes)
             .ok()
             .filter(|p| known_format(p.format))?;
-        let events = plain.events.into_iter();
-        events.map(SecretEvent::from_proto).collect()
+        plain
+            .events
+            .into_iter()
+            .map(SecretEvent::from_proto)
+            .collect()
     }
 }

@@ -158,8 +158,10 @@ impl Table for TokenRoles {
             .filter(|p| known_format(p.format))?;
 
         let names = |names: &[String]| {
-            let names = names.iter().map(|name| PolicyName::parse(name).ok());
-            names.collect::<Option<Vec<_>>>()
+            names
+                .iter()
+                .map(|name| PolicyName::parse(name).ok())
+                .collect::<Option<Vec<_>>>()
         };
         let ttl = |seconds: Option<u64>| seconds.map(Ttl::from_seconds).transpose().ok();
 

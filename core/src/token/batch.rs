@@ -48,8 +48,12 @@ pub(super) fn seal(
     if plain.len() > PLAIN_BYTES_MAX {
         return Err(too_large());
     }
-    let sealed = context.view.barrier().batch().seal(&plain, random);
-    let sealed = sealed.ok_or(crate::barrier::BarrierError::Key)?;
+    let sealed = context
+        .view
+        .barrier()
+        .batch()
+        .seal(&plain, random)
+        .ok_or(crate::barrier::BarrierError::Key)?;
     TokenId::from_batch(&sealed).ok_or_else(too_large)
 }
 

@@ -245,13 +245,12 @@ fn check_privileges(
 /// Rejects the `response-wrapping` policy, which would let a token pass as a wrapping token.
 pub(super) fn check_assignable(policies: &PolicySet) -> Result<(), TokenError> {
     if policies.contains(&PolicyName::response_wrapping()) {
-        Err(TokenError::argument(
+        return Err(TokenError::argument(
             "policies",
             "the response-wrapping policy is reserved for wrapping tokens",
-        ))
-    } else {
-        Ok(())
+        ));
     }
+    Ok(())
 }
 
 /// Returns a child's policies. If `default` is to be omitted, it is not inherited either.

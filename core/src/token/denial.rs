@@ -81,8 +81,10 @@ impl Denial {
     /// Returns the denial that is the source of an error, if any.
     pub fn from_error<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e Self> {
         let source = error.source()?;
-        let boxed = source.downcast_ref::<Box<Self>>().map(AsRef::as_ref);
-        boxed.or_else(|| source.downcast_ref::<Self>())
+        source
+            .downcast_ref::<Box<Self>>()
+            .map(AsRef::as_ref)
+            .or_else(|| source.downcast_ref::<Self>())
     }
 
     /// Returns the path with token IDs redacted, in case a client sent a token in place of a path.

@@ -71,8 +71,12 @@ impl TokenEntry {
 
     /// Returns when the token or one of its ancestors expires, unless it is renewed before then.
     pub fn valid_until(&self) -> Option<UnixMillis> {
-        let own = self.record.expiry.at();
-        own.into_iter().chain(self.ancestors_expire).min()
+        self.record
+            .expiry
+            .at()
+            .into_iter()
+            .chain(self.ancestors_expire)
+            .min()
     }
 
     /// Returns when the token's permissions may change although no record does: when the token, an

@@ -282,8 +282,10 @@ fn next_round_robin<'a, K: Ord + Hash + Clone>(
     keys: &'a SharedMap<K, u64>,
     after: Option<&K>,
 ) -> Option<&'a K> {
-    let later = after.and_then(|after| keys.after(after));
-    later.or_else(|| keys.first()).map(|(key, _)| key)
+    after
+        .and_then(|after| keys.after(after))
+        .or_else(|| keys.first())
+        .map(|(key, _)| key)
 }
 
 #[cfg(test)]

@@ -22,8 +22,10 @@ pub struct TreePosition(Vec<TokenHash>);
 impl TreePosition {
     /// Decodes a position. Returns `None` if the bytes are malformed.
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
-        let path = bytes.chunks(TokenHash::BYTES).map(TokenHash::from_slice);
-        let path: Vec<_> = path.collect::<Option<_>>()?;
+        let path: Vec<_> = bytes
+            .chunks(TokenHash::BYTES)
+            .map(TokenHash::from_slice)
+            .collect::<Option<_>>()?;
         let fits = !path.is_empty() && path.len() <= TOKEN_ANCESTORS_MAX + 1;
         fits.then_some(Self(path))
     }

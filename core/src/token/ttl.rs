@@ -149,8 +149,8 @@ pub(super) fn renewal(
     let Some(max) = max else {
         return Ok((Expiry::At(now.saturating_add(requested)), warnings));
     };
-    let end = extend(requested, max, record.created, now, &mut warnings);
-    let end = end.ok_or(TokenPrecondition::MaxTtlReached)?;
+    let end = extend(requested, max, record.created, now, &mut warnings)
+        .ok_or(TokenPrecondition::MaxTtlReached)?;
     Ok((Expiry::At(end), warnings))
 }
 

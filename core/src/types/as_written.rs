@@ -70,8 +70,10 @@ impl From<PolicySet> for AsWritten<PolicySet> {
 }
 
 fn trimmed(items: &[String]) -> Vec<String> {
-    let items = items.iter().map(|item| item.trim_ascii().to_owned());
-    items.collect()
+    items
+        .iter()
+        .map(|item| item.trim_ascii().to_owned())
+        .collect()
 }
 
 #[cfg(test)]

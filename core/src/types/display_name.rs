@@ -27,8 +27,11 @@ impl DisplayName {
     /// If `user` is empty, it is only the mount name.
     pub fn for_login(mount: &str, user: &str) -> Self {
         let mount = mount.strip_prefix("auth/").unwrap_or(mount);
-        let method = mount.chars().map(|c| if c == '/' { '-' } else { c });
-        let name = method.chain(['-']).chain(user.chars());
+        let name = mount
+            .chars()
+            .map(|c| if c == '/' { '-' } else { c })
+            .chain(['-'])
+            .chain(user.chars());
         let printable = name.map(|c| if c.is_ascii_graphic() { c } else { '-' });
         let mut name: String = printable.take(DISPLAY_NAME_BYTES_MAX).collect();
         if name.ends_with('-') {

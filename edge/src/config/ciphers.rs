@@ -11,16 +11,16 @@ pub fn suite_has_name(suite: &SupportedCipherSuite, name: &str) -> bool {
 
 /// Returns whether a TLS 1.2 suite with this name is supported.
 pub fn is_supported(name: &str) -> bool {
-    let suites = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.iter();
-    suites
+    rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES
+        .iter()
         .filter(|suite| suite.tls13().is_none())
         .any(|suite| suite_has_name(suite, name))
 }
 
 /// Returns the names of the supported TLS 1.2 suites.
 pub fn supported_suites() -> Vec<&'static str> {
-    let suites = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.iter();
-    suites
+    rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES
+        .iter()
         .filter(|suite| suite.tls13().is_none())
         .filter_map(|suite| suite.suite().as_str())
         .collect()

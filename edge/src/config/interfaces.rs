@@ -50,8 +50,10 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
     let Ok(host_port) = HostPort::parse(text, None) else {
         return Err(problem);
     };
-    let found = (host_port.host(), host_port.port()).to_socket_addrs();
-    let mut found: Vec<SocketAddr> = found.map(Iterator::collect).unwrap_or_default();
+    let mut found: Vec<SocketAddr> = (host_port.host(), host_port.port())
+        .to_socket_addrs()
+        .map(Iterator::collect)
+        .unwrap_or_default();
     found.sort_by_key(SocketAddr::is_ipv6);
     let first = found.first().copied();
     first.ok_or_else(|| format!("{problem}, and it could not be resolved as a host name"))
@@ -185,10 +187,7 @@ fn split_steps(template: &str) -> Result<Vec<Vec<&str>>, String> {
                 rest = rest[1..].trim_start();
                 continue;
             }
-            '"' | '`' => {
-                let word = rest[1..].split_once(first);
-                word.ok_or("unterminated quote")?
-            }
+            '"' | '`' => rest[1..].split_once(first).ok_or("unterminated quote")?,
             _ => {
                 let end = rest.find(|c: char| c.is_whitespace() || c == '|');
                 rest.split_at(end.unwrap_or(rest.len()))

@@ -196,8 +196,11 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
         return Ok(None);
     };
 
-    let names = setting.value.split(',').map(str::trim);
-    let names = names.filter(|name| !name.is_empty());
+    let names = setting
+        .value
+        .split(',')
+        .map(str::trim)
+        .filter(|name| !name.is_empty());
     let (supported, unsupported): (Vec<_>, Vec<_>) = names.partition(|name| is_supported(name));
     if supported.is_empty() {
         let problem = format!(

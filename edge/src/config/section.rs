@@ -153,8 +153,11 @@ impl Section {
             let mut known = supported.chain(unsupported);
             known.any(|name| name.eq_ignore_ascii_case(key))
         };
-        let keys = self.items.iter().map(|item| item.key.text.as_str());
-        keys.filter(|key| !is_known(key)).collect()
+        self.items
+            .iter()
+            .map(|item| item.key.text.as_str())
+            .filter(|key| !is_known(key))
+            .collect()
     }
 
     /// Records a warning about a key that was set at `origin`.

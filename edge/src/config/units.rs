@@ -87,8 +87,9 @@ impl HostPort {
     /// Parses `host:port`, `[IPv6]:port`, or Vault's URL form `https://host:port`. The scheme is
     /// ignored, because nodes always use mutual TLS.
     pub fn parse(text: &str, default_port: Option<u16>) -> Result<Self, String> {
-        let url = HttpUrl::parse_or_https(text).and_then(HttpUrl::require_no_path);
-        let url = url.map_err(|problem| url_error(text, problem))?;
+        let url = HttpUrl::parse_or_https(text)
+            .and_then(HttpUrl::require_no_path)
+            .map_err(|problem| url_error(text, problem))?;
         let port = url.uri().port_u16().or(default_port);
         let port = port.ok_or_else(|| format!("{text:?} is missing a port"))?;
         Self::new(url.host(), port)
@@ -154,8 +155,9 @@ impl ApiUrl {
 
     /// Parses `https://host:port` or `http://host:port`. The port defaults to 443 or 80.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let url = HttpUrl::parse(text).and_then(HttpUrl::require_no_path);
-        let url = url.map_err(|problem| url_error(text, problem))?;
+        let url = HttpUrl::parse(text)
+            .and_then(HttpUrl::require_no_path)
+            .map_err(|problem| url_error(text, problem))?;
         Ok(Self::new(
             url.is_tls(),
             HostPort::new(url.host(), url.port())?,

@@ -139,8 +139,11 @@ fn is_cross_origin<T>(request: &Request<T>) -> bool {
     let Some(origin) = headers.get(ORIGIN) else {
         return false;
     };
-    let host = request.uri().authority().map(|host| host.as_str());
-    let host = host.or_else(|| headers.get(HOST)?.to_str().ok());
+    let host = request
+        .uri()
+        .authority()
+        .map(|host| host.as_str())
+        .or_else(|| headers.get(HOST)?.to_str().ok());
     let connection = request.extensions().get::<ConnInfo>();
     let is_tls = connection.is_some_and(|connection| connection.tls);
     let both = origin.to_str().ok().zip(host);

@@ -122,8 +122,9 @@ fn has_weak_key(certificate: &[u8]) -> bool {
     let modulus_bytes = public_key(certificate).and_then(|key| {
         let key = SubjectPublicKeyInfoRef::from_der(&key).ok();
         let key = key.filter(|key| key.algorithm.oid == RSA_ENCRYPTION)?;
-        let numbers = <[UintRef<'_>; 2]>::from_der(key.subject_public_key.raw_bytes());
-        numbers.ok().map(|[modulus, _]| modulus.as_bytes().len())
+        <[UintRef<'_>; 2]>::from_der(key.subject_public_key.raw_bytes())
+            .ok()
+            .map(|[modulus, _]| modulus.as_bytes().len())
     });
     modulus_bytes.is_some_and(|bytes| bytes < RSA_MODULUS_BYTES_MIN)
 }

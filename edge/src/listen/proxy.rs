@@ -179,8 +179,11 @@ impl ForwardedFor {
         }
 
         // The nearest hop is last, whether there is one header line or several.
-        let lines = headers.get_all(FORWARDED_FOR).iter().rev();
-        let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
+        let mut hops = headers
+            .get_all(FORWARDED_FOR)
+            .iter()
+            .rev()
+            .flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
         let hop = hops.nth(self.hop_skips).ok_or(
             "malformed x-forwarded-for configuration or request: there are fewer hops than \
              are to be skipped",

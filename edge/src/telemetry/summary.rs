@@ -105,8 +105,10 @@ fn parse_sample(line: &str) -> Option<(&str, &str, f64)> {
 
 /// Parses a label list. Tenure's label values come from fixed sets and contain no quotes or commas.
 fn parse_labels(text: &str) -> Value {
-    let pairs = text.split(',').filter_map(|pair| pair.split_once('='));
-    let pairs = pairs.map(|(name, value)| (name.to_owned(), value.trim_matches('"').into()));
+    let pairs = text
+        .split(',')
+        .filter_map(|pair| pair.split_once('='))
+        .map(|(name, value)| (name.to_owned(), value.trim_matches('"').into()));
     Value::Object(pairs.collect::<Map<_, _>>())
 }
 

@@ -61,9 +61,11 @@ impl Comparer<'_> {
     /// Adds the differences of a token that also has these policies from its role.
     pub fn add(&mut self, role_policies: [&BTreeSet<String>; 2]) {
         let names = [0, 1].map(|side| {
-            let names = role_policies[side].union(&self.subjects[side].policies);
-            let existing = names.filter(|name| self.servers[side].policies.contains_key(*name));
-            existing.cloned().collect::<BTreeSet<_>>()
+            role_policies[side]
+                .union(&self.subjects[side].policies)
+                .filter(|name| self.servers[side].policies.contains_key(*name))
+                .cloned()
+                .collect::<BTreeSet<_>>()
         });
 
         let mut causes = &names[0] ^ &names[1];
@@ -137,9 +139,10 @@ fn now() -> UnixMillis {
 
 /// Returns the capabilities and event types of each rule, by its pattern.
 fn rules(acl: &Acl) -> BTreeMap<String, (Vec<&'static str>, Vec<String>)> {
-    let rules = acl.effective_rules().unwrap_or_default().into_iter();
-    let rules = rules.filter(|rule| !SERVER_SPECIFIC_PATHS.contains(&rule.path.as_str()));
-    rules
+    acl.effective_rules()
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|rule| !SERVER_SPECIFIC_PATHS.contains(&rule.path.as_str()))
         .map(|rule| (rule.path, (rule.capabilities, rule.event_types)))
         .collect()
 }

@@ -282,8 +282,8 @@ impl<'a> Comparison<'a> {
             return copy.is_some();
         }
 
-        let logins = aliases(entity).filter_map(|alias| Some((source.method_of(alias)?, alias)));
-        let logins: Vec<_> = logins
+        let logins: Vec<_> = aliases(entity)
+            .filter_map(|alias| Some((source.method_of(alias)?, alias)))
             .filter(|(method, _)| self.is_copied(method))
             .filter(|(method, alias)| self.source_login_key(method, alias).is_some())
             .collect();
@@ -319,8 +319,10 @@ impl<'a> Comparison<'a> {
         let source = self.source;
         let target = self.target;
         let key = self.source_login_key(method, alias);
-        let found = key.and_then(|key| self.logins.get(&key));
-        let copy = found.map(|(copy, _)| (*copy).clone()).unwrap_or_default();
+        let copy = key
+            .and_then(|key| self.logins.get(&key))
+            .map(|(copy, _)| (*copy).clone())
+            .unwrap_or_default();
 
         let kept = strings(&copy, "direct_group_ids")
             .filter(|id| target.method_of_group(id) != Some(method));

@@ -48,10 +48,10 @@ fn replace(path: &str, ids: &HashMap<String, String>) -> String {
     let accessors = path
         .split('/')
         .filter(|segment| segment.starts_with("auth_"));
-    let found = uuids(path)
+    uuids(path)
         .chain(accessors)
-        .filter_map(|id| ids.get_key_value(id));
-    found.fold(path.to_owned(), |path, (old, new)| path.replace(old, new))
+        .filter_map(|id| ids.get_key_value(id))
+        .fold(path.to_owned(), |path, (old, new)| path.replace(old, new))
 }
 
 #[cfg(test)]

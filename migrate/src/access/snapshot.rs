@@ -216,8 +216,9 @@ impl Snapshot {
     /// Returns the path of the auth method of an alias.
     pub fn method_of(&self, alias: &Fields) -> Option<&str> {
         let mut methods = self.methods.iter();
-        let found = methods.find(|(_, method)| method.accessor == text(alias, "mount_accessor"));
-        found.map(|(path, _)| path.as_str())
+        methods
+            .find(|(_, method)| method.accessor == text(alias, "mount_accessor"))
+            .map(|(path, _)| path.as_str())
     }
 
     /// Returns the path of the auth method that determines the members of an external group.
@@ -232,8 +233,11 @@ impl Snapshot {
         groups: impl IntoIterator<Item = &'a str>,
     ) -> Subject {
         let groups = with_ancestors(&self.groups, groups);
-        let owners = groups.iter().copied().chain([entity]);
-        let policies = owners.flat_map(|owner| strings(owner, "policies"));
+        let policies = groups
+            .iter()
+            .copied()
+            .chain([entity])
+            .flat_map(|owner| strings(owner, "policies"));
 
         let alias = |alias: &Fields| {
             let values = Alias {

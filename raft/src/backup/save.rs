@@ -91,8 +91,9 @@ fn send_all(
     frames: &FrameSender,
 ) -> Result<(), StopReason> {
     let send = |frame: Bytes| {
-        let sent = frames.send(frame, Some(idle_timeout));
-        sent.map_err(|_| StopReason::ReceiverGone)
+        frames
+            .send(frame, Some(idle_timeout))
+            .map_err(|_| StopReason::ReceiverGone)
     };
 
     let header = BackupHeader {

@@ -51,8 +51,8 @@ pub(crate) fn read<E: From<StagedError>>(
     for chunk in 0..chunks {
         let record = view
             .get_uncached(&key(restore, chunk))
-            .map_err(StagedError::from)?;
-        let record = record.ok_or(StagedError::Missing(chunk))?;
+            .map_err(StagedError::from)?
+            .ok_or(StagedError::Missing(chunk))?;
         decoder.push(&record.value);
         while let Some(frame) = decoder.next_frame().map_err(StagedError::from)? {
             visit(frame)?;

@@ -65,8 +65,9 @@ impl Network {
             return Ok(response);
         }
 
-        let client = self.raft_client(self.append_class);
-        let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
+        let mut client = self
+            .raft_client(self.append_class)
+            .map_err(|error| Status::unavailable(error.to_string()))?;
         let (requests, body) = mpsc::channel(1);
         let _ = requests.try_send(request);
         // Without the sender, the request ends after this heartbeat.

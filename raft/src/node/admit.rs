@@ -286,8 +286,9 @@ impl Node {
 }
 
 fn local_view(core: &Core) -> Result<View, Status> {
-    let view = core.state.view();
-    view.map_err(|error| Status::unavailable(error.to_string()))
+    core.state
+        .view()
+        .map_err(|error| Status::unavailable(error.to_string()))
 }
 
 /// Returns the single error used for unknown, used and expired tokens.

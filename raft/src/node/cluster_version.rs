@@ -76,8 +76,10 @@ impl Node {
         writes: Txn,
         deadline: Instant,
     ) -> Result<RaisedVersion, RaiseError> {
-        let core = self.core().filter(|_| self.is_active());
-        let core = core.ok_or(SubmitError::NotActive)?;
+        let core = self
+            .core()
+            .filter(|_| self.is_active())
+            .ok_or(SubmitError::NotActive)?;
 
         // No node may join between the check and the commit.
         let membership = timeout_at(deadline, self.shared.membership_lock.lock()).await;
@@ -109,8 +111,11 @@ impl Node {
 
         let has_applied =
             |status: &wire::PeerStatusResponse| status.cluster_version >= CLUSTER_VERSION;
-        let statuses = self.poll_members(core, deadline, has_applied).await;
-        let unconfirmed = statuses.into_iter().filter(|(_, status)| status.is_none());
+        let unconfirmed = self
+            .poll_members(core, deadline, has_applied)
+            .await
+            .into_iter()
+            .filter(|(_, status)| status.is_none());
         Ok(RaisedVersion {
             previous,
             current: CLUSTER_VERSION,

@@ -64,8 +64,10 @@ impl Retention {
             };
             hold.index >= purge_point(LOG_BYTES_MAX + extra_bytes).max(self.purged)
         };
-        let holds = self.holds.iter().filter(is_within_bound);
-        let limit = holds
+        let limit = self
+            .holds
+            .iter()
+            .filter(is_within_bound)
             .map(|hold| hold.index)
             .fold(self.snapshot_index, u64::min);
 

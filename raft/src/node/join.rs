@@ -293,8 +293,9 @@ impl Node {
 }
 
 fn decode_members(membership: &wire::Membership) -> BTreeMap<NodeId, Member> {
-    let members = membership.nodes.iter();
-    members
+    membership
+        .nodes
+        .iter()
         .map(|(id, node)| (*id, codec::member_from_proto(node)))
         .collect()
 }

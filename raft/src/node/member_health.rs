@@ -84,8 +84,10 @@ impl MemberHealth {
     }
 
     fn assess(&self, id: NodeId, report: Report) -> Impairments {
-        let stalled_at = self.stalled_at.get(&id);
-        let was_stalled = stalled_at.is_some_and(|at| report.at < *at + self.lag_max);
+        let was_stalled = self
+            .stalled_at
+            .get(&id)
+            .is_some_and(|at| report.at < *at + self.lag_max);
 
         Impairments {
             disk_stalled: report.disk_stalled || was_stalled,

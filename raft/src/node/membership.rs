@@ -105,9 +105,12 @@ fn is_non_voter(membership: &Membership, id: NodeId) -> bool {
 /// Returns the older members that have the name of the member `id`, which replaces them.
 fn predecessors(membership: &Membership, id: NodeId) -> BTreeSet<NodeId> {
     let name = membership.get_node(&id).map(|member| &member.name);
-    let older = membership.nodes().filter(|(other, _)| **other < id);
-    let namesakes = older.filter(|(_, member)| Some(&member.name) == name);
-    namesakes.map(|(other, _)| *other).collect()
+    membership
+        .nodes()
+        .filter(|(other, _)| **other < id)
+        .filter(|(_, member)| Some(&member.name) == name)
+        .map(|(other, _)| *other)
+        .collect()
 }
 
 impl Node {

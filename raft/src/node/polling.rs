@@ -96,8 +96,11 @@ impl Node {
     }
 
     async fn sample_peer(&self, core: &Core, id: NodeId) -> Result<PeerSample, Status> {
-        let client = self.shared.peers.raft_client(id);
-        let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
+        let mut client = self
+            .shared
+            .peers
+            .raft_client(id)
+            .map_err(|error| Status::unavailable(error.to_string()))?;
         let request = wire::PeerStatusRequest {
             peer_address: self.address_to_announce(core, id),
             omit_non_voters: true,

@@ -246,8 +246,11 @@ impl Restore {
     /// files for a while.
     async fn check_disk_space(&self) -> Result<(), RestoreError> {
         let needed = space_needed(self.bytes);
-        let free = self.node.free_space_by_member().await;
-        let free = free.map_err(|error| RestoreError::Failed(error.to_string()))?;
+        let free = self
+            .node
+            .free_space_by_member()
+            .await
+            .map_err(|error| RestoreError::Failed(error.to_string()))?;
         match member_short_of_space(free, needed) {
             None => Ok(()),
             Some((member, free)) => Err(RestoreError::DiskFull {
@@ -344,9 +347,11 @@ impl Restore {
         match writer.active.sequencer.sequence(proposal).await {
             Ok(outcome) => {
                 // After a timeout, or if the task died, the entry may still be in flight.
-                let outcome = tokio::time::timeout_at(deadline, outcome).await;
-                let outcome = outcome.ok().and_then(Result::ok);
-                let revision = outcome.unwrap_or(Err(SubmitError::MaybeApplied))?;
+                let revision = tokio::time::timeout_at(deadline, outcome)
+                    .await
+                    .ok()
+                    .and_then(Result::ok)
+                    .unwrap_or(Err(SubmitError::MaybeApplied))?;
 
                 // The chunks were discarded with the old state, so no cleanup is needed.
                 self.guard = None;
@@ -378,8 +383,9 @@ fn space_needed(bytes: u64) -> u64 {
 
 /// Returns the member with the least free space, if that is less than `needed`.
 fn member_short_of_space(free: Vec<(String, u64)>, needed: u64) -> Option<(String, u64)> {
-    let least = free.into_iter().min_by_key(|(_, free)| *free);
-    least.filter(|(_, free)| *free < needed)
+    free.into_iter()
+        .min_by_key(|(_, free)| *free)
+        .filter(|(_, free)| *free < needed)
 }
 
 impl Drop for Restore {

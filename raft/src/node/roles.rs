@@ -62,10 +62,9 @@ impl Core {
     pub(super) fn check_role_is_supported(&self, role: Role) -> Result<(), ChangeMemberError> {
         let version = self.state.cluster_version();
         if role.is_non_voter() && version < NON_VOTER_CLUSTER_VERSION {
-            Err(ChangeMemberError::VersionTooLow(version))
-        } else {
-            Ok(())
+            return Err(ChangeMemberError::VersionTooLow(version));
         }
+        Ok(())
     }
 }
 
@@ -115,8 +114,9 @@ impl Node {
         }
 
         // A token that is used again would give the member its ID and its first role back.
-        let deleted = self.delete_join_tokens(id).await;
-        deleted.map_err(|error| ChangeMemberError::Failed(error.to_string()))?;
+        self.delete_join_tokens(id)
+            .await
+            .map_err(|error| ChangeMemberError::Failed(error.to_string()))?;
 
         // One entry stores the role and begins the change of voters, so that a later leader knows how
         // to complete it.
@@ -176,8 +176,9 @@ impl Node {
             ChangeMembers::RemoveNodes(BTreeSet::from([id]))
         };
         // Delete the member's join tokens, so that it cannot use them to rejoin.
-        let deleted = self.delete_join_tokens(id).await;
-        deleted.map_err(|error| ChangeMemberError::Failed(error.to_string()))?;
+        self.delete_join_tokens(id)
+            .await
+            .map_err(|error| ChangeMemberError::Failed(error.to_string()))?;
         core.commit_change(stored, change, false).await
     }
 
@@ -187,8 +188,11 @@ impl Node {
         let wait = core.raft.wait(Some(CATCH_UP_TIMEOUT));
         let caught_up = wait.metrics(
             |metrics| {
-                let matched = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
-                matched.is_some_and(|at| at.index() >= last_index)
+                metrics
+                    .replication
+                    .as_ref()
+                    .and_then(|all| *all.get(&id)?)
+                    .is_some_and(|at| at.index() >= last_index)
             },
             "the member catches up",
         );
@@ -212,8 +216,11 @@ impl Node {
         if voters.len() > 2 * down.len() {
             return Ok(());
         }
-        let members = down.iter().filter_map(|id| membership.get_node(id));
-        let names: Vec<_> = members.map(|member| member.name.as_str()).collect();
+        let names: Vec<_> = down
+            .iter()
+            .filter_map(|id| membership.get_node(id))
+            .map(|member| member.name.as_str())
+            .collect();
         Err(ChangeMemberError::LosesQuorum(names.join(", ")))
     }
 

@@ -232,10 +232,11 @@ impl Node {
     /// that has stopped responding still counts, until it is removed.
     pub fn snapshot_schedules_of_peers(&self) -> BTreeSet<String> {
         let samples = self.shared.samples();
-        let names = samples
+        samples
             .values()
-            .flat_map(|sample| &sample.snapshot_schedules);
-        names.cloned().collect()
+            .flat_map(|sample| &sample.snapshot_schedules)
+            .cloned()
+            .collect()
     }
 
     /// Samples free disk space periodically. A hung disk blocks only this task and one thread.

@@ -90,8 +90,10 @@ impl Node {
     pub fn reverted_members(&self) -> Vec<String> {
         let peers = &self.shared.peers;
         let reverted = peers.progress().reverted().into_iter();
-        let members = reverted.filter_map(|id| peers.member(id));
-        members.map(|member| member.name).collect()
+        reverted
+            .filter_map(|id| peers.member(id))
+            .map(|member| member.name)
+            .collect()
     }
 
     pub(super) async fn watchdog(self) {

@@ -208,8 +208,9 @@ impl Peers {
     /// Returns all known members except this node.
     fn others(&self) -> Vec<NodeId> {
         let trust = self.shared.trust.load();
-        let others = trust.members.iter();
-        others
+        trust
+            .members
+            .iter()
             .filter(|(_, member)| member.public_key != self.shared.own_key)
             .map(|(id, _)| *id)
             .collect()
@@ -292,12 +293,12 @@ impl Peers {
         };
 
         // A channel's tasks belong to the runtime in which it is created.
-        let runtime = self
+        let _entered = self
             .shared
             .runtime
             .get()
-            .filter(|_| traffic_class != TrafficClass::Forward);
-        let _entered = runtime.map(Handle::enter);
+            .filter(|_| traffic_class != TrafficClass::Forward)
+            .map(Handle::enter);
         let channel = InterceptedService::new(
             dial::lazy_channel(target, config, traffic_class),
             self.header_interceptor(),

@@ -196,8 +196,11 @@ impl Progress {
     /// Returns the followers that have lost acknowledged entries.
     pub fn reverted(&self) -> Vec<NodeId> {
         let followers = self.followers();
-        let reverted = followers.iter().filter(|(_, follower)| follower.reverted);
-        reverted.map(|(id, _)| *id).collect()
+        followers
+            .iter()
+            .filter(|(_, follower)| follower.reverted)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Returns the shortest leader lease that these voters grant; `None` if any has not reported
@@ -213,8 +216,10 @@ impl Progress {
     /// Returns whether a follower has reported new bytes within `age`.
     pub fn received_within(&self, id: NodeId, age: Duration) -> bool {
         let followers = self.followers();
-        let received_at = followers.get(&id).and_then(|follower| follower.received_at);
-        received_at.is_some_and(|at| at.elapsed() <= age)
+        followers
+            .get(&id)
+            .and_then(|follower| follower.received_at)
+            .is_some_and(|at| at.elapsed() <= age)
     }
 
     /// Returns whether a follower reports that it has not received the entry at `index`.

@@ -44,7 +44,10 @@ async fn refresh_membership(peers: &Peers) {
 async fn fetch_membership(peers: &Peers, id: NodeId) -> Option<StoredMembership> {
     let mut client = peers.raft_client(id).ok()?;
     let limit = Duration::from_millis(PEER_CONNECT_TIMEOUT_MS);
-    let status = timeout(limit, client.status(PeerStatusRequest::default())).await;
-    let status = status.ok()?.ok()?.into_inner();
+    let status = timeout(limit, client.status(PeerStatusRequest::default()))
+        .await
+        .ok()?
+        .ok()?
+        .into_inner();
     stored_membership_from_proto(&status.membership?).ok()
 }

@@ -147,8 +147,11 @@ fn write_tables(
     activation: &internal::SwapIn,
     dir: &Path,
 ) -> Result<Vec<PathBuf>, StateError> {
-    let id = activation.restore_id.as_ref().try_into();
-    let id = id.map_err(|_| StateError::Staged("invalid restore ID".to_owned()))?;
+    let id = activation
+        .restore_id
+        .as_ref()
+        .try_into()
+        .map_err(|_| StateError::Staged("invalid restore ID".to_owned()))?;
 
     let options = rocks::state_options(&inner.cache)?;
     let mut tables = TableWriter {

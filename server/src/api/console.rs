@@ -106,8 +106,9 @@ impl Asset {
             return response;
         }
 
-        let gzipped = accepts_gzip(request.headers()).then(|| self.gzipped());
-        let gzipped = gzipped.flatten();
+        let gzipped = accepts_gzip(request.headers())
+            .then(|| self.gzipped())
+            .flatten();
         if gzipped.is_some() {
             set(headers, header::CONTENT_ENCODING, "gzip");
         }
@@ -176,9 +177,12 @@ fn set(headers: &mut HeaderMap, name: HeaderName, value: &str) {
 
 /// Returns the comma-separated entries of a header.
 fn entries(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
-    let values = headers.get_all(name).into_iter();
-    let values = values.filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).map(str::trim)
+    headers
+        .get_all(name)
+        .into_iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','))
+        .map(str::trim)
 }
 
 fn accepts_gzip(headers: &HeaderMap) -> bool {

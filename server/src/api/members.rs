@@ -135,8 +135,9 @@ async fn restore(
     };
 
     let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
-    let first = tokio::time::timeout(idle_timeout, parts.message()).await;
-    let first = first.map_err(|_| malformed())??;
+    let first = tokio::time::timeout(idle_timeout, parts.message())
+        .await
+        .map_err(|_| malformed())??;
     let Some(Part::Call(mut call)) = first.and_then(|first| first.part) else {
         return Err(malformed());
     };
@@ -182,8 +183,8 @@ async fn execute(
     let Some(MethodHandler::Call(decode)) = operations::forwarded_method(&request.method) else {
         return Err(unknown().into());
     };
-    let call = decode(request.body);
-    let call = call.map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+    let call = decode(request.body)
+        .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
     // Node-local calls are never forwarded.
     if call.kind().access == Access::Local {
         return Err(unknown().into());

@@ -113,8 +113,9 @@ impl AuditCollector {
             ..auth_context
         };
 
-        let logical = Path::parse_logical(path.trim_end_matches('/')).ok();
-        let mount = logical.and_then(|path| mount_for_path(context, &path).ok()?);
+        let mount = Path::parse_logical(path.trim_end_matches('/'))
+            .ok()
+            .and_then(|path| mount_for_path(context, &path).ok()?);
         // Copy the record, so that a long-lived stream does not retain the whole mount table.
         let mount = mount.map(|mount| Arc::new(MountRecord::clone(&mount)));
         let headers = self.collect_headers(context);
@@ -174,10 +175,10 @@ impl AuditCollector {
                     ..context
                 };
                 let acl = caller.entry().acl(context).ok();
-                let normalized = acl
+                let rule = acl
                     .as_ref()
-                    .and_then(|acl| acl.normalize(context, &path).ok());
-                let rule = normalized.map(|found| found.acl.deciding_rule(&found.path));
+                    .and_then(|acl| acl.normalize(context, &path).ok())
+                    .map(|found| found.acl.deciding_rule(&found.path));
                 (Some(access.operation), rule)
             }
             Err(error) => match &error.denial {

@@ -27,10 +27,10 @@ pub fn request_fields_json(call: &dyn AnyCall) -> Option<String> {
 }
 
 fn fields_to_json(message: &DynamicMessage) -> Map<String, Value> {
-    let entries = message.fields();
-    let entries = entries
-        .map(|(field, value)| (field.name().to_owned(), value_to_json(&field.kind(), value)));
-    entries.collect()
+    message
+        .fields()
+        .map(|(field, value)| (field.name().to_owned(), value_to_json(&field.kind(), value)))
+        .collect()
 }
 
 fn value_to_json(kind: &Kind, value: &Wire) -> Value {
@@ -61,9 +61,9 @@ fn value_to_json(kind: &Kind, value: &Wire) -> Value {
                 other => format!("{other:?}"),
             };
 
-            let entries = entries.iter();
-            let entries =
-                entries.map(|(key, value)| (name(key), value_to_json(&value_kind, value)));
+            let entries = entries
+                .iter()
+                .map(|(key, value)| (name(key), value_to_json(&value_kind, value)));
             Value::from(entries.collect::<Map<_, _>>())
         }
         Wire::Message(inner) => match inner.descriptor().full_name() {

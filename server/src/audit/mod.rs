@@ -76,8 +76,12 @@ impl Audit {
                 .all(|new| new.path != api_devices.path)
         };
         let api_devices = old.api_devices().filter(is_not_configured);
-        let configs = config.devices.iter().chain(api_devices).cloned();
-        let opened = configs.map(|new| old.open_replacement(new));
+        let opened = config
+            .devices
+            .iter()
+            .chain(api_devices)
+            .cloned()
+            .map(|new| old.open_replacement(new));
         let (devices, problems): (Vec<_>, Vec<_>) = join_all(opened).await.into_iter().unzip();
         self.active.store(Arc::new(ActiveDevices {
             config,

@@ -48,8 +48,9 @@ impl Sink {
         if self.target.is_none() {
             self.target = Some(OpenTarget::new(self.path.as_ref())?);
         }
-        let target = self.target.as_mut();
-        target.ok_or_else(|| ErrorKind::NotFound.into())
+        self.target
+            .as_mut()
+            .ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     /// Writes complete lines.

@@ -85,8 +85,9 @@ fn send_file(
             }
         })
     });
-    let parts = stream::iter([Part::Call(call)]).chain(data);
-    let parts = parts.map(|part| ForwardRestoreRequest { part: Some(part) });
+    let parts = stream::iter([Part::Call(call)])
+        .chain(data)
+        .map(|part| ForwardRestoreRequest { part: Some(part) });
     let mut request = Request::new(Parts(parts.boxed()));
     request.set_timeout(remaining);
     let mut client =

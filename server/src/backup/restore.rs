@@ -78,8 +78,9 @@ pub async fn restore_locally(
     context: &Context,
     file: SnapshotUpload,
 ) -> Result<v1::RestoreSnapshotResponse, Status> {
-    let restored = restore_unaudited(pipeline, options, context, file).await;
-    let response = restored.map(CallResponse::new);
+    let response = restore_unaudited(pipeline, options, context, file)
+        .await
+        .map(CallResponse::new);
     let response = pipeline.audit_response(&options, context, response).await?;
     Ok(response.into_message()?)
 }

@@ -71,8 +71,11 @@ impl SnapshotSaver {
             .node
             .read(Consistency::Lease, context.deadline);
         let (view, _) = read.await.map_err(Error::from)?;
-        let cluster_id = pipeline.state.node.cluster_id();
-        let cluster_id = cluster_id.ok_or_else(Error::not_initialized)?;
+        let cluster_id = pipeline
+            .state
+            .node
+            .cluster_id()
+            .ok_or_else(Error::not_initialized)?;
 
         tracing::info!(
             revision = view.revision(),

@@ -170,8 +170,8 @@ pub(super) fn read(
     let path = path.unwrap_or_else(|| kind.to_owned());
     // Allow a prefix for now. Another file may set `allow_audit_log_prefixing`, so it is checked
     // after merging.
-    let device = AuditDevice::new(&path, kind, &description, options, true);
-    let device = device.map_err(|(key, problem)| section.error(&key, problem))?;
+    let device = AuditDevice::new(&path, kind, &description, options, true)
+        .map_err(|(key, problem)| section.error(&key, problem))?;
 
     section.finish(warnings)?;
     Ok(device)

@@ -40,8 +40,11 @@ pub(super) fn read(
     })?;
 
     let endpoint = endpoint.map(|setting| setting.value);
-    let url = endpoint.as_deref().map(HttpUrl::parse).transpose();
-    let url = url.map_err(|problem| section.error("endpoint", problem))?;
+    let url = endpoint
+        .as_deref()
+        .map(HttpUrl::parse)
+        .transpose()
+        .map_err(|problem| section.error("endpoint", problem))?;
     if url.is_some_and(|url| !url.is_tls()) {
         warnings.push(
             "seal \"awskms\": endpoint: TLS is not used, so the root key crosses the \

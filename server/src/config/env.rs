@@ -67,8 +67,11 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
         })?;
     }
 
-    let stanzas = [&draft.seal.enabled, &draft.seal.disabled].into_iter();
-    let kinds: Vec<_> = stanzas.flatten().map(SealStanza::kind).collect();
+    let kinds: Vec<_> = [&draft.seal.enabled, &draft.seal.disabled]
+        .into_iter()
+        .flatten()
+        .map(SealStanza::kind)
+        .collect();
     seal_variables::warn_about_unused(&kinds, env, &mut draft.warnings);
     Ok(())
 }

@@ -106,8 +106,12 @@ impl InitializeRequest {
         let target = [&self.operation, &self.path];
         let content = [&self.data, &self.headers];
         let options = [&self.token, &self.allow_failure, &self.when];
-        let values = target.into_iter().chain(content).chain(options);
-        values.flat_map(Expression::sources).collect()
+        target
+            .into_iter()
+            .chain(content)
+            .chain(options)
+            .flat_map(Expression::sources)
+            .collect()
     }
 }
 
@@ -248,10 +252,10 @@ fn to_json(value: &Value) -> Result<Json, String> {
             };
             Json::Number(number.ok_or("contains a number that is out of range")?)
         }
-        NodeKind::List(elements, _) => {
-            let elements = elements.iter().map(|element| to_json(&element.node));
-            elements.collect::<Result<_, _>>()?
-        }
+        NodeKind::List(elements, _) => elements
+            .iter()
+            .map(|element| to_json(&element.node))
+            .collect::<Result<_, _>>()?,
         NodeKind::Object(items, _) => {
             let mut map = Map::new();
             for item in items {

@@ -235,11 +235,11 @@ impl Draft {
             return Err(invalid("two devices have the same name"));
         }
 
-        let files = audit
+        let mut files: Vec<_> = audit
             .devices
             .iter()
-            .filter_map(|device| device.file.as_ref());
-        let mut files: Vec<_> = files.collect();
+            .filter_map(|device| device.file.as_ref())
+            .collect();
         files.sort();
         if files.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err(invalid("two devices write to the same file"));
@@ -351,8 +351,11 @@ fn cluster_listen(first: &Listener) -> Result<SocketAddr, ConfigError> {
         key: "listener: cluster_address",
         problem,
     };
-    let address = first.edge.address.tcp();
-    let address = address.ok_or_else(|| required("is required without a listener \"tcp\""))?;
+    let address = first
+        .edge
+        .address
+        .tcp()
+        .ok_or_else(|| required("is required without a listener \"tcp\""))?;
     // Port 0 requests any free port, for the peer port too.
     let port = match address.port() {
         0 => Some(0),

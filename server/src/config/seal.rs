@@ -175,8 +175,9 @@ impl KeySource {
         let bytes = self.bytes()?;
         let decoded = || {
             let text = text::join_lines(text::from_utf8(&bytes).ok()?);
-            let decoded = hex::decode(text.as_bytes()).ok();
-            let decoded = decoded.or_else(|| text::decode_base64(&text))?;
+            let decoded = hex::decode(text.as_bytes())
+                .ok()
+                .or_else(|| text::decode_base64(&text))?;
             Some(Zeroizing::new(decoded))
         };
         let exact = |bytes: &[u8]| bytes.try_into().ok().map(Secret::new);

@@ -60,8 +60,8 @@ pub(super) fn supply(
 pub(super) fn warn_about_unused(kinds: &[&str], env: &Environment, warnings: &mut Vec<String>) {
     for SealVariable { seal, names, .. } in SEAL_VARIABLES {
         let is_shared = |name: &str| CLOUD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        let unused = set_variables(names, env);
-        let unused = unused.filter(|(name, _)| !kinds.contains(seal) && !is_shared(name));
+        let unused =
+            set_variables(names, env).filter(|(name, _)| !kinds.contains(seal) && !is_shared(name));
         warnings.extend(unused.map(|(name, _)| {
             format!(
                 "environment variable {name}: ignored: there is no seal {seal:?} stanza, and \

@@ -196,8 +196,9 @@ impl Draft {
 
 /// Returns an absolute path, without symbolic links if it exists.
 fn resolved(file: &path::Path) -> PathBuf {
-    let absolute = file.canonicalize().or_else(|_| path::absolute(file));
-    absolute.unwrap_or_else(|_| file.to_owned())
+    file.canonicalize()
+        .or_else(|_| path::absolute(file))
+        .unwrap_or_else(|_| file.to_owned())
 }
 
 fn read_stanza(section: Section, warnings: &mut Vec<String>) -> Result<Stanza, ConfigError> {
@@ -271,11 +272,11 @@ fn read_recovery(section: &mut Section) -> Result<Option<RecoveryRecipients>, Co
         return Err(section.error("recovery_pgp_keys", problem));
     }
 
-    let shares = u8::try_from(files.len());
-    let shares =
-        shares.map_err(|_| section.error("recovery_pgp_keys", "has more than 255 keys"))?;
-    let threshold = threshold.and_then(|threshold| u8::try_from(threshold).ok());
-    let threshold = threshold.ok_or_else(|| section.error("recovery_threshold", "is required"))?;
+    let shares = u8::try_from(files.len())
+        .map_err(|_| section.error("recovery_pgp_keys", "has more than 255 keys"))?;
+    let threshold = threshold
+        .and_then(|threshold| u8::try_from(threshold).ok())
+        .ok_or_else(|| section.error("recovery_threshold", "is required"))?;
     shamir::check_split(shares, threshold)
         .map_err(|error| section.error("recovery_threshold", error.to_string()))?;
 
@@ -308,8 +309,9 @@ pub(super) fn required<T>(
     key: &str,
     setting: Option<Configured<T>>,
 ) -> Result<T, ConfigError> {
-    let value = setting.map(|setting| setting.value);
-    value.ok_or_else(|| section.error(key, "is required"))
+    setting
+        .map(|setting| setting.value)
+        .ok_or_else(|| section.error(key, "is required"))
 }
 
 fn list(section: &mut Section, key: &str) -> Result<Vec<String>, ConfigError> {
@@ -321,6 +323,8 @@ fn strings(value: &Value) -> Result<Vec<String>, String> {
     let NodeKind::List(elements, _) = &value.kind else {
         return Err("must be a list of strings".to_owned());
     };
-    let strings = elements.iter().map(|element| as_string(&element.node));
-    strings.collect()
+    elements
+        .iter()
+        .map(|element| as_string(&element.node))
+        .collect()
 }

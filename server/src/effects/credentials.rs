@@ -89,8 +89,9 @@ impl CredentialManager {
         let mut outages = connections
             .iter()
             .filter_map(|connection| outages.get(connection));
-        let found = outages.find(|outages| outages.failed_at >= since);
-        found.map(|outages| outages.problem.clone())
+        outages
+            .find(|outages| outages.failed_at >= since)
+            .map(|outages| outages.problem.clone())
     }
 
     /// Records an outage. The connection backs off exponentially, so that other connections can use
@@ -99,10 +100,10 @@ impl CredentialManager {
         let mut outages = self.outages();
         let failed_at = Instant::now();
         let max_backoff = Duration::from_millis(DATABASE_RETRY_MS_MAX);
-        let previous = outages
+        let backoff = outages
             .get(&connection)
-            .map(|previous| (previous.backoff * 2).min(max_backoff));
-        let backoff = previous.unwrap_or(Duration::from_millis(DATABASE_RETRY_MS_MIN));
+            .map(|previous| (previous.backoff * 2).min(max_backoff))
+            .unwrap_or(Duration::from_millis(DATABASE_RETRY_MS_MIN));
         outages.insert(
             connection,
             Outage {

@@ -274,6 +274,7 @@ impl Entry {
 
 async fn fetch(call: OutboundCall) -> HttpResult {
     let time_limit = Duration::from_millis(OUTBOUND_REQUEST_MS_MAX);
-    let result = https::attempt(&call, time_limit).await;
-    result.map_err(|failure| failure.error)
+    https::attempt(&call, time_limit)
+        .await
+        .map_err(|failure| failure.error)
 }

@@ -16,8 +16,9 @@ const API_ENDPOINT: &str = "TENURE_GOOGLE_API_ENDPOINT";
 
 /// Returns the node's identity with a token for `scopes`, or logs why it has none.
 pub async fn fetch(scopes: &'static [&'static str], deadline: Instant) -> Option<GoogleIdentity> {
-    let result = timeout_at(deadline, try_fetch(scopes)).await;
-    let result = result.unwrap_or_else(|_| Err("timed out".to_owned()));
+    let result = timeout_at(deadline, try_fetch(scopes))
+        .await
+        .unwrap_or_else(|_| Err("timed out".to_owned()));
     if let Err(problem) = &result {
         tracing::warn!(problem, "failed to obtain the node's Google credentials");
     }
@@ -35,8 +36,9 @@ async fn try_fetch(scopes: &'static [&'static str]) -> Result<GoogleIdentity, St
             Err("must use https")
         }
     });
-    let api_endpoint = api_endpoint.transpose();
-    let api_endpoint = api_endpoint.map_err(|problem| format!("{API_ENDPOINT} {problem}"))?;
+    let api_endpoint = api_endpoint
+        .transpose()
+        .map_err(|problem| format!("{API_ENDPOINT} {problem}"))?;
 
     let file = variable("GOOGLE_APPLICATION_CREDENTIALS").map(|path| KeySource::File(path.into()));
     let metadata_endpoint = match variable("GCE_METADATA_HOST") {

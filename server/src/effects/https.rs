@@ -116,8 +116,10 @@ fn accept(call: &OutboundCall, (status, body): StatusAndBody) -> HttpResult {
         (HttpMode::Download(_), 200) => body,
         (HttpMode::Document(options), 200) => {
             let text = decompress(body).map_err(HttpError::unusable)?;
-            let checked = options.kind.check_body(&text, &call.request.url);
-            checked.map_err(HttpError::unusable)?;
+            options
+                .kind
+                .check_body(&text, &call.request.url)
+                .map_err(HttpError::unusable)?;
             // The document may be cached, so do not keep the spare capacity of its buffer.
             Zeroizing::new(text.to_vec())
         }

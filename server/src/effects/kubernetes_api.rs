@@ -36,8 +36,9 @@ pub async fn send(path: &str, patch: Option<&Value>) -> Result<StatusAndBody, St
     };
     let policy = EgressPolicy::HttpsOnly;
     let delivery = Delivery::Repeatable;
-    let response = request(&outgoing, policy, delivery, REQUEST_TIMEOUT).await;
-    response.map_err(|error| error.problem)
+    request(&outgoing, policy, delivery, REQUEST_TIMEOUT)
+        .await
+        .map_err(|error| error.problem)
 }
 
 /// Returns the URL of the Kubernetes API, from the variables that every container has.

@@ -194,14 +194,18 @@ impl Drivers {
         let driver = self.database(server)?;
         let mut errors = driver.drop_users(server, users).await?;
 
-        let attempted = users.iter().take(errors.len());
-        let companions: Vec<_> = attempted.flat_map(|user| user.companions.clone()).collect();
+        let companions: Vec<_> = users
+            .iter()
+            .take(errors.len())
+            .flat_map(|user| user.companions.clone())
+            .collect();
         if companions.is_empty() {
             return Ok(errors);
         }
 
-        let results = driver.drop_users(server, &companions).await;
-        let mut results = results
+        let mut results = driver
+            .drop_users(server, &companions)
+            .await
             .unwrap_or_else(|problem| vec![Some(problem); companions.len()])
             .into_iter();
 

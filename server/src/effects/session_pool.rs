@@ -142,10 +142,10 @@ impl<S: Poolable> Pool<S> {
         &self,
         deadline: Instant,
     ) -> Result<PooledSession<'_, S>, String> {
-        let permit = timeout_at(deadline, self.permits.acquire()).await;
-        let permit =
-            permit.map_err(|_| "timed out waiting for a free database connection".to_owned())?;
-        let permit = permit.map_err(|_| "the connection pool is closed".to_owned())?;
+        let permit = timeout_at(deadline, self.permits.acquire())
+            .await
+            .map_err(|_| "timed out waiting for a free database connection".to_owned())?
+            .map_err(|_| "the connection pool is closed".to_owned())?;
         let check_out = |session| PooledSession {
             session,
             _permit: permit,

@@ -161,8 +161,13 @@ impl Manager {
         self.reporter.report_hold(is_expiration_held);
 
         // Fetch the keys after pinning, so that they can decrypt everything in the pinned state.
-        let keys = self.shared.deps.state.keys.get();
-        let keys = keys.ok_or_else(Error::sealed)?;
+        let keys = self
+            .shared
+            .deps
+            .state
+            .keys
+            .get()
+            .ok_or_else(Error::sealed)?;
 
         for kind in self.scheduler.order() {
             if !kind.can_run(is_expiration_held, &self.shared.retry_queue) {
@@ -259,8 +264,13 @@ impl Manager {
         let mut pinned = self.pin_state(deadline).await?;
         pinned.rewind_time(cutoff);
 
-        let keys = self.shared.deps.state.keys.get();
-        let keys = keys.ok_or_else(Error::sealed)?;
+        let keys = self
+            .shared
+            .deps
+            .state
+            .keys
+            .get()
+            .ok_or_else(Error::sealed)?;
         if expiration_hold(&pinned.state)?.is_some() {
             return Ok(Attempt::Conflict);
         }

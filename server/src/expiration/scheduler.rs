@@ -53,8 +53,9 @@ impl Scheduler {
                 limit!(CLEANUP_LARGE_STEP_ROWS_MAX),
             )
         };
-        let shrunk = self.rows_max.get(kind.name);
-        shrunk.map_or(limit, |rows| limit.min(*rows))
+        self.rows_max
+            .get(kind.name)
+            .map_or(limit, |rows| limit.min(*rows))
     }
 
     /// Halves the batch size after a step of `rows` rows was rejected. Returns false if the step

@@ -189,8 +189,10 @@ impl HealthService {
             return Some(Either::Left(connection_slot));
         }
         let network = ClientNetwork::from_address(request.remote_addr().map(|client| client.ip()));
-        let shared = self.watches.acquire(network, SlotClass::Common);
-        shared.ok().map(Either::Right)
+        self.watches
+            .acquire(network, SlotClass::Common)
+            .ok()
+            .map(Either::Right)
     }
 
     async fn watch_loop(

@@ -203,8 +203,12 @@ fn update_gauges(instance: &Instance, status: &NodeStatus) {
     gauges.log_bytes.set(to_i64(status.log_bytes));
     gauges.proposed.set(status.proposed);
     gauges.set_rows_read(status.rows_read);
-    let expiration_held = instance.state.node.view().ok();
-    let expiration_held = expiration_held.map(|view| expiration_hold(&StateView(view)));
+    let expiration_held = instance
+        .state
+        .node
+        .view()
+        .ok()
+        .map(|view| expiration_hold(&StateView(view)));
     let expiration_held =
         expiration_held.is_some_and(|expiration_held| matches!(expiration_held, Ok(Some(_))));
     gauges.expiration_held.set(i64::from(expiration_held));

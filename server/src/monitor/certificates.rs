@@ -43,8 +43,9 @@ impl CertificateCheck {
     }
 
     pub(super) fn check(&self, problems: &Problems) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.unwrap_or_default();
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
 
         let mut warnings = Vec::new();
         for (address, tls) in &self.listeners {

@@ -61,8 +61,11 @@ impl NonVoterCheck {
             );
         }
 
-        let members = status.members.iter();
-        let non_voters: Vec<_> = members.filter(|member| member.is_non_voter()).collect();
+        let non_voters: Vec<_> = status
+            .members
+            .iter()
+            .filter(|member| member.is_non_voter())
+            .collect();
         let dead = self.silences.dead(&non_voters);
         self.count.set(gauge_value(non_voters.len()));
         self.dead.set(gauge_value(dead.len()));

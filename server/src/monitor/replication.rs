@@ -62,11 +62,12 @@ impl ReplicationCheck {
 
 /// Returns the names of the matching followers, if this node is the leader and there are any.
 fn followers(status: &NodeStatus, matches: impl Fn(&MemberStatus) -> bool) -> Option<String> {
-    let members = status
+    let names: Vec<_> = status
         .members
         .iter()
-        .filter(|member| !member.leader && matches(member));
-    let names: Vec<_> = members.map(|member| member.member.name.as_str()).collect();
+        .filter(|member| !member.leader && matches(member))
+        .map(|member| member.member.name.as_str())
+        .collect();
 
     (status.leader == Some(status.id) && !names.is_empty()).then(|| names.join(", "))
 }

@@ -17,8 +17,10 @@ impl Silences {
         let previous = std::mem::take(&mut self.0);
         let mut dead = Vec::new();
         for member in members.iter().filter(|one| one.applied_index.is_none()) {
-            let since = previous.get(&member.id).copied();
-            let since = since.unwrap_or_else(Instant::now);
+            let since = previous
+                .get(&member.id)
+                .copied()
+                .unwrap_or_else(Instant::now);
             self.0.insert(member.id, since);
             if since.elapsed() >= Duration::from_millis(VOTER_DEAD_MS) {
                 dead.push(member.member.name.as_str());

@@ -20,8 +20,8 @@ use crate::{
 };
 
 fn parse_path(field: &str, text: &str) -> Result<Path, Error> {
-    let path = Path::parse(text.strip_suffix('/').unwrap_or(text));
-    path.map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
+    Path::parse(text.strip_suffix('/').unwrap_or(text))
+        .map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
 }
 
 impl Call for v1::ListAuditDevicesRequest {
@@ -175,9 +175,9 @@ impl Call for v1::ReadAuditedHeadersRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let requested = self.name.to_ascii_lowercase();
-        let headers = read_headers(permit)?.into_iter();
-        let headers = headers.filter(|(name, _)| requested.is_empty() || *name == requested);
-        let headers: Vec<_> = headers
+        let headers: Vec<_> = read_headers(permit)?
+            .into_iter()
+            .filter(|(name, _)| requested.is_empty() || *name == requested)
             .map(|(name, hmac)| v1::AuditedHeader { name, hmac })
             .collect();
         if headers.is_empty() && !requested.is_empty() {

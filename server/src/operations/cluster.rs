@@ -133,8 +133,12 @@ impl Call for v1::GetMetricsRequest {
 
     fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            let text = context.instance.metrics.edge.encode();
-            let text = text.map_err(|_| Error::internal("failed to encode the metrics"))?;
+            let text = context
+                .instance
+                .metrics
+                .edge
+                .encode()
+                .map_err(|_| Error::internal("failed to encode the metrics"))?;
             Ok(Some(v1::GetMetricsResponse { text }))
         }))
     }
@@ -151,8 +155,11 @@ impl Call for v1::GetActiveNodeMetricsRequest {
     fn effect<'a>(&'a self, context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
             let instance = context.instance;
-            let text = instance.metrics.edge.encode();
-            let text = text.map_err(|_| Error::internal("failed to encode the metrics"))?;
+            let text = instance
+                .metrics
+                .edge
+                .encode()
+                .map_err(|_| Error::internal("failed to encode the metrics"))?;
             let problems = instance.problems.all().into_iter();
             Ok(Some(v1::GetActiveNodeMetricsResponse {
                 node_id: instance.state.node.id().unwrap_or_default(),

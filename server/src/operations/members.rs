@@ -84,8 +84,10 @@ fn find(node: &Node, peer: Peer<'_>) -> Option<NodeId> {
         Peer::Id(id) => Some(id),
         Peer::Name(name) => {
             let members = node.status()?.members;
-            let named = members.iter().find(|entry| entry.member.name == name);
-            named.map(|entry| entry.id)
+            members
+                .iter()
+                .find(|entry| entry.member.name == name)
+                .map(|entry| entry.id)
         }
     }
 }

@@ -205,8 +205,11 @@ pub fn method(path: &str) -> Option<MethodHandler> {
 /// call those as unary methods.
 pub fn forwarded_method(path: &str) -> Option<MethodHandler> {
     let others = method_table!(v1::KeepAliveRequest, v1::SaveSnapshotRequest, Refused,);
-    let other = others.into_iter().find(|(name, _)| *name == path);
-    other.map(|(_, method)| method).or_else(|| method(path))
+    others
+        .into_iter()
+        .find(|(name, _)| *name == path)
+        .map(|(_, method)| method)
+        .or_else(|| method(path))
 }
 
 /// The warning of a list that is returned without its details.

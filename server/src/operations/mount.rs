@@ -255,8 +255,8 @@ impl Call for v1::GetMountRequest {
 
     fn action(&self) -> Result<ManageMounts, Error> {
         if !self.uuid.is_empty() {
-            let id = MountId::parse(&self.uuid);
-            let id = id.ok_or_else(|| Error::invalid_argument("uuid: invalid mount UUID"))?;
+            let id = MountId::parse(&self.uuid)
+                .ok_or_else(|| Error::invalid_argument("uuid: invalid mount UUID"))?;
             return Ok(ManageMounts::ReadRemountStatus(id));
         }
         match v1::MountLook::try_from(self.look) {

@@ -153,8 +153,10 @@ impl Call for v1::GetCapabilitiesRequest {
         fail::fail_point!("capabilities::plan");
 
         if self.paths.len() > CAPABILITY_PATHS_INLINE_MAX {
-            let allowed = scope.external_results.call(ExternalCall::SlowPlan);
-            allowed.map_err(RequestError::from)?;
+            scope
+                .external_results
+                .call(ExternalCall::SlowPlan)
+                .map_err(RequestError::from)?;
         }
 
         let result = policy::capabilities(permit, self.explain)?;

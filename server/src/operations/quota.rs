@@ -148,8 +148,9 @@ impl Call for v1::WriteQuotaConfigRequest {
         };
         let exempt = self.rate_limit_exempt_paths.as_ref();
         // An empty path would cover every request. As in Vault, it exempts nothing.
-        let exempt = exempt.map(|exempt| exempt.paths.iter().filter(|path| !path.is_empty()));
-        let exempt = exempt.map(|paths| paths.map(path).collect());
+        let exempt = exempt
+            .map(|exempt| exempt.paths.iter().filter(|path| !path.is_empty()))
+            .map(|paths| paths.map(path).collect());
         Ok(WriteQuotaConfig {
             exempt: exempt.transpose()?,
             headers: self.enable_rate_limit_response_headers,

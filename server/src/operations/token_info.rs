@@ -25,8 +25,8 @@ fn login_role(info: &TokenInfo) -> String {
     }
     // `role` is last, because an AppRole secret ID's own metadata can have that key.
     let mut keys = ["role_name", "cert_name", "role"].into_iter();
-    let found = keys.find_map(|wanted| info.meta.iter().find(|(key, _)| *key == wanted));
-    found.map_or_else(String::new, |(_, role)| role.to_owned())
+    keys.find_map(|wanted| info.meta.iter().find(|(key, _)| *key == wanted))
+        .map_or_else(String::new, |(_, role)| role.to_owned())
 }
 
 fn kind(info: &TokenInfo) -> i32 {

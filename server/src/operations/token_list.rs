@@ -105,8 +105,9 @@ fn to_unix_millis(at: &prost_types::Timestamp) -> Result<UnixMillis, Error> {
     let invalid = || Error::invalid_argument("expires_before: invalid timestamp");
     let seconds = u64::try_from(at.seconds.max(0)).map_err(|_| invalid())?;
     let ms = u64::try_from(at.nanos).map_err(|_| invalid())? / 1_000_000;
-    let ms = seconds
+    seconds
         .checked_mul(1_000)
-        .and_then(|all| all.checked_add(ms));
-    ms.map(UnixMillis::new).ok_or_else(invalid)
+        .and_then(|all| all.checked_add(ms))
+        .map(UnixMillis::new)
+        .ok_or_else(invalid)
 }

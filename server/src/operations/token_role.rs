@@ -172,8 +172,11 @@ fn parse_policy_names(
     let Some(texts) = texts else {
         return Ok(None);
     };
-    let names = texts.values.iter().map(|text| PolicyName::parse(text));
-    let names: Result<Vec<_>, _> = names.collect();
+    let names: Result<Vec<_>, _> = texts
+        .values
+        .iter()
+        .map(|text| PolicyName::parse(text))
+        .collect();
     let mut names = names.map_err(|error| Error::invalid_argument(format!("{field}: {error}")))?;
     names.sort();
     names.dedup();

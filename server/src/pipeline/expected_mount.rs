@@ -27,10 +27,11 @@ impl ExpectedMount {
     /// Checks the mount in the state that the call is planned on. The error describes the mount, so
     /// call this only after authorization.
     pub(super) fn check(&self, context: token::Context<'_>) -> Result<(), Error> {
-        let path = Path::parse_logical(&self.path);
-        let path = path.map_err(|error| Error::invalid_argument(format!("mount: {error}")))?;
-        let mount = mount_for_path(context, &path)?.filter(|mount| mount.path == path);
-        let mount = mount.ok_or(MountError::NoMount(path))?;
+        let path = Path::parse_logical(&self.path)
+            .map_err(|error| Error::invalid_argument(format!("mount: {error}")))?;
+        let mount = mount_for_path(context, &path)?
+            .filter(|mount| mount.path == path)
+            .ok_or(MountError::NoMount(path))?;
 
         let (required, actual) = match self.version {
             _ if mount.backend != self.backend => (

@@ -230,8 +230,9 @@ impl IssueTask {
             Ok(txn)
         };
 
-        let committed = commit(&self.state, confirm).await;
-        committed.map_err(Error::after_commit)?;
+        commit(&self.state, confirm)
+            .await
+            .map_err(Error::after_commit)?;
         if is_confirmed.load(Relaxed) {
             Ok(completed
                 .into_inner()
@@ -297,12 +298,11 @@ async fn wait_for_revocation(
             credentials.retry_now(&pending.connections);
         }
 
-        let rejection = pending
+        let problem = pending
             .last_failure
-            .filter(|(_, at)| Some(*at) >= started_at);
-        let problem = rejection.map(|(problem, _)| problem);
-        let problem =
-            problem.or_else(|| credentials.outage_since(&pending.connections, wait_start));
+            .filter(|(_, at)| Some(*at) >= started_at)
+            .map(|(problem, _)| problem)
+            .or_else(|| credentials.outage_since(&pending.connections, wait_start));
         let is_past_deadline = Instant::now() >= wait_deadline;
 
         if revocation.force

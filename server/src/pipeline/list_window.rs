@@ -56,8 +56,10 @@ impl ListWindow {
         let limit = self.limit.unwrap_or(usize::MAX);
         let has_more = rows.len() > limit;
         rows.truncate(limit);
-        let last = rows.last().filter(|_| has_more);
-        last.map(name).unwrap_or_default()
+        rows.last()
+            .filter(|_| has_more)
+            .map(name)
+            .unwrap_or_default()
     }
 }
 

@@ -242,8 +242,10 @@ impl MessageReader<'_> {
 
 fn sole_list_field(kind: &MessageDescriptor) -> Option<FieldDescriptor> {
     let mut fields = kind.fields();
-    let only = fields.next().filter(FieldDescriptor::is_list);
-    only.filter(|_| fields.next().is_none())
+    fields
+        .next()
+        .filter(FieldDescriptor::is_list)
+        .filter(|_| fields.next().is_none())
 }
 
 /// Returns the name that policies use for a field, as in Vault and OpenBao. Returns `None` if the

@@ -269,8 +269,9 @@ fn to_cubbyhole(json: &[u8]) -> Result<Secret<Vec<u8>>, Error> {
 pub fn from_cubbyhole(stored: &Secret<Vec<u8>>) -> Result<Zeroizing<Vec<u8>>, Error> {
     let text = stored.expose().strip_prefix(br#"{"response":"#);
     let text = text.and_then(|text| text.strip_suffix(b"}"));
-    let text = text.and_then(|text| serde_json::from_slice::<String>(text).ok());
-    let text = text.ok_or_else(|| Error::internal("failed to decode the wrapped response"))?;
+    let text = text
+        .and_then(|text| serde_json::from_slice::<String>(text).ok())
+        .ok_or_else(|| Error::internal("failed to decode the wrapped response"))?;
     Ok(Zeroizing::new(text.into_bytes()))
 }
 

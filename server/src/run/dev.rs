@@ -78,8 +78,10 @@ pub(super) async fn set_up(
     }
 
     let mount = mount_secret(&initialized.root_token)?;
-    let mounted = pipeline.call(mount, CallOptions::default()).await;
-    mounted.map_err(|status| RunError::Dev(status.message().to_owned()))?;
+    pipeline
+        .call(mount, CallOptions::default())
+        .await
+        .map_err(|status| RunError::Dev(status.message().to_owned()))?;
 
     let share = initialized
         .shares

@@ -123,8 +123,9 @@ impl Reloader {
         }
 
         for running in &mut self.listeners {
-            let configured = effective.listeners.iter();
-            let mut configured = configured
+            let mut configured = effective
+                .listeners
+                .iter()
                 .filter(|configured_listener| configured_listener.edge.address == running.address);
             let Some(listener) = configured.next() else {
                 continue;

@@ -162,8 +162,10 @@ impl SealJoinGate {
                 .last_request
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner);
-            let cached = last_request.as_ref().filter(|request| is_reusable(request));
-            let cached = cached.cloned();
+            let cached = last_request
+                .as_ref()
+                .filter(|request| is_reusable(request))
+                .cloned();
             cached.unwrap_or_else(|| {
                 last_request
                     .insert(request_provider_key(Arc::clone(provider)))
@@ -259,8 +261,9 @@ impl JoinGate for SealJoinGate {
         let challenge = decode_challenge(&proof.challenge);
         let verified = challenge.and_then(|challenge| {
             let join_key = exchange_key(&keys, &challenge, now)?;
-            let result = join_key.verify(public_key, &challenge.sealed, &proof.answer, now);
-            result.ok()
+            join_key
+                .verify(public_key, &challenge.sealed, &proof.answer, now)
+                .ok()
         });
         verified
             .map(drop)
@@ -356,8 +359,9 @@ fn solve(
     public_key: &[u8],
     challenge: &JoinChallenge,
 ) -> Result<Bytes, JoinError> {
-    let response = join_key.respond(public_key, &challenge.sealed);
-    let response = response.map_err(|_| JoinError::WrongQuorum)?;
+    let response = join_key
+        .respond(public_key, &challenge.sealed)
+        .map_err(|_| JoinError::WrongQuorum)?;
     Ok(Bytes::copy_from_slice(response.expose()))
 }
 
@@ -431,10 +435,11 @@ impl ProviderSolver {
 impl ChallengeSolver for ProviderSolver {
     async fn solve(&self, public_key: &[u8], challenge: &[u8]) -> Result<Bytes, JoinError> {
         let challenge = parse_challenge(challenge)?;
-        let stored = StoredRootKey::from_bytes(&challenge.provider_key);
-        let stored = stored.ok_or(JoinError::WrongQuorum)?;
-        let decrypted = decrypt_stored_key(self.provider.as_ref(), &stored).await;
-        let decrypted = decrypted.map_err(|error| JoinError::Provider(error.message))?;
+        let stored =
+            StoredRootKey::from_bytes(&challenge.provider_key).ok_or(JoinError::WrongQuorum)?;
+        let decrypted = decrypt_stored_key(self.provider.as_ref(), &stored)
+            .await
+            .map_err(|error| JoinError::Provider(error.message))?;
         let join_key = JoinKey::derive(&decrypted).map_err(|_| JoinError::WrongQuorum)?;
         let response = solve(&join_key, public_key, &challenge)?;
         *self.join_key.lock().unwrap_or_else(PoisonError::into_inner) = Some(join_key);

@@ -177,8 +177,9 @@ impl ValidatedInitPlan {
         let Some(key) = &self.root_token_key else {
             return Ok(Secret::new(text.to_owned()));
         };
-        let message = key.encrypt(text.as_bytes());
-        let message = message.map_err(|error| Error::internal(error.to_string()))?;
+        let message = key
+            .encrypt(text.as_bytes())
+            .map_err(|error| Error::internal(error.to_string()))?;
         Ok(Secret::new(STANDARD.encode(message)))
     }
 }

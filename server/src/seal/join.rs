@@ -86,8 +86,11 @@ impl Sealer {
     /// Logs that no member responds. The first report is not a warning, because every node of a
     /// new cluster starts this way.
     fn log_waiting(&self, error: &Error, is_first: bool) {
-        let targets = self.retry_join.iter();
-        let addresses: Vec<_> = targets.map(|target| target.peer_addr.to_string()).collect();
+        let addresses: Vec<_> = self
+            .retry_join
+            .iter()
+            .map(|target| target.peer_addr.to_string())
+            .collect();
         let retry_join = addresses.join(",");
         let cause = &error.message;
         if is_first {
@@ -166,8 +169,11 @@ impl Sealer {
             return Err(Error::from(&JoinError::Initialized));
         }
 
-        let challenge = self.node.fetch_challenge(&addresses).await;
-        let challenge = challenge.map_err(|error| Error::from(&error))?;
+        let challenge = self
+            .node
+            .fetch_challenge(&addresses)
+            .await
+            .map_err(|error| Error::from(&error))?;
         let role = role.unwrap_or_else(|| self.retry_role());
         let requirement = JoinRequirement::from_challenge(&challenge)
             .ok_or_else(|| Error::internal(UNREADABLE_CHALLENGE))?;

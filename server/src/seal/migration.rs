@@ -158,8 +158,9 @@ impl Sealer {
             return Ok(NewSeal::Shamir);
         };
         let root = RootKey::generate(&mut SystemRandom);
-        let stored = encrypt_and_verify(provider.as_ref(), &root).await;
-        let stored = stored.map_err(|error| with_context("the new seal failed", error))?;
+        let stored = encrypt_and_verify(provider.as_ref(), &root)
+            .await
+            .map_err(|error| with_context("the new seal failed", error))?;
         Ok(NewSeal::Provider(root, stored))
     }
 

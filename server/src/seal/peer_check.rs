@@ -206,8 +206,9 @@ impl Sealer {
                 ),
             })?;
 
-            let checked = challenge.check(&response, &peer_key);
-            checked.map_err(|problem| format!("peer {address} {problem}"))?;
+            challenge
+                .check(&response, &peer_key)
+                .map_err(|problem| format!("peer {address} {problem}"))?;
             if let Some(other) = reached.insert(peer_key, address) {
                 return Err(format!(
                     "peer {address} is the same node as {other}; list each node once in `peers`"

@@ -72,8 +72,10 @@ pub async fn parse_key(
     }
     let _checking = CHECKS.acquire().await;
     let parsed = tokio::task::spawn_blocking(move || PgpKey::parse(&encoded, now.as_seconds()));
-    let parsed = parsed.await.unwrap_or(Err(PgpError::Malformed));
-    let key = parsed.map_err(|error| Error::invalid_argument(format!("{field}: {error}")))?;
+    let key = parsed
+        .await
+        .unwrap_or(Err(PgpError::Malformed))
+        .map_err(|error| Error::invalid_argument(format!("{field}: {error}")))?;
     Ok(Some(key))
 }
 
@@ -90,8 +92,7 @@ pub fn encrypt_shares(keys: &[PgpKey], shares: Vec<Share>) -> Result<Vec<Share>,
     pairs
         .map(|(key, share)| {
             let digits = Zeroizing::new(hex::encode(share.expose()));
-            let message = key.encrypt(digits.as_bytes());
-            message
+            key.encrypt(digits.as_bytes())
                 .map(Secret::new)
                 .map_err(|error| Error::internal(error.to_string()))
         })

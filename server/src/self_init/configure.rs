@@ -88,8 +88,7 @@ impl Configurator {
 
         fail::fail_point!("self_init::before_apply", |_| std::process::abort());
         if let Some(files) = &config.files {
-            let applier = self.applier.as_ref();
-            let applier = applier.ok_or_else(|| NO_APPLIER.to_owned())?;
+            let applier = self.applier.as_ref().ok_or_else(|| NO_APPLIER.to_owned())?;
             let progress = |line: &str| match line.trim_start().strip_prefix("warning: ") {
                 Some(warning) => tracing::warn!("self-initialization: {warning}"),
                 None => tracing::info!("self-initialization: {line}"),

@@ -41,9 +41,10 @@ pub(super) fn read(source: &Source, started: &[SelfInitRequest]) -> Result<Value
             .map_err(|error| format!("failed to read {}: {error}", path.display())),
         Source::Earlier { request, selector } => {
             let earlier = started.iter().find(|earlier| earlier.name == *request);
-            let result = earlier.and_then(|earlier| earlier.result.as_ref());
-            let result = result.and_then(|json| serde_json::from_slice(json.expose()).ok());
-            let result: Value = result.unwrap_or_default();
+            let result: Value = earlier
+                .and_then(|earlier| earlier.result.as_ref())
+                .and_then(|json| serde_json::from_slice(json.expose()).ok())
+                .unwrap_or_default();
 
             let selected = selector.iter().try_fold(&result, |value, step| match step {
                 Value::String(key) => value.get(key),
@@ -72,23 +73,21 @@ pub(super) fn convert(value: Value, eval_type: EvalType) -> Result<Value, String
         (EvalType::Integer, Value::String(text)) => {
             text.trim().parse::<i64>().ok().map(Value::from)
         }
-        (EvalType::Float, Value::String(text)) => {
-            let number = text.trim().parse().ok();
-            number
-                .and_then(serde_json::Number::from_f64)
-                .map(Value::from)
-        }
+        (EvalType::Float, Value::String(text)) => text
+            .trim()
+            .parse()
+            .ok()
+            .and_then(serde_json::Number::from_f64)
+            .map(Value::from),
         (EvalType::Boolean, Value::String(text)) => match text.trim() {
             "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true.into()),
             "" | "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false.into()),
             _ => None,
         },
-        (EvalType::Strings, Value::Array(items)) => {
-            let items = items.into_iter();
-            items
-                .map(|item| convert(item, EvalType::String).ok())
-                .collect()
-        }
+        (EvalType::Strings, Value::Array(items)) => items
+            .into_iter()
+            .map(|item| convert(item, EvalType::String).ok())
+            .collect(),
         (EvalType::Strings, value @ Value::String(_)) => Some(vec![value].into()),
         _ => None,
     };

@@ -178,8 +178,10 @@ impl Guard<'_> {
                 let _creating = CREATING.lock();
                 founder_key_digest(&data_dir)
             });
-            let created = created.await.map_err(|error| error.to_string())?;
-            created.map_err(|error| format!("failed to store the founder key: {error}"))?
+            created
+                .await
+                .map_err(|error| error.to_string())?
+                .map_err(|error| format!("failed to store the founder key: {error}"))?
         };
 
         let cluster_id = founding.node.cluster_id();
@@ -241,8 +243,9 @@ impl Guard<'_> {
 #[tonic::async_trait]
 impl InitGuard for Guard<'_> {
     async fn authorize(&self) -> Result<(), Error> {
-        let taken = self.take_claim().await;
-        taken.map_err(|message| Error::new(Code::FailedPrecondition, "INIT_BLOCKED", message))
+        self.take_claim()
+            .await
+            .map_err(|message| Error::new(Code::FailedPrecondition, "INIT_BLOCKED", message))
     }
 }
 

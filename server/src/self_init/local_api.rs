@@ -112,8 +112,11 @@ impl LocalApi {
         let Ok(response) = response.map_err(|_| "the request was interrupted")?;
 
         let status = response.status().as_u16();
-        let body = response.into_body().collect().await;
-        let body = body.map_err(|status| status.message().to_owned())?;
+        let body = response
+            .into_body()
+            .collect()
+            .await
+            .map_err(|status| status.message().to_owned())?;
         let body = Zeroizing::new(body.to_bytes().into());
         Ok(LocalResponse { status, body })
     }

@@ -35,8 +35,9 @@ impl ConflictRetries {
 
     /// Returns the upper bound of the next random wait.
     fn bound(&self) -> Duration {
-        let earlier_waits = self.conflicts.checked_sub(IMMEDIATE_RETRIES + 1);
-        earlier_waits.map_or(Duration::ZERO, |count| BACKOFF.step(count))
+        self.conflicts
+            .checked_sub(IMMEDIATE_RETRIES + 1)
+            .map_or(Duration::ZERO, |count| BACKOFF.step(count))
     }
 }
 

@@ -217,8 +217,10 @@ impl<M: prost::Message + 'static> StreamSender<M> {
     /// Waits until a message can be queued at once, or the client has disconnected.
     async fn wait_for_capacity(&self) -> Result<(), Error> {
         let send_timeout = Duration::from_millis(STREAM_SEND_MS_MAX);
-        let reserved = timeout(send_timeout, self.messages.reserve()).await;
-        reserved.map(drop).map_err(|_| Error::slow_consumer())
+        timeout(send_timeout, self.messages.reserve())
+            .await
+            .map(drop)
+            .map_err(|_| Error::slow_consumer())
     }
 
     /// Closes the stream with its final status.

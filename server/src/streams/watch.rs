@@ -89,8 +89,10 @@ impl Streams {
         let action = watch_action(&request)?;
         // The watch keeps only the tokens' hashes.
         let tokens = Zeroizing::new(std::mem::take(&mut request.tokens));
-        let tokens = tokens.iter().map(|token| TokenId::parse(token).ok());
-        let tokens: Vec<Option<TokenId>> = tokens.collect();
+        let tokens: Vec<Option<TokenId>> = tokens
+            .iter()
+            .map(|token| TokenId::parse(token).ok())
+            .collect();
 
         let parameters = CallParameters::for_stream(&request);
         let open = |scope: &Scope<'_>| {

@@ -201,12 +201,13 @@ impl State {
     /// Returns the time for the jobs that certainly precede one that starts in its client's turn
     /// number `turns`.
     fn shortest_wait(&self, job: &Job, turns: usize) -> Duration {
-        let clients = self
+        let total: Duration = self
             .clients
             .iter()
-            .filter(|client| client.is_authorized == job.is_authorized);
-        let ahead = clients.flat_map(|client| client.jobs.iter().take(turns));
-        let total: Duration = ahead.map(|waiting| waiting.duration).sum();
+            .filter(|client| client.is_authorized == job.is_authorized)
+            .flat_map(|client| client.jobs.iter().take(turns))
+            .map(|waiting| waiting.duration)
+            .sum();
 
         total / u32::try_from(self.limits.workers).unwrap_or(u32::MAX)
     }
@@ -225,12 +226,12 @@ impl State {
             }
         };
 
-        let largest = self
+        let newest = self
             .clients
             .iter()
             .filter(may_evict)
-            .max_by_key(|client| client.bytes);
-        let newest = largest.and_then(|client| client.jobs.back());
+            .max_by_key(|client| client.bytes)
+            .and_then(|client| client.jobs.back());
 
         self.remove(newest.ok_or(WorkRejection::Full)?.id);
         Ok(())

@@ -129,14 +129,18 @@ impl AwsValues {
 
     /// Returns the first value named `name`.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let matching = self.0.iter().find(|(key, _)| key == name);
-        matching.map(|(_, value)| value.expose().as_str())
+        self.0
+            .iter()
+            .find(|(key, _)| key == name)
+            .map(|(_, value)| value.expose().as_str())
     }
 
     /// Returns all values named `name`.
     pub fn all<'v>(&'v self, name: &'v str) -> impl Iterator<Item = &'v str> {
-        let matching = self.0.iter().filter(move |(key, _)| key == name);
-        matching.map(|(_, value)| value.expose().as_str())
+        self.0
+            .iter()
+            .filter(move |(key, _)| key == name)
+            .map(|(_, value)| value.expose().as_str())
     }
 }
 

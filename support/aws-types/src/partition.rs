@@ -74,7 +74,8 @@ impl Partition {
     /// Returns the partition that contains `region`, which may be empty.
     pub fn for_region(region: &str) -> &'static Self {
         let mut others = OTHERS.iter();
-        let found = others.find(|partition| region.starts_with(partition.region_prefix));
-        found.unwrap_or(&COMMERCIAL)
+        others
+            .find(|partition| region.starts_with(partition.region_prefix))
+            .unwrap_or(&COMMERCIAL)
     }
 }

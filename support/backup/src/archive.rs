@@ -240,8 +240,8 @@ impl Packed {
         let total_in_before = self.gzip.total_in();
         let progress = self
             .gzip
-            .decompress_vec(input, &mut decompressed, FlushDecompress::None);
-        let progress = progress.map_err(|_| FormatError::Checksum)?;
+            .decompress_vec(input, &mut decompressed, FlushDecompress::None)
+            .map_err(|_| FormatError::Checksum)?;
         let read = usize::try_from(self.gzip.total_in() - total_in_before).unwrap_or(usize::MAX);
         input.advance(read.min(input.len()));
         self.ended = progress == Progress::StreamEnd;

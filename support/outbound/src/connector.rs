@@ -103,8 +103,11 @@ impl Connector {
     ) -> Result<TcpStream, BoxError> {
         // Behind a proxy, external names often do not resolve.
         let lookup = (self.resolve)(url.host().to_owned());
-        let found = timeout(Duration::from_millis(PROXY_LOOKUP_MS_MAX), lookup).await;
-        let mut addresses = found.ok().and_then(Result::ok).unwrap_or_default();
+        let mut addresses = timeout(Duration::from_millis(PROXY_LOOKUP_MS_MAX), lookup)
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or_default();
         addresses.extend(url.ip());
         if !self.policy.allows_through_proxy(url.host(), &addresses) {
             return Err(BLOCKED.into());

@@ -182,8 +182,9 @@ impl HttpClient {
                 .map_err(|error| format!("invalid client certificate: {error}"))?;
             let key = PrivateKeyDer::from_pem_slice(&Zeroizing::new(without_byte_order_marks(key)))
                 .map_err(|_| "the client key is not a private key in PEM".to_owned())?;
-            let config = config.with_client_auth_cert(chain, key);
-            config.map_err(|error| format!("invalid client certificate or key: {error}"))
+            config
+                .with_client_auth_cert(chain, key)
+                .map_err(|error| format!("invalid client certificate or key: {error}"))
         };
         Self::new(url, EgressPolicy::Unrestricted, tls, server_name)
     }
@@ -355,8 +356,8 @@ pub(crate) fn build_request(
 ) -> Result<Request<Full<Bytes>>, String> {
     let mut request = Request::builder().method(method).uri(url);
     for (name, value) in headers {
-        let value = HeaderValue::from_maybe_shared(Bytes::from_owner(value.clone()));
-        let mut value = value.map_err(|_| format!("the {name} header has invalid characters"))?;
+        let mut value = HeaderValue::from_maybe_shared(Bytes::from_owner(value.clone()))
+            .map_err(|_| format!("the {name} header has invalid characters"))?;
         value.set_sensitive(true);
         request = request.header(name, value);
     }
@@ -366,7 +367,8 @@ pub(crate) fn build_request(
 
 /// Returns the messages of an error and its causes.
 fn describe(error: &(dyn Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |&error| error.source());
-    let messages: Vec<_> = causes.map(ToString::to_string).collect();
+    let messages: Vec<_> = std::iter::successors(Some(error), |&error| error.source())
+        .map(ToString::to_string)
+        .collect();
     messages.join(": ")
 }

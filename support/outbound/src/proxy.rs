@@ -12,8 +12,11 @@ pub(crate) fn proxy_for(
     env: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<Intercept>, String> {
     let read = |name: &str| {
-        let values = [name, &name.to_ascii_lowercase()].map(&env);
-        values.into_iter().flatten().find(|value| !value.is_empty())
+        [name, &name.to_ascii_lowercase()]
+            .map(&env)
+            .into_iter()
+            .flatten()
+            .find(|value| !value.is_empty())
     };
 
     let variable = if url.is_tls() {

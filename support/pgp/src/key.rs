@@ -44,8 +44,9 @@ impl PgpKey {
             .filter(|self_signature| !is_key_expired(self_signature, &key, now))
             .ok_or(PgpError::NotValid)?;
 
-        let subkeys = key.public_subkeys.iter();
-        let subkey = subkeys
+        let subkey = key
+            .public_subkeys
+            .iter()
             .filter(|subkey| is_valid_encryption_subkey(&key, subkey, now))
             .max_by_key(|subkey| subkey.created_at().as_secs());
         let recipient = match subkey {
@@ -113,8 +114,10 @@ fn newest_self_signature(key: &SignedPublicKey, now: u64) -> Option<&Signature> 
         return None;
     }
 
-    let direct = details.direct_signatures.iter();
-    let direct = direct.filter(|signature| signature.verify_key(primary).is_ok());
+    let direct = details
+        .direct_signatures
+        .iter()
+        .filter(|signature| signature.verify_key(primary).is_ok());
     let user_signatures = details.users.iter().filter_map(|user| {
         let is_self_signed = |signature: &&Signature| {
             let verified = signature.verify_certification(primary, Tag::UserId, &user.id);
@@ -180,8 +183,10 @@ fn is_valid_encryption_subkey(
         binds.is_ok()
     };
     let signatures_of_type = |kind| {
-        let signatures = subkey.signatures.iter();
-        signatures.filter(move |signature| signature.typ() == Some(kind))
+        subkey
+            .signatures
+            .iter()
+            .filter(move |signature| signature.typ() == Some(kind))
     };
     if !subkey.algorithm().can_encrypt()
         || signatures_of_type(SignatureType::SubkeyRevocation).any(|signature| is_valid(&signature))

@@ -148,8 +148,10 @@ impl Approle {
 /// could substitute a token and make the agent log in under another identity.
 async fn unwrap_secret_id(client: &Client, token: &Secret, path: &str) -> Result<Secret, String> {
     let describe = |what: &str, error| format!("failed to {what} the wrapped secret ID: {error}");
-    let found = client.lookup_wrapped(token.clone()).await;
-    let found = found.map_err(|error| describe("look up", error))?;
+    let found = client
+        .lookup_wrapped(token.clone())
+        .await
+        .map_err(|error| describe("look up", error))?;
     let creation_path = found.creation_path.trim_matches('/');
     if creation_path != path {
         return Err(format!(
@@ -158,8 +160,10 @@ async fn unwrap_secret_id(client: &Client, token: &Secret, path: &str) -> Result
         ));
     }
 
-    let unwrapped = client.open_wrapped(token.clone()).await;
-    let unwrapped = unwrapped.map_err(|error| describe("unwrap", error))?;
+    let unwrapped = client
+        .open_wrapped(token.clone())
+        .await
+        .map_err(|error| describe("unwrap", error))?;
 
     let data = Zeroizing::new(unwrapped.data);
     let data: Result<serde_json::Value, _> = serde_json::from_slice(&data);

@@ -169,9 +169,8 @@ impl Aws {
     pub(super) async fn credentials(&mut self) -> Result<LoginCredentials, String> {
         let keys = self.keys().await?;
         let region = self.credential_chain.login_region(&self.region).await;
-        let data = login(&keys, &self.role, &region, &self.header_value);
-        let data =
-            data.map_err(|problem| format!("failed to sign the login request: {problem}"))?;
+        let data = login(&keys, &self.role, &region, &self.header_value)
+            .map_err(|problem| format!("failed to sign the login request: {problem}"))?;
         self.last_key_id = Some(keys.id);
         Ok(LoginCredentials::Login {
             path: "login".to_owned(),

@@ -225,6 +225,7 @@ impl Cert {
 }
 
 async fn read_text(path: &Path) -> Result<String, String> {
-    let text = tokio::fs::read_to_string(path).await;
-    text.map_err(|error| format!("{}: {error}", path.display()))
+    tokio::fs::read_to_string(path)
+        .await
+        .map_err(|error| format!("{}: {error}", path.display()))
 }

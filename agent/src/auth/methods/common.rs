@@ -25,8 +25,8 @@ pub(crate) enum LoginCredentials {
 /// Builds a login request for `path`.
 pub(super) fn login(path: &str, fields: &[(&str, &str)]) -> Result<LoginCredentials, String> {
     let fields: BTreeMap<_, _> = fields.iter().copied().collect();
-    let data = serde_json::to_vec(&fields);
-    let data = data.map_err(|_| "failed to encode the login credentials as JSON")?;
+    let data = serde_json::to_vec(&fields)
+        .map_err(|_| "failed to encode the login credentials as JSON")?;
     Ok(LoginCredentials::Login {
         path: path.to_owned(),
         data: Zeroizing::new(data),

@@ -95,8 +95,9 @@ pub(in crate::auth) fn read(path: &Path) -> Result<Option<Secret>, String> {
     };
 
     let mut bytes = Zeroizing::new(Vec::new());
-    let read = file.take(SECRET_FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
-    read.map_err(|error| error.to_string())?;
+    file.take(SECRET_FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|error| error.to_string())?;
     if bytes.len() as u64 > SECRET_FILE_BYTES_MAX {
         return Err(format!("is longer than {SECRET_FILE_BYTES_MAX} bytes"));
     }

@@ -51,8 +51,9 @@ impl Eq for RotatingFile {}
 impl RotatingFile {
     pub fn read(section: &mut Section, keys: &FileKeys) -> Result<Self, ConfigError> {
         let path = required_string(section, keys.path)?;
-        let remove = section.parse(keys.remove, as_bool)?;
-        let remove_after_reading = remove.is_none_or(|configured| configured.value);
+        let remove_after_reading = section
+            .parse(keys.remove, as_bool)?
+            .is_none_or(|configured| configured.value);
         let follows_symlinks = section.flag(keys.follow_symlinks)?;
         let period = match section.duration(keys.read_period)? {
             Some(configured) => configured.value,

@@ -34,8 +34,9 @@ pub fn unary_methods() -> HashSet<String> {
     let mut unary = HashSet::new();
     for file in &files.file {
         for service in &file.service {
-            let methods = service.method.iter();
-            let methods = methods
+            let methods = service
+                .method
+                .iter()
                 .filter(|method| !method.client_streaming() && !method.server_streaming())
                 .map(|method| format!("/{}.{}/{}", file.package(), service.name(), method.name()));
             unary.extend(methods);

@@ -16,8 +16,11 @@ use crate::proxy::http::redact_json;
 
 /// Returns a response's gRPC status.
 pub fn response_status(response: &Relayed) -> Option<Status> {
-    let trailers = response.trailers.as_ref().and_then(Status::from_header_map);
-    trailers.or_else(|| Status::from_header_map(&response.headers))
+    response
+        .trailers
+        .as_ref()
+        .and_then(Status::from_header_map)
+        .or_else(|| Status::from_header_map(&response.headers))
 }
 
 fn proto_seconds(seconds: i64) -> Option<proto::Duration> {

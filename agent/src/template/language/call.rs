@@ -151,8 +151,9 @@ impl<'a> Args<'a> {
     /// Returns an integer argument between 0 and `max`.
     pub(super) fn count(self, at: usize, max: usize) -> Result<usize, String> {
         let count = usize::try_from(self.number(at)?).ok();
-        let count = count.filter(|count| *count <= max);
-        count.ok_or_else(|| format!("argument {} must be between 0 and {max}", at + 1))
+        count
+            .filter(|count| *count <= max)
+            .ok_or_else(|| format!("argument {} must be between 0 and {max}", at + 1))
     }
 
     /// Returns a maximum number of results. A negative argument means no limit.

@@ -140,8 +140,9 @@ pub(super) fn decode_base64(
     alphabet: &alphabet::Alphabet,
 ) -> Result<Vec<u8>, String> {
     let engine = GeneralPurpose::new(alphabet, PAD.with_decode_allow_trailing_bits(true));
-    let decoded = engine.decode(args.text(at)?.replace(['\r', '\n'], ""));
-    decoded.map_err(|_| format!("argument {} is not valid base64", at + 1))
+    engine
+        .decode(args.text(at)?.replace(['\r', '\n'], ""))
+        .map_err(|_| format!("argument {} is not valid base64", at + 1))
 }
 
 fn parse_document(

@@ -28,8 +28,10 @@ struct Evaluator<'a> {
 
 /// Renders the template that is defined as `name`.
 pub(super) fn execute(pass: &RenderPass<'_>, name: &str, data: &Value) -> Result<String, String> {
-    let body = pass.bodies.get(name);
-    let body = body.ok_or_else(|| format!("template {name:?} is not defined"))?;
+    let body = pass
+        .bodies
+        .get(name)
+        .ok_or_else(|| format!("template {name:?} is not defined"))?;
     let mut evaluator = Evaluator {
         pass,
         variables: vec![("$".into(), data.clone())],
@@ -193,11 +195,9 @@ impl Evaluator<'_> {
     }
 
     fn variable(&mut self, name: &str) -> Result<&mut Value, String> {
-        let found = self
-            .variables
+        self.variables
             .iter_mut()
-            .rfind(|(declared, _)| declared.as_str() == name);
-        found
+            .rfind(|(declared, _)| declared.as_str() == name)
             .map(|(_, value)| value)
             .ok_or_else(|| format!("undefined variable {name}"))
     }

@@ -14,11 +14,11 @@ pub(super) fn read(value: &serde_json::Value) -> Value {
     match value {
         serde_json::Value::Null => Value::Nil,
         serde_json::Value::Bool(value) => Value::Bool(*value),
-        serde_json::Value::Number(number) => {
-            let integer = number.as_i64().map(Value::Int);
-            let integer = integer.or_else(|| number.as_u64().map(Value::Uint));
-            integer.unwrap_or_else(|| Value::Float(number.as_f64().unwrap_or_default()))
-        }
+        serde_json::Value::Number(number) => number
+            .as_i64()
+            .map(Value::Int)
+            .or_else(|| number.as_u64().map(Value::Uint))
+            .unwrap_or_else(|| Value::Float(number.as_f64().unwrap_or_default())),
         serde_json::Value::String(text) => Value::from(text.as_str()),
         serde_json::Value::Array(list) => Value::List(list.iter().map(read).collect()),
         serde_json::Value::Object(map) => Value::Map(

@@ -82,8 +82,10 @@ impl Program {
 
         let left = rules.left.as_deref().unwrap_or("{{");
         let right = rules.right.as_deref().unwrap_or("}}");
-        let parsed = Template::new(name).delims(left, right).parse(text);
-        let parsed = parsed.map_err(|error| error.to_string())?;
+        let parsed = Template::new(name)
+            .delims(left, right)
+            .parse(text)
+            .map_err(|error| error.to_string())?;
 
         let mut bodies = BTreeMap::from([(name.to_owned(), empty_body())]);
         for part in parsed.templates() {
@@ -144,8 +146,10 @@ impl Program {
             values.entry(query.clone()).or_insert_with(placeholder);
         }
         let extra_files = self.render(&values, now).extra_files.into_iter();
-        let destination = self.options.destination.iter().cloned();
-        destination
+        self.options
+            .destination
+            .iter()
+            .cloned()
             .chain(extra_files.map(|file| file.path))
             .collect()
     }

@@ -102,8 +102,7 @@ fn arithmetic(
         Value::String(_) => Err("expects numbers; use parseInt to convert a string".to_owned()),
         _ => args.number(at),
     };
-    let result = int_op(number(1)?, number(0)?);
-    result
+    int_op(number(1)?, number(0)?)
         .map(Value::Int)
         .ok_or_else(|| "division by zero or integer overflow".to_owned())
 }

@@ -223,10 +223,10 @@ impl Directive<'_> {
         };
         let arguments = gotmpl::Value::from(vec![format.into(), argument]);
 
-        let text = PRINTF
+        PRINTF
             .as_ref()
-            .and_then(|printf| printf.execute_to_string(&arguments).ok());
-        text.unwrap_or_else(|| format!("%!{verb}({})", with_type(number)))
+            .and_then(|printf| printf.execute_to_string(&arguments).ok())
+            .unwrap_or_else(|| format!("%!{verb}({})", with_type(number)))
     }
 
     fn pad(&self, text: &str) -> String {

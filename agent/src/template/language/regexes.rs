@@ -128,8 +128,9 @@ fn split<'a>(regex: &Regex, value: &'a str, limit: usize) -> Vec<&'a str> {
 
 /// Compiles the first argument.
 fn compile(args: Args<'_>) -> Result<Regex, String> {
-    let regex = translate(&args.text(0)?).and_then(|pattern| Regex::new(&pattern).ok());
-    regex.ok_or_else(|| "argument 1 is not a valid regular expression".to_owned())
+    translate(&args.text(0)?)
+        .and_then(|pattern| Regex::new(&pattern).ok())
+        .ok_or_else(|| "argument 1 is not a valid regular expression".to_owned())
 }
 
 /// What an escape sequence or a character stands for.

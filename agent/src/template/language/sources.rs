@@ -103,8 +103,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
         "`sockaddr \"GetPrivateIP\"`: returns an address of this machine, as in \
          configuration files.",
         |_, args| {
-            let words = (0..args.len()).map(|at| args.text(at));
-            let words = words.collect::<Result<Vec<_>, _>>()?.join(" ");
+            let words = (0..args.len())
+                .map(|at| args.text(at))
+                .collect::<Result<Vec<_>, _>>()?
+                .join(" ");
             text(expand_address_templates(&format!("{{{{ {words} }}}}"))?)
         },
     ),

@@ -103,9 +103,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
             let separator = args.text(0)?;
             let pair_separator = args.text(1)?;
             let value = args.text(2)?;
-            let pairs = value.trim().split(&*separator);
-            let pairs = pairs.filter_map(|pair| pair.split_once(&*pair_separator));
-            let pairs: Map = pairs
+            let pairs: Map = value
+                .trim()
+                .split(&*separator)
+                .filter_map(|pair| pair.split_once(&*pair_separator))
                 .map(|(key, value)| (key, Value::from(value)))
                 .collect();
             Ok(Value::Map(pairs.with_only_strings()))
@@ -127,8 +128,10 @@ pub(super) const FUNCTIONS: &[Function] = &[
 
 /// Converts each element to a string, and omits nil.
 pub(super) fn to_strings(list: &[Value]) -> Vec<String> {
-    let present = list.iter().filter(|value| !matches!(value, Value::Nil));
-    present.map(ToString::to_string).collect()
+    list.iter()
+        .filter(|value| !matches!(value, Value::Nil))
+        .map(ToString::to_string)
+        .collect()
 }
 
 pub(super) fn join(parts: &[String], separator: &str) -> FunctionResult {

@@ -69,8 +69,8 @@ fn format_inline(value: &Value) -> String {
             format!("[{}]", items.join(", "))
         }
         Value::Map(map) => {
-            let entries = map.iter();
-            let pairs: Vec<_> = entries
+            let pairs: Vec<_> = map
+                .iter()
                 .map(|(key, value)| format!("{} = {}", format_key(key), format_inline(value)))
                 .collect();
             format!("{{{}}}", pairs.join(", "))

@@ -128,10 +128,11 @@ impl Value {
     pub fn field(&self, name: &str) -> Option<Self> {
         match self {
             Self::Map(map) => map.get(name),
-            Self::Struct(value) => {
-                let found = value.fields.iter().find(|(field, _)| *field == name);
-                found.map(|(_, value)| value.clone())
-            }
+            Self::Struct(value) => value
+                .fields
+                .iter()
+                .find(|(field, _)| *field == name)
+                .map(|(_, value)| value.clone()),
             _ => None,
         }
     }

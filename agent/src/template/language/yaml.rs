@@ -248,8 +248,10 @@ fn in_natural_order<K: AsRef<str>, V>(entries: impl Iterator<Item = (K, V)>) -> 
 
 /// Compares keys in natural order: embedded numbers compare numerically, and letters sort last.
 fn natural_order(one: &str, other: &str) -> Ordering {
-    let common_prefix_len = one.chars().zip(other.chars()).take_while(|(a, b)| a == b);
-    let common_prefix_len = common_prefix_len
+    let common_prefix_len = one
+        .chars()
+        .zip(other.chars())
+        .take_while(|(a, b)| a == b)
         .map(|(one, _)| one.len_utf8())
         .sum::<usize>();
     let a = one.get(common_prefix_len..).unwrap_or_default();

@@ -54,8 +54,9 @@ impl<'e> Comparison<'e> {
                 let mut absent = absent
                     .iter()
                     .filter(|one| one.1 == side && principal.role.is_login());
-                let token = engine.token(world, principal);
-                let token = token.filter(|_| !absent.any(|one| one.0.reaches(principal)));
+                let token = engine
+                    .token(world, principal)
+                    .filter(|_| !absent.any(|one| one.0.reaches(principal)));
 
                 // Between the writes, a new entity or group matters only through its aliases and members.
                 let is_unused = side > 1
@@ -165,8 +166,9 @@ impl<'e> Comparison<'e> {
 
     /// Returns whether a principal exists both in the last world and in another.
     fn stays(&self, index: usize) -> bool {
-        let tokens = self.tokens[index].split_last();
-        tokens.is_some_and(|(new, old)| new.is_some() && old.iter().any(Option::is_some))
+        self.tokens[index]
+            .split_last()
+            .is_some_and(|(new, old)| new.is_some() && old.iter().any(Option::is_some))
     }
 
     fn has_new_identity(&self, index: usize) -> bool {
@@ -279,10 +281,9 @@ impl<'e> Comparison<'e> {
                 let mut others = sides()
                     .rev()
                     .filter_map(|(world, token)| Some((world, token.as_ref()?)));
-                let other = others
+                let mut nobody = others
                     .next()
-                    .filter(|(world, _)| has_built_in(world, DEFAULT));
-                let mut nobody = other
+                    .filter(|(world, _)| has_built_in(world, DEFAULT))
                     .map(|(world, token)| self.engine.resolve(world, token))
                     .unwrap_or_default();
                 nobody.policies.retain(|name, _| name == DEFAULT);
@@ -398,8 +399,10 @@ impl<'e> Comparison<'e> {
         }
 
         let resolved = self.resolve(tokens);
-        let changed = resolved.windows(2).flat_map(|two| two[0].changed(&two[1]));
-        let changed: Vec<_> = changed.collect();
+        let changed: Vec<_> = resolved
+            .windows(2)
+            .flat_map(|two| two[0].changed(&two[1]))
+            .collect();
         let has_new_template = changed.iter().any(|parsed| !parsed.variables.is_empty())
             && self.templated.contains(&index)
             && !lines
@@ -420,10 +423,9 @@ impl<'e> Comparison<'e> {
 
         for head in BTreeSet::from_iter(changed.iter().flat_map(|parsed| &parsed.heads)) {
             let shorter = (0..head.len()).filter_map(|end| self.by_head.get(head.get(..end)?));
-            let later = self
+            let longer = self
                 .by_head
-                .range::<str, _>((Bound::Included(head.as_str()), Bound::Unbounded));
-            let longer = later
+                .range::<str, _>((Bound::Included(head.as_str()), Bound::Unbounded))
                 .take_while(|(other, _)| other.starts_with(head))
                 .map(|(_, holders)| holders);
 

@@ -49,8 +49,13 @@ impl Direction {
 
 /// Returns the direction of each change. `callers` has the keys of the caller's own objects.
 pub(crate) fn directions(engine: &Engine<'_>, callers: &BTreeSet<String>) -> Vec<Direction> {
-    let attached = engine.before.objects.values().flat_map(Entry::policies);
-    let attached: BTreeSet<_> = attached.chain([DEFAULT.to_owned()]).collect();
+    let attached: BTreeSet<_> = engine
+        .before
+        .objects
+        .values()
+        .flat_map(Entry::policies)
+        .chain([DEFAULT.to_owned()])
+        .collect();
 
     let direction = |change: &Change| {
         let address = &change.address;

@@ -248,8 +248,10 @@ impl<'a> Engine<'a> {
     }
 
     pub(super) fn resolve(&self, world: &World<'_>, token: &Token) -> Resolved {
-        let names = token.policies.keys().filter(|_| !token.is_disabled);
-        let policies: Vec<_> = names
+        let policies: Vec<_> = token
+            .policies
+            .keys()
+            .filter(|_| !token.is_disabled)
             .filter_map(|name| Some((name, self.policy(world, name)?)))
             .collect();
         let identity =
@@ -258,8 +260,8 @@ impl<'a> Engine<'a> {
             let values = parsed
                 .variables
                 .iter()
-                .map(|variable| token::value(&identity, variable));
-            let values = values.collect();
+                .map(|variable| token::value(&identity, variable))
+                .collect();
             (name.clone(), (parsed, values))
         });
         Resolved {

@@ -242,8 +242,13 @@ fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>)
         return;
     };
 
-    let own = world.aliases.get(key).into_iter().flatten();
-    let mut aliases: BTreeSet<_> = own.map(|(alias, _)| alias.clone()).collect();
+    let mut aliases: BTreeSet<_> = world
+        .aliases
+        .get(key)
+        .into_iter()
+        .flatten()
+        .map(|(alias, _)| alias.clone())
+        .collect();
     let mut label = address.to_string();
     if let Some(mount) = auth_method(address) {
         let patterns = names(entry.values, "allowed_entity_aliases").chain([""]);

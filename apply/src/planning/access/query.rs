@@ -212,9 +212,9 @@ pub(crate) fn who(engine: &Engine<'_>, paths: &[String]) -> AccessReview {
                     .can_combine(index, other)
                     .then(|| engine.pair(&principals, [index, other]))
                     .flatten();
-                let access = pair.and_then(|pair| Some((engine.granted(&pair.acl, path)?, pair)));
-                let access =
-                    access.filter(|(both, _)| own.as_ref().is_none_or(|own| own.rule != both.rule));
+                let access = pair
+                    .and_then(|pair| Some((engine.granted(&pair.acl, path)?, pair)))
+                    .filter(|(both, _)| own.as_ref().is_none_or(|own| own.rule != both.rule));
                 found.extend(access.map(|(both, pair)| engine.access(&pair, path, both)));
             }
             found.extend(possible);
@@ -269,21 +269,22 @@ pub(crate) fn what(engine: &Engine<'_>, name: &str) -> Option<AccessReview> {
         )
     };
 
-    let named = principals
+    let named: Vec<_> = principals
         .all
         .iter()
         .enumerate()
-        .filter(|(_, principal)| is_named(principal, name));
-    let named: Vec<_> = named.collect();
+        .filter(|(_, principal)| is_named(principal, name))
+        .collect();
     named.first()?;
 
     for (index, principal) in named {
         holders.extend(holder(principal));
         if principal.role.is_entity() {
             entities.insert(Some(principal.address.key()));
-            let logins = principals.neighbours(principal).into_iter();
-            let logins =
-                logins.filter(|other| *other < index && principals.can_combine(index, *other));
+            let logins = principals
+                .neighbours(principal)
+                .into_iter()
+                .filter(|other| *other < index && principals.can_combine(index, *other));
             holders.extend(logins.filter_map(|login| engine.pair(&principals, [login, index])));
         }
     }

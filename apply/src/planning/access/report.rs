@@ -29,8 +29,9 @@ impl Report {
     /// Returns the indented lines of each group of principals.
     pub fn blocks(&self) -> impl Iterator<Item = Vec<String>> {
         self.blocks.iter().map(|(labels, lines)| {
-            let labels = labels.iter().map(|label| format!("  {label}"));
             labels
+                .iter()
+                .map(|label| format!("  {label}"))
                 .chain(lines.iter().map(|line| format!("      {}", line.text)))
                 .collect()
         })
@@ -75,8 +76,11 @@ impl Engine<'_> {
             .iter()
             .flat_map(|change| bindings::changed(change, self))
         {
-            let reached = comparison.principals.all.iter();
-            let reached = reached.filter(|one| !one.role.is_entity() && binding.reaches(one));
+            let reached = comparison
+                .principals
+                .all
+                .iter()
+                .filter(|one| !one.role.is_entity() && binding.reaches(one));
             for label in reached.map(|one| &one.label).chain([&binding.label]) {
                 lines
                     .entry(label.clone())

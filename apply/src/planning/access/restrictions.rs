@@ -417,8 +417,9 @@ fn comparison_gap(engine: &Engine<'_>) -> Option<String> {
 }
 
 fn acl_key(token: &Resolved) -> AclKey {
-    let policies = token.policies.iter();
-    policies
+    token
+        .policies
+        .iter()
         .map(|(name, (_, values))| (name.clone(), values.clone()))
         .collect()
 }

@@ -233,8 +233,8 @@ pub(super) fn group_alias_key(mount: &str, name: &str) -> AliasKey {
 
 /// Returns the members that an internal group lists.
 pub(super) fn names_of_members(group: Entry<'_>) -> Vec<Address> {
-    let entities = names(group.values, MEMBER_ENTITIES).map(Address::entity);
-    entities
+    names(group.values, MEMBER_ENTITIES)
+        .map(Address::entity)
         .chain(names(group.values, MEMBER_GROUPS).map(Address::group))
         .collect()
 }

@@ -53,8 +53,9 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             "this field is required",
         ));
     }
-    let secret_id = request.secret(&SECRET_ID)?;
-    let secret_id = secret_id.unwrap_or_else(|| Secret::new(String::new()));
+    let secret_id = request
+        .secret(&SECRET_ID)?
+        .unwrap_or_else(|| Secret::new(String::new()));
 
     let (entry, exists) = RoleIdEntry::find(request, role_id)?;
     // Identify the login for lockout: this fails if the role ID is locked after failed logins.
@@ -144,8 +145,9 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
     let not_renewable = || TokenError::from(TokenPrecondition::NoLogin);
     let renewal = Renewal::decode(renewal).map_err(|_| not_renewable())?;
     let role = request.get::<Role>(&renewal.role)?;
-    let role = role.filter(|role| role.created_ms == renewal.role_created_ms);
-    let role = role.ok_or_else(not_renewable)?;
+    let role = role
+        .filter(|role| role.created_ms == renewal.role_created_ms)
+        .ok_or_else(not_renewable)?;
     let mut params = role.token.to_params()?;
     let policies = PolicySet::parse(renewal.policies.iter().map(String::as_str));
     params.policies = policies.map_err(|_| not_renewable())?;

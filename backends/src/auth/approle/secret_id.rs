@@ -146,9 +146,9 @@ fn require_role(request: &Request<'_>) -> Result<Role, RequestError> {
 /// Returns the accessor of the secret ID in the request.
 fn accessor_from_secret_id(request: &Request<'_>) -> Result<String, RequestError> {
     let role = require_role(request)?;
-    let secret_id = request.secret(&SECRET_ID)?;
-    let secret_id = secret_id.filter(|id| !id.expose().trim().is_empty());
-    let secret_id = secret_id
+    let secret_id = request
+        .secret(&SECRET_ID)?
+        .filter(|id| !id.expose().trim().is_empty())
         .ok_or_else(|| RequestError::argument(SECRET_ID.name, "this field is required"))?;
     Ok(accessor(role.key.expose(), &secret_id))
 }
@@ -279,8 +279,8 @@ pub(crate) fn parse_metadata(
     };
     let entries = entries.ok_or_else(invalid)?;
     // A token's metadata also includes the role name, which counts against the limits.
-    let meta = Meta::new(entries.clone().into_iter().chain([role_name_entry(role)]));
-    meta.map_err(|error| RequestError::argument(METADATA.name, error))?;
+    Meta::new(entries.clone().into_iter().chain([role_name_entry(role)]))
+        .map_err(|error| RequestError::argument(METADATA.name, error))?;
     Ok(entries)
 }
 
@@ -301,9 +301,10 @@ pub(super) fn role_name_entry(role: &str) -> (String, String) {
 }
 
 fn parse_json_object(text: &str) -> Option<BTreeMap<String, String>> {
-    let entries = inner_object(text)?.into_iter();
-    let entries = entries.map(|(name, value)| Some((name, string(value)?.into_owned())));
-    entries.collect()
+    inner_object(text)?
+        .into_iter()
+        .map(|(name, value)| Some((name, string(value)?.into_owned())))
+        .collect()
 }
 
 fn parse_pairs(text: &str) -> Option<BTreeMap<String, String>> {

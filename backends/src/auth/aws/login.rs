@@ -95,8 +95,9 @@ struct Renewal {
 fn decode_base64_field(request: &Request<'_>, field: &Field) -> Result<String, RequestError> {
     let text = request.text(field)?.unwrap_or_default();
     let bytes = base64(text.trim());
-    let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-    text.ok_or_else(|| RequestError::argument(field.name, "must be base64-encoded UTF-8"))
+    bytes
+        .and_then(|bytes| String::from_utf8(bytes).ok())
+        .ok_or_else(|| RequestError::argument(field.name, "must be base64-encoded UTF-8"))
 }
 
 /// Returns the host and port of a URL that has no path.
@@ -200,9 +201,9 @@ fn signed_request(
     let text = Secret::new(decode_base64_field(request, &HEADERS)?);
     let mut client_headers =
         parse_headers(text.expose()).ok_or_else(|| invalid("must be a JSON object of headers"))?;
-    let authorization = client_headers.remove("authorization");
-    let authorization =
-        authorization.ok_or_else(|| invalid("the Authorization header is missing"))?;
+    let authorization = client_headers
+        .remove("authorization")
+        .ok_or_else(|| invalid("the Authorization header is missing"))?;
     let signed = parse_authorization(authorization.expose());
     let (signed, authorization) = signed.ok_or_else(|| {
         invalid("the Authorization header is not a valid Signature Version 4 signature")
@@ -276,9 +277,9 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     // For an assumed role, the session name follows the role's ID.
     let id = values.get("UserId").unwrap_or_default();
     let id = id.split(':').next().unwrap_or_default();
-    let principal = Principal::parse(arn).filter(|_| !id.is_empty());
-    let principal =
-        principal.ok_or(LOGIN_DENIED.with_cause("the signer is not an IAM user or role"))?;
+    let principal = Principal::parse(arn)
+        .filter(|_| !id.is_empty())
+        .ok_or(LOGIN_DENIED.with_cause("the signer is not an IAM user or role"))?;
 
     let role = request.text(&ROLE)?.filter(|role| !role.is_empty());
     let renewal = Renewal {

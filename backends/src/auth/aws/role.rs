@@ -75,11 +75,11 @@ impl Role {
             self.ids.iter().any(|known| known == id)
         };
 
-        let patterns = self
+        let patterns: Vec<_> = self
             .principals
             .iter()
-            .filter_map(|arn| arn.strip_suffix('*'));
-        let patterns: Vec<_> = patterns.collect();
+            .filter_map(|arn| arn.strip_suffix('*'))
+            .collect();
         if is_bound_exactly || patterns.is_empty() {
             return Ok(is_bound_exactly);
         }
@@ -161,8 +161,12 @@ impl Role {
 
     /// Returns the resolved unique IDs by ARN.
     fn known_ids(&self) -> BTreeMap<String, String> {
-        let exact_arns = self.principals.iter().filter(|arn| !arn.ends_with('*'));
-        exact_arns.cloned().zip(self.ids.iter().cloned()).collect()
+        self.principals
+            .iter()
+            .filter(|arn| !arn.ends_with('*'))
+            .cloned()
+            .zip(self.ids.iter().cloned())
+            .collect()
     }
 
     /// Resolves the unique IDs of newly added ARNs. Existing ARNs keep their IDs, because a
@@ -199,9 +203,9 @@ impl Role {
             } else {
                 "UserId"
             };
-            let id = values.get(id_element);
-            let id =
-                id.ok_or_else(|| external_unreachable("the response contains no unique ID"))?;
+            let id = values
+                .get(id_element)
+                .ok_or_else(|| external_unreachable("the response contains no unique ID"))?;
             self.ids.push(id.to_owned());
         }
 
@@ -223,8 +227,9 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
-    let role = request.get::<Role>(request.segment("name"))?;
-    let role = role.ok_or(NOT_FOUND)?;
+    let role = request
+        .get::<Role>(request.segment("name"))?
+        .ok_or(NOT_FOUND)?;
     let mut data = role.to_json();
     data[Role::FIELD.auth_type.name] = json!(IAM);
     data["bound_iam_principal_id"] = json!(role.ids);

@@ -34,8 +34,10 @@ impl Bundle {
 
     /// Returns `None` if a certificate is malformed.
     pub fn parse(&self) -> Option<Vec<Certificate<'_>>> {
-        let blocks = self.0.iter();
-        blocks.map(|block| Certificate::parse(&block.der)).collect()
+        self.0
+            .iter()
+            .map(|block| Certificate::parse(&block.der))
+            .collect()
     }
 }
 
@@ -77,9 +79,10 @@ impl<'a> Certificate<'a> {
 
         let alt_names = fields.extensions.alt_names()?;
         let names = |tag| {
-            let names = alt_names.iter().filter_map(|name| name.content_of(tag));
-            let texts = names.map(|name| str::from_utf8(name).ok().filter(|text| text.is_ascii()));
-            texts
+            alt_names
+                .iter()
+                .filter_map(|name| name.content_of(tag))
+                .map(|name| str::from_utf8(name).ok().filter(|text| text.is_ascii()))
                 .map(|text| text.map(str::to_owned))
                 .collect::<Option<Vec<_>>>()
         };
@@ -153,8 +156,10 @@ impl<'a> Certificate<'a> {
 
     /// Returns the common name, or an empty string. Of several, the last counts, as in Vault.
     pub fn common_name(&self) -> String {
-        let last = self.subject_values(COMMON_NAME).pop();
-        last.flatten().unwrap_or_default()
+        self.subject_values(COMMON_NAME)
+            .pop()
+            .flatten()
+            .unwrap_or_default()
     }
 
     /// Returns the DER value of the extension with this dotted OID.
@@ -200,8 +205,10 @@ fn verifiers(
     signed: &Signed<'_>,
 ) -> impl Iterator<Item = &'static dyn SignatureVerificationAlgorithm> {
     let id = Element::parse(signed.algorithm).and_then(|id| id.content_of(SEQUENCE));
-    let all = ALL_VERIFICATION_ALGS.iter().copied();
-    all.filter(move |known| Some(known.signature_alg_id().as_ref()) == id)
+    ALL_VERIFICATION_ALGS
+        .iter()
+        .copied()
+        .filter(move |known| Some(known.signature_alg_id().as_ref()) == id)
 }
 
 /// Returns the text in an extension's DER value, if it is an ASN.1 string.

@@ -51,8 +51,8 @@ impl Constraints {
         let field = Self::FIELD.required_extensions;
         for text in &self.required_extensions {
             let problem = "each entry must be <oid>:<pattern> or hex:<oid>:<pattern>";
-            let entry = RequiredExtension::parse(text);
-            let entry = entry.ok_or_else(|| RequestError::argument(field.name, problem))?;
+            let entry = RequiredExtension::parse(text)
+                .ok_or_else(|| RequestError::argument(field.name, problem))?;
             if request.is_given(&field) {
                 rollback::check_oid(request, entry.oid)?;
             }

@@ -225,8 +225,9 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             ));
         }
     };
-    let parsed = parsed.and_then(check_size);
-    let parsed = parsed.map_err(|problem| RequestError::argument(field.name, problem))?;
+    let parsed = parsed
+        .and_then(check_size)
+        .map_err(|problem| RequestError::argument(field.name, problem))?;
 
     let name = name(request);
     let old = request.get::<Crl>(&name)?.unwrap_or_default();
@@ -332,8 +333,11 @@ fn download(request: &Request<'_>, url: &str) -> Result<Result<ParsedCrl, String
 
 /// Parses a CRL. The inner error says why it is unusable.
 fn parse(request: &Request<'_>, content: &[u8]) -> Result<Result<ParsedCrl, String>, RequestError> {
-    let roles = request.all_records::<Role>()?.into_iter();
-    let trusted = roles.map(|(_, role)| role.certificate).collect();
+    let trusted = request
+        .all_records::<Role>()?
+        .into_iter()
+        .map(|(_, role)| role.certificate)
+        .collect();
     let content = content.to_vec();
     let input = CrlFile { content, trusted }.encode_to_vec();
     let encoded = request.compute(PARSE_CRL, Zeroizing::new(input))?;

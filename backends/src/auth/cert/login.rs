@@ -94,8 +94,11 @@ fn all_roles(request: &Request<'_>) -> Result<Vec<(String, Role)>, RequestError>
 }
 
 fn login_error(request: &Request<'_>, config: &Config, rejection: Rejection) -> RequestError {
-    let leaf = request.context.client_certificates.first();
-    let leaf = leaf.filter(|_| config.failure_metadata);
+    let leaf = request
+        .context
+        .client_certificates
+        .first()
+        .filter(|_| config.failure_metadata);
     RequestError::invalid(match leaf.and_then(|der| Certificate::parse(der)) {
         Some(leaf) => format!(
             "{rejection} (common_name {:?}, serial_number {})",
@@ -145,8 +148,11 @@ fn new_login(
 /// none, the first subject alternative name.
 fn alias(leaf: &Certificate<'_>) -> Result<String, RequestError> {
     let common_name = leaf.common_name();
-    let names = [&common_name].into_iter().chain(&leaf.uris);
-    let mut names = names.chain(&leaf.dns_names).chain(&leaf.emails);
+    let mut names = [&common_name]
+        .into_iter()
+        .chain(&leaf.uris)
+        .chain(&leaf.dns_names)
+        .chain(&leaf.emails);
     let problem = "the certificate has no common name, URI, DNS name or email address to name its \
                    entity alias";
     names

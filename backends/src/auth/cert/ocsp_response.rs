@@ -49,8 +49,8 @@ pub(crate) struct Query<'a> {
 impl Query<'_> {
     /// Returns the status in an OCSPResponse.
     pub fn read(&self, response: &[u8]) -> Status {
-        let status = self.read_response(response);
-        status.unwrap_or(Status::Unverified("the response is malformed"))
+        self.read_response(response)
+            .unwrap_or(Status::Unverified("the response is malformed"))
     }
 
     fn read_response(&self, response: &[u8]) -> Option<Status> {

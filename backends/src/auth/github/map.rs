@@ -134,6 +134,6 @@ pub(super) fn policies<M: PolicyMapping>(
                 .unwrap_or_default(),
         );
     }
-    let policies = PolicySet::parse(policy_names.iter().map(String::as_str));
-    policies.map_err(|error| RequestError::argument("token", error))
+    PolicySet::parse(policy_names.iter().map(String::as_str))
+        .map_err(|error| RequestError::argument("token", error))
 }

@@ -195,8 +195,9 @@ fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, RequestErro
     let renewal = Renewal::decode(renewal).map_err(|_| not_renewable())?;
     let token = Zeroizing::new(renewal.token);
     let config = request.get::<Config>("")?;
-    let config = config.filter(|config| config.server() == renewal.server);
-    let config = config.ok_or_else(not_renewable)?;
+    let config = config
+        .filter(|config| config.server() == renewal.server)
+        .ok_or_else(not_renewable)?;
 
     let member = Member::find(request, &config, &token);
     let member = member.map_err(|error| {

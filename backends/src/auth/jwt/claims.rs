@@ -113,8 +113,9 @@ impl Claims {
     /// Returns a time claim in seconds since the epoch.
     pub fn time(&self, name: &str) -> Result<Option<f64>, RequestError> {
         let seconds = self.select(name).map(|value| {
-            let seconds = value.as_f64();
-            seconds.ok_or_else(|| invalid_token(format!("the {name} claim must be a number")))
+            value
+                .as_f64()
+                .ok_or_else(|| invalid_token(format!("the {name} claim must be a number")))
         });
         seconds.transpose()
     }
@@ -152,12 +153,11 @@ impl Claims {
             ));
         }
         if now - skew > end {
-            Err(invalid_token(
+            return Err(invalid_token(
                 "invalid expiration time (exp) claim: token is expired",
-            ))
-        } else {
-            Ok(())
+            ));
         }
+        Ok(())
     }
 
     /// Checks that the user authenticated within the role's `max_age`, if it has one.
@@ -252,8 +252,9 @@ impl Claims {
         }
         let groups = self.select(name);
         let groups = items(groups.ok_or_else(|| invalid_claim(name, "not found in token"))?);
-        let groups = groups.iter().filter(|group| *group != "");
         let groups: Option<_> = groups
+            .iter()
+            .filter(|group| *group != "")
             .map(|group| group.as_str().map(str::to_owned))
             .collect();
         groups.ok_or_else(|| invalid_claim(name, "must be a string or a list of strings"))

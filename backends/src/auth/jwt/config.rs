@@ -154,8 +154,9 @@ impl Record for Config {
 impl Config {
     /// Returns the CA certificates of each server.
     fn ca_settings(&self) -> impl Iterator<Item = &str> {
-        let key_sets = self.jwks_pairs.iter().chain([&self.jwks]);
-        key_sets
+        self.jwks_pairs
+            .iter()
+            .chain([&self.jwks])
             .map(|one| one.ca_pem.as_str())
             .chain([self.discovery_ca_pem.as_str()])
     }
@@ -167,8 +168,11 @@ impl Config {
 
     /// Returns the key sets in `jwks_url` or `jwks_pairs`.
     pub fn key_set_urls(&self) -> Vec<KeySetUrl> {
-        let all = std::iter::once(&self.jwks).chain(&self.jwks_pairs);
-        all.filter(|set| !set.url.is_empty()).cloned().collect()
+        std::iter::once(&self.jwks)
+            .chain(&self.jwks_pairs)
+            .filter(|set| !set.url.is_empty())
+            .cloned()
+            .collect()
     }
 
     /// Returns whether the provider posts its response as a form.
@@ -263,8 +267,10 @@ impl Config {
             (Config::FIELD.discovery_url.name, &self.discovery_url),
             (KeySetUrl::FIELD.url.name, &self.jwks.url),
         ];
-        let single = single.into_iter().filter(|(_, url)| !url.is_empty());
-        single.chain(pairs.map(|set| (Config::FIELD.jwks_pairs.name, &set.url)))
+        single
+            .into_iter()
+            .filter(|(_, url)| !url.is_empty())
+            .chain(pairs.map(|set| (Config::FIELD.jwks_pairs.name, &set.url)))
     }
 }
 
@@ -300,8 +306,11 @@ impl Setting for Vec<KeySetUrl> {
             let problem = format!("must contain at most {JWT_KEY_SETS_MAX} entries");
             return Err(RequestError::argument(field.name, problem));
         }
-        let pairs = objects.into_iter().map(|object| parse_pair(field, object));
-        pairs.collect::<Result<_, _>>().map(Some)
+        objects
+            .into_iter()
+            .map(|object| parse_pair(field, object))
+            .collect::<Result<_, _>>()
+            .map(Some)
     }
 
     fn to_json(&self, _: &Field) -> Value {
@@ -340,14 +349,16 @@ fn check_provider(request: &Request<'_>, config: &Config) -> Result<Vec<String>,
             let problem = format!("error checking oidc discovery URL: {problem}");
             RequestError::argument(Config::FIELD.discovery_url.name, problem)
         };
-        let discovery = provider.checked_discovery()?;
-        let discovery = discovery.map_err(|problem| invalid(&problem))?;
+        let discovery = provider
+            .checked_discovery()?
+            .map_err(|problem| invalid(&problem))?;
         if !config.client_id.is_empty() {
             let url = discovery.required_url(AUTHORIZATION_ENDPOINT);
             url.map_err(|problem| invalid(&problem))?;
             if !config.uses_implicit_flow() {
-                let url = discovery.url(TOKEN_ENDPOINT);
-                url.map_err(|problem| invalid(&problem))?;
+                discovery
+                    .url(TOKEN_ENDPOINT)
+                    .map_err(|problem| invalid(&problem))?;
             }
         }
     }

@@ -19,9 +19,11 @@ pub(super) fn escape(value: impl AsRef<[u8]>) -> String {
 
 /// Encodes parameters as a query or a form.
 pub(super) fn encode_parameters(parameters: &[(&str, &str)]) -> String {
-    let pairs = parameters.iter();
-    let pairs = pairs.map(|(name, value)| format!("{name}={}", escape(value)));
-    pairs.collect::<Vec<_>>().join("&")
+    parameters
+        .iter()
+        .map(|(name, value)| format!("{name}={}", escape(value)))
+        .collect::<Vec<_>>()
+        .join("&")
 }
 
 pub(super) fn header(name: &str, value: impl Into<String>) -> (String, Zeroizing<String>) {

@@ -51,8 +51,10 @@ struct Renewal {
 
 /// Returns the name of the role that the request selects.
 pub(super) fn role_name(request: &Request<'_>, config: &Config) -> Result<String, RequestError> {
-    let name = request.text(&ROLE)?.filter(|name| !name.is_empty());
-    let name = name.unwrap_or_else(|| config.default_role.clone());
+    let name = request
+        .text(&ROLE)?
+        .filter(|name| !name.is_empty())
+        .unwrap_or_else(|| config.default_role.clone());
     if name.is_empty() {
         return Err(RequestError::argument(
             ROLE.name,

@@ -81,8 +81,9 @@ impl Discovery {
 
     /// Returns the URL in a member that the provider must publish.
     pub fn required_url(&self, name: &str) -> Checked<String> {
-        let url = self.url(name)?.map(str::to_owned);
-        url.ok_or_else(|| format!("the provider publishes no {name}"))
+        self.url(name)?
+            .map(str::to_owned)
+            .ok_or_else(|| format!("the provider publishes no {name}"))
     }
 }
 
@@ -186,8 +187,8 @@ impl<'r, 'a> Provider<'r, 'a> {
 
     /// Returns the discovery document.
     pub fn discovery(&self) -> Result<Discovery, RequestError> {
-        let discovery = self.checked_discovery()?;
-        discovery.map_err(|problem| external_unreachable(&problem))
+        self.checked_discovery()?
+            .map_err(|problem| external_unreachable(&problem))
     }
 
     /// Returns a key set, or what is wrong with it.
@@ -218,8 +219,8 @@ impl<'r, 'a> Provider<'r, 'a> {
         } else {
             self.verify_with_discovery(&token)?
         };
-        let claims = verified.map_err(|problem| external_unreachable(&problem))?;
-        claims
+        verified
+            .map_err(|problem| external_unreachable(&problem))?
             .map(Claims::new)
             .ok_or_else(|| invalid_token("no known key verifies the token's signature"))
     }

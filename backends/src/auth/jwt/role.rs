@@ -145,8 +145,9 @@ fn parse_mappings(request: &Request<'_>, field: &Field) -> Parsed<BTreeMap<Strin
 
 /// Returns an object, or `null` if it is empty, as Vault does.
 fn null_if_empty(object: &impl Setting, field: &Field) -> Value {
-    let object = Some(object.to_json(field)).filter(|object| *object != json!({}));
-    object.unwrap_or_default()
+    Some(object.to_json(field))
+        .filter(|object| *object != json!({}))
+        .unwrap_or_default()
 }
 
 impl Record for Role {
@@ -218,13 +219,12 @@ impl Role {
             && bound_claims.is_empty()
             && self.token.to_params()?.bound_cidrs.is_empty();
         if self.is_for_jwt && is_unbound {
-            Err(RequestError::invalid(
+            return Err(RequestError::invalid(
                 "a jwt role must have at least one bound constraint: bound_audiences, \
                  bound_subject, bound_claims or token_bound_cidrs",
-            ))
-        } else {
-            Ok(())
+            ));
         }
+        Ok(())
     }
 }
 

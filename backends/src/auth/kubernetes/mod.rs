@@ -230,10 +230,8 @@ fn login(stored: Renewal, role: &Role) -> Result<Login, RequestError> {
         ("service_account_secret_name", &account.secret),
     ];
     let entries = entries.map(|(key, value)| (key.to_owned(), value.clone()));
-    let meta = |pairs: Vec<_>| {
-        let meta = Meta::new(pairs);
-        meta.map_err(|error| RequestError::argument(ROLE.name, error))
-    };
+    let meta =
+        |pairs: Vec<_>| Meta::new(pairs).map_err(|error| RequestError::argument(ROLE.name, error));
 
     let mut params = role.token.to_params()?;
     params.display_name = format!("{}-{}", account.namespace, account.name);

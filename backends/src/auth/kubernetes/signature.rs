@@ -14,8 +14,8 @@ pub fn pem_blocks(entries: &[String]) -> impl Iterator<Item = &str> {
         let mut previous = 0;
         let blocks = starts
             .chain([entry.len()])
-            .filter_map(move |end| entry.get(std::mem::replace(&mut previous, end)..end));
-        let blocks = blocks.map(|block| block.trim_matches('\u{feff}').trim());
+            .filter_map(move |end| entry.get(std::mem::replace(&mut previous, end)..end))
+            .map(|block| block.trim_matches('\u{feff}').trim());
         blocks.filter(|block| !block.is_empty())
     })
 }

@@ -37,8 +37,10 @@ pub(super) fn is_disabled(account: &LdapAccount, now: UnixMillis) -> bool {
 /// The lock's time stays in the entry after the lock has expired, until the next bind. So the account
 /// counts as locked unless the lock has expired under each policy that can lock it.
 fn is_locked(account: &LdapAccount, now: UnixMillis) -> bool {
-    let policies = account.password_policies.iter();
-    let policies = policies.filter(|policy| policy.spelling("pwdLockout", "true").is_some());
+    let policies = account
+        .password_policies
+        .iter()
+        .filter(|policy| policy.spelling("pwdLockout", "true").is_some());
     let policies = Vec::from_iter(policies);
     times(&account.user, "pwdAccountLockedTime").any(|time| {
         // An administrator locks an account permanently with a time in the year 0.
@@ -76,8 +78,10 @@ fn times<'a>(
     entry: &'a LdapEntry,
     name: &str,
 ) -> impl Iterator<Item = Option<UnixMillis>> + use<'a> {
-    let values = entry.values(name).iter();
-    values.map(|value| generalized_time(str::from_utf8(value).ok()?))
+    entry
+        .values(name)
+        .iter()
+        .map(|value| generalized_time(str::from_utf8(value).ok()?))
 }
 
 /// Parses a Generalized Time (RFC 4517, section 3.3.13), and drops its fraction.
@@ -110,8 +114,9 @@ pub(super) fn group_names(config: &Config, account: &LdapAccount) -> BTreeSet<St
     };
     let group_name = |text: &str| {
         let mut components = dn::components(text).into_iter().flatten();
-        let found = components.find(|(name, _)| is_common_name(name));
-        found.map_or_else(|| text.to_owned(), |(_, value)| value)
+        components
+            .find(|(name, _)| is_common_name(name))
+            .map_or_else(|| text.to_owned(), |(_, value)| value)
     };
 
     let mut names = BTreeSet::new();

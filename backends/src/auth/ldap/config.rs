@@ -144,8 +144,12 @@ fn split_urls(text: &str) -> Vec<String> {
 }
 
 fn parse_urls(text: &str) -> Option<Vec<LdapUrl>> {
-    let urls = text.split(',').map(str::trim).filter(|url| !url.is_empty());
-    let urls: Vec<_> = urls.map(LdapUrl::parse).collect::<Option<_>>()?;
+    let urls: Vec<_> = text
+        .split(',')
+        .map(str::trim)
+        .filter(|url| !url.is_empty())
+        .map(LdapUrl::parse)
+        .collect::<Option<_>>()?;
     (1..=LDAP_URLS_MAX).contains(&urls.len()).then_some(urls)
 }
 
@@ -229,8 +233,8 @@ impl Config {
 
     pub fn user_filter(&self) -> Result<FilterTemplate, RequestError> {
         let invalid = |problem| RequestError::argument(Self::FIELD.userfilter.name, problem);
-        let filter = FilterTemplate::parse(&self.userfilter, &[USER_ATTRIBUTE, USERNAME]);
-        let filter = filter.map_err(invalid)?;
+        let filter = FilterTemplate::parse(&self.userfilter, &[USER_ATTRIBUTE, USERNAME])
+            .map_err(invalid)?;
         if filter.uses(USERNAME) || !self.searches_first() {
             Ok(filter)
         } else {
@@ -239,8 +243,8 @@ impl Config {
     }
 
     pub fn group_filter(&self) -> Result<FilterTemplate, RequestError> {
-        let filter = FilterTemplate::parse(&self.groupfilter, &[USER_DN, USERNAME]);
-        filter.map_err(|problem| RequestError::argument(Self::FIELD.groupfilter.name, problem))
+        FilterTemplate::parse(&self.groupfilter, &[USER_DN, USERNAME])
+            .map_err(|problem| RequestError::argument(Self::FIELD.groupfilter.name, problem))
     }
 
     /// Returns whether a login searches for the user's DN before it binds.
@@ -322,8 +326,11 @@ impl Config {
             ),
         ];
 
-        let warnings = warnings.into_iter().filter(|(applies, _)| *applies);
-        warnings.map(|(_, warning)| warning.to_owned()).collect()
+        warnings
+            .into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, warning)| warning.to_owned())
+            .collect()
     }
 }
 

@@ -54,8 +54,11 @@ impl Record for User {
 
 /// Returns the names trimmed, sorted and without duplicates, as Vault stores them.
 fn normalized(names: &[String], normalize: impl Fn(&str) -> String) -> Vec<String> {
-    let names = names.iter().map(|name| normalize(name.trim()));
-    let names: BTreeSet<_> = names.filter(|name| !name.is_empty()).collect();
+    let names: BTreeSet<_> = names
+        .iter()
+        .map(|name| normalize(name.trim()))
+        .filter(|name| !name.is_empty())
+        .collect();
     names.into_iter().collect()
 }
 

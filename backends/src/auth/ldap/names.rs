@@ -81,16 +81,21 @@ fn alias_names(
     // Only the first value of `userattr` is known to be unique, unless a search has confirmed others.
     let in_userattr = |name: &&str| user.spelling(&config.userattr, name).is_some();
     if !config.username_as_alias {
-        let first = user.texts(&config.userattr).take(1);
-        let names = first.chain(usernames.filter(in_userattr));
+        let names = user
+            .texts(&config.userattr)
+            .take(1)
+            .chain(usernames.filter(in_userattr));
         return names.map(str::to_owned).collect();
     }
     // As in Vault, a DN that starts with `userattr` supplies the spelling.
-    let first = dn::components(&user.dn).into_iter().flatten().next();
-    let first = first.filter(|(name, _)| name.eq_ignore_ascii_case(&config.userattr));
+    let first = dn::components(&user.dn)
+        .into_iter()
+        .flatten()
+        .next()
+        .filter(|(name, _)| name.eq_ignore_ascii_case(&config.userattr));
     let others = usernames.filter(|name| first.is_none() || in_userattr(name));
-    let names = [first.as_ref().map_or(username, |(_, value)| value)].into_iter();
-    names
+    [first.as_ref().map_or(username, |(_, value)| value)]
+        .into_iter()
         .chain(others)
         .map(|name| config.mapping_name(name))
         .collect()
@@ -108,9 +113,13 @@ pub(super) fn mappings(
     } else {
         Vec::new()
     };
-    let names = own.iter().chain(&account.usernames).map(String::as_str);
-    let names = names.chain([username]);
-    let names: BTreeSet<_> = names.map(|name| config.mapping_name(name)).collect();
+    let names: BTreeSet<_> = own
+        .iter()
+        .chain(&account.usernames)
+        .map(String::as_str)
+        .chain([username])
+        .map(|name| config.mapping_name(name))
+        .collect();
 
     for name in &account.ambiguous_usernames {
         let name = config.mapping_name(name);

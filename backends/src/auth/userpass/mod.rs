@@ -229,13 +229,15 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let password = password(request)?.ok_or_else(no_password)?;
     // Identify the login for lockout: this fails if the name is locked after failed logins.
     request.begin_login_attempt(&name, &name, user.is_some())?;
-    let stored = user.as_ref().and_then(|user| user.password.clone());
-    let is_correct = stored
+    let is_correct = user
+        .as_ref()
+        .and_then(|user| user.password.clone())
         .unwrap_or_else(PasswordHash::dummy)
         .verify(request, &password)?;
     // An unknown user gets the same error, after the same amount of work.
-    let user = user.filter(|_| is_correct);
-    let user = user.ok_or(TokenError::WrongCredentials)?;
+    let user = user
+        .filter(|_| is_correct)
+        .ok_or(TokenError::WrongCredentials)?;
     Ok(Reply {
         login: Some(login(name, &user)?),
         ..Reply::default()
@@ -245,8 +247,9 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 /// Renews a token against the user's current policies and TTLs.
 fn renew(request: &mut Request<'_>, name: &[u8]) -> Result<Login, RequestError> {
     let name = String::from_utf8_lossy(name).into_owned();
-    let user = request.get::<User>(&name)?;
-    let user = user.ok_or_else(|| TokenError::from(TokenPrecondition::NoLogin))?;
+    let user = request
+        .get::<User>(&name)?
+        .ok_or_else(|| TokenError::from(TokenPrecondition::NoLogin))?;
     login(name, &user)
 }
 

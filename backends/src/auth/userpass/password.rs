@@ -80,8 +80,10 @@ impl PasswordHash {
         let params = Params::new(self.memory_kib, self.passes, LANES, Some(HASH_BYTES)).ok()?;
         let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
         let mut hash = Zeroizing::new([0; HASH_BYTES]);
-        let done = argon2.hash_password_into(password, &self.salt, hash.as_mut());
-        done.ok().map(|()| hash)
+        argon2
+            .hash_password_into(password, &self.salt, hash.as_mut())
+            .ok()
+            .map(|()| hash)
     }
 }
 

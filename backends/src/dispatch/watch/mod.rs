@@ -69,8 +69,10 @@ impl WatchRequest<'_> {
     }
 
     fn path(&self) -> &str {
-        let directory = self.path.strip_suffix('/').filter(|_| self.is_prefix);
-        directory.unwrap_or(self.path)
+        self.path
+            .strip_suffix('/')
+            .filter(|_| self.is_prefix)
+            .unwrap_or(self.path)
     }
 }
 
@@ -240,6 +242,10 @@ fn unless_denied<T>(result: Result<T, RequestError>) -> Result<Option<T>, Reques
 
 /// Joins the parts that are not empty with slashes.
 pub(super) fn join(parts: &[&str]) -> String {
-    let parts = parts.iter().copied().filter(|part| !part.is_empty());
-    parts.collect::<Vec<_>>().join("/")
+    parts
+        .iter()
+        .copied()
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join("/")
 }

@@ -173,14 +173,16 @@ impl LdapEntry {
     /// Returns the values of an attribute, whose name can be in any case.
     pub fn values(&self, name: &str) -> &[Vec<u8>] {
         let mut attributes = self.attributes.iter();
-        let found = attributes.find(|(known, _)| known.eq_ignore_ascii_case(name));
-        found.map_or(&[], |(_, values)| values)
+        attributes
+            .find(|(known, _)| known.eq_ignore_ascii_case(name))
+            .map_or(&[], |(_, values)| values)
     }
 
     /// Returns the values of an attribute that are text.
     pub fn texts(&self, name: &str) -> impl Iterator<Item = &str> + use<'_> {
-        let values = self.values(name).iter();
-        values.filter_map(|value| str::from_utf8(value).ok())
+        self.values(name)
+            .iter()
+            .filter_map(|value| str::from_utf8(value).ok())
     }
 
     /// Returns the value of an attribute that equals `text`, ignoring case.
@@ -207,8 +209,9 @@ impl LdapEntry {
                 .chain(ACCOUNT_STATE_ATTRIBUTES);
             !others.any(|other| other.eq_ignore_ascii_case(name))
         });
-        let values = attributes.flat_map(|(_, values)| values);
-        values.filter_map(|value| str::from_utf8(value).ok())
+        attributes
+            .flat_map(|(_, values)| values)
+            .filter_map(|value| str::from_utf8(value).ok())
     }
 }
 

@@ -182,8 +182,9 @@ fn decoded_text(bytes: Option<Vec<u8>>) -> FunctionResult {
 fn length_arg(args: &[Value], min: usize) -> Result<usize, TemplateError> {
     let number = args.first().and_then(Value::as_int);
     let number = number.and_then(|number| usize::try_from(number).ok());
-    let number = number.filter(|number| *number >= min);
-    number.ok_or_else(|| exec_error(format!("the length argument must be at least {min}")))
+    number
+        .filter(|number| *number >= min)
+        .ok_or_else(|| exec_error(format!("the length argument must be at least {min}")))
 }
 
 fn truncate(text: &str, length: usize) -> &str {

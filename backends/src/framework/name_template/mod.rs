@@ -16,13 +16,12 @@ pub(crate) fn check(
 ) -> Result<(), RequestError> {
     let mut name = || name().map_err(|problem| RequestError::argument(field, problem));
     if name()? == name()? {
-        Err(RequestError::argument(
+        return Err(RequestError::argument(
             field,
             "must produce a unique name each time; use the random function",
-        ))
-    } else {
-        Ok(())
+        ));
     }
+    Ok(())
 }
 
 /// Renders a template with the given variables.
@@ -49,6 +48,7 @@ pub(crate) fn render<const N: usize>(
     if !template.templates().is_empty() {
         return Err("a template must not define other templates".to_owned());
     }
-    let name = template.execute_to_string(&data);
-    name.map_err(|error| error.to_string())
+    template
+        .execute_to_string(&data)
+        .map_err(|error| error.to_string())
 }

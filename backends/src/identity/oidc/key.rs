@@ -212,11 +212,13 @@ fn exists(scope: &Scope<'_>) -> Result<bool, RequestError> {
 }
 
 fn names(request: &Request<'_>) -> Result<Vec<String>, RequestError> {
-    let stored = request.all_records::<Key>()?.into_iter();
-    let others = stored
+    let mut names: Vec<_> = request
+        .all_records::<Key>()?
+        .into_iter()
         .map(|(name, _)| name)
-        .filter(|name| name != DEFAULT_KEY);
-    let mut names: Vec<_> = others.chain([DEFAULT_KEY.to_owned()]).collect();
+        .filter(|name| name != DEFAULT_KEY)
+        .chain([DEFAULT_KEY.to_owned()])
+        .collect();
     names.sort_unstable();
     Ok(names)
 }

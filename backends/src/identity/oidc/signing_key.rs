@@ -70,8 +70,9 @@ fn parameters(algorithm: &str) -> Option<(KeyKind, Algorithm)> {
 fn generate(input: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let (count, algorithm) = input.split_first()?;
     let (kind, _) = parameters(std::str::from_utf8(algorithm).ok()?)?;
-    let pairs = (0..*count).map(|_| KeyPair::generate_now(kind));
-    let pairs = pairs.collect::<Option<_>>()?;
+    let pairs = (0..*count)
+        .map(|_| KeyPair::generate_now(kind))
+        .collect::<Option<_>>()?;
     Some(Zeroizing::new(Generated { pairs }.encode_to_vec()))
 }
 
@@ -107,8 +108,10 @@ impl SigningKey {
         count: u8,
     ) -> Result<Vec<Self>, RequestError> {
         let input = [[count].as_slice(), algorithm.as_bytes()].concat();
-        let generated = Generated::decode(request.compute(GENERATE, input.into())?);
-        let pairs = generated.map_err(|_| MALFORMED)?.pairs.into_iter();
+        let pairs = Generated::decode(request.compute(GENERATE, input.into())?)
+            .map_err(|_| MALFORMED)?
+            .pairs
+            .into_iter();
         let keys = pairs.map(|pair| Self {
             id: RecordId::issue(request.random).to_string(),
             algorithm: algorithm.to_owned(),

@@ -30,8 +30,9 @@ const RESERVED: [&str; 10] = [
 /// Validates a template, and returns it without any base64 encoding.
 pub(super) fn check(field: &Field, text: String) -> Result<String, RequestError> {
     let decoded = STANDARD.decode(text.replace(['\r', '\n'], "")).ok();
-    let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
-    let template = decoded.unwrap_or(text);
+    let template = decoded
+        .and_then(|bytes| String::from_utf8(bytes).ok())
+        .unwrap_or(text);
     // Any time with ten digits will do.
     render(&template, &Identity::default(), 2_000_000_000)
         .map_err(|problem| RequestError::argument(field.name, problem))?;

@@ -197,8 +197,8 @@ fn issue_user(
     root: &RootConfig,
     path: Path,
 ) -> Result<Reply, RequestError> {
-    let user = generate_name(root.template(), IAM_USER_NAME_TYPE, role_name, request);
-    let user = user.map_err(|problem| RequestError::argument("username_template", problem))?;
+    let user = generate_name(root.template(), IAM_USER_NAME_TYPE, role_name, request)
+        .map_err(|problem| RequestError::argument("username_template", problem))?;
     let ttls = user_ttls(request, optional_ttl(role.max_sts_ttl))?;
 
     // Record the account ID. By revocation time, the root credentials may belong to another
@@ -395,8 +395,8 @@ fn session_name(
         }
         return Ok(name);
     }
-    let name = generate_name(root.template(), kind, role_name, request);
-    name.map_err(|problem| RequestError::argument("username_template", problem))
+    generate_name(root.template(), kind, role_name, request)
+        .map_err(|problem| RequestError::argument("username_template", problem))
 }
 
 /// Returns how to revoke the IAM user of a credential record.

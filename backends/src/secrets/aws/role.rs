@@ -143,10 +143,11 @@ impl Role {
                 "max_sts_ttl limits the leases of this role's IAM users, whose keys work until they are revoked",
             ),
         ];
-        let warnings = warnings
+        warnings
             .into_iter()
-            .filter(|(seconds, _)| *seconds > 0 && self.credential_type == IAM_USER);
-        warnings.map(|(_, warning)| warning.to_owned()).collect()
+            .filter(|(seconds, _)| *seconds > 0 && self.credential_type == IAM_USER)
+            .map(|(_, warning)| warning.to_owned())
+            .collect()
     }
 
     /// Rejects a field that belongs to another credential type.

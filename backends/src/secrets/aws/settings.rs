@@ -46,8 +46,9 @@ pub(crate) fn parse_endpoint(request: &Request<'_>, field: &Field) -> Parsed<Str
         Some(url) if !url.is_empty() => url,
         unset => return Ok(unset),
     };
-    let parsed = HttpUrl::parse_or_https(&url).and_then(HttpUrl::require_no_path);
-    let parsed = parsed.map_err(|problem| RequestError::argument(field.name, problem))?;
+    let parsed = HttpUrl::parse_or_https(&url)
+        .and_then(HttpUrl::require_no_path)
+        .map_err(|problem| RequestError::argument(field.name, problem))?;
     // Nodes before version 3 need the scheme.
     let is_storable = url.contains("://") || is_at_least(request.context.view, ClusterVersion::V3);
     Ok(Some(if is_storable { url } else { parsed.base() }))

@@ -158,8 +158,10 @@ pub(super) fn set_password(
     (templates, name): (&[String], &str),
     password: Secret<String>,
 ) -> Result<Statements, RequestError> {
-    let checked = connection.plugin().check_username(name);
-    checked.map_err(|problem| RequestError::argument("username", problem))?;
+    connection
+        .plugin()
+        .check_username(name)
+        .map_err(|problem| RequestError::argument("username", problem))?;
     Ok(Statements {
         templates: statement_list::decode(templates),
         name: name.to_owned(),

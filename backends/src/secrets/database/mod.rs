@@ -309,8 +309,8 @@ fn new_username(
         role,
         now: request.context.now,
     };
-    let name = username::render(connection.template(), &params, request.random);
-    name.map_err(|problem| RequestError::argument("username_template", problem))
+    username::render(connection.template(), &params, request.random)
+        .map_err(|problem| RequestError::argument("username_template", problem))
 }
 
 /// Returns the connections in one page of the mount's records, and the cursor for the next page.

@@ -176,8 +176,9 @@ pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     unsupported::reject(request, READ_FIELDS)?;
-    let role = request.get::<StaticRole>(request.segment("name"))?;
-    let role = role.ok_or(NOT_FOUND)?;
+    let role = request
+        .get::<StaticRole>(request.segment("name"))?
+        .ok_or(NOT_FOUND)?;
     let mut data = role.to_json();
     if role.last_rotation_ms > 0 {
         data["last_vault_rotation"] = time(UnixMillis::new(role.last_rotation_ms)).into();

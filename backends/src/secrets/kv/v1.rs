@@ -75,8 +75,14 @@ const TTL: Field = Field::new("ttl", FieldKind::Duration, "");
 
 fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let context = request.context;
-    let row = context.view.get::<Secrets>(&secret_path(request).key())?;
-    let data = row.ok_or(NOT_FOUND)?.value.data.expose().clone();
+    let data = context
+        .view
+        .get::<Secrets>(&secret_path(request).key())?
+        .ok_or(NOT_FOUND)?
+        .value
+        .data
+        .expose()
+        .clone();
     let default_ttl = request.mount.effective_ttls(context.ttl).default_ttl();
     Ok(Reply {
         lease_duration: Some(refresh_hint(&data).unwrap_or(default_ttl)),

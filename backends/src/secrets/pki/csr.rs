@@ -52,8 +52,9 @@ pub(super) fn read(request: &Request<'_>) -> Result<Vec<u8>, RequestError> {
 
 /// Parses a CSR and verifies its signature.
 pub(super) fn verify(der: &[u8]) -> Result<(Csr<'_>, PublicKey<'_>), RequestError> {
-    let csr = Csr::parse(der).filter(|csr| csr.extensions.0.len() <= PKI_NAMES_MAX);
-    let csr = csr.ok_or_else(|| invalid("is not a valid certificate signing request"))?;
+    let csr = Csr::parse(der)
+        .filter(|csr| csr.extensions.0.len() <= PKI_NAMES_MAX)
+        .ok_or_else(|| invalid("is not a valid certificate signing request"))?;
     let key = PublicKey::parse(csr.public_key)
         .filter(|key| !matches!(key.kind, KeyKind::Rsa(..2048 | 8193..)))
         .ok_or_else(|| {
@@ -101,8 +102,8 @@ impl Csr<'_> {
         let own = self
             .extensions
             .alt_names()
-            .filter(|own| own.iter().all(is_valid));
-        let own = own.ok_or_else(|| invalid("its subject alternative names are malformed"))?;
+            .filter(|own| own.iter().all(is_valid))
+            .ok_or_else(|| invalid("its subject alternative names are malformed"))?;
 
         let mut names: Vec<_> = OtherName::read(request)?
             .iter()

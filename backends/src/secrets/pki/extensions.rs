@@ -241,10 +241,10 @@ impl ExtensionList {
             .iter()
             .map(|url| (rfc5280::ID_AD_OCSP, url));
         let issuers = urls.issuing_certificates.iter();
-        let access = ocsp.chain(issuers.map(|url| (rfc5280::ID_AD_CA_ISSUERS, url)));
-        let access =
-            access.map(|(method, url)| sequence(&[&asn1::oid(&method), &element(URI, &[url])]));
-        let access: Vec<_> = access.collect();
+        let access: Vec<_> = ocsp
+            .chain(issuers.map(|url| (rfc5280::ID_AD_CA_ISSUERS, url)))
+            .map(|(method, url)| sequence(&[&asn1::oid(&method), &element(URI, &[url])]))
+            .collect();
         self.set_list(&rfc5280::ID_PE_AUTHORITY_INFO_ACCESS, false, &access);
 
         for (id, urls) in [

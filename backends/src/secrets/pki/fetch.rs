@@ -197,8 +197,9 @@ fn default_issuer(
     format: Format,
 ) -> Result<Option<Issuer>, RequestError> {
     let is_required = format == Json || config.issuer_id(DEFAULT).is_some();
-    let issuer = is_required.then(|| config.issuer(request, DEFAULT));
-    issuer.transpose()
+    is_required
+        .then(|| config.issuer(request, DEFAULT))
+        .transpose()
 }
 
 fn default_ca(request: &Request<'_>, format: Format) -> Result<Reply, RequestError> {

@@ -148,12 +148,11 @@ fn existing_key(
     set: &IssuerSet,
     reference: &str,
 ) -> Result<(String, KeyPair), RequestError> {
-    let found = set
+    let (id, key) = set
         .config
         .key_id(reference)
-        .and_then(|id| set.keys.get_key_value(id));
-    let (id, key) =
-        found.ok_or_else(|| RequestError::argument(KEY_REF.name, NO_SUCH_KEY.message))?;
+        .and_then(|id| set.keys.get_key_value(id))
+        .ok_or_else(|| RequestError::argument(KEY_REF.name, NO_SUCH_KEY.message))?;
 
     let kind = key.public_key()?.kind;
     let differs = |field: &Field, actual: &str| {

@@ -194,13 +194,15 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
     let mut set = IssuerSet::load(request)?;
     let mut warnings = Vec::new();
 
-    let keys = parsed_keys.iter().map(|key| set.add_key(request, key));
-    let keys = keys.collect::<Result<Vec<_>, _>>()?;
+    let keys = parsed_keys
+        .iter()
+        .map(|key| set.add_key(request, key))
+        .collect::<Result<Vec<_>, _>>()?;
     let issuers = bundle
         .certificates
         .iter()
-        .map(|der| set.add_issuer(request, der));
-    let issuers = issuers.collect::<Result<Vec<_>, _>>()?;
+        .map(|der| set.add_issuer(request, der))
+        .collect::<Result<Vec<_>, _>>()?;
 
     let mapping: BTreeMap<_, _> = issuers
         .iter()
@@ -229,8 +231,11 @@ fn import(request: &mut Request<'_>, bundle: &Bundle) -> Result<Reply, RequestEr
 
     // Vault reports an empty list as null.
     let ids = |all: &[Added], is_new: bool| {
-        let ids = all.iter().filter(|added| added.is_new == is_new);
-        let ids: Vec<_> = ids.map(|added| added.id.clone()).collect();
+        let ids: Vec<_> = all
+            .iter()
+            .filter(|added| added.is_new == is_new)
+            .map(|added| added.id.clone())
+            .collect();
         Some(ids).filter(|ids| !ids.is_empty())
     };
     let data = json!({

@@ -34,8 +34,11 @@ pub(super) struct Added {
 impl IssuerSet {
     pub fn load(scope: &Scope<'_>) -> Result<Self, RequestError> {
         let config = Config::load(scope)?;
-        let issuers = config.all_issuers(scope)?.into_iter();
-        let issuers: BTreeMap<_, _> = issuers.map(|issuer| (issuer.id.clone(), issuer)).collect();
+        let issuers: BTreeMap<_, _> = config
+            .all_issuers(scope)?
+            .into_iter()
+            .map(|issuer| (issuer.id.clone(), issuer))
+            .collect();
         let mut keys = BTreeMap::new();
         for id in config.keys.keys() {
             keys.insert(id.clone(), scope.get(id)?.ok_or(MALFORMED)?);
@@ -75,11 +78,10 @@ impl IssuerSet {
     }
 
     fn key_id(&self, public_key: &[u8]) -> Option<String> {
-        let found = self
-            .keys
+        self.keys
             .iter()
-            .find(|(_, key)| is_same_key(&key.public, public_key));
-        found.map(|(id, _)| id.clone())
+            .find(|(_, key)| is_same_key(&key.public, public_key))
+            .map(|(id, _)| id.clone())
     }
 
     /// Adds a valid CA certificate as an issuer without a name. The first issuer that has a key
@@ -267,8 +269,9 @@ pub(super) fn check_name(
 /// Compares two SubjectPublicKeyInfo structures, whose algorithm parameters may be encoded
 /// differently.
 fn is_same_key(one: &[u8], other: &[u8]) -> bool {
-    let keys = PublicKey::parse(one).zip(PublicKey::parse(other));
-    keys.is_some_and(|(one, other)| one.kind == other.kind && one.bytes == other.bytes)
+    PublicKey::parse(one)
+        .zip(PublicKey::parse(other))
+        .is_some_and(|(one, other)| one.kind == other.kind && one.bytes == other.bytes)
 }
 
 fn is_parent(parent: &Certificate<'_>, child: &Certificate<'_>) -> bool {

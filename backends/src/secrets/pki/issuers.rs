@@ -170,8 +170,9 @@ pub(super) fn describe(
         issuer.signs_ocsp,
         true,
     ];
-    let usages = USAGES.into_iter().zip(has_usage);
-    let usages: Vec<_> = usages
+    let usages: Vec<_> = USAGES
+        .into_iter()
+        .zip(has_usage)
         .filter_map(|(name, has)| has.then_some(name))
         .collect();
 
@@ -319,10 +320,11 @@ fn revocation_algorithm(issuer: &Issuer) -> Result<&'static str, RequestError> {
         .filter(fits)
         .map(Algorithm::name)
         .ok_or_else(|| {
-            let fitting = Algorithm::NAMED
+            let names: Vec<_> = Algorithm::NAMED
                 .iter()
-                .filter(|(_, algorithm)| fits(algorithm));
-            let names: Vec<_> = fitting.map(|(name, _)| *name).collect();
+                .filter(|(_, algorithm)| fits(algorithm))
+                .map(|(name, _)| *name)
+                .collect();
             let problem = format!("the issuer's key supports only: {}", names.join(", "));
             RequestError::argument(Issuer::FIELD.revocation_signature_algorithm.name, problem)
         })
@@ -400,8 +402,9 @@ fn set_default(
     let mut config = Config::load(request)?;
     let mut warnings = Vec::new();
     if let Some(reference) = reference {
-        let id = config.issuer_id(reference);
-        let id = id.ok_or_else(|| RequestError::argument(DEFAULT, NO_SUCH_ISSUER.message))?;
+        let id = config
+            .issuer_id(reference)
+            .ok_or_else(|| RequestError::argument(DEFAULT, NO_SUCH_ISSUER.message))?;
         let issuer = Issuer::load(request, id)?;
         if issuer.key_id.is_empty() {
             warnings.push("the default issuer cannot sign until its key is imported".to_owned());

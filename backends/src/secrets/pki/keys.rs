@@ -239,8 +239,9 @@ fn read_default(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 fn write_default(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut config = Config::load(request)?;
-    let id = config.key_id(&request.text(&NEW_DEFAULT)?.unwrap_or_default());
-    let id = id.ok_or_else(|| RequestError::argument(DEFAULT, NO_SUCH_KEY.message))?;
+    let id = config
+        .key_id(&request.text(&NEW_DEFAULT)?.unwrap_or_default())
+        .ok_or_else(|| RequestError::argument(DEFAULT, NO_SUCH_KEY.message))?;
     config.default_key = id.to_owned();
     config.save(request)?;
     Ok(Reply::json(

@@ -188,8 +188,13 @@ impl AltNames {
         let ips = self.ips.iter().map(|ip| element(IP, &[ip_bytes(*ip)]));
         let uris = self.uris.iter().map(|name| element(URI, &[name]));
         let mut seen = BTreeSet::new();
-        let all = others.chain(dns).chain(emails).chain(ips).chain(uris);
-        all.filter(|name| seen.insert(name.clone())).collect()
+        others
+            .chain(dns)
+            .chain(emails)
+            .chain(ips)
+            .chain(uris)
+            .filter(|name| seen.insert(name.clone()))
+            .collect()
     }
 }
 
@@ -201,8 +206,9 @@ pub(super) fn ip_bytes(ip: IpAddr) -> Vec<u8> {
 }
 
 fn decode_ip(bytes: &[u8]) -> Option<IpAddr> {
-    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
+    <[u8; 4]>::try_from(bytes)
+        .map(IpAddr::from)
+        .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))
         .ok()
 }
 
@@ -211,8 +217,9 @@ fn host_or_email(name: &str) -> Option<String> {
     if name.contains('@') {
         return syntax::email(name);
     }
-    let host = syntax::to_ascii(name).filter(|host| syntax::is_host(host));
-    host.map(String::from)
+    syntax::to_ascii(name)
+        .filter(|host| syntax::is_host(host))
+        .map(String::from)
 }
 
 /// Parses each entry of a list field. The error says which entry is not `expected`.
@@ -338,8 +345,9 @@ impl Names {
             (rfc4519::SERIAL_NUMBER, from_ref(&self.serial_number)),
         ];
         let user_ids = self.user_ids.iter().map(|id| (rfc4519::UID, from_ref(id)));
-        let sets = attributes.into_iter().chain(user_ids);
-        let sets: Vec<_> = sets
+        let sets: Vec<_> = attributes
+            .into_iter()
+            .chain(user_ids)
             .filter_map(|(id, values)| attribute_set(&id, values))
             .collect();
         element(SEQUENCE, &sets)

@@ -77,8 +77,10 @@ impl Output {
     ) -> Result<(), RequestError> {
         let private_key = key.map(|key| self.private_key(key)).transpose()?;
         data[field] = if self.is_bundle {
-            let parts = private_key.iter().chain([&encoded]).chain(chain);
-            parts
+            private_key
+                .iter()
+                .chain([&encoded])
+                .chain(chain)
                 .map(String::as_str)
                 .collect::<Vec<_>>()
                 .join("\n")

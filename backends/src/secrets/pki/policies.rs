@@ -60,10 +60,9 @@ fn to_entry(policy: &Value) -> String {
     {
         return json!([policy]).to_string();
     }
-    let present = KEYS
+    let fields: Vec<_> = KEYS
         .iter()
-        .filter(|key| policy.get(key).is_some_and(|value| value != ""));
-    let fields: Vec<_> = present
+        .filter(|key| policy.get(key).is_some_and(|value| value != ""))
         .map(|key| format!("\"{key}\":{}", policy[key]))
         .collect();
     format!("{{{}}}", fields.join(","))

@@ -245,8 +245,10 @@ impl Config {
 
     /// Returns all issuers, ordered by ID.
     pub fn all_issuers(&self, scope: &Scope<'_>) -> Result<Vec<Issuer>, RequestError> {
-        let ids = self.issuers.keys();
-        ids.map(|id| Issuer::load(scope, id)).collect()
+        self.issuers
+            .keys()
+            .map(|id| Issuer::load(scope, id))
+            .collect()
     }
 }
 

@@ -50,8 +50,8 @@ fn parse_time(field: &str, text: &str) -> Result<Option<u64>, RequestError> {
     let time = text.parse::<Timestamp>().ok();
     let seconds = time.and_then(|time| u64::try_from(time.seconds).ok());
     let problem = "must be a time from 1970 to 9999 in RFC 3339, such as 2030-01-31T00:00:00Z";
-    let seconds = seconds.filter(|seconds| *seconds <= LATEST);
     seconds
+        .filter(|seconds| *seconds <= LATEST)
         .map(Some)
         .ok_or_else(|| RequestError::argument(field, problem))
 }

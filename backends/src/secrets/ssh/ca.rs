@@ -114,8 +114,9 @@ fn write(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         ));
     }
 
-    let private = request.secret(&PRIVATE_KEY)?;
-    let private = private.filter(|key| !key.expose().is_empty());
+    let private = request
+        .secret(&PRIVATE_KEY)?
+        .filter(|key| !key.expose().is_empty());
     let public = request.text(&PUBLIC_KEY)?.filter(|key| !key.is_empty());
     let has_input = private.is_some() || public.is_some();
     let key = match (request.boolean(&GENERATE)?, private) {

@@ -51,6 +51,7 @@ const CONFIGURATION: Configuration = Configuration {
 
 /// Returns the entries of a comma-separated list, trimmed and without the blank ones.
 fn entries(list: &str) -> impl Iterator<Item = &str> {
-    let entries = list.split(',').map(str::trim);
-    entries.filter(|entry| !entry.is_empty())
+    list.split(',')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty())
 }

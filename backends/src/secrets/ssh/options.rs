@@ -35,8 +35,8 @@ pub(super) fn parse(request: &Request<'_>, field: &Field) -> Parsed<Options> {
     };
     let options = map
         .into_iter()
-        .map(|(name, value)| (name, value.unwrap_or_default()));
-    let options = options.collect();
+        .map(|(name, value)| (name, value.unwrap_or_default()))
+        .collect();
     check(field, &options)?;
     Ok(Some(options))
 }

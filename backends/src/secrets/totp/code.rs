@@ -43,8 +43,9 @@ pub(super) fn code(key: &Key, time_step: u64) -> Result<String, RequestError> {
         .as_ref()
         .last()
         .map_or(0, |last| usize::from(last & 0x0f));
-    let number = digest.as_ref().get(offset..offset + 4);
-    let number = number
+    let number = digest
+        .as_ref()
+        .get(offset..offset + 4)
         .and_then(|bytes| bytes.try_into().ok())
         .ok_or_else(malformed)?;
     let number = u64::from(u32::from_be_bytes(number) & 0x7fff_ffff);
@@ -68,8 +69,9 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 
 pub(super) fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let mut key = require_key(request)?;
-    let submitted = request.secret(&CODE)?;
-    let submitted = submitted.filter(|code| code.expose().len() == key.digits as usize);
+    let submitted = request
+        .secret(&CODE)?
+        .filter(|code| code.expose().len() == key.digits as usize);
     let submitted = submitted.ok_or_else(|| {
         RequestError::argument(CODE.name, "invalid number of digits for the code")
     })?;

@@ -206,8 +206,8 @@ fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, 
     let bytes = base32
         .encoding()
         .ok()
-        .and_then(|base32| base32.decode(text.as_bytes()).ok());
-    let bytes = bytes.map(SecretBytes::new);
+        .and_then(|base32| base32.decode(text.as_bytes()).ok())
+        .map(SecretBytes::new);
 
     match bytes {
         Some(bytes) if (1..=TOTP_KEY_BYTES_MAX).contains(&bytes.expose().len()) => Ok(bytes),

@@ -76,6 +76,7 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
 }
 
 fn percent_decode(escaped: &str) -> Result<Cow<'_, str>, &'static str> {
-    let text = percent_decode_str(escaped).decode_utf8();
-    text.map_err(|_| "must be valid UTF-8 after percent-decoding")
+    percent_decode_str(escaped)
+        .decode_utf8()
+        .map_err(|_| "must be valid UTF-8 after percent-decoding")
 }

@@ -110,8 +110,9 @@ pub(super) fn backup(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let invalid = |problem| RequestError::argument(BACKUP.name, problem);
     let text = request.secret(&BACKUP)?;
-    let text = text.and_then(|text| base64(text.expose()));
-    let text = text.ok_or_else(|| invalid("must be valid base64"))?;
+    let text = text
+        .and_then(|text| base64(text.expose()))
+        .ok_or_else(|| invalid("must be valid base64"))?;
 
     let read = request.compute(DECODE_BACKUP, Zeroizing::new(text))?;
     if read.is_empty() {

@@ -125,8 +125,10 @@ fn format_version(
             )
         }
         (_, Some(_)) => {
-            let numbers = asn1::parse_integers(asn1::inner_private_key(private)?)?;
-            let numbers: Vec<_> = numbers.into_iter().map(decimal::format).collect();
+            let numbers: Vec<_> = asn1::parse_integers(asn1::inner_private_key(private)?)?
+                .into_iter()
+                .map(decimal::format)
+                .collect();
             let [_, n, e, d, p, q, dp, dq, qinv] = numbers.as_slice() else {
                 return None;
             };
@@ -170,8 +172,9 @@ fn parse_backup(text: &[u8]) -> Option<KeyBackup> {
     let archived = top_level
         .get("archived_keys")
         .and_then(|keys| inner_object(keys));
-    let archived = archived.and_then(|archived| items(archived.get("keys")?));
-    let archived = archived.unwrap_or_default();
+    let archived = archived
+        .and_then(|archived| items(archived.get("keys")?))
+        .unwrap_or_default();
 
     let number = |name| policy.get(name).and_then(|text| text.parse::<u32>().ok());
     let boolean = |name| policy.get(name) == Some(&"true");

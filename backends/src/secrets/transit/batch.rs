@@ -140,8 +140,9 @@ impl<'a> Batch<'a> {
         let is_read = |name: &str| {
             name == REFERENCE.name || item_fields.iter().any(|field| field.name == name)
         };
-        let sent = items.iter().flat_map(|item| &item.0);
-        let unused = sent
+        let unused = items
+            .iter()
+            .flat_map(|item| &item.0)
             .map(|(name, value)| (&**name, *value))
             .filter(|(name, _)| !is_read(name));
         let mut ignored = check_unused_fields(unsupported, unused)?;

@@ -63,8 +63,10 @@ pub(super) fn decrypt(job: &Job, keys: &PrivateKeyCache) -> Option<SecretBytes> 
     let (key, nonce) = aead_inputs(algorithm, &key, nonce)?;
     let mut out = SecretBytes::new(text.to_vec());
     let associated_data = Aad::from(job.associated_data.as_slice());
-    let opened = key.open_in_place(nonce, associated_data, out.expose_mut());
-    let length = opened.ok()?.len();
+    let length = key
+        .open_in_place(nonce, associated_data, out.expose_mut())
+        .ok()?
+        .len();
     out.truncate(length);
     Some(out)
 }

@@ -98,11 +98,9 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
         return Err(RequestError::argument(NEW_TYPE.name, problem));
     }
 
-    let with_context = batch.items.iter().filter(|item| item.has(&CONTEXT));
-    let with_context = with_context.count();
+    let with_context = batch.items.iter().filter(|item| item.has(&CONTEXT)).count();
     let derived = with_context > 0;
-    let convergent = request.boolean(&NEW_CONVERGENT)?;
-    let convergent = convergent.unwrap_or(false);
+    let convergent = request.boolean(&NEW_CONVERGENT)?.unwrap_or(false);
     if derived && with_context < batch.items.len() || convergent && !derived {
         let problem = "to create a key, either all items or none must have a context, and convergent \
              encryption requires one";

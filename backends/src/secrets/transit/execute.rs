@@ -181,8 +181,10 @@ pub(super) fn run(
     let mut results = results.into_iter();
     let done = jobs.into_iter().map(|job| {
         let job = job?;
-        let output = results.next().and_then(|result| result.output);
-        output.ok_or_else(|| job.error())
+        results
+            .next()
+            .and_then(|result| result.output)
+            .ok_or_else(|| job.error())
     });
     Ok(done.collect())
 }

@@ -67,8 +67,8 @@ fn format_keys(versions: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let texts = versions
         .versions
         .iter()
-        .map(|material| format_key(key_type, part, material));
-    let texts = texts.collect::<Option<Vec<_>>>()?;
+        .map(|material| format_key(key_type, part, material))
+        .collect::<Option<Vec<_>>>()?;
     Some(Zeroizing::new(serde_json::to_vec(&texts).ok()?))
 }
 
@@ -162,8 +162,10 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let texts = request.compute(FORMAT_KEYS, Zeroizing::new(input.encode_to_vec()))?;
     let texts = serde_json::from_slice::<Vec<Value>>(texts).map_err(|_| key_not_found())?;
 
-    let keys = versions.map(|number| number.to_string()).zip(texts);
-    let keys = keys.collect::<Map<_, _>>();
+    let keys = versions
+        .map(|number| number.to_string())
+        .zip(texts)
+        .collect::<Map<_, _>>();
     let data = json!({ "name": loaded.name, "type": key_type.name(), "keys": keys });
     Ok(Reply::json(data.to_string()))
 }

@@ -112,8 +112,9 @@ impl KeyType {
     /// Returns the type's API name.
     pub fn name(self) -> &'static str {
         let mut names = NAMES.into_iter();
-        let found = names.find(|(key_type, _)| *key_type == self);
-        found.map_or("", |(_, name)| name)
+        names
+            .find(|(key_type, _)| *key_type == self)
+            .map_or("", |(_, name)| name)
     }
 
     /// Returns the AEAD cipher, for symmetric encryption keys. XChaCha20 uses it with a subkey.

@@ -255,8 +255,9 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         }
     };
 
-    let verified = run(request, jobs)?.into_iter();
-    let outcomes = verified.map(|output| Ok(fields(json!({ "valid": output?.is_valid() }))));
+    let outcomes = run(request, jobs)?
+        .into_iter()
+        .map(|output| Ok(fields(json!({ "valid": output?.is_valid() }))));
     batch.reply(outcomes.collect())
 }
 

@@ -56,8 +56,10 @@ fn print_version(name: &str, program: Option<&Path>) -> Outcome<()> {
         return Ok(());
     };
 
-    let output = tenure_tests::command(program).arg("--version").output();
-    let output = output.map_err(|error| format!("failed to run {}: {error}", program.display()))?;
+    let output = tenure_tests::command(program)
+        .arg("--version")
+        .output()
+        .map_err(|error| format!("failed to run {}: {error}", program.display()))?;
     let version = String::from_utf8_lossy(&output.stdout);
 
     println!("- {}", version.lines().next().unwrap_or(name));

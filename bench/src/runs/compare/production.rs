@@ -36,8 +36,9 @@ pub async fn run(arguments: &Arguments, dir: &Path, report: &mut Report) -> Outc
     for cluster in clusters {
         let name = cluster.product.name();
         eprintln!("setting up {name}");
-        let deployment = Deployment::create(cluster, Rc::clone(&dataset), database).await;
-        let deployment = deployment.map_err(|error| format!("failed to set up {name}: {error}"))?;
+        let deployment = Deployment::create(cluster, Rc::clone(&dataset), database)
+            .await
+            .map_err(|error| format!("failed to set up {name}: {error}"))?;
 
         let leader = deployment.cluster.active().await?;
         let mib = memory::mib(leader.process.pid(), memory::RESIDENT)?;

@@ -152,8 +152,9 @@ pub(crate) async fn apply(args: ApplyArgs, context: &mut Context<'_>) -> Result<
     let session = Session::open(&args.session, context).await?;
 
     let result = async {
-        let plan = tenure_apply::plan(&config, &session.cluster, &options).await;
-        let plan = plan.map_err(failure)?;
+        let plan = tenure_apply::plan(&config, &session.cluster, &options)
+            .await
+            .map_err(failure)?;
         print(context, &plan.to_string())?;
         if plan.is_empty() {
             return Ok(code::OK);
@@ -169,8 +170,9 @@ pub(crate) async fn apply(args: ApplyArgs, context: &mut Context<'_>) -> Result<
         let console = &mut *context.console;
         // Output that cannot be written must not interrupt the changes.
         let mut progress = |line: &str| drop(console.line(line));
-        let applied = tenure_apply::apply(&plan, &session.cluster, &options, &mut progress).await;
-        applied.map_err(failure)?;
+        tenure_apply::apply(&plan, &session.cluster, &options, &mut progress)
+            .await
+            .map_err(failure)?;
 
         print(context, "Success! The cluster matches the files.")?;
         Ok(code::OK)

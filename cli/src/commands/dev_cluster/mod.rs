@@ -124,16 +124,20 @@ async fn set_up(urls: &[String], options: &Options) -> Result<InitKeys, Failure>
     }
 
     let cluster = connect(urls)?.with_deadline(SETUP_TIMEOUT);
-    let keys = cluster.init(1, 1).await;
-    let mut keys = keys.map_err(|error| failed("initialize the cluster", error))?;
+    let mut keys = cluster
+        .init(1, 1)
+        .await
+        .map_err(|error| failed("initialize the cluster", error))?;
     let root = cluster.with_token(keys.root_token.clone());
     let root = root.map_err(|error| failed("use the root token", error))?;
 
     for (node_index, url) in urls.iter().enumerate() {
         let client = connect(std::slice::from_ref(url))?.with_deadline(SETUP_TIMEOUT);
         for share in &keys.shares {
-            let unsealed = client.unseal(share).await;
-            unsealed.map_err(|error| failed(&format!("unseal {url}"), error))?;
+            client
+                .unseal(share)
+                .await
+                .map_err(|error| failed(&format!("unseal {url}"), error))?;
         }
         while unsealed_voters(&root).await <= node_index {
             sleep(POLL_INTERVAL).await;
@@ -146,8 +150,9 @@ async fn set_up(urls: &[String], options: &Options) -> Result<InitKeys, Failure>
         description: "key/value secret storage".to_owned(),
         ..MountRequest::default()
     };
-    let mounted = root.mount(mount).await;
-    mounted.map_err(|error| failed("mount secret/", error))?;
+    root.mount(mount)
+        .await
+        .map_err(|error| failed("mount secret/", error))?;
 
     if let Some(id) = &options.root_token {
         let request = CreateTokenRequest {
@@ -156,8 +161,9 @@ async fn set_up(urls: &[String], options: &Options) -> Result<InitKeys, Failure>
             no_parent: true,
             ..CreateTokenRequest::default()
         };
-        let created = root.create_token(request).await;
-        created.map_err(|error| failed("create the token of -dev-root-token-id", error))?;
+        root.create_token(request)
+            .await
+            .map_err(|error| failed("create the token of -dev-root-token-id", error))?;
         keys.root_token = Secret::new(id);
     }
 

@@ -120,13 +120,17 @@ impl SecretLocation {
             data: data.as_bytes().to_vec(),
             request_id: new_request_id(),
         };
-        let patched = self.client.patch(request).await;
-        patched.map_err(|error| Failure::call_at("patching", &self.path(segment), &error))
+        self.client
+            .patch(request)
+            .await
+            .map_err(|error| Failure::call_at("patching", &self.path(segment), &error))
     }
 
     pub(super) async fn delete(&self, segment: &str) -> Result<proto::DeleteResponse, Failure> {
-        let deleted = self.client.delete(&self.path(segment)).await;
-        deleted.map_err(|error| Failure::call_at("deleting", &self.path(segment), &error))
+        self.client
+            .delete(&self.path(segment))
+            .await
+            .map_err(|error| Failure::call_at("deleting", &self.path(segment), &error))
     }
 }
 

@@ -115,8 +115,10 @@ async fn locate(args: &WatchArgs, client: &Client) -> Result<(String, String), F
     if let Some(mount) = &args.mount {
         return Ok((trim_slashes(mount).to_owned(), path.to_owned()));
     }
-    let found = client.get_mount(path).await;
-    let found = found.map_err(|error| Failure::call_at("accessing", path, &error))?;
+    let found = client
+        .get_mount(path)
+        .await
+        .map_err(|error| Failure::call_at("accessing", path, &error))?;
     // The paths of other engines are given as they are read.
     let mount = match found.r#type.as_str() {
         "kv" => trim_slashes(&found.path),
@@ -139,8 +141,8 @@ fn watch_failure(error: &Error) -> Failure {
 impl<'a> Line<'a> {
     fn from_event(event: &'a KvEvent) -> Result<Self, Failure> {
         let data = event.data.as_deref().map(|data| {
-            let parsed = ExactJson::parse(&String::from_utf8_lossy(data));
-            parsed.map_err(|_| Failure::local("Error: the server sent a value that is not JSON"))
+            ExactJson::parse(&String::from_utf8_lossy(data))
+                .map_err(|_| Failure::local("Error: the server sent a value that is not JSON"))
         });
 
         Ok(Self {

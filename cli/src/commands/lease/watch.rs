@@ -68,8 +68,10 @@ pub(crate) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
     let mut watch = client.with_deadline(OPEN_TIMEOUT).watch(request);
     let mut reconnect = Reconnect::default();
     loop {
-        let message = reconnect.message(watch.next().await, context.console).await;
-        let message = message.map_err(|error| watch_failure(&error))?;
+        let message = reconnect
+            .message(watch.next().await, context.console)
+            .await
+            .map_err(|error| watch_failure(&error))?;
         for event in message.iter().flat_map(|message| &message.events) {
             print_event(event, format, context)?;
         }

@@ -48,9 +48,8 @@ pub(super) async fn signed_request(arguments: &[String]) -> Result<LoginCredenti
         .login_region(text("region"))
         .await;
 
-    let data = login(&keys, text("role"), &region, text("header_value"));
-    let data =
-        data.map_err(|error| Failure::local(format!("Error signing the AWS request: {error}")))?;
+    let data = login(&keys, text("role"), &region, text("header_value"))
+        .map_err(|error| Failure::local(format!("Error signing the AWS request: {error}")))?;
     Ok(LoginCredentials {
         path: "login".to_owned(),
         data,

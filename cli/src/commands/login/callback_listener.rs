@@ -34,8 +34,8 @@ pub(super) fn parse_parameters(text: &str) -> BTreeMap<String, String> {
         let text = text.replace('+', " ");
         percent_decode_str(&text).decode_utf8_lossy().into_owned()
     };
-    let pairs = text.split('&').filter_map(|pair| pair.split_once('='));
-    pairs
+    text.split('&')
+        .filter_map(|pair| pair.split_once('='))
         .map(|(name, value)| (decode(name), decode(value)))
         .collect()
 }

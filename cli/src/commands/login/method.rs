@@ -229,8 +229,9 @@ pub(super) async fn userpass(
     let Some(name) = name else {
         return Err(Failure::local("Error: username=NAME is required"));
     };
-    let source = provided.get("password");
-    let source = source.map(|text| Source::parse(text, "Password"));
+    let source = provided
+        .get("password")
+        .map(|text| Source::parse(text, "Password"));
     let password = password(source.transpose()?, context.console).await?;
     credentials(format!("login/{name}"), &[("password", password.expose())])
 }
@@ -339,9 +340,8 @@ pub(super) async fn github(
 /// Builds a login request that writes `fields` to `path`.
 fn credentials(path: String, fields: &[(&str, &str)]) -> Result<LoginCredentials, Failure> {
     let fields: BTreeMap<_, _> = fields.iter().copied().collect();
-    let data = serde_json::to_vec(&fields);
-    let data =
-        data.map_err(|_| Failure::local("Error: failed to encode the credentials as JSON"))?;
+    let data = serde_json::to_vec(&fields)
+        .map_err(|_| Failure::local("Error: failed to encode the credentials as JSON"))?;
     Ok(LoginCredentials {
         path,
         data: Zeroizing::new(data),
@@ -369,9 +369,8 @@ pub(super) async fn approle(
 
     let mut data = BTreeMap::from([("role_id", *role_id)]);
     data.extend(secret_id.iter().map(|id| ("secret_id", id.expose())));
-    let data = serde_json::to_vec(&data);
-    let data =
-        data.map_err(|_| Failure::local("Error: failed to encode the credentials as JSON"))?;
+    let data = serde_json::to_vec(&data)
+        .map_err(|_| Failure::local("Error: failed to encode the credentials as JSON"))?;
     Ok(LoginCredentials {
         path: "login".to_owned(),
         data: Zeroizing::new(data),

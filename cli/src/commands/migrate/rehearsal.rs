@@ -39,9 +39,10 @@ impl TemporaryServer {
         };
 
         let config = migrator.rehearsal_config().await.map_err(failed)?;
-        let started = timeout(START_TIMEOUT, Self::spawn(&config)).await;
-        let started = started.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        let server = started.map_err(|error| failed(format!("{error}; check TMPDIR")))?;
+        let server = timeout(START_TIMEOUT, Self::spawn(&config))
+            .await
+            .unwrap_or_else(|elapsed| Err(elapsed.into()))
+            .map_err(|error| failed(format!("{error}; check TMPDIR")))?;
 
         let tls = TlsSettings::default();
         let transport = connect::transport("Tenure", &server.address, &tls, &server.token, "")?;

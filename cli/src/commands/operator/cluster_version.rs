@@ -48,8 +48,11 @@ pub(crate) async fn run(
 }
 
 async fn status(args: &CommonArgs, context: &mut Context<'_>) -> Result<(), Failure> {
-    let status = context.client(args)?.cluster_status().await;
-    let status = status.map_err(|error| Failure::call("reading the cluster version", &error))?;
+    let status = context
+        .client(args)?
+        .cluster_status()
+        .await
+        .map_err(|error| Failure::call("reading the cluster version", &error))?;
     let report = status_report(status)?;
     args.output.show(&report, context.env, context.console)
 }
@@ -76,8 +79,11 @@ fn status_report(status: GetClusterStatusResponse) -> Result<Report<StatusBody>,
 }
 
 async fn raise(args: &CommonArgs, context: &mut Context<'_>) -> Result<(), Failure> {
-    let raised = context.client(args)?.raise_cluster_version().await;
-    let raised = raised.map_err(|error| Failure::call("raising the cluster version", &error))?;
+    let raised = context
+        .client(args)?
+        .raise_cluster_version()
+        .await
+        .map_err(|error| Failure::call("raising the cluster version", &error))?;
     let previous = raised.previous_version;
     let current = raised.cluster_version;
     let table = if previous == current {

@@ -127,9 +127,10 @@ pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Re
             },
         };
 
-        let started = client.start_generate_root_with(request).await;
-        let started =
-            started.map_err(|error| Failure::call("initializing root generation", &error))?;
+        let started = client
+            .start_generate_root_with(request)
+            .await
+            .map_err(|error| Failure::call("initializing root generation", &error))?;
         let otp = Zeroizing::new(started.otp);
         return show_status(
             &args,
@@ -142,8 +143,10 @@ pub(crate) async fn run(args: GenerateRootArgs, context: &mut Context<'_>) -> Re
 
     if args.cancel {
         let nonce = args.nonce.as_deref().unwrap_or_default();
-        let cancelled = client.cancel_generate_root(nonce).await;
-        cancelled.map_err(|error| Failure::call("canceling root token generation", &error))?;
+        client
+            .cancel_generate_root(nonce)
+            .await
+            .map_err(|error| Failure::call("canceling root token generation", &error))?;
         context
             .console
             .line("Success! Root token generation canceled (if it was started)")?;
@@ -183,8 +186,10 @@ async fn submit_key_share(
     };
 
     let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
-    let response = client.update_generate_root(&nonce, &share).await;
-    let response = response.map_err(|error| Failure::call("posting unseal key", &error))?;
+    let response = client
+        .update_generate_root(&nonce, &share)
+        .await
+        .map_err(|error| Failure::call("posting unseal key", &error))?;
 
     let encoded = response.complete.then_some(response.encoded_token.as_str());
     show_status(
@@ -221,8 +226,10 @@ fn new_otp() -> Result<Zeroizing<String>, Failure> {
             Failure::local(format!("Error generating a one-time password: {error}"))
         })?;
         // 248 is 4 * 62. Discarding larger bytes avoids modulo bias.
-        let unbiased = bytes.iter().filter(|byte| **byte < 248);
-        let letters = unbiased.filter_map(|byte| ALPHABET.get(usize::from(byte % 62)));
+        let letters = bytes
+            .iter()
+            .filter(|byte| **byte < 248)
+            .filter_map(|byte| ALPHABET.get(usize::from(byte % 62)));
         for letter in letters.take(OTP_CHARS - otp.len()) {
             otp.push(char::from(*letter));
         }

@@ -84,8 +84,9 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
     args.common.output.check(&sample, context.env)?;
 
     // With auto-unseal, the server issues recovery keys instead of unseal keys.
-    let auto_unseal = client.seal_status().await;
-    let auto_unseal = auto_unseal
+    let auto_unseal = client
+        .seal_status()
+        .await
         .map_err(|error| Failure::call("initializing", &error))?
         .recovery_seal;
 

@@ -47,8 +47,10 @@ fn node(member: Member) -> Node {
 
 pub(crate) async fn run(args: MembersArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let status = client.cluster_status().await;
-    let status = status.map_err(|error| Failure::call("listing members", &error))?;
+    let status = client
+        .cluster_status()
+        .await
+        .map_err(|error| Failure::call("listing members", &error))?;
 
     let nodes: Vec<_> = status.members.into_iter().map(node).collect();
     let rows = nodes.iter().map(|node| {

@@ -29,8 +29,10 @@ pub(super) fn read(file: &str) -> Result<Vec<u8>, Failure> {
     };
     let mut bytes = Vec::new();
     let opened = File::open(name).map_err(|error| read_error(&error))?;
-    let read = opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
-    read.map_err(|error| read_error(&error))?;
+    opened
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|error| read_error(&error))?;
 
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(read_error(&"the file exceeds 64 KiB"));

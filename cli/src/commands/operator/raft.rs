@@ -228,8 +228,11 @@ fn peers_report(
         _ => Map::new(),
     };
 
-    let unconfirmed = status.without_quorum.then(|| WITHOUT_QUORUM.to_owned());
-    let warnings: Vec<String> = unconfirmed.into_iter().collect();
+    let warnings: Vec<String> = status
+        .without_quorum
+        .then(|| WITHOUT_QUORUM.to_owned())
+        .into_iter()
+        .collect();
     Report {
         table: columns(
             &["Node", "Address", "State", "Voter", "Sealed", "Applied"],

@@ -84,8 +84,10 @@ pub(crate) async fn run(
             .map_err(|error| Failure::call("enabling recovery unseal", &error))?,
         Approve(args) => approve(args, &client, context).await?,
         Cancel(_) => {
-            let cancelled = client.cancel_recovery_unseal_setup().await;
-            cancelled.map_err(|error| Failure::call("canceling the attempt", &error))?;
+            client
+                .cancel_recovery_unseal_setup()
+                .await
+                .map_err(|error| Failure::call("canceling the attempt", &error))?;
             let message = "Success! Enabling recovery unseal canceled (if it was started)";
             context.console.line(message)?;
             return Ok(code::OK);
@@ -127,8 +129,10 @@ async fn approve(
         ));
     }
     let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
-    let status = client.update_recovery_unseal_setup(&nonce, &share).await;
-    status.map_err(|error| Failure::call("posting the recovery key", &error))
+    client
+        .update_recovery_unseal_setup(&nonce, &share)
+        .await
+        .map_err(|error| Failure::call("posting the recovery key", &error))
 }
 
 fn report(status: RecoveryUnsealStatus) -> Result<Report<StatusBody>, Failure> {

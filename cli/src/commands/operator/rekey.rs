@@ -155,24 +155,30 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
             backup: args.backup,
         };
 
-        let started = client.start_rekey(request).await;
-        let status = started.map_err(|error| Failure::call("initializing rekey", &error))?;
+        let status = client
+            .start_rekey(request)
+            .await
+            .map_err(|error| Failure::call("initializing rekey", &error))?;
         return show_status(&args, &status, context);
     }
 
     let nonce = args.nonce.as_deref().unwrap_or_default();
     match (args.cancel, args.status, args.verify) {
         (true, _, false) => {
-            let cancelled = client.cancel_rekey(target, nonce).await;
-            cancelled.map_err(|error| Failure::call("canceling rekey", &error))?;
+            client
+                .cancel_rekey(target, nonce)
+                .await
+                .map_err(|error| Failure::call("canceling rekey", &error))?;
             context
                 .console
                 .line("Success! Canceled rekeying (if it was started)")?;
             Ok(code::OK)
         }
         (true, _, true) => {
-            let reset = client.reset_rekey_verification(target, nonce).await;
-            let status = reset.map_err(|error| Failure::call("resetting verification", &error))?;
+            let status = client
+                .reset_rekey_verification(target, nonce)
+                .await
+                .map_err(|error| Failure::call("resetting verification", &error))?;
             show_verification(&args, &status, false, context)
         }
         (_, true, false) => {
@@ -194,8 +200,10 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
 async fn shares_and_threshold(args: &RekeyArgs, client: &Client) -> Result<(u32, u32), Failure> {
     let is_explicit = args.key_shares.is_some() || args.key_threshold.is_some();
     if !is_explicit && args.target == Target::Barrier {
-        let status = client.seal_status().await;
-        let status = status.map_err(|error| Failure::call("initializing rekey", &error))?;
+        let status = client
+            .seal_status()
+            .await
+            .map_err(|error| Failure::call("initializing rekey", &error))?;
         if status.recovery_seal {
             return Ok((0, 0));
         }
@@ -231,8 +239,10 @@ async fn submit_key_share(
     };
 
     let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
-    let response = client.update_rekey(target, &nonce, &share).await;
-    let response = response.map_err(|error| Failure::call("posting rekey key", &error))?;
+    let response = client
+        .update_rekey(target, &nonce, &share)
+        .await
+        .map_err(|error| Failure::call("posting rekey key", &error))?;
     let status = response.status.unwrap_or_default();
     if !response.complete {
         return show_status(args, &status, context);

@@ -29,8 +29,10 @@ pub(super) async fn retrieve(
     common: &CommonArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let backup = client.rekey_backup(target).await;
-    let backup = backup.map_err(|error| Failure::call("retrieving the backed-up keys", &error))?;
+    let backup = client
+        .rekey_backup(target)
+        .await
+        .map_err(|error| Failure::call("retrieving the backed-up keys", &error))?;
 
     let mut body = BackupBody {
         nonce: backup.nonce,
@@ -62,8 +64,10 @@ pub(super) async fn delete(
     target: RekeyTarget,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let deleted = client.delete_rekey_backup(target).await;
-    deleted.map_err(|error| Failure::call("deleting the backed-up keys", &error))?;
+    client
+        .delete_rekey_backup(target)
+        .await
+        .map_err(|error| Failure::call("deleting the backed-up keys", &error))?;
     context
         .console
         .line("Success! Deleted the backed-up keys (if there were any)")?;

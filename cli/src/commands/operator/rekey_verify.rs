@@ -43,8 +43,10 @@ pub(super) async fn submit_verification(
         }
     };
     let share = key_share::read(args.key.as_deref(), PROMPT_LABEL, context).await?;
-    let response = client.verify_rekey(target, &nonce, &share).await;
-    let response = response.map_err(|error| Failure::call("posting verification key", &error))?;
+    let response = client
+        .verify_rekey(target, &nonce, &share)
+        .await
+        .map_err(|error| Failure::call("posting verification key", &error))?;
     let status = response.status.unwrap_or_default();
     show_verification(args, &status, response.complete, context)
 }

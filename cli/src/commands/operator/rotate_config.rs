@@ -56,12 +56,16 @@ pub(crate) async fn run(args: RotateConfigArgs, context: &mut Context<'_>) -> Re
         interval,
     };
     if request != WriteRotationConfigRequest::default() {
-        let written = client.write_rotation_config(request).await;
-        written.map_err(|error| Failure::call("writing the configuration", &error))?;
+        client
+            .write_rotation_config(request)
+            .await
+            .map_err(|error| Failure::call("writing the configuration", &error))?;
     }
 
-    let config = client.rotation_config().await;
-    let config = config.map_err(|error| Failure::call("reading the configuration", &error))?;
+    let config = client
+        .rotation_config()
+        .await
+        .map_err(|error| Failure::call("reading the configuration", &error))?;
     let body = Body {
         enabled: config.enabled,
         max_operations: config.max_operations,

@@ -34,8 +34,9 @@ impl KeyFiles {
             return Ok(Self { public, private });
         }
 
-        let defaults = DEFAULT_KEYS.iter();
-        let mut defaults = defaults.filter_map(|name| env.home_file(&format!(".ssh/{name}")));
+        let mut defaults = DEFAULT_KEYS
+            .iter()
+            .filter_map(|name| env.home_file(&format!(".ssh/{name}")));
         let private = private
             .or_else(|| defaults.find(|path| path.with_added_extension("pub").exists()))
             .ok_or_else(|| {
@@ -66,7 +67,9 @@ impl KeyFiles {
     /// Returns the file for `ssh -i`. Without a private key file, that is the public key, which
     /// selects the key in the SSH agent.
     pub fn private(&self) -> &Path {
-        let private = self.private.as_deref().filter(|path| path.exists());
-        private.unwrap_or(&self.public)
+        self.private
+            .as_deref()
+            .filter(|path| path.exists())
+            .unwrap_or(&self.public)
     }
 }

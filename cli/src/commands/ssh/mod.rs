@@ -169,8 +169,10 @@ async fn sign(
 ) -> Result<WriteResponse, Failure> {
     let path = format!("{}/sign/{}", trim_slashes(&args.mount_point), args.role);
     let request = |extensions: &str| {
-        let names = extensions.split(',').map(str::trim);
-        let names = names.filter(|name| !name.is_empty());
+        let names = extensions
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty());
         let body = json!({
             "public_key": public_key,
             "valid_principals": principals,
@@ -200,8 +202,8 @@ async fn read_ca(client: &Client, mount: &str) -> Result<String, Failure> {
     let path = format!("{}/public_key", trim_slashes(mount));
     let response = client.read(&path, b"").await;
     let response = response.map_err(|error| Failure::call_at("reading", &path, &error))?;
-    let key = response
+    response
         .raw
-        .and_then(|raw| String::from_utf8(raw.body.to_vec()).ok());
-    key.ok_or_else(|| Failure::not_found(format!("Error: {mount} is not an ssh secrets engine")))
+        .and_then(|raw| String::from_utf8(raw.body.to_vec()).ok())
+        .ok_or_else(|| Failure::not_found(format!("Error: {mount} is not an ssh secrets engine")))
 }

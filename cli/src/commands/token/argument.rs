@@ -43,8 +43,8 @@ impl AccessorArgs {
             }
         };
         let accessor = accessor.filter(|accessor| !accessor.is_empty());
-        let accessor =
-            accessor.ok_or_else(|| Failure::local("Error: -accessor requires an accessor"));
-        accessor.map(Some)
+        accessor
+            .ok_or_else(|| Failure::local("Error: -accessor requires an accessor"))
+            .map(Some)
     }
 }

@@ -86,8 +86,10 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     let mut tokens = Vec::new();
     let progress = Progress::start("Listing tokens", Unit::Rows);
     let is_truncated = loop {
-        let page = client.list_tokens(request.clone()).await;
-        let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
+        let page = client
+            .list_tokens(request.clone())
+            .await
+            .map_err(|error| Failure::call("listing tokens", &error))?;
         progress.counter().add(page.tokens.len());
         tokens.extend(page.tokens);
 

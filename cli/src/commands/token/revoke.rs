@@ -103,8 +103,10 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
         client.revoke_self().await.map_err(|error| failed(&error))?
     } else if let Some(accessor) = args.accessor.resolve(target)? {
         let client = args.connection.client(context.env, context.console)?;
-        let revoked = client.revoke_accessor(accessor).await;
-        revoked.map_err(|error| failed(&error))?
+        client
+            .revoke_accessor(accessor)
+            .await
+            .map_err(|error| failed(&error))?
     } else {
         let target = target.ok_or_else(|| {
             Failure::local(

@@ -170,8 +170,10 @@ async fn write(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure
         no_default_policy: args.no_default_policy,
     };
 
-    let written = client.write_token_role(request).await;
-    written.map_err(|error| Failure::call("writing token role", &error))?;
+    client
+        .write_token_role(request)
+        .await
+        .map_err(|error| Failure::call("writing token role", &error))?;
 
     let message = format!("Success! Wrote token role: {}", args.name);
     context.console.line(&message)?;
@@ -193,8 +195,10 @@ async fn read(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
 
 async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let names = client.list_token_roles().await;
-    let names = names.map_err(|error| Failure::call("listing token roles", &error))?;
+    let names = client
+        .list_token_roles()
+        .await
+        .map_err(|error| Failure::call("listing token roles", &error))?;
     if names.is_empty() {
         return Err(Failure::not_found("No token roles found"));
     }
@@ -205,8 +209,10 @@ async fn list(args: ListArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
 
 async fn delete(args: NameArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    let deleted = client.delete_token_role(&args.name).await;
-    deleted.map_err(|error| Failure::call("deleting token role", &error))?;
+    client
+        .delete_token_role(&args.name)
+        .await
+        .map_err(|error| Failure::call("deleting token role", &error))?;
     let message = format!("Success! Deleted token role (if it existed): {}", args.name);
     context.console.line(&message)?;
     Ok(code::OK)

@@ -44,8 +44,10 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
     let mut tokens = Vec::new();
     let progress = Progress::start("Listing tokens", Unit::Rows);
     let is_truncated = loop {
-        let page = client.list_tokens(request.clone()).await;
-        let page = page.map_err(|error| Failure::call("listing tokens", &error))?;
+        let page = client
+            .list_tokens(request.clone())
+            .await
+            .map_err(|error| Failure::call("listing tokens", &error))?;
         progress.counter().add(page.tokens.len());
         tokens.extend(page.tokens);
 
@@ -84,9 +86,10 @@ fn depth_first(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
         tokens.iter().map(|token| token.accessor.clone()).collect();
     let mut children: BTreeMap<String, Vec<TokenSummary>> = BTreeMap::new();
     for token in tokens {
-        let parent =
-            Some(&token.parent_accessor).filter(|parent| listed_accessors.contains(*parent));
-        let parent = parent.cloned().unwrap_or_default();
+        let parent = Some(&token.parent_accessor)
+            .filter(|parent| listed_accessors.contains(*parent))
+            .cloned()
+            .unwrap_or_default();
         children.entry(parent).or_default().push(token);
     }
 

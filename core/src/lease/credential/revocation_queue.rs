@@ -120,8 +120,10 @@ pub fn next_due(
             .into_iter()
             .chain([start])
         {
-            let rows = view.peek_keys::<CredentialQueue>((start, end.clone()), limit)?;
-            let rows = rows.into_iter().map(|(row, _)| row);
+            let rows = view
+                .peek_keys::<CredentialQueue>((start, end.clone()), limit)?
+                .into_iter()
+                .map(|(row, _)| row);
             let (due, later): (Vec<_>, Vec<_>) = rows.partition(|row| row.at <= now);
             if !due.is_empty() {
                 return Ok((due, None));
@@ -189,8 +191,9 @@ pub fn record_results(
 
 fn backoff_ms(failures: u32) -> u64 {
     let factor = 1_u64.checked_shl(failures.saturating_sub(1));
-    let wait = factor.and_then(|factor| CREDENTIAL_RETRY_MS_MIN.checked_mul(factor));
-    wait.unwrap_or(CREDENTIAL_RETRY_MS_MAX)
+    factor
+        .and_then(|factor| CREDENTIAL_RETRY_MS_MIN.checked_mul(factor))
+        .unwrap_or(CREDENTIAL_RETRY_MS_MAX)
         .min(CREDENTIAL_RETRY_MS_MAX)
 }
 

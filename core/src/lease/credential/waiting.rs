@@ -144,13 +144,17 @@ pub fn retry_now(
     let keys: Vec<NameChain> = match target {
         RevocationTarget::Prefix(prefix, _) => {
             let range = range_of::<Credentials>(prefix.as_bytes());
-            let rows = view.peek_keys::<Credentials>(range, PAGE_ROWS_MAX)?;
-            rows.into_iter().map(|(key, _)| key).collect()
+            view.peek_keys::<Credentials>(range, PAGE_ROWS_MAX)?
+                .into_iter()
+                .map(|(key, _)| key)
+                .collect()
         }
         RevocationTarget::Mount(mount) => {
             let range = CredentialQueue::mount_range(mount);
-            let rows = view.peek_keys::<CredentialQueue>(range, PAGE_ROWS_MAX)?;
-            rows.into_iter().map(|(row, _)| row.lease).collect()
+            view.peek_keys::<CredentialQueue>(range, PAGE_ROWS_MAX)?
+                .into_iter()
+                .map(|(row, _)| row.lease)
+                .collect()
         }
     };
 

@@ -147,9 +147,10 @@ impl Admit {
 /// Returns the raw value of the request's token header.
 fn raw_token(headers: &HeaderMap) -> Option<&[u8]> {
     static TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
-    let token = headers.get(&TOKEN);
-    let token = token.or_else(|| headers.get(http::header::AUTHORIZATION));
-    token.map(http::HeaderValue::as_bytes)
+    headers
+        .get(&TOKEN)
+        .or_else(|| headers.get(http::header::AUTHORIZATION))
+        .map(http::HeaderValue::as_bytes)
 }
 
 impl Middleware for Admit {

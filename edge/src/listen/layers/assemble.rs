@@ -79,8 +79,10 @@ impl Middleware for AssembleMessages {
 
         // A decoded unary message outlives its body, so this clone keeps the message charged to the
         // memory budget until the response.
-        let body_charge = request.extensions_mut().remove::<BodyCharge>();
-        let body_charge = body_charge.unwrap_or_else(|| self.bodies.new_charge(client));
+        let body_charge = request
+            .extensions_mut()
+            .remove::<BodyCharge>()
+            .unwrap_or_else(|| self.bodies.new_charge(client));
         let request = request.map(|body| {
             let reader = MessageReader {
                 body,
@@ -214,13 +216,12 @@ impl MessageReader {
 
     fn check_size(&self, length: usize) -> Result<(), Status> {
         if length > self.message_bytes_max {
-            Err(too_large(
+            return Err(too_large(
                 self.message_bytes_max,
                 applied_after(self.delivered),
-            ))
-        } else {
-            Ok(())
+            ));
         }
+        Ok(())
     }
 
     fn charge(&self, bytes: usize) -> Result<(), Status> {

@@ -139,10 +139,9 @@ impl UnarySize {
         let [_flag, length @ ..] = self.prefix;
         let announced = u32::from_be_bytes(length) as usize;
         if announced.max(self.received.saturating_sub(PREFIX_BYTES)) > self.message_bytes_max {
-            Err(too_large(self.message_bytes_max, Applied::No))
-        } else {
-            Ok(())
+            return Err(too_large(self.message_bytes_max, Applied::No));
         }
+        Ok(())
     }
 }
 

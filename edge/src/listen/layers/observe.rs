@@ -113,8 +113,11 @@ impl Middleware for Observe {
 
         // The HTTP API attaches the gRPC code as an extension, because the HTTP status is less
         // precise.
-        let attached_code = response.extensions().get::<Code>().copied();
-        let head_code = attached_code.or_else(|| grpc_code(response.headers()));
+        let head_code = response
+            .extensions()
+            .get::<Code>()
+            .copied()
+            .or_else(|| grpc_code(response.headers()));
         if http_body::Body::is_end_stream(response.body()) {
             recorder.finish(head_code.unwrap_or(Code::Unknown));
         }

@@ -77,10 +77,10 @@ impl ReceiveBody {
 
         let started = Instant::now();
         let signal = Arc::new(PreemptionSignal::default());
-        let acquired =
-            self.arriving
-                .acquire_preemptible(network, SlotClass::Common, signal.clone());
-        let _slot = acquired.map_err(|_| self.overloaded())?;
+        let _slot = self
+            .arriving
+            .acquire_preemptible(network, SlotClass::Common, signal.clone())
+            .map_err(|_| self.overloaded())?;
 
         loop {
             let bytes = arrived.load(Ordering::Relaxed) as f64;

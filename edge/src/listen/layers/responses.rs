@@ -218,9 +218,12 @@ impl http_body::Body for MeteredBody {
             .inner
             .as_ref()
             .map_or(Some(0), |inner| inner.size_hint().exact());
-        let frames = self.prefetched.iter();
-        let prefetched = frames.map(|frame| Some(frame.as_ref().ok()?.data_ref()?.len() as u64));
-        let total: Option<u64> = prefetched.chain([remaining]).sum();
+        let total: Option<u64> = self
+            .prefetched
+            .iter()
+            .map(|frame| Some(frame.as_ref().ok()?.data_ref()?.len() as u64))
+            .chain([remaining])
+            .sum();
         total.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }

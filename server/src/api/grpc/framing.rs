@@ -26,8 +26,7 @@ const PREFIX_BYTES: usize = 5;
 
 /// Decodes the messages of a request. The listener delivers one uncompressed message per frame.
 pub(super) fn requests<R: Rpc>(body: Body) -> BoxStream<'static, Result<R, Status>> {
-    let frames = body.into_data_stream();
-    frames.map(|frame| decode(frame?)).boxed()
+    body.into_data_stream().map(|frame| decode(frame?)).boxed()
 }
 
 /// Decodes a request that consists of a single message.
@@ -56,8 +55,9 @@ fn malformed() -> Status {
 
 /// Returns whether the client accepts gzip-compressed messages.
 pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let accepted = headers.get("grpc-accept-encoding");
-    let accepted = accepted.and_then(|value| value.to_str().ok());
+    let accepted = headers
+        .get("grpc-accept-encoding")
+        .and_then(|value| value.to_str().ok());
     accepted.is_some_and(|list| list.split(',').any(|name| name.trim() == "gzip"))
 }
 
@@ -97,8 +97,8 @@ fn encode(message: &impl Message, gzip: bool) -> Result<Bytes, Status> {
         let compressed = encoder.write_all(&payload).and_then(|()| encoder.finish());
         payload = compressed.map_err(|_| Error::internal("failed to compress a message"))?;
     }
-    let length = u32::try_from(payload.len());
-    let length = length.map_err(|_| Error::internal("a response message is too large"))?;
+    let length = u32::try_from(payload.len())
+        .map_err(|_| Error::internal("a response message is too large"))?;
     let mut frame = Vec::with_capacity(PREFIX_BYTES + payload.len());
     frame.push(u8::from(gzip));
     frame.extend_from_slice(&length.to_be_bytes());

@@ -90,8 +90,9 @@ async fn restore(services: Arc<Services>, request: Request<Body>) -> StreamResul
 
     let mut parts = requests::<v1::RestoreSnapshotRequest>(body);
     let idle_timeout = Duration::from_millis(RESTORE_IDLE_MS);
-    let first = timeout(idle_timeout, parts.try_next()).await;
-    let first = first.map_err(|_| Error::deadline(Applied::No))??;
+    let first = timeout(idle_timeout, parts.try_next())
+        .await
+        .map_err(|_| Error::deadline(Applied::No))??;
 
     // If the options are not first, report that only after the caller has been authenticated.
     let (options, file): (_, SnapshotUpload) = match first.and_then(|first| first.part) {

@@ -107,9 +107,10 @@ fn ha_status(response: v1::GetClusterStatusResponse) -> Reply {
 fn autopilot_state(response: &v1::GetClusterStatusResponse) -> Value {
     let is_voter = |member: &v1::Member| member.role == i32::from(v1::MemberRole::Voter);
     let member_names = |voters: bool| {
-        let members = response.members.iter();
-        let member_names = members.filter(|member| is_voter(member) == voters);
-        member_names
+        response
+            .members
+            .iter()
+            .filter(|member| is_voter(member) == voters)
             .map(|member| member.name.clone())
             .collect::<Vec<_>>()
     };

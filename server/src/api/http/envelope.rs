@@ -118,8 +118,10 @@ impl Envelope {
         ];
 
         let is_standard = |name: &str| name == "data" || fields.iter().any(|(own, _)| *own == name);
-        let extra = self.top_level_fields.iter();
-        let extra = extra.map(|(name, value)| (name.as_str(), value));
+        let extra = self
+            .top_level_fields
+            .iter()
+            .map(|(name, value)| (name.as_str(), value));
         let standard = fields.iter().map(|(name, value)| (*name, value));
         let data_bytes = match &self.data {
             Data::Text(data) => data.len(),

@@ -36,8 +36,8 @@ pub const ROUTE: Route = read("/v1/sys/events/subscribe/{event_type...}")
 
 /// Opens a subscription, and responds with the upgrade that delivers its events.
 pub fn subscribe(services: Arc<Services>, caller: HttpCaller, input: Input) -> ReplyFuture {
-    let handshake = Handshake::from_request(&caller);
-    let handshake = handshake.and_then(|valid| check_query(&input.query).map(|()| valid));
+    let handshake = Handshake::from_request(&caller)
+        .and_then(|valid| check_query(&input.query).map(|()| valid));
     let pattern = input.capture().unwrap_or_default().to_owned();
     Box::pin(async move {
         let handshake = match handshake {

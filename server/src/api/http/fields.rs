@@ -53,8 +53,10 @@ impl Fields {
 
     /// Returns a non-negative integer that fits in 32 bits.
     pub fn count(&self, field: &Field) -> Result<Option<u32>, Error> {
-        let count = self.number(field)?.map(u32::try_from).transpose();
-        count.map_err(|_| invalid(field, "must be between 0 and 4294967295"))
+        self.number(field)?
+            .map(u32::try_from)
+            .transpose()
+            .map_err(|_| invalid(field, "must be between 0 and 4294967295"))
     }
 
     /// Returns a duration.

@@ -211,8 +211,10 @@ fn response_from_reply(reply: Reply, path: &str) -> Result<GenericResponse, Erro
 fn parse_auth(auth: &Value) -> Option<v1::Auth> {
     let text = |name: &str| auth[name].as_str().unwrap_or_default().to_owned();
     let strings = |value: &Value| {
-        let items = value.as_array().into_iter().flatten();
-        items
+        value
+            .as_array()
+            .into_iter()
+            .flatten()
             .filter_map(|item| item.as_str().map(str::to_owned))
             .collect()
     };

@@ -55,8 +55,10 @@ pub fn share(fields: &Fields) -> Result<Vec<u8>, Error> {
     if key.is_empty() {
         return Err(invalid(&KEY, "is required"));
     }
-    let share = hex::decode(&key).ok().or_else(|| decode_base64(&key));
-    share.ok_or_else(|| invalid(&KEY, "must be hex or base64"))
+    hex::decode(&key)
+        .ok()
+        .or_else(|| decode_base64(&key))
+        .ok_or_else(|| invalid(&KEY, "must be hex or base64"))
 }
 
 /// Returns the nonce from the body, or else from the query.

@@ -291,16 +291,19 @@ impl HttpCall for v1::ListLeasesRequest {
 
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         if input.pattern == LEASES_PATH {
-            let ids = response
+            let leases: Vec<_> = response
                 .leases
                 .iter()
-                .map(|lease| json!({ "lease_id": lease.lease_id, "error": lease.problem }));
-            let leases: Vec<_> = ids.collect();
+                .map(|lease| json!({ "lease_id": lease.lease_id, "error": lease.problem }))
+                .collect();
             return Reply::data(json!({ "lease_count": leases.len(), "leases": leases }));
         }
         let prefix = input.capture().unwrap_or_default();
-        let ids = response.leases.iter().map(|lease| lease.lease_id.as_str());
-        let children = ids.filter_map(|id| direct_child(prefix, id));
+        let children = response
+            .leases
+            .iter()
+            .map(|lease| lease.lease_id.as_str())
+            .filter_map(|id| direct_child(prefix, id));
         Reply::list(children, &input.window, response.warnings)
     }
 }
@@ -332,11 +335,11 @@ impl HttpCall for v1::CountLeasesRequest {
     }
 
     fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
-        let counts = response
+        let counts: Map<String, Value> = response
             .groups
             .into_iter()
-            .map(|group| (group.key, group.count.into()));
-        let counts: Map<String, Value> = counts.collect();
+            .map(|group| (group.key, group.count.into()))
+            .collect();
         Reply::data(json!({ "lease_count": response.count, "counts": counts }))
             .with_warnings(response.warnings)
     }

@@ -87,8 +87,9 @@ fn optional_settings(mount: &v1::MountInfo) -> impl Iterator<Item = (&'static st
     ];
     let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
 
-    let visibility = Some(&mount.listing_visibility).filter(|text| !text.is_empty());
-    let visibility = visibility.map(|text| (field::LISTING_VISIBILITY, json!(text)));
+    let visibility = Some(&mount.listing_visibility)
+        .filter(|text| !text.is_empty())
+        .map(|text| (field::LISTING_VISIBILITY, json!(text)));
     let alias_case = mount
         .case_insensitive_aliases
         .then_some((field::CASE_INSENSITIVE_ALIASES, json!(true)));

@@ -31,8 +31,8 @@ impl QueryParams {
             let message = format!("the query string exceeds {HTTP_QUERY_BYTES_MAX} bytes");
             return Err(Error::invalid_argument(message));
         }
-        let pairs = decode_pairs(query);
-        let pairs = pairs.ok_or_else(|| Error::invalid_argument("invalid query string"))?;
+        let pairs =
+            decode_pairs(query).ok_or_else(|| Error::invalid_argument("invalid query string"))?;
         if pairs.len() > HTTP_QUERY_PAIRS_MAX {
             let message =
                 format!("the query string has more than {HTTP_QUERY_PAIRS_MAX} parameters");
@@ -75,8 +75,11 @@ impl QueryParams {
     /// # Errors
     /// Fails if the limit is not an integer.
     pub fn window(&self) -> Result<ListWindow, Error> {
-        let limit = self.get(&LIMIT).filter(|text| *text != "max");
-        let limit = limit.map(str::parse::<i64>).transpose();
+        let limit = self
+            .get(&LIMIT)
+            .filter(|text| *text != "max")
+            .map(str::parse::<i64>)
+            .transpose();
         let limit = limit.map_err(|_| Error::invalid_argument("limit: must be an integer"))?;
         let limit = limit.and_then(|limit| usize::try_from(limit).ok());
         Ok(ListWindow {
@@ -87,8 +90,9 @@ impl QueryParams {
 
     /// Returns the parameters that do not select the operation.
     fn arguments(&self) -> impl Iterator<Item = &(String, String)> {
-        let pairs = self.pairs.iter();
-        pairs.filter(|(name, _)| !OPERATION_PARAMETERS.contains(&name.as_str()))
+        self.pairs
+            .iter()
+            .filter(|(name, _)| !OPERATION_PARAMETERS.contains(&name.as_str()))
     }
 
     /// Returns the name and JSON text of each parameter that is not declared or is repeated.

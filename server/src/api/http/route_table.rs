@@ -147,8 +147,12 @@ pub fn find_by_method(
 /// Returns the fields of all routes of a gRPC method.
 pub fn declared_fields(method: &str) -> Vec<Field> {
     let serves_method = |entry: &&RouteEntry| matches!(entry.handler, Handler::Call(binding) if binding.method == method);
-    let routes = table().iter().filter(serves_method);
-    routes.flat_map(|entry| &entry.fields).copied().collect()
+    table()
+        .iter()
+        .filter(serves_method)
+        .flat_map(|entry| &entry.fields)
+        .copied()
+        .collect()
 }
 
 /// A unary method of the public API, which may have HTTP routes.

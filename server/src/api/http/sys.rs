@@ -324,8 +324,10 @@ async fn init(services: Arc<Services>, input: Input) -> Result<Reply, Status> {
     let response = call.execute(&services.pipeline.instance, None).await?;
     let hex = |shares: &[Vec<u8>]| shares.iter().map(hex::encode).collect::<Vec<_>>();
     let base64 = |shares: &[Vec<u8>]| {
-        let encoded = shares.iter().map(|share| STANDARD.encode(share));
-        encoded.collect::<Vec<_>>()
+        shares
+            .iter()
+            .map(|share| STANDARD.encode(share))
+            .collect::<Vec<_>>()
     };
     let mut body = json!({
         "keys": hex(&response.shares),

@@ -48,9 +48,9 @@ impl Handshake {
     pub fn from_request(caller: &HttpCaller) -> Result<Self, Error> {
         let mut request = http::Request::new(());
         *request.headers_mut() = caller.metadata.clone().into_headers();
-        let response = create_response(&request).ok();
-        let accept_key =
-            response.and_then(|mut one| one.headers_mut().remove(SEC_WEBSOCKET_ACCEPT));
+        let accept_key = create_response(&request)
+            .ok()
+            .and_then(|mut one| one.headers_mut().remove(SEC_WEBSOCKET_ACCEPT));
         match (accept_key, caller.extensions.get::<OnUpgrade>().cloned()) {
             (Some(accept_key), Some(socket)) => Ok(Self { accept_key, socket }),
             _ => Err(Error::invalid_argument(

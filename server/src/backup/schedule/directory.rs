@@ -54,8 +54,11 @@ impl Destination for Directory {
 
         blocking(move || {
             let mut builder = DirBuilder::new();
-            let created = builder.recursive(true).mode(0o700).create(&dir);
-            created.map_err(failed("create", &dir))?;
+            builder
+                .recursive(true)
+                .mode(0o700)
+                .create(&dir)
+                .map_err(failed("create", &dir))?;
 
             let mut options = OpenOptions::new();
             let file = options.write(true).create_new(true).mode(0o600);
@@ -134,13 +137,12 @@ fn check_free_space(file: &File) -> io::Result<()> {
     let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
     let free = bytes(volume.f_bavail);
     if free < RESERVED_BYTES.min(bytes(volume.f_blocks) / 10) {
-        Err(io::Error::other(format!(
+        return Err(io::Error::other(format!(
             "only {} MiB are free; enlarge the volume, or delete snapshots and lower retain",
             free >> 20
-        )))
-    } else {
-        Ok(())
+        )));
     }
+    Ok(())
 }
 
 fn verify(path: &Path, size: u64) -> Result<(), VerifyError> {

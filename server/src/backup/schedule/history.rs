@@ -103,8 +103,10 @@ impl History {
         match &verified {
             Ok(()) => {}
             Err(VerifyError::Damaged(_)) => {
-                let deleted = self.destination.delete(&leftover.name).await;
-                deleted.map_err(|error| format!("{file} is damaged, and {error}"))?;
+                self.destination
+                    .delete(&leftover.name)
+                    .await
+                    .map_err(|error| format!("{file} is damaged, and {error}"))?;
             }
             Err(error) if leftover.time > replace_until => return Err(format!("{file}: {error}")),
             Err(_) => drop(self.unverified().suspects.insert(leftover.name.clone())),

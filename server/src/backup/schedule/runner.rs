@@ -161,8 +161,9 @@ impl Runner {
 
         // The idle timeout is as long as the whole attempt, so that a slow destination does not
         // abort the snapshot. Dropping the stream releases the view.
-        let content = save_with_idle_timeout(ATTEMPT_TIMEOUT, view, self.cluster_id, ());
-        let content = content.map_err(unreadable).boxed();
+        let content = save_with_idle_timeout(ATTEMPT_TIMEOUT, view, self.cluster_id, ())
+            .map_err(unreadable)
+            .boxed();
         let snapshot = self.history.store(time, content).await?;
 
         let file = self.history.locate(&snapshot);

@@ -139,8 +139,10 @@ impl Destination for S3 {
         let size = self.upload_parts(&mut upload, content).await?;
         self.bucket().await?.complete_upload(&upload).await?;
         guard.0 = None;
-        let verified = self.verify(name, size).await;
-        verified.map(|()| size).map_err(|error| error.to_string())
+        self.verify(name, size)
+            .await
+            .map(|()| size)
+            .map_err(|error| error.to_string())
     }
 
     async fn verify(&self, name: &str, size: u64) -> Result<(), VerifyError> {

@@ -42,8 +42,11 @@ impl CloudDriver for AwsDriver {
         let result = async {
             match &call.operation {
                 AwsOperation::VerifyIdentity(signed) => {
-                    let ca_certs = self.credential_chain.ca_certs().await;
-                    let ca_certs = ca_certs.map_err(AwsError::NotSent)?;
+                    let ca_certs = self
+                        .credential_chain
+                        .ca_certs()
+                        .await
+                        .map_err(AwsError::NotSent)?;
                     verify_identity(&call.account, signed, &ca_certs, deadline).await
                 }
                 AwsOperation::Action(action) => {

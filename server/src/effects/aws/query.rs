@@ -66,9 +66,10 @@ pub(super) async fn verify_identity(
     deadline: Instant,
 ) -> Result<AwsValues, AwsError> {
     let sts = AwsEndpoint::sts(&account.sts_region, &account.sts_endpoint);
-    let headers = signed.headers.iter();
-    let headers =
-        headers.map(|(name, value)| (name.clone(), Zeroizing::new(value.expose().clone())));
+    let headers = signed
+        .headers
+        .iter()
+        .map(|(name, value)| (name.clone(), Zeroizing::new(value.expose().clone())));
     let request = HttpsRequest {
         method: "POST",
         url: sts.url,
@@ -117,10 +118,15 @@ fn sign(session: &AwsSession, action: &AwsAction) -> Result<(HttpsRequest, Deliv
     };
 
     let fixed = [("Action", action.name), ("Version", version)];
-    let generated = action.random_parameter.0.as_ref();
-    let generated = generated.map(|(name, value)| (*name, value.as_str()));
-    let parameters = action.parameters.iter();
-    let parameters = parameters.map(|(name, value)| (name.as_str(), value.as_str()));
+    let generated = action
+        .random_parameter
+        .0
+        .as_ref()
+        .map(|(name, value)| (*name, value.as_str()));
+    let parameters = action
+        .parameters
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()));
     let body = encode_form(fixed.into_iter().chain(generated).chain(parameters));
 
     let mut headers = vec![(

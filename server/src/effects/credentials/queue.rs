@@ -283,8 +283,10 @@ impl RevocationDeps {
         scan_cursor: &mut Option<QueuedCredential>,
     ) -> Result<bool, String> {
         let started = Instant::now();
-        let batch = self.read_batch(connection, scan_cursor).await;
-        let batch = batch.map_err(|error| error.message)?;
+        let batch = self
+            .read_batch(connection, scan_cursor)
+            .await
+            .map_err(|error| error.message)?;
         let Some(mut batch) = batch else {
             return Ok(false);
         };

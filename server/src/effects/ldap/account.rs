@@ -30,8 +30,11 @@ pub(super) async fn add_usernames(
     // With a DN that is derived from the username, no other name leads to the entry.
     if !call.user_search.is_subtree {
         // The directory may have matched a variant of the name in the DN.
-        let first = dn::components(&user.dn).into_iter().flatten().next();
-        let first = first.filter(|(name, _)| name.eq_ignore_ascii_case(&call.user_attribute));
+        let first = dn::components(&user.dn)
+            .into_iter()
+            .flatten()
+            .next()
+            .filter(|(name, _)| name.eq_ignore_ascii_case(&call.user_attribute));
         let name = spelling.map(str::to_owned);
         account
             .usernames
@@ -90,8 +93,10 @@ pub(super) async fn password_policies(
         None => {
             let root = base_search(String::new());
             let (root, _) = connection.search(&root, &[NAMING_CONTEXTS], 0, 1).await?;
-            let contexts = root.iter().flat_map(|root| root.texts(NAMING_CONTEXTS));
-            let contexts = contexts.filter(|context| dn::relative_to(&user.dn, context).is_some());
+            let contexts = root
+                .iter()
+                .flat_map(|root| root.texts(NAMING_CONTEXTS))
+                .filter(|context| dn::relative_to(&user.dn, context).is_some());
             let Some(base) = contexts.min_by_key(|context| context.len()) else {
                 return Ok(Vec::new());
             };

@@ -168,8 +168,9 @@ impl<'a> Connection<'a> {
             Ok((entries, stream.finish().await))
         };
 
-        let result = timeout(self.server.request_timeout, read).await;
-        result.map_err(|_| Failure::outage("a search timed out"))?
+        timeout(self.server.request_timeout, read)
+            .await
+            .map_err(|_| Failure::outage("a search timed out"))?
     }
 
     pub async fn close(mut self) {

@@ -56,12 +56,11 @@ fn check_complete(entries: &[LdapEntry], attribute: &str) -> Result<(), Failure>
     }
     let mut attributes = entries.iter().flat_map(|entry| &entry.attributes);
     if attributes.any(|(name, _)| name.contains(";range=")) {
-        Err(Failure::permanent(
+        return Err(Failure::permanent(
             "the directory returned only part of groupattr; search for group entries instead",
-        ))
-    } else {
-        Ok(())
+        ));
     }
+    Ok(())
 }
 
 async fn token_groups(
@@ -74,8 +73,9 @@ async fn token_groups(
     check_complete(&entries, TOKEN_GROUPS)?;
     // Every user has a primary group.
     let sids = entries.first().map(|entry| entry.values(TOKEN_GROUPS));
-    let sids = sids.filter(|sids| !sids.is_empty());
-    let sids = sids.ok_or_else(|| Failure::permanent("the user's tokenGroups are not readable"))?;
+    let sids = sids
+        .filter(|sids| !sids.is_empty())
+        .ok_or_else(|| Failure::permanent("the user's tokenGroups are not readable"))?;
     let mut groups = Vec::new();
     for batch in sids.chunks(CONCURRENT_LOOKUPS) {
         let mut lookups = Vec::new();
@@ -105,8 +105,11 @@ fn sid_text(sid: &[u8]) -> Option<String> {
         .iter()
         .fold(0u64, |sum, byte| (sum << 8) | u64::from(*byte));
     let (parts, _) = rest.as_chunks::<4>();
-    let parts = parts.iter().map(|part| u32::from_le_bytes(*part));
-    let parts: Vec<_> = parts.map(|part| format!("-{part}")).collect();
+    let parts: Vec<_> = parts
+        .iter()
+        .map(|part| u32::from_le_bytes(*part))
+        .map(|part| format!("-{part}"))
+        .collect();
     (rest.len() == usize::from(*count) * 4)
         .then(|| format!("S-{revision}-{authority}{}", parts.concat()))
 }

@@ -79,9 +79,9 @@ impl MessageReader {
 
 /// Returns the values of the paged results controls. They are strings, which `ldap3` parses as BER.
 fn paged_results_values(controls: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let controls = contents(controls).map(contents);
-    let paged =
-        controls.filter_map(|mut fields| (fields.next()? == PAGED_RESULTS).then_some(fields));
+    let paged = contents(controls)
+        .map(contents)
+        .filter_map(|mut fields| (fields.next()? == PAGED_RESULTS).then_some(fields));
     // The criticality has one byte.
     paged.flatten().filter(|field| field.len() > 1)
 }

@@ -162,8 +162,9 @@ impl<'a> Attempt<'a> {
             }
             Ok::<_, Failure>(connection)
         };
-        let connected = timeout_at(now + share.min(call.server.connection_timeout), connect).await;
-        let mut connection = connected.map_err(|_| Failure::outage("connecting timed out"))??;
+        let mut connection = timeout_at(now + share.min(call.server.connection_timeout), connect)
+            .await
+            .map_err(|_| Failure::outage("connecting timed out"))??;
 
         let outcome = timeout_at(deadline, self.look_up(&mut connection)).await;
         connection.close().await;

@@ -42,8 +42,10 @@ pub(super) async fn open(
     server: &LdapServer,
     url: &LdapUrl,
 ) -> Result<(std::os::unix::net::UnixStream, AbortOnDropHandle<()>), Failure> {
-    let tls = (url.is_tls || server.start_tls).then(|| tls_config(server));
-    let tls = tls.transpose().map_err(Failure::permanent)?;
+    let tls = (url.is_tls || server.start_tls)
+        .then(|| tls_config(server))
+        .transpose()
+        .map_err(Failure::permanent)?;
 
     let mut socket = connect(url).await?;
     let remote = match tls {
@@ -141,14 +143,17 @@ async fn connect(url: &LdapUrl) -> io::Result<TcpStream> {
 
 fn tls_config(server: &LdapServer) -> Result<ClientConfig, String> {
     let versions = [(server.allows_tls12, &TLS12), (server.allows_tls13, &TLS13)];
-    let versions = versions.map(|(is_allowed, version)| is_allowed.then_some(version));
-    let versions: Vec<_> = versions.into_iter().flatten().collect();
+    let versions: Vec<_> = versions
+        .map(|(is_allowed, version)| is_allowed.then_some(version))
+        .into_iter()
+        .flatten()
+        .collect();
     let verifier = ServerVerifier::new(server.ca_certificates.as_bytes())?;
     let builder = client_config_builder_with_versions(verifier, &versions)?;
     if server.client_identity.is_empty() {
         return Ok(builder.with_no_client_auth());
     }
-    let identity = client_certificate::parse(&server.client_identity);
-    let identity = identity.map_err(|problem| format!("client_tls_cert: {problem}"))?;
+    let identity = client_certificate::parse(&server.client_identity)
+        .map_err(|problem| format!("client_tls_cert: {problem}"))?;
     Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
 }

@@ -108,8 +108,11 @@ pub(super) fn quote(name: &str, host: &str) -> String {
 
 /// Returns a user's accounts as an SQL list, each followed by `suffix`.
 pub(super) fn quote_all(name: &str, hosts: &[String], suffix: &str) -> String {
-    let accounts = hosts.iter().map(|host| quote(name, host) + suffix);
-    accounts.collect::<Vec<_>>().join(", ")
+    hosts
+        .iter()
+        .map(|host| quote(name, host) + suffix)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Prevents new logins to the accounts.

@@ -125,10 +125,11 @@ pub(super) async fn open_as(
 
 /// Returns the host's IP addresses, except those that are blocked.
 async fn resolve(host: &str, deadline: Instant) -> Result<Vec<IpAddr>, String> {
-    let found = timeout_at(deadline, lookup_host((host, 0))).await;
-    let found = found.map_err(|_| TIMED_OUT)?;
-    let found = found.map_err(|error| error.to_string())?;
-    let addresses = found.map(|address| address.ip());
+    let addresses = timeout_at(deadline, lookup_host((host, 0)))
+        .await
+        .map_err(|_| TIMED_OUT)?
+        .map_err(|error| error.to_string())?
+        .map(|address| address.ip());
     Ok(addresses.filter(|ip| is_allowed_address(*ip)).collect())
 }
 
@@ -142,10 +143,12 @@ fn tls_options(server: &DatabaseServer, host: &str) -> Result<SslOpts, String> {
         roots
     } else {
         let pem = without_byte_order_marks(server.ca_certificates.as_bytes());
-        let roots = CertificateDer::pem_slice_iter(&pem);
-        let roots = roots.collect::<Result<Vec<_>, _>>().ok();
-        let roots = roots.filter(|roots| !roots.is_empty() && roots.iter().all(is_valid));
-        roots.ok_or("tls_ca: expected certificates in PEM")?
+        let roots = CertificateDer::pem_slice_iter(&pem)
+            .collect::<Result<Vec<_>, _>>()
+            .ok();
+        roots
+            .filter(|roots| !roots.is_empty() && roots.iter().all(is_valid))
+            .ok_or("tls_ca: expected certificates in PEM")?
     };
 
     let name = match server.tls_server_name.as_str() {
@@ -166,8 +169,8 @@ fn client_identity(server: &DatabaseServer) -> Result<Option<ClientIdentity>, St
     if pem.is_empty() {
         return Ok(None);
     }
-    let identity = client_certificate::parse(&pem);
-    let identity = identity.map_err(|problem| format!("tls_certificate_key: {problem}"))?;
+    let identity = client_certificate::parse(&pem)
+        .map_err(|problem| format!("tls_certificate_key: {problem}"))?;
     if client_certificate::is_old_version(&identity) {
         let problem = "tls_certificate_key: MySQL connections need an X.509 version 3 certificate; \
              issue it again with an extension, such as extendedKeyUsage=clientAuth";

@@ -153,10 +153,10 @@ pub(super) async fn list(
 
 /// Selects the accounts that have a marker with this prefix, from rows of name, host and marker.
 fn marked_accounts(rows: &[Vec<String>], prefix: &str) -> Vec<(String, String)> {
-    let markers = rows
+    let markers: BTreeSet<&str> = rows
         .iter()
-        .filter_map(|row| row.get(2)?.strip_prefix(prefix));
-    let markers: BTreeSet<&str> = markers.collect();
+        .filter_map(|row| row.get(2)?.strip_prefix(prefix))
+        .collect();
     let accounts = rows.iter().filter_map(|row| {
         let [name, host, _] = row.as_slice() else {
             return None;

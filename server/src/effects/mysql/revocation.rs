@@ -38,9 +38,11 @@ pub(super) async fn revoke(
         [] => CreatedHosts::from_statements(&user.creation, session),
         hosts => CreatedHosts::from_hosts(hosts),
     };
-    let found = created.find_accounts(session, name, deadline).await?;
-    let (hosts, others): (Vec<_>, Vec<_>) =
-        found.into_iter().partition(|host| created.contains(host));
+    let (hosts, others): (Vec<_>, Vec<_>) = created
+        .find_accounts(session, name, deadline)
+        .await?
+        .into_iter()
+        .partition(|host| created.contains(host));
     if hosts.is_empty() && !others.is_empty() {
         return Err(SessionError::from(format!(
             "the user may still be able to log in: its account is gone, but may have been renamed \

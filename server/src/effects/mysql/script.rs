@@ -25,8 +25,9 @@ pub(super) struct Statement<'a> {
 /// Returns the length of the token at the start of `sql`.
 fn token_length(sql: &str, has_backslash_escapes: bool) -> usize {
     let until = |end: &str, from: usize| {
-        let found = sql[from..].find(end);
-        found.map_or(sql.len(), |index| from + index + end.len())
+        sql[from..]
+            .find(end)
+            .map_or(sql.len(), |index| from + index + end.len())
     };
 
     match sql.as_bytes() {
@@ -82,8 +83,9 @@ pub(super) fn split(templates: &[String], has_backslash_escapes: bool) -> Vec<St
 impl Statement<'_> {
     /// Returns the text in lower case, without comments and with single spaces.
     fn normalized(&self) -> String {
-        let tokens = self.tokens.iter();
-        let text: String = tokens
+        let text: String = self
+            .tokens
+            .iter()
             .map(|&token| if is_comment(token) { " " } else { token })
             .collect();
         text.split_whitespace()

@@ -176,9 +176,10 @@ impl Session {
             return Err(SessionError::ConnectionLost(TIMED_OUT.to_owned()));
         };
         self.is_broken = true;
-        let result = timeout_at(deadline, connection.query::<Row, _>(sql)).await;
-        let result = result.map_err(|_| SessionError::ConnectionLost(TIMED_OUT.to_owned()))?;
-        let result = result.map_err(SessionError::from);
+        let result = timeout_at(deadline, connection.query::<Row, _>(sql))
+            .await
+            .map_err(|_| SessionError::ConnectionLost(TIMED_OUT.to_owned()))?
+            .map_err(SessionError::from);
         self.is_broken = matches!(result, Err(SessionError::ConnectionLost(_)));
         let text = |row: &Row, index| match row.as_ref(index) {
             Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
@@ -301,8 +302,9 @@ impl Poolable for Session {
         cache: &LoginCache,
         deadline: Instant,
     ) -> Result<Self, String> {
-        let opened = connect::open(server, cache, deadline).await;
-        opened.map_err(SessionError::into_message)
+        connect::open(server, cache, deadline)
+            .await
+            .map_err(SessionError::into_message)
     }
 
     fn is_reusable(&self) -> bool {

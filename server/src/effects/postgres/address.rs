@@ -336,8 +336,10 @@ impl HostLists {
             };
 
             let ip_text = self.ips.get(index).filter(|ip| !ip.is_empty());
-            let ip = ip_text.map(|ip| ip.parse()).transpose();
-            let ip = ip.map_err(|_| "hostaddr must be an IP address")?;
+            let ip = ip_text
+                .map(|ip| ip.parse())
+                .transpose()
+                .map_err(|_| "hostaddr must be an IP address")?;
             let name = self.names.get(index).filter(|name| !name.is_empty());
             let name = name.or(ip_text).cloned().ok_or("a host is empty")?;
 

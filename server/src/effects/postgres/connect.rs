@@ -180,8 +180,9 @@ impl Connector<'_> {
             } => (name, vec![SocketAddr::new(*ip, *port)]),
             Host::Tcp { name, port, .. } => {
                 let lookup = lookup_host((name.as_str(), *port));
-                let addresses = timeout(self.address.connect_timeout, lookup).await;
-                let addresses = addresses.map_err(|_| LoginError::timed_out())?;
+                let addresses = timeout(self.address.connect_timeout, lookup)
+                    .await
+                    .map_err(|_| LoginError::timed_out())?;
                 (
                     name,
                     addresses.map_err(|error| error.to_string())?.collect(),
@@ -189,10 +190,9 @@ impl Connector<'_> {
             }
         };
 
-        let allowed = addresses
+        let endpoints: Vec<_> = addresses
             .into_iter()
-            .filter(|address| is_allowed_address(address.ip()));
-        let endpoints: Vec<_> = allowed
+            .filter(|address| is_allowed_address(address.ip()))
             .map(|address| Endpoint::Tcp(address, name))
             .collect();
         if endpoints.is_empty() {
@@ -221,8 +221,9 @@ impl Connector<'_> {
         password: &Secret<String>,
     ) -> Result<Session, LoginError> {
         let connect_timeout = self.address.connect_timeout;
-        let logged_in = timeout(connect_timeout, self.log_in(endpoint, password)).await;
-        let mut session = logged_in.map_err(|_| LoginError::timed_out())??;
+        let mut session = timeout(connect_timeout, self.log_in(endpoint, password))
+            .await
+            .map_err(|_| LoginError::timed_out())??;
         let deadline = Instant::now() + connect_timeout;
         let is_writable = session.is_writable(deadline).await;
         if !is_writable.map_err(SessionError::into_message)? {
@@ -277,8 +278,8 @@ impl Connector<'_> {
 
         config.ssl_mode(SslMode::Require);
         let mut tls = MakeRustlsConnect::new(tls);
-        let tls = MakeTlsConnect::<Stream>::make_tls_connect(&mut tls, name);
-        let tls = tls.map_err(|error| error.to_string())?;
+        let tls = MakeTlsConnect::<Stream>::make_tls_connect(&mut tls, name)
+            .map_err(|error| error.to_string())?;
         let (client, connection) = config.connect_raw(stream, tls).await.map_err(login_error)?;
         let task = tokio::spawn(async move { drop(connection.await) });
         Ok(Session::new(client, task))

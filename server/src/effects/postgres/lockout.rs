@@ -21,8 +21,12 @@ pub(super) async fn check_new_user(
     name: &str,
     deadline: Instant,
 ) -> Result<(), SessionError> {
-    let rows = session.query(&new_groups_query(name), deadline).await?;
-    let groups: Vec<_> = rows.into_iter().flatten().collect();
+    let groups: Vec<_> = session
+        .query(&new_groups_query(name), deadline)
+        .await?
+        .into_iter()
+        .flatten()
+        .collect();
     if groups.is_empty() {
         return Ok(());
     }

@@ -311,9 +311,10 @@ impl PostgresDriver {
         server: &DatabaseServer,
         deadline: Instant,
     ) -> Result<Option<Session>, String> {
-        let opened = timeout_at(deadline, connect::verify(server)).await;
-        let opened = opened.map_err(|_| TIMED_OUT.to_owned())?;
-        let session = opened.map_err(|error| error.problem)?;
+        let session = timeout_at(deadline, connect::verify(server))
+            .await
+            .map_err(|_| TIMED_OUT.to_owned())?
+            .map_err(|error| error.problem)?;
         self.retry_now(&server.connection);
         Ok(session)
     }

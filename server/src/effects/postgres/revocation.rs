@@ -85,8 +85,12 @@ impl Revocation<'_> {
 
     /// Returns the first column of a query's result.
     async fn query_column(&mut self, query: &str) -> Result<Vec<String>, SessionError> {
-        let rows = self.session.query(query, self.deadline).await?;
-        let values = rows.into_iter().filter_map(|row| row.into_iter().next());
+        let values = self
+            .session
+            .query(query, self.deadline)
+            .await?
+            .into_iter()
+            .filter_map(|row| row.into_iter().next());
         Ok(values.collect())
     }
 

@@ -34,8 +34,9 @@ pub(super) fn do_block(variables: &[String], script: &str) -> String {
         script = script.replace(&format!("-- include {name}"), included);
     }
 
-    let lines = script.lines().map(str::trim);
-    let lines: Vec<_> = lines
+    let lines: Vec<_> = script
+        .lines()
+        .map(str::trim)
         .filter(|line| !line.is_empty() && !line.starts_with("--"))
         .collect();
     let script = lines.join("\n");
@@ -75,8 +76,9 @@ pub(super) fn array_variable(
 pub(super) fn array(kind: &str, values: impl IntoIterator<Item = impl ToString>) -> String {
     let literals = values
         .into_iter()
-        .map(|value| escape_literal(&value.to_string()));
-    let literals = literals.collect::<Vec<_>>().join(", ");
+        .map(|value| escape_literal(&value.to_string()))
+        .collect::<Vec<_>>()
+        .join(", ");
     format!("ARRAY[{literals}]::pg_catalog.{kind}[]")
 }
 

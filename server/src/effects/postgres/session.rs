@@ -163,9 +163,12 @@ impl Session {
         query: &str,
         deadline: Instant,
     ) -> Result<String, SessionError> {
-        let rows = self.query(query, deadline).await?;
-        let value = rows.into_iter().flatten().next();
-        value.ok_or_else(|| SessionError::Rejected("the server returned no row".to_owned()))
+        self.query(query, deadline)
+            .await?
+            .into_iter()
+            .flatten()
+            .next()
+            .ok_or_else(|| SessionError::Rejected("the server returned no row".to_owned()))
     }
 
     /// Returns whether the database accepts writes. A standby does not, nor does a primary that is

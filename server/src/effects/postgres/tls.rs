@@ -34,8 +34,8 @@ pub(super) async fn client_config(
     let mut config = if identity.is_empty() {
         builder.with_no_client_auth()
     } else {
-        let identity = client_certificate::parse(&identity);
-        let identity = identity.map_err(|problem| format!("tls_certificate: {problem}"))?;
+        let identity = client_certificate::parse(&identity)
+            .map_err(|problem| format!("tls_certificate: {problem}"))?;
         builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
     };
 

@@ -55,8 +55,9 @@ fn token_length(text: &str) -> usize {
     let bytes = text.as_bytes();
     let is_word = |byte: &&u8| byte.is_ascii_alphanumeric() || **byte == b'_' || !byte.is_ascii();
     let until = |start: usize, closing: &str| {
-        let found = text.get(start..).and_then(|rest| rest.find(closing));
-        found.map_or(text.len(), |at| start + at + closing.len())
+        text.get(start..)
+            .and_then(|rest| rest.find(closing))
+            .map_or(text.len(), |at| start + at + closing.len())
     };
 
     match bytes {
@@ -71,12 +72,10 @@ fn token_length(text: &str) -> usize {
             let tag = text.get(..tag_length).filter(|tag| tag.ends_with('$'));
             tag.map_or(1, |tag| until(tag_length, tag))
         }
-        [first, ..] if is_word(&first) => {
-            let word = bytes
-                .iter()
-                .take_while(|byte| is_word(byte) || **byte == b'$');
-            word.count()
-        }
+        [first, ..] if is_word(&first) => bytes
+            .iter()
+            .take_while(|byte| is_word(byte) || **byte == b'$')
+            .count(),
         _ => 1,
     }
 }

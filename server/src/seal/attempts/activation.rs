@@ -49,8 +49,8 @@ impl Attempts {
             let attempt = slots
                 .rekey(kind)
                 .as_mut()
-                .filter(|a| a.collector.nonce == nonce);
-            let attempt = attempt.ok_or_else(no_attempt)?;
+                .filter(|a| a.collector.nonce == nonce)
+                .ok_or_else(no_attempt)?;
             attempt.collector.finish_processing();
 
             let collector = ShareCollector::default();
@@ -103,11 +103,13 @@ impl Attempts {
 
         let plan = {
             let mut slots = self.lock_slots();
-            let attempt = slots
+            slots
                 .rekey(kind)
                 .as_ref()
-                .filter(|a| a.collector.nonce == nonce);
-            attempt.ok_or_else(no_attempt)?.plan.clone()
+                .filter(|a| a.collector.nonce == nonce)
+                .ok_or_else(no_attempt)?
+                .plan
+                .clone()
         };
 
         // The plan and the seal disagree on whether the key has shares, so the seal was migrated

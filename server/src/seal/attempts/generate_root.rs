@@ -56,8 +56,9 @@ impl TokenProtection {
         match self {
             Self::Otp(otp) => Ok(encode_with_otp(token, otp)),
             Self::Pgp(key) => {
-                let message = key.encrypt(token.expose().as_bytes());
-                let message = message.map_err(|error| Error::internal(error.to_string()))?;
+                let message = key
+                    .encrypt(token.expose().as_bytes())
+                    .map_err(|error| Error::internal(error.to_string()))?;
                 Ok(Secret::new(STANDARD.encode(message)))
             }
         }

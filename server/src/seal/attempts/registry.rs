@@ -88,8 +88,10 @@ impl Attempts {
             return true;
         }
         let slots = self.lock_slots();
-        let attempts = [&slots.root, &slots.recovery].into_iter().flatten();
-        let mut verifications = attempts.filter_map(|attempt| attempt.verification.as_ref());
+        let mut verifications = [&slots.root, &slots.recovery]
+            .into_iter()
+            .flatten()
+            .filter_map(|attempt| attempt.verification.as_ref());
         verifications.any(|verification| verification.candidate.has_share(&share))
     }
 }

@@ -36,9 +36,14 @@ pub(super) fn next_port(api: &ApiUrl) -> Option<HostPort> {
 /// it, and then the member's API port plus one. A listener that requires client certificates cannot
 /// be asked.
 pub(super) async fn candidates(api: &ApiUrl) -> Vec<String> {
-    let reported = tokio::time::timeout(QUERY_TIMEOUT, ask_for_leader(api)).await;
-    let addresses = reported.ok().flatten().into_iter().chain(next_port(api));
-    let mut addresses: Vec<_> = addresses.map(|address| address.to_string()).collect();
+    let mut addresses: Vec<_> = tokio::time::timeout(QUERY_TIMEOUT, ask_for_leader(api))
+        .await
+        .ok()
+        .flatten()
+        .into_iter()
+        .chain(next_port(api))
+        .map(|address| address.to_string())
+        .collect();
     addresses.dedup();
     addresses
 }

@@ -228,8 +228,10 @@ impl SealProvider for AwsKms {
             )),
             _ => error,
         })?;
-        let bytes = STANDARD.decode(&response.plaintext).map(Zeroizing::new);
-        let bytes = bytes.map_err(|_| provider_error("the plaintext is not base64"))?;
+        let bytes = STANDARD
+            .decode(&response.plaintext)
+            .map(Zeroizing::new)
+            .map_err(|_| provider_error("the plaintext is not base64"))?;
         RootKey::from_slice(&bytes).ok_or_else(|| provider_error("the plaintext is not a root key"))
     }
 

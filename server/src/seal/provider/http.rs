@@ -76,10 +76,10 @@ pub async fn send(
     // keeps the root key in a buffer.
     let client = new_client(config).map_err(HttpError::NoResponse)?;
     let timeout = Duration::from_millis(SEAL_REQUEST_MS_MAX);
-    let response = client
+    let (status, body) = client
         .request(&request, Delivery::AtMostOnce, timeout)
-        .await;
-    let (status, body) = response.map_err(|error| HttpError::NoResponse(error.problem))?;
+        .await
+        .map_err(|error| HttpError::NoResponse(error.problem))?;
 
     match StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY) {
         status if status.is_success() => Ok(body),

@@ -196,8 +196,8 @@ impl SealProvider for Transit {
             self.call("decrypt", &Ciphertext { ciphertext }, "").await?;
         let bytes = STANDARD
             .decode(&response.data.plaintext)
-            .map(Zeroizing::new);
-        let bytes = bytes.map_err(|_| provider_error("the plaintext is not base64"))?;
+            .map(Zeroizing::new)
+            .map_err(|_| provider_error("the plaintext is not base64"))?;
         RootKey::from_slice(&bytes).ok_or_else(|| provider_error("the plaintext is not a root key"))
     }
 

@@ -62,8 +62,10 @@ fn erase_old_shares(path: &Path, content: &[u8], claim: &Claim) -> io::Result<()
         let is_foreign = old.is_ok_and(|old| old.cluster_id != claim.cluster_id);
         let keys = line.windows(KEY.len()).zip(KEY.len()..);
         for (_, start) in keys.filter(|(text, _)| *text == KEY && !is_foreign) {
-            let share = line[start..].split(|byte| b"\"\n".contains(byte)).next();
-            let share = share.unwrap_or_default();
+            let share = line[start..]
+                .split(|byte| b"\"\n".contains(byte))
+                .next()
+                .unwrap_or_default();
             let mut kept = claim.recovery_keys.iter();
             if !kept.any(|kept| kept.share_base64.as_bytes() == share) {
                 erased.push((offset + start, share.len()));

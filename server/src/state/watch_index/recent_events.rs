@@ -77,8 +77,10 @@ impl RecentEvents {
 
     fn page(&self, (after, last): (u64, u64)) -> EventPage {
         let first = self.revisions.partition_point(|row| row.revision <= after);
-        let rows = self.revisions.range(first..);
-        let rows = rows.take_while(|row| row.revision <= last);
+        let rows = self
+            .revisions
+            .range(first..)
+            .take_while(|row| row.revision <= last);
         let rows: Vec<RevisionEvents> = rows.take(limit!(EVENT_ROWS_READ_MAX)).cloned().collect();
         let to = match rows.last() {
             Some(newest) if rows.len() == limit!(EVENT_ROWS_READ_MAX) => newest.revision,

@@ -103,8 +103,10 @@ fn handle_stream_lease_error(
 }
 
 fn lease_ids(renewals: &[v1::LeaseRenewal]) -> Vec<String> {
-    let ids = renewals.iter().map(|renewal| renewal.lease_id.clone());
-    ids.collect()
+    renewals
+        .iter()
+        .map(|renewal| renewal.lease_id.clone())
+        .collect()
 }
 
 async fn renew_named_token(

@@ -81,8 +81,10 @@ impl Batch {
     pub(super) async fn audit(self, pipeline: &Pipeline) -> Result<Vec<v1::KvEvent>, Status> {
         let reads = self.reads.into_iter();
         let records = reads.map(|(read, context, response)| async move {
-            let recorded = pipeline.audit_response(&read, &context, Ok(response)).await;
-            recorded.map(drop)
+            pipeline
+                .audit_response(&read, &context, Ok(response))
+                .await
+                .map(drop)
         });
         let recorded: Result<(), Status> = join_all(records).await.into_iter().collect();
         recorded.map(|()| self.events)

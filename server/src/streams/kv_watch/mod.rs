@@ -109,8 +109,8 @@ impl Streams {
             .map_err(RequestError::from)?;
 
         if let Some(start) = request.start_revision {
-            let after = start.checked_sub(1);
-            let after = after
+            let after = start
+                .checked_sub(1)
                 .ok_or_else(|| Error::invalid_argument("start_revision: must be at least 1"))?;
             // This view includes every revision that a client can have seen, so a later one must be
             // from another cluster.

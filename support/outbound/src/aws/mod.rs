@@ -63,11 +63,14 @@ fn sign_request(
         .build()
         .map_err(|error| error.to_string())?;
 
-    let headers = headers.iter();
-    let headers = headers.map(|(name, value)| (name.as_str(), value.as_str()));
+    let headers = headers
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()));
     let signed = SignableRequest::new(method, &endpoint.url, headers, SignableBody::Bytes(body));
-    let signed = signed.and_then(|signed| sign(signed, &parameters.into()));
-    let (instructions, _) = signed.map_err(|error| error.to_string())?.into_parts();
+    let (instructions, _) = signed
+        .and_then(|signed| sign(signed, &parameters.into()))
+        .map_err(|error| error.to_string())?
+        .into_parts();
 
     let headers = instructions.headers();
     Ok(headers

@@ -128,9 +128,10 @@ pub(super) fn push_encoded(text: &mut String, value: &str) {
 pub fn parse_response(status: u16, body: &[u8]) -> Result<AwsValues, AwsError> {
     let text = std::str::from_utf8(body).unwrap_or_default();
     let parsed = roxmltree::Document::parse(text);
-    let leaves = parsed.iter().flat_map(|document| document.descendants());
-    let leaves =
-        leaves.filter(|node| node.is_element() && !node.children().any(|c| c.is_element()));
+    let leaves = parsed
+        .iter()
+        .flat_map(|document| document.descendants())
+        .filter(|node| node.is_element() && !node.children().any(|c| c.is_element()));
     let values = leaves.map(|node| {
         let text = node.text().unwrap_or_default().trim();
         (

@@ -138,8 +138,9 @@ impl Bucket {
             ..Call::default()
         };
         let response = self.send_for_xml(&call).await?;
-        let id = response.get("UploadId");
-        let id = id.ok_or("S3 CreateMultipartUpload returned no upload ID")?;
+        let id = response
+            .get("UploadId")
+            .ok_or("S3 CreateMultipartUpload returned no upload ID")?;
         Ok(Upload {
             key: key.to_owned(),
             id: id.to_owned(),
@@ -161,8 +162,9 @@ impl Bucket {
         };
         let response = self.send(&call).await?;
         let etag = response.headers().get(header::ETAG);
-        let etag = etag.and_then(|etag| etag.to_str().ok());
-        let etag = etag.ok_or("S3 UploadPart returned no ETag")?;
+        let etag = etag
+            .and_then(|etag| etag.to_str().ok())
+            .ok_or("S3 UploadPart returned no ETag")?;
         upload.parts.push(etag.to_owned());
         Ok(())
     }
@@ -201,8 +203,8 @@ impl Bucket {
 
     async fn send_for_xml(&self, call: &Call<'_>) -> Result<AwsValues, String> {
         let body = self.send(call).await?.into_body();
-        let values = query::parse_response(200, body.trim_ascii_start());
-        let values = values.map_err(|error| call.error_message(&error.into_message()))?;
+        let values = query::parse_response(200, body.trim_ascii_start())
+            .map_err(|error| call.error_message(&error.into_message()))?;
         // S3 reports an error with status 200 if it has already sent the headers.
         match values.get("Code") {
             Some(code) => Err(call.error_message(code)),
@@ -229,8 +231,8 @@ impl Bucket {
             url: format!("{}{}", self.endpoint.url, call.path_and_query()),
             region: self.endpoint.region.clone(),
         };
-        let client = HttpClient::shared(&endpoint.url, &self.ca_certs, EgressPolicy::AllowHttp);
-        let client = client.map_err(AwsError::NotSent)?;
+        let client = HttpClient::shared(&endpoint.url, &self.ca_certs, EgressPolicy::AllowHttp)
+            .map_err(AwsError::NotSent)?;
 
         let mut headers: Vec<_> = call
             .headers
@@ -246,8 +248,8 @@ impl Bucket {
         );
         headers.extend(signed.map_err(AwsError::NotSent)?);
 
-        let request = build_request(call.method, &endpoint.url, &headers, call.body.clone());
-        let mut request = request.map_err(AwsError::NotSent)?;
+        let mut request = build_request(call.method, &endpoint.url, &headers, call.body.clone())
+            .map_err(AwsError::NotSent)?;
         // Some servers require a length even for an empty body.
         if matches!(call.method, "POST" | "PUT") {
             request
@@ -267,8 +269,7 @@ impl Bucket {
             S3_RESPONSE_BYTES_MAX,
             time_limit,
         );
-        let response = response.await?;
-        let response = response.map(|body| body.to_bytes());
+        let response = response.await?.map(|body| body.to_bytes());
 
         if !response.status().is_success() {
             // This returns an error for every status but 200.

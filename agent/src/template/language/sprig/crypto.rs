@@ -115,10 +115,10 @@ pub(crate) const FUNCTIONS: &[Function] = &[
         "Returns the characters in random order.",
         |_, args| {
             let value = args.text(0)?;
-            let keyed = value
+            let mut keyed = value
                 .chars()
-                .map(|character| random::<8>().map(|key| (key, character)));
-            let mut keyed = keyed.collect::<Result<Vec<_>, _>>()?;
+                .map(|character| random::<8>().map(|key| (key, character)))
+                .collect::<Result<Vec<_>, _>>()?;
             keyed.sort_unstable();
             text(
                 keyed

@@ -192,8 +192,9 @@ pub(crate) const FUNCTIONS: &[Function] = &[
 
 /// Returns the parts under the keys `_0`, `_1` and so on, typed as Go's `map[string]string`.
 fn numbered(parts: Vec<&str>) -> FunctionResult {
-    let parts = parts.into_iter().enumerate();
     let parts: Map = parts
+        .into_iter()
+        .enumerate()
         .map(|(at, part)| (format!("_{at}"), Value::from(part)))
         .collect();
     Ok(Value::Map(parts.with_only_strings()))

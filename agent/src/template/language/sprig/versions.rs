@@ -60,8 +60,8 @@ pub(crate) const FUNCTIONS: &[Function] = &[
 ];
 
 fn parse_version(value: &Value) -> Result<Version, String> {
-    let parsed = parse_partial(&value.to_string()).filter(|(_, given)| *given > 0);
-    parsed
+    parse_partial(&value.to_string())
+        .filter(|(_, given)| *given > 0)
         .map(|(version, _)| version)
         .ok_or_else(|| "invalid semantic version".to_owned())
 }
@@ -71,10 +71,9 @@ fn parse_partial(text: &str) -> Option<(Version, usize)> {
     let text = text.strip_prefix('v').unwrap_or(text);
     let (text, build) = text.split_once('+').unwrap_or((text, ""));
     let (numbers, pre) = text.split_once('-').unwrap_or((text, ""));
-    let numbers = numbers
-        .splitn(3, '.')
-        .take_while(|number| !matches!(*number, "x" | "X" | "*"));
     let numbers: Vec<u64> = numbers
+        .splitn(3, '.')
+        .take_while(|number| !matches!(*number, "x" | "X" | "*"))
         .map(|number| number.parse().ok())
         .collect::<Option<_>>()?;
     let number = |at: usize| numbers.get(at).copied().unwrap_or_default();

@@ -69,8 +69,8 @@ fn map_word_starts(
     change: fn(char) -> char,
 ) -> String {
     let previous = std::iter::once(' ').chain(value.chars());
-    let pairs = previous.zip(value.chars());
-    pairs
+    previous
+        .zip(value.chars())
         .map(|(previous, c)| if is_separator(previous) { change(c) } else { c })
         .collect()
 }

@@ -129,8 +129,9 @@ impl<'r, 'a> Api<'r, 'a> {
 
     /// Sends one query.
     pub fn send(&mut self, query: HttpsRequest) -> Result<Response, RequestError> {
-        let response = self.send_all(vec![query])?.pop();
-        response.ok_or_else(|| self.malformed())
+        self.send_all(vec![query])?
+            .pop()
+            .ok_or_else(|| self.malformed())
     }
 
     /// Returns the JSON object of a successful response.
@@ -155,8 +156,10 @@ impl<'r, 'a> Api<'r, 'a> {
 
     /// Returns a string that a response must have.
     pub fn text<'v>(&self, value: &'v Value) -> Result<&'v str, RequestError> {
-        let text = value.as_str().filter(|text| !text.is_empty());
-        text.ok_or_else(|| self.malformed())
+        value
+            .as_str()
+            .filter(|text| !text.is_empty())
+            .ok_or_else(|| self.malformed())
     }
 
     /// Returns the link or token of the next page, unless this is the last one.

@@ -72,8 +72,11 @@ impl KeyFile {
         })?;
 
         let text = |name: &str| {
-            let text = fields.get(name).and_then(|value| json::string(value));
-            text.unwrap_or_default().into_owned()
+            fields
+                .get(name)
+                .and_then(|value| json::string(value))
+                .unwrap_or_default()
+                .into_owned()
         };
         let key = Self {
             account: text("client_email"),

@@ -79,13 +79,15 @@ impl Members {
     }
 
     fn boolean(&mut self, name: &str) -> Result<bool, RequestError> {
-        let value = self.take(name).map_or(Some(false), |value| value.as_bool());
-        value.ok_or_else(|| invalid(name, "must be true or false, without quotes"))
+        self.take(name)
+            .map_or(Some(false), |value| value.as_bool())
+            .ok_or_else(|| invalid(name, "must be true or false, without quotes"))
     }
 
     fn number(&mut self, name: &str) -> Result<u64, RequestError> {
-        let value = self.take(name).map_or(Some(0), |value| value.as_u64());
-        value.ok_or_else(|| invalid(name, "must be a non-negative integer, without quotes"))
+        self.take(name)
+            .map_or(Some(0), |value| value.as_u64())
+            .ok_or_else(|| invalid(name, "must be a non-negative integer, without quotes"))
     }
 
     fn text(&mut self, name: &str) -> Result<String, RequestError> {
@@ -98,8 +100,10 @@ impl Members {
 
     fn endpoint(&mut self, name: &str) -> Result<Option<String>, RequestError> {
         let text = Some(self.text(name)?).filter(|text| !text.is_empty());
-        let url = text.map(|text| secure_url(&text).and_then(HttpUrl::require_no_path));
-        let url = url.transpose().map_err(|problem| invalid(name, problem))?;
+        let url = text
+            .map(|text| secure_url(&text).and_then(HttpUrl::require_no_path))
+            .transpose()
+            .map_err(|problem| invalid(name, problem))?;
         Ok(url.map(|url| url.base()))
     }
 }
@@ -141,8 +145,9 @@ impl Directory {
 
 impl ProviderConfig {
     fn members(&self) -> Result<Members, RequestError> {
-        let members = serde_json::from_str(&self.json).map(Members);
-        members.map_err(|_| RequestError::argument(NAME, "must be a valid JSON object"))
+        serde_json::from_str(&self.json)
+            .map(Members)
+            .map_err(|_| RequestError::argument(NAME, "must be a valid JSON object"))
     }
 
     pub(super) fn directory(&self) -> Result<Option<Directory>, RequestError> {
@@ -248,8 +253,10 @@ pub(crate) fn parse_key(
         Some(value) => Some(json::string(value).ok_or_else(|| invalid(KEY, "must be a string"))?),
     };
     let inner = inner.map(|text| SecretBytes::new(text.into_owned().into_bytes()));
-    let keys = [inner, SecretBytes::parse(request, field)?].into_iter();
-    let mut keys = keys.flatten().filter(|key| !key.expose().is_empty());
+    let mut keys = [inner, SecretBytes::parse(request, field)?]
+        .into_iter()
+        .flatten()
+        .filter(|key| !key.expose().is_empty());
     match (keys.next(), keys.next()) {
         (key, None) => Ok(key),
         _ => Err(invalid(KEY, "is also set outside provider_config")),

@@ -156,8 +156,9 @@ pub(super) fn start(
         .as_u64()
         .or_else(|| suggested.as_str()?.parse().ok());
     let mut intervals = [Some(role.poll_interval), suggested].into_iter().flatten();
-    let interval = intervals.find(|seconds| *seconds > 0);
-    let interval = interval.unwrap_or(OIDC_POLL_SECONDS_DEFAULT);
+    let interval = intervals
+        .find(|seconds| *seconds > 0)
+        .unwrap_or(OIDC_POLL_SECONDS_DEFAULT);
 
     let grant = DeviceGrant {
         code: Zeroizing::new(code.to_owned()),

@@ -167,8 +167,10 @@ pub(super) fn auth_url(request: &mut Request<'_>) -> Result<Reply, RequestError>
 /// Returns the `scope` parameter.
 fn scope(role: &Role) -> String {
     let scopes = role.oidc_scopes.iter().map(String::as_str);
-    let scopes = std::iter::once("openid").chain(scopes.filter(|scope| *scope != "openid"));
-    scopes.collect::<Vec<_>>().join(" ")
+    std::iter::once("openid")
+        .chain(scopes.filter(|scope| *scope != "openid"))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn authorization_query(config: &Config, role: &Role, state: &LoginState) -> String {
@@ -216,8 +218,8 @@ impl Callback {
     /// Loads the login. Its state and its role must both belong to the endpoint's flow.
     fn load(request: &Request<'_>, config: Config, is_device: bool) -> Result<Self, RequestError> {
         let parameter = request.text(&STATE)?.unwrap_or_default();
-        let state = LoginState::from_parameter(&parameter, &config, request.context.now);
-        let state = state.ok_or_else(invalid_state)?;
+        let state = LoginState::from_parameter(&parameter, &config, request.context.now)
+            .ok_or_else(invalid_state)?;
         let role = find_role(request, &state.role)?;
         if state.is_device_login() != is_device || role.uses_device_flow != is_device {
             return Err(invalid_state());
@@ -248,8 +250,10 @@ impl Callback {
     ) -> Result<AuthenticatedUser, RequestError> {
         let config = &self.config;
         if let Some(error) = non_empty(request, &ERROR)? {
-            let known = AUTHORIZATION_ERRORS.into_iter().find(|one| *one == error);
-            let error = known.unwrap_or("an unknown error");
+            let error = AUTHORIZATION_ERRORS
+                .into_iter()
+                .find(|one| *one == error)
+                .unwrap_or("an unknown error");
             return Err(RequestError::invalid(format!(
                 "the provider ended the login with {error}"
             )));
@@ -306,8 +310,10 @@ impl Callback {
             };
         }
 
-        let access_token = tokens.access_token.as_ref();
-        let access_token = access_token.map_or(AccessToken::None, |one| AccessToken::Issued(one));
+        let access_token = tokens
+            .access_token
+            .as_ref()
+            .map_or(AccessToken::None, |one| AccessToken::Issued(one));
         directory::add_claims(request, (config, &self.role), access_token, &mut claims)
             .map_err(without_retry)?;
 

@@ -118,14 +118,13 @@ impl Connection {
         }
 
         if (self.plugin().has_literal_credentials)(&self.url) {
-            Err(RequestError::argument(
+            return Err(RequestError::argument(
                 Self::FIELD.url.name,
                 "contains literal credentials; replace them with {{username}} and \
                  {{password}} first",
-            ))
-        } else {
-            Ok(())
+            ));
         }
+        Ok(())
     }
 }
 

@@ -161,13 +161,12 @@ impl Connection {
         }
 
         if self.url.is_empty() {
-            Err(RequestError::argument(
+            return Err(RequestError::argument(
                 fields.url.name,
                 "this field is required",
-            ))
-        } else {
-            Ok(())
+            ));
         }
+        Ok(())
     }
 
     /// Redacts the URL, and gives the response Vault's layout: most settings are nested in

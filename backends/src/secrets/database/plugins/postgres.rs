@@ -44,8 +44,9 @@ fn redact(url: &str) -> String {
         let (_, address) = split_credentials(rest)?;
         (!address.contains('@')).then(|| format!("{scheme}{HIDDEN}@{address}"))
     });
-    let redacted = redacted.filter(|redacted| is_safe(redacted));
-    redacted.unwrap_or_else(|| HIDDEN.to_owned())
+    redacted
+        .filter(|redacted| is_safe(redacted))
+        .unwrap_or_else(|| HIDDEN.to_owned())
 }
 
 /// Returns whether the URL contains a literal user or password instead of only placeholders.
@@ -65,8 +66,9 @@ fn database_target(url: &str) -> String {
         return url.to_owned();
     };
     let value = |wanted: &str| {
-        let found = parameters.iter().rfind(|(name, _)| name == wanted);
-        found
+        parameters
+            .iter()
+            .rfind(|(name, _)| name == wanted)
             .map(|(_, value)| value)
             .filter(|value| !value.is_empty())
     };

@@ -165,8 +165,11 @@ fn add_version(
         .insert::<KvVersions>(barrier, &key, &data, request.random)?;
 
     let options = request.object(&OPTIONS)?.and_then(json::inner_object);
-    let ignored = options.into_iter().flat_map(|options| options.into_keys());
-    let ignored: Vec<_> = ignored.filter(|name| name != CAS.name).collect();
+    let ignored: Vec<_> = options
+        .into_iter()
+        .flat_map(|options| options.into_keys())
+        .filter(|name| name != CAS.name)
+        .collect();
     Ok(Reply {
         warnings: Vec::from_iter(unsupported::warning("options", &ignored)),
         ..Reply::json(response)

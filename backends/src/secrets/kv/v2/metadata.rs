@@ -45,8 +45,9 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 /// Returns a secret's metadata as the text of a JSON object.
 pub(super) fn to_json(secret: &VersionedSecret) -> String {
     let record = &secret.record;
-    let versions = record.versions.iter();
-    let versions: Map<_, _> = versions
+    let versions: Map<_, _> = record
+        .versions
+        .iter()
         .map(|info| (info.version.to_string(), version_times(info)))
         .collect();
 
@@ -98,9 +99,12 @@ pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         secret.record.custom = Meta::default();
     }
     if let Some(changes) = request.map(&CUSTOM_METADATA)? {
-        let entries = secret.record.custom.iter();
-        let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let mut entries: BTreeMap<_, _> = entries.collect();
+        let mut entries: BTreeMap<_, _> = secret
+            .record
+            .custom
+            .iter()
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect();
         for (key, value) in changes {
             match value {
                 None => drop(entries.remove(&key)),

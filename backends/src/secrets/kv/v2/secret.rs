@@ -223,8 +223,11 @@ impl VersionedSecret {
         if self.record.custom.is_empty() {
             Value::Null
         } else {
-            let entries = self.record.custom.iter();
-            let entries = entries.map(|(key, value)| (key.to_owned(), value.into()));
+            let entries = self
+                .record
+                .custom
+                .iter()
+                .map(|(key, value)| (key.to_owned(), value.into()));
             Value::Object(entries.collect::<Map<_, _>>())
         }
     }

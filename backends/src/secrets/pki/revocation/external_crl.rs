@@ -112,8 +112,9 @@ fn sign(
         lifetime => lifetime.unwrap_or(72 * 3_600),
     };
 
-    let base_number = request.text(&BASE_NUMBER)?;
-    let base_number = base_number.filter(|number| !matches!(number.as_str(), "" | "-1"));
+    let base_number = request
+        .text(&BASE_NUMBER)?
+        .filter(|number| !matches!(number.as_str(), "" | "-1"));
     let base_number = base_number.map(|number| number.parse()).transpose();
     let now = request.context.now.as_seconds();
     let header = CrlHeader {
@@ -191,8 +192,9 @@ fn encode_entry(object: &str) -> Result<(Serial, Vec<u8>), &'static str> {
     let serial = serial.ok_or("serial_number must be hexadecimal bytes")?;
 
     let seconds = scalar(&object, "revocation_time").and_then(|time| {
-        let parsed = UnixMillis::from_rfc3339(&time).map(UnixMillis::as_seconds);
-        parsed.or_else(|| time.parse().ok())
+        UnixMillis::from_rfc3339(&time)
+            .map(UnixMillis::as_seconds)
+            .or_else(|| time.parse().ok())
     });
     let time = seconds.and_then(asn1::time);
     let time = time.ok_or("revocation_time must be Unix seconds or an RFC 3339 time")?;

@@ -65,9 +65,11 @@ impl<'a> OcspRequest<'a> {
     pub fn parse(der: &'a [u8]) -> Option<Self> {
         let fields = asn1::parse_sequence(der)?.first()?.children(SEQUENCE)?;
         let field = |tag: u8| fields.iter().find(|field| field.tag == tag);
-        let requests = field(SEQUENCE)?.children(SEQUENCE)?.into_iter();
-        let certificates = requests.map(|one| CertId::parse(*one.children(SEQUENCE)?.first()?));
-        let certificates: Vec<_> = certificates.collect::<Option<_>>()?;
+        let certificates: Vec<_> = field(SEQUENCE)?
+            .children(SEQUENCE)?
+            .into_iter()
+            .map(|one| CertId::parse(*one.children(SEQUENCE)?.first()?))
+            .collect::<Option<_>>()?;
 
         let extensions = match field(constructed(2)) {
             Some(extensions) => asn1::parse_sequence(extensions.content)?,
@@ -129,8 +131,11 @@ fn responder(
     let mut issuers = config.all_issuers(request)?;
     issuers.retain(|issuer| !issuer.key_id.is_empty());
     let is_named = |issuer: &Issuer| {
-        let first = query.certificates.first().zip(issuer.parse().ok());
-        first.is_some_and(|(id, certificate)| id.names(&certificate))
+        query
+            .certificates
+            .first()
+            .zip(issuer.parse().ok())
+            .is_some_and(|(id, certificate)| id.names(&certificate))
     };
     if issuers.iter().any(is_named) {
         issuers.retain(is_named);

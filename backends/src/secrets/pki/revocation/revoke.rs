@@ -111,8 +111,10 @@ impl Issuers {
                 .parse()
                 .is_ok_and(|one| certificate.is_issued_by(&one))
         };
-        let named = self.all.iter().find(|issuer| issuer.id == id);
-        named.or_else(|| self.all.iter().find(has_signed))
+        self.all
+            .iter()
+            .find(|issuer| issuer.id == id)
+            .or_else(|| self.all.iter().find(has_signed))
     }
 
     /// Returns whether one of the issuers signs a CRL with the entries stored under this name.
@@ -176,8 +178,8 @@ fn requested_certificate(
     let text = match (non_empty(&SERIAL_NUMBER)?, non_empty(&CERTIFICATE)?) {
         (Some(serial), None) => {
             let invalid = |problem| RequestError::argument(SERIAL_NUMBER.name, problem);
-            let serial = Serial::parse(serial.expose());
-            let serial = serial.ok_or_else(|| invalid("must be hexadecimal bytes"))?;
+            let serial = Serial::parse(serial.expose())
+                .ok_or_else(|| invalid("must be hexadecimal bytes"))?;
             let not_found = "certificate not found; if it was issued with no_store, send it in \
                  `certificate` instead";
             let stored = StoredCertificate::load(request, &serial)?;
@@ -353,8 +355,8 @@ pub(in crate::secrets::pki) fn lease(
     let path = Path::parse(segments.join("/").trim_end_matches('/'));
     let path = path.map_err(|error| RequestError::argument("path", error))?;
     let seconds = not_after.saturating_sub(request.context.now.as_seconds());
-    let ttl = Ttl::from_seconds(seconds.max(1));
-    let ttl = ttl.map_err(|error| RequestError::argument("generate_lease", error))?;
+    let ttl = Ttl::from_seconds(seconds.max(1))
+        .map_err(|error| RequestError::argument("generate_lease", error))?;
     request.issue_local_lease(path, ttl, serial.as_bytes().to_vec())
 }
 

@@ -95,8 +95,9 @@ impl TidyRun {
 
     /// Returns what the tidy is doing, if it is running.
     pub fn message(&self) -> Option<&'static str> {
-        let phase = self.phase().filter(|_| self.is_running());
-        phase.map(|(message, _)| message)
+        self.phase()
+            .filter(|_| self.is_running())
+            .map(|(message, _)| message)
     }
 
     /// Returns the time, in Unix seconds, before which a certificate must have expired. It is the

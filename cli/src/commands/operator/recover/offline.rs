@@ -92,8 +92,10 @@ async fn is_confirmed(name: &str) -> Result<bool, Failure> {
         let mut line = String::new();
         io::stdin().lock().read_line(&mut line).map(|_| line)
     });
-    let line = read.await.map_err(io::Error::other).and_then(|line| line);
-    let line =
-        line.map_err(|error| Failure::local(format!("Error reading the confirmation: {error}")))?;
+    let line = read
+        .await
+        .map_err(io::Error::other)
+        .and_then(|line| line)
+        .map_err(|error| Failure::local(format!("Error reading the confirmation: {error}")))?;
     Ok(line.trim() == name)
 }

@@ -134,8 +134,10 @@ impl<'a> ResponseData<'a> {
     /// Returns all fields as strings. A value that is not a string keeps its JSON text.
     pub fn into_strings(self) -> BTreeMap<String, String> {
         let as_string = |text: &str| json::string(text).map_or_else(|| text.to_owned(), Into::into);
-        let fields = self.0.into_iter();
-        fields.map(|(name, text)| (name, as_string(text))).collect()
+        self.0
+            .into_iter()
+            .map(|(name, text)| (name, as_string(text)))
+            .collect()
     }
 }
 

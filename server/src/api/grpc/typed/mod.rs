@@ -126,8 +126,9 @@ fn serve<C: TypedCall>(
             }
             _ => kv::Version::Two,
         };
-        let generic = call.translate(kv_version);
-        let generic = generic.unwrap_or_else(|error| GenericCall::rejected(&error, call.mount()));
+        let generic = call
+            .translate(kv_version)
+            .unwrap_or_else(|error| GenericCall::rejected(&error, call.mount()));
         let generic = Request::from_parts(metadata, extensions, generic);
 
         let mut reply = match execute(pipeline, generic).await {

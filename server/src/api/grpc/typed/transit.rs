@@ -186,10 +186,10 @@ fn hash_algorithm(number: i32) -> Result<&'static str, Error> {
 
 /// Returns the engine's name for an enum value. `names` is indexed by the value's number.
 fn enum_name(field: &str, number: i32, names: &[&'static str]) -> Result<&'static str, Error> {
-    let name = usize::try_from(number)
+    usize::try_from(number)
         .ok()
-        .and_then(|index| names.get(index));
-    name.copied()
+        .and_then(|index| names.get(index))
+        .copied()
         .ok_or_else(|| Error::invalid_argument(format!("{field}: unknown value {number}")))
 }
 

@@ -63,8 +63,10 @@ impl EndpointDescription {
     /// Returns each field with its full name. The member of an object is named `object.member`.
     fn flat_fields(&self) -> impl Iterator<Item = (String, &'static Field)> + use<> {
         self.fields.iter().flat_map(|field| {
-            let members = field.members.iter();
-            let members = members.map(|member| (format!("{}.{}", field.name, member.name), member));
+            let members = field
+                .members
+                .iter()
+                .map(|member| (format!("{}.{}", field.name, member.name), member));
             std::iter::once((field.name.to_owned(), field)).chain(members)
         })
     }

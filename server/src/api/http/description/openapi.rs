@@ -300,8 +300,11 @@ fn join(prefix: &str, path: &str) -> String {
 /// Joins the letters, digits and underscores of `parts` with hyphens.
 fn identifier(parts: &[&str]) -> String {
     let is_separator = |character: char| !character.is_ascii_alphanumeric() && character != '_';
-    let words = parts.iter().flat_map(|part| part.split(is_separator));
-    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    let words: Vec<_> = parts
+        .iter()
+        .flat_map(|part| part.split(is_separator))
+        .filter(|word| !word.is_empty())
+        .collect();
     words.join("-")
 }
 
@@ -338,8 +341,9 @@ fn responses(endpoint: &EndpointDescription) -> Value {
 
 /// Returns a path's entry without operations, which declares the pattern's variables.
 fn path_item(pattern: &str) -> Value {
-    let variables = pattern.split('/');
-    let variables = variables.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+    let variables = pattern
+        .split('/')
+        .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
     let parameters = variables.map(|variable| {
         let mut parameter = json!({
             "name": variable.trim_end_matches("..."),

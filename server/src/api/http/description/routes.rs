@@ -17,9 +17,11 @@ pub(super) fn all() -> &'static [EndpointDescription] {
     static ROUTES: LazyLock<Vec<EndpointDescription>> = LazyLock::new(|| {
         let pool =
             DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).unwrap_or_default();
-        let entries = route_table::table().iter();
-        let entries = entries.filter(|entry| entry.route.pattern != LOGICAL);
-        let mut routes: Vec<_> = entries.map(|entry| describe(&pool, entry)).collect();
+        let mut routes: Vec<_> = route_table::table()
+            .iter()
+            .filter(|entry| entry.route.pattern != LOGICAL)
+            .map(|entry| describe(&pool, entry))
+            .collect();
         routes.sort_by_key(|route| route.path);
         routes
     });

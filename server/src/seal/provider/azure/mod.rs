@@ -49,8 +49,9 @@ struct KeyResponse {
 
 impl KeyResponse {
     fn decode(&self) -> Result<Zeroizing<Vec<u8>>, ProviderError> {
-        let bytes = URL_SAFE_NO_PAD.decode(self.value.trim_end_matches('='));
-        let bytes = bytes.map_err(|_| provider_error("the response's value is not base64url"))?;
+        let bytes = URL_SAFE_NO_PAD
+            .decode(self.value.trim_end_matches('='))
+            .map_err(|_| provider_error("the response's value is not base64url"))?;
         Ok(Zeroizing::new(bytes))
     }
 }

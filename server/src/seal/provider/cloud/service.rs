@@ -122,10 +122,11 @@ impl Request {
             "/error/code",
             "/error/message",
         ];
-        let parts = fields
+        let message = fields
             .iter()
-            .filter_map(|field| body.pointer(field)?.as_str());
-        let message = parts.collect::<Vec<_>>().join(": ");
+            .filter_map(|field| body.pointer(field)?.as_str())
+            .collect::<Vec<_>>()
+            .join(": ");
         if message.is_empty() {
             return "no error message".to_owned();
         }
@@ -202,17 +203,21 @@ impl Service {
 
         loop {
             self.wait_until_allowed(last_start).await?;
-            let response = request.send_once(deadline).await;
-            let response = response.map_err(|problem| format!("{}: {problem}", self.name))?;
+            let response = request
+                .send_once(deadline)
+                .await
+                .map_err(|problem| format!("{}: {problem}", self.name))?;
             let status = response.status();
             if status.is_success() {
                 return Ok(response.into_body());
             }
 
             let is_transient = matches!(status.as_u16(), 408 | 429 | 500 | 502..=504);
-            let header = response.headers().get(RETRY_AFTER).filter(|_| is_transient);
-            let delay =
-                header.and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
+            let delay = response
+                .headers()
+                .get(RETRY_AFTER)
+                .filter(|_| is_transient)
+                .and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
             let until = delay.map(|delay| Instant::now() + delay);
             self.hold_back(until);
 

@@ -82,8 +82,9 @@ fn decode_checked(
     checksum: &str,
 ) -> Result<Zeroizing<Vec<u8>>, ProviderError> {
     let bytes = STANDARD.decode(base64).map(Zeroizing::new).ok();
-    let bytes = bytes.filter(|bytes| crc32c(bytes) == checksum);
-    bytes.ok_or_else(|| provider_error(format!("the {field} in the response fails its checksum")))
+    bytes
+        .filter(|bytes| crc32c(bytes) == checksum)
+        .ok_or_else(|| provider_error(format!("the {field} in the response fails its checksum")))
 }
 
 /// Returns a resource name without its project, which has both an ID and a number.
@@ -115,8 +116,11 @@ impl GcpKms {
             plaintext_crc32c: crc32c(plaintext),
         };
         let url = self.url("encrypt");
-        let response = self.service.call(&url, &request, &request.plaintext).await;
-        let response: EncryptResponse = response.map_err(provider_error)?;
+        let response: EncryptResponse = self
+            .service
+            .call(&url, &request, &request.plaintext)
+            .await
+            .map_err(provider_error)?;
 
         if !response.verified_plaintext_crc32c {
             return Err(provider_error(

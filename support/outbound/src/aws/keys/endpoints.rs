@@ -43,8 +43,9 @@ impl CredentialChain {
 
         // Only STS has a global endpoint, and that has no FIPS variant.
         let is_global = service == AwsService::Sts && !is_fips;
-        let region = region.as_deref();
-        let region = region.unwrap_or(if is_global { "" } else { DEFAULT_REGION });
+        let region = region
+            .as_deref()
+            .unwrap_or(if is_global { "" } else { DEFAULT_REGION });
 
         let mut endpoint = build(region, &url.unwrap_or_default());
         // In GovCloud, the ordinary STS endpoints are the FIPS ones.
@@ -58,8 +59,8 @@ impl CredentialChain {
         if is_true(self.env("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS")) {
             return None;
         }
-        let own = self.env(&format!("AWS_ENDPOINT_URL_{service}"));
-        own.or_else(|| self.env("AWS_ENDPOINT_URL"))
+        self.env(&format!("AWS_ENDPOINT_URL_{service}"))
+            .or_else(|| self.env("AWS_ENDPOINT_URL"))
     }
 
     async fn uses_fips(&self) -> bool {

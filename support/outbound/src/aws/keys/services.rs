@@ -70,8 +70,9 @@ async fn fetch_metadata(
     url: &str,
     header: Option<(&str, &str)>,
 ) -> Result<Zeroizing<Vec<u8>>, String> {
-    let headers = header.into_iter();
-    let headers = headers.map(|(name, value)| (name.to_owned(), Zeroizing::new(value.to_owned())));
+    let headers = header
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), Zeroizing::new(value.to_owned())));
     let outgoing = HttpsRequest {
         method,
         url: url.to_owned(),
@@ -107,8 +108,10 @@ impl CredentialChain {
         let role = setting("AWS_ROLE_ARN", "role_arn");
         let role =
             role.ok_or("a web identity token file is set without AWS_ROLE_ARN or role_arn")?;
-        let token = tokio::fs::read_to_string(&file).await.map(Zeroizing::new);
-        let token = token.map_err(|error| format!("failed to read {file}: {error}"))?;
+        let token = tokio::fs::read_to_string(&file)
+            .await
+            .map(Zeroizing::new)
+            .map_err(|error| format!("failed to read {file}: {error}"))?;
         let session = setting("AWS_ROLE_SESSION_NAME", "role_session_name");
 
         let sts = self.endpoint(AwsService::Sts, None, None).await;
@@ -162,8 +165,9 @@ impl CredentialChain {
 
     /// Fetches credentials from the EKS or ECS container endpoint.
     pub(super) async fn try_container(&self) -> Result<Option<ResolvedKeys>, String> {
-        let relative = self.env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
-        let relative = relative.map(|path| format!("{ECS_CREDENTIALS_ENDPOINT}{path}"));
+        let relative = self
+            .env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
+            .map(|path| format!("{ECS_CREDENTIALS_ENDPOINT}{path}"));
         let Some(url) = relative.or_else(|| self.env("AWS_CONTAINER_CREDENTIALS_FULL_URI")) else {
             return Ok(None);
         };
