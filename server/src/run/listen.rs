@@ -39,35 +39,13 @@ pub(super) async fn listen(
     } = server;
     let node = &server.instance.state.node;
     let stop = &tasks.stop;
-    let build_error = |error: &dyn std::fmt::Display| RunError::Build(error.to_string());
-
-    let mut methods = Methods::default();
-    for set in [
-        v1::FILE_DESCRIPTOR_SET,
-        tonic_health::pb::FILE_DESCRIPTOR_SET,
-        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
-        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
-    ] {
-        methods
-            .add_descriptors(set)
-            .map_err(|error| build_error(&error))?;
-    }
-
-    methods.add(console::ROOT);
-    methods.add_patterns(http::patterns(), |path| {
-        if console::serves(path) {
-            console::ROOT
-        } else {
-            http::pattern_of(path)
-        }
-    });
 
     let grpc_web = config
         .ui
         .then_some::<GrpcWebTranslator>(console::translate_grpc_web);
     let edge = Edge {
         metrics: Arc::clone(metrics),
-        methods: Arc::new(methods),
+        methods: Arc::new(known_methods()?),
         bodies: BodyBudget::default(),
         operators: OperatorMatcher::new({
             let pipeline = Arc::clone(&services.pipeline);
@@ -96,7 +74,7 @@ pub(super) async fn listen(
             .with_grpc_web(grpc_web);
         tracing::info!(address = %bound.address(), "listening for client requests");
 
-        let extra_services = grpc::reflection().map_err(|error| build_error(&error))?;
+        let extra_services = grpc::reflection().map_err(build_error)?;
         let extra_services = extra_services.add_service(health.clone().into_server());
         let router = ApiRouter::new(
             Arc::clone(services),
@@ -139,6 +117,34 @@ pub(super) async fn listen(
     );
 
     Ok(listeners)
+}
+
+/// Returns the gRPC methods and HTTP routes that this server has.
+fn known_methods() -> Result<Methods, RunError> {
+    let mut methods = Methods::default();
+    for set in [
+        v1::FILE_DESCRIPTOR_SET,
+        tonic_health::pb::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+    ] {
+        methods.add_descriptors(set).map_err(build_error)?;
+    }
+
+    methods.add(console::ROOT);
+    methods.add_patterns(http::patterns(), |path| {
+        if console::serves(path) {
+            console::ROOT
+        } else {
+            http::pattern_of(path)
+        }
+    });
+
+    Ok(methods)
+}
+
+fn build_error(error: impl std::fmt::Display) -> RunError {
+    RunError::Build(error.to_string())
 }
 
 struct NodeDiskProbe(Node);
