@@ -1,5 +1,6 @@
 //! The `tenure` binary. All logic is in the library.
 
+#[cfg(feature = "server")]
 mod allocator;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
 mod static_libc;
@@ -10,6 +11,7 @@ fn main() {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     static_libc::use_built_in_name_services();
 
+    #[cfg(feature = "server")]
     if std::env::args_os()
         .nth(1)
         .is_some_and(|command| command == "server")

@@ -47,6 +47,7 @@ pub(super) fn suspend_job(signal: Signal) {
 }
 
 /// Sends `signal` to the other members of this process group.
+#[cfg_attr(target_os = "macos", expect(dead_code, reason = "for the relay"))]
 pub(super) fn signal_rest_of_job(signal: Signal) {
     signal_job(signal, libc::SIG_IGN);
 }

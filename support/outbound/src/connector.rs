@@ -48,6 +48,7 @@ pub(crate) struct Connector {
     /// The name that the certificate must have, if it is not the URL's host.
     pub server_name: Option<String>,
     /// How long sent data may stay unacknowledged before the connection counts as broken.
+    #[cfg_attr(target_os = "macos", expect(dead_code, reason = "it needs Linux"))]
     pub ack_timeout: Option<Duration>,
     /// Resolves a host name.
     pub resolve: fn(String) -> BoxFuture<io::Result<Vec<IpAddr>>>,
