@@ -82,6 +82,14 @@ impl Program {
 
         let left = rules.left.as_deref().unwrap_or("{{");
         let right = rules.right.as_deref().unwrap_or("}}");
+
+        // `gotmpl` drops a template that is only white space, whereas Go renders it.
+        let text = if text.trim().is_empty() {
+            &format!(r#"{text}{left}""{right}"#)
+        } else {
+            text
+        };
+
         let parsed = Template::new(name)
             .delims(left, right)
             .parse(text)
