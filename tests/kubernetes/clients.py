@@ -121,11 +121,22 @@ class Load:
             gaps += (later - earlier for earlier, later in pairwise(times[-count:]))
         return max(gaps)
 
+    def _wait_for_dns(self, pod: str) -> None:
+        """For up to 30 seconds, cluster DNS returns the address of a pod's predecessor."""
+        address = self.namespace.get("pod", pod)["status"]["podIP"]
+        host = f"{pod}.tenure-internal.{self.namespace.name}.svc"
+        command = ("exec", "load", "--", "kubernetes_load", "resolve", host)
+        wait_for(f"{host} to resolve", lambda: address in self.namespace.kubectl(*command).split())
+
     def verify(self, pod: str | None = None) -> None:
         """Checks that every acknowledged key exists, and reads a sample of the values."""
         keys = {event.key for event in self.select("acknowledged")} - self.rolled_back
         lost = {event.key for event in self.select("lost")} - self.rolled_back
         lost |= keys - set(json.loads(self.release.cli("list", "-format=json", "load", pod=pod)))
+
+        if pod:
+            self._wait_for_dns(pod)
+
         sample = "\n".join(random.sample(list(keys), min(len(keys), SAMPLE_SIZE)))
         command = (
             "exec",

@@ -4,6 +4,7 @@
 //! ```text
 //! kubernetes_load write ADDRESS    write and read back secrets, and print a JSON line for each
 //! kubernetes_load verify ADDRESS   read the keys on standard input, and print those that are lost
+//! kubernetes_load resolve HOST     print the IP addresses of a name
 //! kubernetes_load print FILE       print a file
 //! kubernetes_load idle             keep a pod running
 //! ```
@@ -44,9 +45,17 @@ async fn run(arguments: &[&str]) -> Result<()> {
             tokio::try_join!(write(address, true), write(address, false))?;
         }
         ["verify", address] => verify(address).await?,
+        ["resolve", host] => {
+            for address in tokio::net::lookup_host((*host, 0)).await? {
+                println!("{}", address.ip());
+            }
+        }
         ["print", file] => print!("{}", fs::read_to_string(file)?),
         ["idle"] => std::future::pending().await,
-        _ => return Err("usage: write ADDRESS | verify ADDRESS | print FILE | idle".into()),
+        _ => {
+            let usage = "usage: write ADDRESS | verify ADDRESS | resolve HOST | print FILE | idle";
+            return Err(usage.into());
+        }
     }
     Ok(())
 }
