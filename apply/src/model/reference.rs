@@ -1,4 +1,4 @@
-//! A reference to a secret, which stands in for its value in a file.
+//! References to secrets. A file contains these instead of the secrets themselves.
 
 use std::{
     fmt,
