@@ -22,14 +22,18 @@ mod reading;
 mod writing;
 
 pub use error::Error;
+pub use model::audit_record::AuditTime;
 pub use planning::{
+    access::unused::{Grants, UnusedGrant, UnusedGrants},
     access::{Access, AccessReview},
     export::{Export, export},
     options::Options,
     plan::{Plan, plan},
     review::{what, who},
+    usage::{Activity, CreatedToken, ResolvedSubject, Subject, Usage, UsageRow, used},
 };
 pub use reading::{
+    audit_files::{AuditFiles, Coverage, FileCoverage},
     cluster::{BoxFuture, Cluster, Method, Request, Response},
     config::Config,
     secrets::SecretSources,

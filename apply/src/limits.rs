@@ -18,3 +18,9 @@ pub(crate) const COMPARISON_STEPS_MAX: usize = 500_000;
 pub(crate) const ORDER_STEPS_MAX: usize = 1_000_000;
 /// The number of states with excess access after which the search for a better order ends.
 pub(crate) const REJECTED_STATES_MAX: usize = 32;
+/// The maximum size of a line in an audit file.
+pub(crate) const AUDIT_LINE_BYTES_MAX: u64 = 16 << 20;
+/// The number of times that audit files are read to find a token's descendants.
+pub(crate) const AUDIT_PASSES_MAX: usize = 100;
+/// The number of requests that are remembered to pair their records and to detect duplicates.
+pub(crate) const RECENT_REQUESTS_MAX: usize = 100_000;

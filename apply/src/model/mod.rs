@@ -1,6 +1,7 @@
 //! The objects of a configuration: their types, addresses and values. It performs no I/O.
 
 pub(crate) mod address;
+pub(crate) mod audit_record;
 pub(crate) mod issuer;
 pub(crate) mod names;
 pub(crate) mod object;

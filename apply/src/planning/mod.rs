@@ -16,5 +16,6 @@ mod report;
 mod reset;
 pub(crate) mod review;
 mod schedule;
+pub(crate) mod usage;
 mod validate;
 mod warnings;

@@ -1,6 +1,7 @@
 //! Reads objects from files and from a cluster, and resolves references to secrets.
 
 pub(crate) mod api;
+pub(crate) mod audit_files;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod files;

@@ -136,7 +136,7 @@ pub(crate) enum Command {
     Apply(Box<apply::ApplyArgs>),
     /// Write the cluster's configuration as files for `tenure apply`, without secrets
     Export(Box<apply::ExportArgs>),
-    /// List who has access to a path, or what a user, role, entity or group can do
+    /// List who has access to a path, what a principal can do, and which access was used
     #[command(subcommand, arg_required_else_help = true)]
     Access(apply::AccessCommand),
     /// Print the CLI's version

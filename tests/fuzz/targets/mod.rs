@@ -2,6 +2,7 @@
 //! None may use the network, start a process or access a path that its input names.
 
 pub mod agent_parsers;
+pub mod audit_parsers;
 pub mod backend_parsers;
 pub mod config_parsers;
 pub mod core_parsers;
@@ -15,6 +16,7 @@ pub type Target = (&'static str, fn(&[u8]));
 pub fn all() -> impl Iterator<Item = Target> {
     let tables = [
         agent_parsers::TARGETS,
+        audit_parsers::TARGETS,
         backend_parsers::TARGETS,
         config_parsers::TARGETS,
         core_parsers::TARGETS,

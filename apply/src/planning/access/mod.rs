@@ -10,11 +10,13 @@ mod bindings;
 mod compare;
 mod direction;
 mod engine;
+mod exercised;
 mod principals;
 mod query;
 mod report;
 mod restrictions;
 mod token;
+pub(crate) mod unused;
 mod world;
 
 pub use self::query::{Access, AccessReview};

@@ -7,6 +7,7 @@ use tenure_apply::{Access, AccessReview};
 use super::{
     failure,
     session::{Session, SessionArgs},
+    usage::{self, UnusedArgs, UsedArgs},
 };
 use crate::{
     commands::common::Context,
@@ -18,11 +19,24 @@ const HELP: &str = "Exits 0 if the answer is complete, 2 if it is incomplete, an
      answer needs list and read on all auth methods, policies, entities and groups.";
 
 /// The exit code of an incomplete answer.
-const INCOMPLETE: u8 = 2;
+pub(super) const INCOMPLETE: u8 = 2;
 
 /// The subcommands of `tenure access`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum AccessCommand {
+    #[command(flatten)]
+    Review(ReviewCommand),
+    /// List from audit files who read a path, or what an entity or a token read and changed
+    #[command(after_help = usage::HELP)]
+    Used(Box<UsedArgs>),
+    /// List the grants that no request in the audit files exercised
+    #[command(after_help = usage::HELP)]
+    Unused(Box<UnusedArgs>),
+}
+
+/// The subcommands that evaluate only the configuration.
+#[derive(Subcommand, Debug)]
+pub(crate) enum ReviewCommand {
     /// List everyone with access to a path, with the policy and the rule that grant it
     #[command(after_help = HELP)]
     Who(Box<WhoArgs>),
@@ -67,15 +81,23 @@ pub(crate) async fn access(
     command: AccessCommand,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
+    match command {
+        AccessCommand::Review(command) => review(command, context).await,
+        AccessCommand::Used(args) => usage::used(&args, context).await,
+        AccessCommand::Unused(args) => usage::unused(&args, context).await,
+    }
+}
+
+async fn review(command: ReviewCommand, context: &mut Context<'_>) -> Result<u8, Failure> {
     let (session, output) = match &command {
-        AccessCommand::Who(args) => (&args.session, &args.output),
-        AccessCommand::What(args) => (&args.session, &args.output),
+        ReviewCommand::Who(args) => (&args.session, &args.output),
+        ReviewCommand::What(args) => (&args.session, &args.output),
     };
     output.format(context.env)?;
 
     let session = Session::open(session, context).await?;
     let review = match &command {
-        AccessCommand::Who(args) => {
+        ReviewCommand::Who(args) => {
             let parts = [args.mount.as_deref().unwrap_or_default(), &args.path];
             tenure_apply::who(
                 &session.cluster,
@@ -83,7 +105,7 @@ pub(crate) async fn access(
             )
             .await
         }
-        AccessCommand::What(args) => tenure_apply::what(&session.cluster, &args.principal).await,
+        ReviewCommand::What(args) => tenure_apply::what(&session.cluster, &args.principal).await,
     };
     session.close(context).await;
     let review = review.map_err(failure)?;

@@ -4,6 +4,8 @@ mod access;
 mod export;
 mod http;
 mod session;
+mod usage;
+mod usage_tables;
 
 use std::path::PathBuf;
 

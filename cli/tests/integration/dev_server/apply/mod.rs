@@ -8,6 +8,7 @@ mod property;
 mod prune;
 mod review;
 mod secrets;
+mod usage;
 
 use std::{fs, time::Instant};
 

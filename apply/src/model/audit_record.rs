@@ -1,0 +1,183 @@
+//! The fields of an audit record that usage reports need.
+
+use std::{collections::BTreeMap, fmt, time::Duration};
+
+use serde::{Deserialize, Serialize, Serializer, de::IgnoredAny};
+use serde_json::value::RawValue;
+use tenure_core::types::{TokenId, UnixMillis};
+
+use crate::error::printable;
+
+/// The time of an audit record, to the millisecond. It is formatted as RFC 3339.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(try_from = "String")]
+pub struct AuditTime(pub UnixMillis);
+
+impl TryFrom<String> for AuditTime {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        UnixMillis::from_rfc3339(&text)
+            .map(Self)
+            .ok_or("invalid time")
+    }
+}
+
+impl fmt::Display for AuditTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let elapsed = Duration::from_millis(self.0.get());
+        let timestamp = prost_types::Timestamp {
+            seconds: i64::try_from(elapsed.as_secs()).unwrap_or(i64::MAX),
+            nanos: i32::try_from(elapsed.subsec_nanos()).unwrap_or(0),
+        };
+        timestamp.fmt(f)
+    }
+}
+
+impl Serialize for AuditTime {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+/// One line of an audit file.
+#[derive(Deserialize)]
+pub(crate) struct Record {
+    pub time: AuditTime,
+    pub r#type: RecordType,
+    /// The caller or, in the response to a request without one, the token that was returned.
+    #[serde(default)]
+    pub auth: Auth,
+    pub request: RequestPart,
+    #[serde(default)]
+    pub response: ResponsePart,
+    #[serde(default)]
+    pub error: String,
+}
+
+#[derive(Deserialize, PartialEq)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum RecordType {
+    Request,
+    Response,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Auth {
+    pub client_token: String,
+    pub accessor: String,
+    pub display_name: String,
+    pub entity_id: String,
+    pub policies: Vec<String>,
+    pub metadata: BTreeMap<String, String>,
+    pub policy_results: PolicyResults,
+    pub token_issue_time: Option<AuditTime>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct PolicyResults {
+    /// `None` if the request had no valid token, or needed none.
+    pub allowed: Option<bool>,
+    pub rule: Rule,
+}
+
+/// The deciding rule, with its template filled and its case-insensitive names in lower case.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Rule {
+    pub path: String,
+    pub policies: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct RequestPart {
+    pub id: String,
+    pub operation: String,
+    pub path: String,
+    pub mount_point: String,
+    pub mount_type: String,
+    /// The token that the client presented, valid or not.
+    pub client_token: String,
+    pub remote_address: String,
+    data: Option<Box<RawValue>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ResponsePart {
+    pub auth: Option<Auth>,
+    pub data: Option<IgnoredAny>,
+    pub secret: Option<IgnoredAny>,
+    pub wrap_info: Option<WrapInfo>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct WrapInfo {
+    pub token: String,
+    pub wrapped_accessor: String,
+}
+
+impl Record {
+    /// Parses a line, which may start with a device's prefix.
+    pub fn parse(line: &[u8]) -> Option<Self> {
+        let line = str::from_utf8(line).ok()?;
+
+        // A prefix can contain braces, and a log shipper can reorder the fields.
+        let parse_from = |start| serde_json::from_str(line.get(line.find(start)?..)?).ok();
+        parse_from("{").or_else(|| parse_from("{\"time\":"))
+    }
+
+    pub fn is_allowed(&self) -> bool {
+        self.auth.policy_results.allowed == Some(true)
+    }
+}
+
+impl RequestPart {
+    /// Returns the JSON text of a parameter, without quotes.
+    pub fn parameter(&self, name: &str) -> Option<&str> {
+        let data = self.data.as_ref()?.get();
+        let fields: BTreeMap<String, &RawValue> = serde_json::from_str(data).ok()?;
+        Some(fields.get(name).copied()?.get().trim_matches('"'))
+    }
+
+    /// Returns the first segment after the mount, and the rest of the path.
+    pub fn route(&self) -> (&str, &str) {
+        let path = self
+            .path
+            .strip_prefix(&self.mount_point)
+            .unwrap_or_default();
+        path.split_once('/').unwrap_or((path, ""))
+    }
+
+    /// Returns the path with another first segment after the mount.
+    pub fn with_route(&self, route: &str) -> String {
+        format!("{}{route}/{}", self.mount_point, self.route().1)
+    }
+
+    pub fn is_list(&self) -> bool {
+        matches!(self.operation.as_str(), "list" | "scan")
+    }
+
+    pub fn is_directory_watch(&self) -> bool {
+        self.is_list()
+            && matches!(self.mount_type.as_str(), "kv" | "database")
+            && self.parameter("prefix").is_some()
+    }
+
+    pub fn is_subscription(&self) -> bool {
+        self.path.starts_with("sys/events/subscribe/")
+    }
+
+    pub fn creates_token(&self) -> bool {
+        self.path.starts_with("auth/token/create")
+    }
+}
+
+/// Returns text from a file without tokens, and with invisible characters escaped.
+pub(crate) fn sanitized(text: &str) -> String {
+    printable(&TokenId::redact(text, |_| "(a token)".to_owned()))
+}

@@ -1,0 +1,134 @@
+//! Classifies an audit record by its caller, its effect and its result.
+
+use serde::Serialize;
+
+use crate::model::audit_record::{Record, RecordType, sanitized};
+
+/// The list of a report that a request belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Section {
+    Reads,
+    Lists,
+    Changes,
+    Failures,
+}
+
+/// The properties that the requests in one row share.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+pub struct Activity {
+    /// The API path. For a watch of a directory, it ends in `/*`.
+    pub path: String,
+    /// The recorded operation, `watch` or `subscribe`.
+    pub operation: String,
+    /// The display name of the token, with its role if it has one.
+    pub caller: String,
+    /// The caller's entity ID, if any.
+    pub entity_id: String,
+    /// The hash of the token, if the caller has no entity.
+    pub token_hash: String,
+    /// `ok`, `wrapped`, `no data`, `returned data`, `no response`, `denied` or `failed`.
+    pub result: &'static str,
+    #[serde(skip)]
+    pub(super) section: Section,
+}
+
+impl Activity {
+    pub(super) fn new(record: &Record) -> Self {
+        let Record { auth, request, .. } = record;
+        let section = section(record);
+
+        let mut path = sanitized(&request.path);
+        let mut operation = request.operation.as_str();
+        if request.is_directory_watch() {
+            path = format!("{}/*", path.trim_end_matches('/'));
+            operation = "watch";
+        } else if request.is_subscription() {
+            operation = "subscribe";
+        }
+
+        let mut caller = auth.display_name.clone();
+        if let Some(role) = auth.metadata.get("role_name").or(auth.metadata.get("role")) {
+            caller += &format!(" (role {role})");
+        }
+
+        Self {
+            path,
+            operation: sanitized(operation),
+            caller: sanitized(caller.trim()),
+            entity_id: sanitized(&auth.entity_id),
+            token_hash: if auth.entity_id.is_empty() {
+                only_hash(&request.client_token)
+            } else {
+                String::new()
+            },
+            result: result(record, section),
+            section,
+        }
+    }
+}
+
+pub(super) fn is_hash(text: &str) -> bool {
+    text.strip_prefix("hmac-sha256:")
+        .is_some_and(|hex| hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// Returns a recorded token if it is hashed, and otherwise an empty string.
+pub(super) fn only_hash(token: &str) -> String {
+    if is_hash(token) {
+        token.to_owned()
+    } else {
+        String::new()
+    }
+}
+
+fn section(record: &Record) -> Section {
+    let request = &record.request;
+
+    if !record.error.is_empty() {
+        Section::Failures
+    } else if request.is_directory_watch() {
+        Section::Reads
+    } else if request.is_list() || request.is_subscription() {
+        Section::Lists
+    } else if request.operation == "read" || is_issuing_write(record) {
+        Section::Reads
+    } else {
+        Section::Changes
+    }
+}
+
+/// Returns whether a write issues a credential or uses a key. Other writes with a response body are
+/// reported as changes that `returned data`.
+fn is_issuing_write(record: &Record) -> bool {
+    let request = &record.request;
+    let (route, rest) = request.route();
+    let issues =
+        |segment: &str| matches!(segment, "issue" | "exported") || segment.starts_with("sign");
+
+    let is_known = match request.mount_type.as_str() {
+        "transit" => matches!(
+            route,
+            "decrypt" | "encrypt" | "rewrap" | "datakey" | "sign" | "hmac" | "verify"
+        ),
+        "pki" | "ssh" => route != "roles" && (issues(route) || rest.split('/').any(issues)),
+        "approle" => rest.ends_with("/secret-id") || rest.ends_with("/custom-secret-id"),
+        "aws" => matches!(route, "creds" | "sts"),
+        _ => request.path == "sys/wrapping/unwrap",
+    };
+    request.operation != "delete" && (is_known || record.response.secret.is_some())
+}
+
+fn result(record: &Record, section: Section) -> &'static str {
+    let response = &record.response;
+    let has_data = response.data.is_some() || response.auth.is_some();
+
+    match section {
+        Section::Failures if record.error.starts_with("permission denied") => "denied",
+        Section::Failures => "failed",
+        _ if record.r#type == RecordType::Request => "no response",
+        _ if response.wrap_info.is_some() => "wrapped",
+        Section::Changes if has_data && record.request.mount_type != "kv" => "returned data",
+        Section::Reads if !has_data && record.request.operation == "read" => "no data",
+        _ => "ok",
+    }
+}

@@ -1,0 +1,102 @@
+//! Reports from audit files who used a path, or what an entity or a token used.
+//!
+//! ```text
+//! AuditFiles ─▶ Record ─▶ Lineage (by whom) ─▶ PathFilter (where) ─▶ Tally ─▶ Usage
+//! ```
+
+mod activity;
+mod lineage;
+mod path_filter;
+mod subject;
+mod tally;
+#[cfg(test)]
+mod tests;
+
+use serde::Serialize;
+
+pub use self::{
+    activity::Activity,
+    lineage::CreatedToken,
+    subject::{ResolvedSubject, Subject},
+    tally::UsageRow,
+};
+use self::{lineage::Lineage, path_filter::PathFilter, tally::Tally};
+use crate::{
+    error::Result,
+    limits::AUDIT_PASSES_MAX,
+    reading::audit_files::{AuditFiles, Coverage},
+};
+
+/// The requests that match a query. Each list of requests is sorted by path.
+#[derive(Default, Serialize)]
+pub struct Usage {
+    /// Reads, watches, and writes that issue a credential or use a key.
+    pub reads: Vec<UsageRow>,
+    /// Lists and event subscriptions, which return no secret values.
+    pub lists: Vec<UsageRow>,
+    /// All other writes, and deletions.
+    pub changes: Vec<UsageRow>,
+    /// Requests that were denied or failed.
+    pub failures: Vec<UsageRow>,
+    /// The tokens that the subject or its descendants created or unwrapped, at any time.
+    pub tokens: Vec<CreatedToken>,
+    /// The files and their limits.
+    #[serde(flatten)]
+    pub coverage: Coverage,
+}
+
+/// Lists the requests at or under `path` by `subject` and its descendants. `None` matches everything.
+///
+/// # Errors
+/// Fails if the path or the period is invalid, or if a file cannot be opened.
+pub fn used(
+    files: &AuditFiles,
+    path: Option<&str>,
+    subject: Option<ResolvedSubject>,
+) -> Result<Usage> {
+    let filter = path.map(PathFilter::parse).transpose()?;
+    let mut lineage = subject.map(Lineage::new);
+    let mut passes = 0;
+
+    // A token's requests can precede its creation in the files. Reading until no new token appears
+    // avoids storing the tokens of everyone else.
+    let mut usage = loop {
+        let known = lineage.as_ref().map(Lineage::size);
+        let mut tally = Tally::default();
+        let mut coverage = files.scan(|record| {
+            if lineage
+                .as_mut()
+                .is_none_or(|lineage| lineage.follow(record))
+                && files.includes(record.time)
+                && filter
+                    .as_ref()
+                    .is_none_or(|filter| filter.matches(&record.request))
+            {
+                tally.add(record);
+            }
+        })?;
+        passes += 1;
+
+        if known == lineage.as_ref().map(Lineage::size) {
+            break tally.finish(coverage);
+        }
+        if passes == AUDIT_PASSES_MAX {
+            coverage.incomplete.push(format!(
+                "new tokens still appeared after {passes} passes over the files"
+            ));
+            break tally.finish(coverage);
+        }
+    };
+
+    if filter.is_some() {
+        usage.coverage.not_covered.extend([
+            "access under another path: a mount's earlier path, a snapshot, or the unwrapping of a response",
+            "the secrets that an event subscription reported; events have no values, and are not recorded",
+        ]);
+    }
+    if let Some(lineage) = lineage {
+        usage.tokens = lineage.finish(files, &mut usage.coverage);
+    }
+
+    Ok(usage)
+}

@@ -1,0 +1,69 @@
+//! Matches requests against the path of a secret, a directory or a pattern.
+
+use tenure_core::types::Path;
+
+use crate::{
+    error::{Error, Result},
+    model::audit_record::RequestPart,
+};
+
+/// The segments that precede a secret's name in a kv version 2 mount.
+const SECRET_ROUTES: [&str; 7] = [
+    "data",
+    "delete",
+    "destroy",
+    "detailed-metadata",
+    "metadata",
+    "subkeys",
+    "undelete",
+];
+
+/// Selects a path and everything under it.
+pub(super) struct PathFilter(String);
+
+impl PathFilter {
+    pub fn parse(path: &str) -> Result<Self> {
+        let path = path.trim_matches('/');
+        Path::parse_logical(path).map_err(|error| Error::new(format!("invalid path: {error}")))?;
+
+        if path.strip_suffix('*').unwrap_or(path).contains('*') {
+            return Err(Error::new(
+                "invalid path: * must be the last character; use + for one segment",
+            ));
+        }
+        Ok(Self(path.to_owned()))
+    }
+
+    pub fn matches(&self, request: &RequestPart) -> bool {
+        let is_watch = request.is_directory_watch();
+        if request.mount_type != "kv" {
+            // Many other backends ignore the case of names.
+            return covers(
+                &self.0.to_lowercase(),
+                &request.path.to_lowercase(),
+                is_watch,
+            );
+        }
+
+        // A record does not have the kv version, so both are tried.
+        let is_match = |path: &str| covers(&self.0, path, is_watch);
+        let (route, name) = request.route();
+        is_match(&request.path)
+            || (SECRET_ROUTES.contains(&route)
+                && is_match(&format!("{}{name}", request.mount_point)))
+            || (is_watch && route == "metadata" && is_match(&request.with_route("data")))
+    }
+}
+
+/// Returns whether `path` is at or under `pattern`. A watched directory can also be above it.
+fn covers(pattern: &str, path: &str, is_watch: bool) -> bool {
+    let mut segments = path.trim_matches('/').split('/');
+
+    pattern
+        .split('/')
+        .all(|wanted| match (segments.next(), wanted.strip_suffix('*')) {
+            (None, _) => is_watch || wanted == "*",
+            (Some(segment), Some(start)) => segment.starts_with(start),
+            (Some(segment), None) => wanted == "+" || wanted == segment,
+        })
+}

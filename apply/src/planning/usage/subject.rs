@@ -1,0 +1,150 @@
+//! Translates a token, an accessor or an entity into the values that audit records have for it.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::activity::is_hash;
+use crate::{
+    error::{Error, Result},
+    model::value::{strings, text},
+    reading::{
+        api::{Api, key_info},
+        cluster::{Cluster, Method},
+    },
+};
+
+/// The caller to report on. Does not implement `Debug` because it may hold a token.
+#[derive(Clone, Copy)]
+pub enum Subject<'a> {
+    /// A token, which need not be valid, or its hash.
+    Token(&'a str),
+    /// A token's accessor, or its hash.
+    Accessor(&'a str),
+    /// An entity's name or ID, or the name of one of its aliases.
+    Entity(&'a str),
+}
+
+/// The values that identify a [`Subject`] in audit records.
+#[derive(Default)]
+pub struct ResolvedSubject {
+    /// Token hashes, accessors and accessor hashes.
+    pub(super) tokens: BTreeSet<String>,
+    pub(super) entity_ids: BTreeSet<String>,
+    /// The name to look for in tokens' metadata, which outlasts a deleted entity.
+    pub(super) entity_name: Option<String>,
+    pub(super) incomplete: Vec<String>,
+    pub(super) not_covered: Vec<&'static str>,
+}
+
+impl Subject<'_> {
+    /// Returns whether [`Self::resolve`] sends requests.
+    pub fn uses_cluster(self) -> bool {
+        match self {
+            Self::Token(value) | Self::Accessor(value) => !value.starts_with("hmac-sha256:"),
+            Self::Entity(_) => true,
+        }
+    }
+
+    /// Looks up hashes or entity IDs. `cluster` is a connection, or the reason that there is none.
+    ///
+    /// # Errors
+    /// Fails if the value is empty or a malformed hash, or if a token cannot be hashed.
+    pub async fn resolve(self, cluster: Result<&dyn Cluster, &str>) -> Result<ResolvedSubject> {
+        let api = cluster.map(Api).map_err(Error::new);
+        let mut resolved = ResolvedSubject::default();
+
+        match self {
+            Self::Token("") | Self::Accessor("") | Self::Entity("") => {
+                return Err(Error::new(
+                    "the token, accessor or entity must not be empty",
+                ));
+            }
+            Self::Token(hash) | Self::Accessor(hash) if !self.uses_cluster() => {
+                if !is_hash(hash) {
+                    return Err(Error::new("invalid hash: expected 64 hexadecimal digits"));
+                }
+                resolved.tokens.insert(hash.to_lowercase());
+            }
+            Self::Token(token) => {
+                resolved.tokens = hashes(api, token).await.map_err(|error| {
+                    error.map(|problem| format!("failed to hash the token: {problem}; an hmac-sha256: value needs no server"))
+                })?;
+            }
+            Self::Accessor(accessor) => {
+                match hashes(api, accessor).await {
+                    Ok(hashes) => resolved.tokens = hashes,
+                    Err(error) => resolved
+                        .incomplete
+                        .push(format!("failed to hash the accessor: {error}")),
+                }
+                resolved.tokens.insert(accessor.to_owned());
+            }
+            Self::Entity(name) => resolved.set_entity(name, entity_ids(api, name).await),
+        }
+
+        Ok(resolved)
+    }
+}
+
+impl ResolvedSubject {
+    fn set_entity(&mut self, name: &str, found: Result<BTreeSet<String>>) {
+        let is_id = name.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+
+        match found {
+            Ok(ids) => self.entity_ids = ids,
+            Err(_) if is_id => self.not_covered.push("entities that were merged with this ID, because no server returned the entity"),
+            Err(error) => self.incomplete.push(format!(
+                "only the user and role names in the records were searched; pass the entity ID ({error})"
+            )),
+        }
+
+        if is_id {
+            self.entity_ids.insert(name.to_lowercase());
+        }
+        self.entity_name = Some(name.to_lowercase());
+    }
+}
+
+/// Returns the hash of a value for each audit device.
+async fn hashes(api: Result<Api<'_>>, value: &str) -> Result<BTreeSet<String>> {
+    let api = api?;
+    let devices = api.get("sys/audit").await?;
+
+    let mut hashes = BTreeSet::new();
+    for (device, _) in devices.as_object().into_iter().flatten() {
+        let path = format!("sys/audit-hash/{}", device.trim_end_matches('/'));
+        let reply = api
+            .send(Method::Post, &path, json!({ "input": value }).to_string())
+            .await?;
+        hashes.extend(reply.data["hash"].as_str().map(str::to_owned));
+    }
+
+    if hashes.is_empty() {
+        return Err(Error::new("the server has no audit device"));
+    }
+    Ok(hashes)
+}
+
+/// Returns the current and merged IDs of all entities with this ID, name or alias.
+async fn entity_ids(api: Result<Api<'_>>, name: &str) -> Result<BTreeSet<String>> {
+    let api = api?;
+    let listing = api.list("identity/entity/id").await?;
+    let name = name.to_lowercase();
+    let has_name = |object: &Value| text(&object["name"]).to_lowercase() == name;
+
+    let mut ids = BTreeSet::new();
+    for (id, entity) in key_info(&listing) {
+        let mut aliases = entity["aliases"].as_array().into_iter().flatten();
+        if *id == name || has_name(entity) || aliases.any(has_name) {
+            let entity = api.get(&format!("identity/entity/id/{id}")).await?;
+            ids.insert(id.clone());
+            ids.extend(strings(&entity["merged_entity_ids"]).map(str::to_owned));
+        }
+    }
+
+    if ids.is_empty() {
+        return Err(Error::new("the server has no such entity or alias"));
+    }
+    Ok(ids)
+}

@@ -1,0 +1,162 @@
+//! Tests with damaged files, and with records in an unusual order.
+
+use std::io::Write;
+
+use flate2::{Compression, write::GzEncoder};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::limits::AUDIT_LINE_BYTES_MAX;
+
+fn hash(token: u8) -> String {
+    format!("hmac-sha256:{token:064x}")
+}
+
+fn line(token: u8, operation: &str, path: &str, response: Value) -> String {
+    let record = json!({
+        "time": "2026-01-01T00:00:00Z",
+        "type": "response",
+        "auth": { "client_token": hash(token), "policy_results": { "allowed": true } },
+        "request": {
+            "id": format!("{token}{path}"),
+            "client_token": hash(token),
+            "operation": operation,
+            "path": path,
+            "mount_point": "secret/",
+            "mount_type": "kv",
+            "data": { "prefix": true },
+        },
+        "response": response,
+    });
+    format!("{record}\n")
+}
+
+fn read(token: u8, path: &str) -> String {
+    line(token, "read", path, json!({ "data": {} }))
+}
+
+fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(text.as_bytes()).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn report(contents: &[impl AsRef<[u8]>], path: Option<&str>, token: Option<u8>) -> Usage {
+    let directory = tempfile::tempdir().unwrap();
+    for (index, content) in contents.iter().enumerate() {
+        std::fs::write(directory.path().join(index.to_string()), content).unwrap();
+    }
+
+    let files = AuditFiles {
+        paths: vec![directory.path().to_owned()],
+        ..AuditFiles::default()
+    };
+    let subject = token.map(|token| ResolvedSubject {
+        tokens: [hash(token)].into(),
+        ..ResolvedSubject::default()
+    });
+    used(&files, path, subject).unwrap()
+}
+
+fn paths(usage: &Usage) -> Vec<&str> {
+    usage
+        .reads
+        .iter()
+        .map(|row| row.activity.path.as_str())
+        .collect()
+}
+
+#[test]
+fn descendants_are_found_in_any_order() {
+    let create = |parent, child| {
+        line(
+            parent,
+            "update",
+            "auth/token/create",
+            json!({ "auth": { "client_token": hash(child) } }),
+        )
+    };
+    let files = [read(3, "a"), read(4, "b"), create(2, 3), create(1, 2)];
+
+    let usage = report(&files, None, Some(1));
+    assert_eq!(paths(&usage), ["a"]);
+    assert_eq!(usage.tokens.len(), 2);
+    assert!(usage.coverage.incomplete.is_empty());
+
+    assert!(report(&files, None, Some(9)).coverage.incomplete[0].contains("never appears"));
+}
+
+#[test]
+fn a_token_that_cannot_be_followed_is_reported() {
+    let wrapped = line(
+        1,
+        "update",
+        "auth/token/create",
+        json!({ "wrap_info": { "token": hash(2) } }),
+    );
+
+    assert!(
+        report(&[wrapped], None, Some(1)).coverage.incomplete[0].contains("wrapped batch token")
+    );
+}
+
+#[test]
+fn records_are_paired_and_counted_once() {
+    let request = |path| read(1, path).replace(":\"response\"", ":\"request\"");
+    let usage = report(
+        &[read(1, "a"), request("a"), read(1, "a"), request("b")],
+        None,
+        None,
+    );
+
+    let rows = Vec::from_iter(
+        usage
+            .reads
+            .iter()
+            .map(|row| (row.activity.result, row.count)),
+    );
+    assert_eq!(rows, [("ok", 1), ("no response", 1)]);
+}
+
+#[test]
+fn damage_is_reported_and_the_rest_is_read() {
+    let long_line = "x".repeat(AUDIT_LINE_BYTES_MAX as usize + 1);
+    let files = [
+        [gzip(&read(1, "a")), gzip(&read(1, "b"))].concat(),
+        [&gzip(&read(1, "c"))[..], &gzip(&read(1, "lost"))[..20]].concat(),
+        format!("{long_line}\nprefix {}", read(1, "d\u{1b}")).into_bytes(),
+        b"\x28\xb5\x2f\xfd".to_vec(),
+        Vec::new(),
+    ];
+
+    let usage = report(&files, None, None);
+    assert_eq!(paths(&usage), ["a", "b", "c", "d\\u{1b}"]);
+    assert_eq!(usage.coverage.incomplete.len(), 3);
+
+    assert_eq!(report(&[""], None, None).coverage.incomplete.len(), 1);
+}
+
+#[test]
+fn paths_match_secrets_directories_patterns_and_watches() {
+    let files = [
+        read(1, "secret/data/app/db"),
+        line(1, "list", "secret/metadata/app", json!({})),
+    ];
+
+    for (path, count) in [
+        ("secret/app/db", 2),
+        ("secret/data/app/db", 2),
+        ("secret/app/", 2),
+        ("secret/+/db", 2),
+        ("secret/ap*", 2),
+        ("secret/app/other", 1),
+        ("secret/ap", 0),
+    ] {
+        assert_eq!(
+            report(&files, Some(path), None).reads.len(),
+            count,
+            "{path}"
+        );
+    }
+    assert!(PathFilter::parse("secret/*/db").is_err());
+}

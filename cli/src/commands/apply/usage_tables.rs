@@ -1,0 +1,170 @@
+//! Formats the reports of `tenure access used` and `unused` as text.
+
+use tenure_apply::{Coverage, CreatedToken, UnusedGrants, Usage, UsageRow};
+
+use crate::output::columns;
+
+/// The number of holders or addresses in one cell. JSON output has all of them.
+const NAMES_SHOWN_MAX: usize = 5;
+
+pub(super) fn used(usage: &Usage) -> String {
+    let mut text = String::new();
+    if usage.reads.is_empty() {
+        text += &empty_result("reads", &usage.coverage);
+    }
+
+    let header = [
+        "Path",
+        "Operation",
+        "Result",
+        "Count",
+        "First",
+        "Last",
+        "Caller",
+        "From",
+        "Entity or token hash",
+    ];
+    for (title, rows) in [
+        ("Read or issued", &usage.reads),
+        ("Listed, without values", &usage.lists),
+        ("Changed", &usage.changes),
+        ("Denied or failed", &usage.failures),
+    ] {
+        text += &section(title, &header, rows.iter().map(request_row));
+    }
+
+    text += &section(
+        "Tokens created or unwrapped (an orphan survives the revocation of its creator)",
+        &[
+            "Time",
+            "Path",
+            "Orphan",
+            "Type",
+            "Accessor or batch token hash",
+        ],
+        usage.tokens.iter().map(token_row),
+    );
+    text + &footer(&usage.coverage)
+}
+
+pub(super) fn unused(report: &UnusedGrants) -> String {
+    let rows = report.unused.iter().map(|grant| {
+        vec![
+            grant.policy.clone(),
+            grant.rule.clone(),
+            grant.capabilities.join(", "),
+            names(grant.holders.iter()),
+        ]
+    });
+    let mut text = section(
+        "Unused grants",
+        &["Policy", "Rule", "Unused capabilities", "Held by"],
+        rows,
+    );
+
+    if report.unused.is_empty() {
+        text += &empty_result("unused grants", &report.coverage);
+    }
+    if report.unused_default_rules > 0 {
+        text += &format!(
+            "Not listed: unused grants in {} of the built-in default policy's rules.\n\n",
+            report.unused_default_rules
+        );
+    }
+
+    text + &footer(&report.coverage)
+}
+
+fn empty_result(items: &str, coverage: &Coverage) -> String {
+    if coverage.incomplete.is_empty() {
+        format!("Found no {items}.\n\n")
+    } else {
+        format!("Cannot determine whether there are {items}: see the reasons below.\n\n")
+    }
+}
+
+fn request_row(row: &UsageRow) -> Vec<String> {
+    let activity = &row.activity;
+
+    vec![
+        activity.path.clone(),
+        activity.operation.clone(),
+        activity.result.to_owned(),
+        row.count.to_string(),
+        row.first.to_string(),
+        row.last.to_string(),
+        activity.caller.clone(),
+        names(row.addresses.iter()),
+        format!("{}{}", activity.entity_id, activity.token_hash),
+    ]
+}
+
+fn token_row(token: &CreatedToken) -> Vec<String> {
+    let orphan = token
+        .orphan
+        .map_or("unknown", |is_orphan| if is_orphan { "yes" } else { "no" });
+    let mut row = vec![
+        token.time.to_string(),
+        token.path.clone(),
+        orphan.to_owned(),
+    ];
+
+    if token.accessor.is_empty() {
+        row.extend(["batch".to_owned(), token.token_hash.clone()]);
+    } else {
+        row.extend(["service".to_owned(), token.accessor.clone()]);
+    }
+    row
+}
+
+fn names<'a>(mut all: impl Iterator<Item = &'a String>) -> String {
+    let shown = Vec::from_iter(all.by_ref().take(NAMES_SHOWN_MAX).cloned()).join(", ");
+
+    match all.count() {
+        0 if shown.is_empty() => "none".to_owned(),
+        0 => shown,
+        hidden => format!("{shown} and {hidden} more"),
+    }
+}
+
+/// Returns a table with a title, or an empty string if there are no rows.
+fn section(title: &str, header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let rows = Vec::from_iter(rows);
+    if rows.is_empty() {
+        return String::new();
+    }
+
+    format!("{title}:\n{}\n", columns(header, &rows))
+}
+
+fn footer(coverage: &Coverage) -> String {
+    let rows = coverage.files.iter().map(|file| {
+        let mut row = vec![
+            file.file.clone(),
+            file.records.to_string(),
+            file.unparsed_lines.to_string(),
+        ];
+        row.extend(file.period.iter().flatten().map(ToString::to_string));
+        row
+    });
+    let mut text = section(
+        "Files",
+        &["File", "Records", "Unparsed lines", "First", "Last"],
+        rows,
+    );
+
+    if let Some([first, last]) = coverage.period {
+        text += &format!("Period covered: {first} to {last}\n\n");
+    }
+    if !coverage.incomplete.is_empty() {
+        text += &format!(
+            "This answer is incomplete:\n  {}\n\n",
+            coverage.incomplete.join("\n  ")
+        );
+    }
+
+    format!(
+        "{text}Not covered:\n  {}\n",
+        coverage.not_covered.join("\n  ")
+    )
+}
