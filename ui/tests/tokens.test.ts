@@ -58,6 +58,60 @@ test("tokens: a revocation is previewed, and covers the whole tree", { quick: tr
   assert.equal(await isValid(t, worker.client_token), false);
 });
 
+test("tokens: revoke-entity previews, revokes and reports the remaining access", {}, async (t) => {
+  const policy = `
+    path "identity/entity/*" { capabilities = ["read", "list"] }
+    path "auth/token/create*" { capabilities = ["update", "sudo"] }
+    path "auth/token/revoke-entity" { capabilities = ["update", "sudo"] }`;
+  const password = "a password for the test";
+  const logIn = async () => (await t.cluster.write("auth/userpass/login/departing", { password })).auth;
+  const confirm = async (page: Page) => {
+    await field(page, "Type revoke to confirm").fill("revoke");
+    await control(page.getByRole("dialog"), "Revoke").click();
+  };
+
+  const { accessor } = await t.cluster.read("sys/auth/userpass");
+  const { id } = (await t.cluster.write<{ id: string }>("identity/entity", { name: "departing" })).data;
+  await t.cluster.write("identity/entity-alias", { name: "departing", mount_accessor: accessor, canonical_id: id });
+  await t.cluster.write("sys/policies/acl/departing", { policy });
+  await t.cluster.write("auth/userpass/users/departing", { password, token_policies: ["departing"] });
+
+  const login = await logIn();
+  const child = await create(t, "laptop", login.client_token, { policies: ["default"] });
+  const orphan = await create(t, "pipeline", login.client_token, { policies: ["default"], no_parent: true });
+
+  const page = await t.admin("identity?tab=entities&item=departing");
+  const dialog = page.getByRole("dialog");
+  await control(page, "Revoke tokens").click();
+  await see(dialog, "It covers 2 service tokens");
+  await see(dialog, `tenure token revoke -entity=${id}`);
+  await t.inspect(page, "entity-revoke");
+  assert(await isValid(t, child.client_token));
+
+  await confirm(page);
+  await see(dialog, "This person or service can log in again");
+  await see(dialog, orphan.accessor);
+  await see(dialog, "AppRole secret IDs");
+  await t.inspect(page, "entity-revoked");
+  assert.equal(await isValid(t, child.client_token), false);
+  assert(await isValid(t, orphan.client_token));
+
+  await control(dialog, "Done").click();
+  await gone(dialog);
+
+  // The entity revokes its own tokens from a token's page, while the preview gets no response.
+  const own = await t.signIn((await logIn()).client_token, "tokens");
+  let requests = 0;
+  await own.route("**/RevokeEntity", (route) => (requests++ === 0 ? undefined : route.fallback()));
+  await control(own, "Revoke entity's tokens").click();
+  await until("the preview is requested", () => requests > 0);
+  await see(own, "This includes your own token");
+
+  await confirm(own);
+  await see(own, "The entity's tokens were revoked, including yours.");
+  await see(own, orphan.accessor);
+});
+
 test("tokens: revocations, orphans, renewals and expiries appear live", {}, async (t) => {
   const top = await create(t, "top");
   const names = ["cut", "parent", "renewed"] as const;

@@ -59,6 +59,16 @@ type TokenServiceClient interface {
 	// Revokes a token by accessor, and all its descendants. Succeeds with a warning if the accessor
 	// does not exist. Requires `update` on `auth/token/revoke-accessor`.
 	RevokeAccessor(ctx context.Context, in *RevokeAccessorRequest, opts ...grpc.CallOption) (*RevokeAccessorResponse, error)
+	// Revokes an entity's service and batch tokens, and all their descendants, in one commit. Once the
+	// call returns, no node accepts any of them. Their leases are revoked in the background. Later
+	// logins are not affected. Fails with INVALID_ARGUMENT if no entity matches, and with
+	// FAILED_PRECONDITION below cluster version 7. Requires `update` and `sudo` on
+	// `auth/token/revoke-entity`.
+	RevokeEntity(ctx context.Context, in *RevokeEntityRequest, opts ...grpc.CallOption) (*RevokeEntityResponse, error)
+	// Counts the valid service tokens by policies, entity and origin. Tokens of deleted entities are
+	// left out. Each page covers up to 1,000 tokens, so add up the equal groups of all pages. Requires
+	// `list` and `sudo` on `auth/token/accessors`.
+	CountTokens(ctx context.Context, in *CountTokensRequest, opts ...grpc.CallOption) (*CountTokensResponse, error)
 	// Lists the valid tokens that match all of the request's filters. Batch tokens are not stored, so
 	// they are not listed. Results are paginated and unsorted. Each page examines a limited number of
 	// tokens, so a page before the last may be empty. A token that is created or removed between
@@ -196,6 +206,24 @@ func (c *tokenServiceClient) RevokeAccessor(ctx context.Context, in *RevokeAcces
 	return out, nil
 }
 
+func (c *tokenServiceClient) RevokeEntity(ctx context.Context, in *RevokeEntityRequest, opts ...grpc.CallOption) (*RevokeEntityResponse, error) {
+	out := new(RevokeEntityResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.TokenService/RevokeEntity", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tokenServiceClient) CountTokens(ctx context.Context, in *CountTokensRequest, opts ...grpc.CallOption) (*CountTokensResponse, error) {
+	out := new(CountTokensResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.TokenService/CountTokens", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *tokenServiceClient) ListAccessors(ctx context.Context, in *ListAccessorsRequest, opts ...grpc.CallOption) (*ListAccessorsResponse, error) {
 	out := new(ListAccessorsResponse)
 	err := c.cc.Invoke(ctx, "/tenure.v1.TokenService/ListAccessors", in, out, opts...)
@@ -314,6 +342,16 @@ type TokenServiceServer interface {
 	// Revokes a token by accessor, and all its descendants. Succeeds with a warning if the accessor
 	// does not exist. Requires `update` on `auth/token/revoke-accessor`.
 	RevokeAccessor(context.Context, *RevokeAccessorRequest) (*RevokeAccessorResponse, error)
+	// Revokes an entity's service and batch tokens, and all their descendants, in one commit. Once the
+	// call returns, no node accepts any of them. Their leases are revoked in the background. Later
+	// logins are not affected. Fails with INVALID_ARGUMENT if no entity matches, and with
+	// FAILED_PRECONDITION below cluster version 7. Requires `update` and `sudo` on
+	// `auth/token/revoke-entity`.
+	RevokeEntity(context.Context, *RevokeEntityRequest) (*RevokeEntityResponse, error)
+	// Counts the valid service tokens by policies, entity and origin. Tokens of deleted entities are
+	// left out. Each page covers up to 1,000 tokens, so add up the equal groups of all pages. Requires
+	// `list` and `sudo` on `auth/token/accessors`.
+	CountTokens(context.Context, *CountTokensRequest) (*CountTokensResponse, error)
 	// Lists the valid tokens that match all of the request's filters. Batch tokens are not stored, so
 	// they are not listed. Results are paginated and unsorted. Each page examines a limited number of
 	// tokens, so a page before the last may be empty. A token that is created or removed between
@@ -381,6 +419,12 @@ func (UnimplementedTokenServiceServer) RevokeOrphan(context.Context, *RevokeOrph
 }
 func (UnimplementedTokenServiceServer) RevokeAccessor(context.Context, *RevokeAccessorRequest) (*RevokeAccessorResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method RevokeAccessor not implemented")
+}
+func (UnimplementedTokenServiceServer) RevokeEntity(context.Context, *RevokeEntityRequest) (*RevokeEntityResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method RevokeEntity not implemented")
+}
+func (UnimplementedTokenServiceServer) CountTokens(context.Context, *CountTokensRequest) (*CountTokensResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method CountTokens not implemented")
 }
 func (UnimplementedTokenServiceServer) ListAccessors(context.Context, *ListAccessorsRequest) (*ListAccessorsResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ListAccessors not implemented")
@@ -617,6 +661,42 @@ func _TokenService_RevokeAccessor_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TokenService_RevokeEntity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokeEntityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TokenServiceServer).RevokeEntity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.TokenService/RevokeEntity",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TokenServiceServer).RevokeEntity(ctx, req.(*RevokeEntityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TokenService_CountTokens_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CountTokensRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TokenServiceServer).CountTokens(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.TokenService/CountTokens",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TokenServiceServer).CountTokens(ctx, req.(*CountTokensRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TokenService_ListAccessors_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListAccessorsRequest)
 	if err := dec(in); err != nil {
@@ -808,6 +888,14 @@ var _TokenService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokeAccessor",
 			Handler:    _TokenService_RevokeAccessor_Handler,
+		},
+		{
+			MethodName: "RevokeEntity",
+			Handler:    _TokenService_RevokeEntity_Handler,
+		},
+		{
+			MethodName: "CountTokens",
+			Handler:    _TokenService_CountTokens_Handler,
 		},
 		{
 			MethodName: "ListAccessors",

@@ -10,6 +10,7 @@ import { Async, Empty, Loading } from "../../components/states";
 import { toast } from "../../components/toast";
 import { useLoad } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
+import { RevokeEntity, RevokeEntityButton } from "../tokens/revoke-entity";
 import { type Call, useAllowed } from "./access";
 import type { Collection, Task } from "./catalog";
 import { SettingsView } from "./data-view";
@@ -58,6 +59,8 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const [lastRead, setLastRead] = useState<Data>();
   if (stored.data && stored.data !== lastRead) setLastRead(stored.data);
   const [confirming, setConfirming] = useState(false);
+  const [revoking, setRevoking] = useState(false);
+  const entityId = collection.people === "entities" && lastRead ? plainText(lastRead.id) : undefined;
 
   const tasks = (collection.itemTasks ?? []).filter(
     (task) => allowed(callOf(backend, task, name)) && applies(task, lastRead),
@@ -87,6 +90,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   };
   const actions = !editing && !task && stored.data !== undefined && (
     <>
+      {entityId && <RevokeEntityButton label="Revoke tokens" onClick={() => setRevoking(true)} />}
       {allowed(deleting) && (
         <Button icon="trash" onClick={() => setConfirming(true)}>
           Delete
@@ -138,6 +142,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
         />
       )}
       {content()}
+      {revoking && entityId && <RevokeEntity id={entityId} name={name} onClose={() => setRevoking(false)} />}
       {confirming && deleter && (
         <ConfirmDialog
           title={`Delete the ${collection.noun} ${title}?`}

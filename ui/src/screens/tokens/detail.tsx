@@ -18,6 +18,7 @@ import { LookUpButton } from "./lookup";
 import { LIST_PATH, tokens } from "./model";
 import { checkAccessor } from "./pasted";
 import { REVOKE_PATH, RevokeToken } from "./revoke";
+import { RevokeEntity, RevokeEntityButton } from "./revoke-entity";
 import { TokenTree } from "./tree";
 
 const POLL_MILLISECONDS = 15_000;
@@ -43,6 +44,8 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
     : ["auth/token/renew-self", "auth/token/revoke-self"];
   const can = useCan([LIST_PATH, renewPath, revokePath, "sys/capabilities-accessor"]);
   const [dialog, setDialog] = useState<"renew" | "revoke">();
+  // Separate from `token`, because the result must stay open after the token is revoked.
+  const [entityToRevoke, setEntityToRevoke] = useState<string>();
   const state = useLoad(
     async (signal) => {
       if (accessor) checkAccessor(accessor);
@@ -83,6 +86,9 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
               <Button href={href("policies", "", { view: "access", accessor })}>Test access</Button>
             )}
             {token.renewable && can(renewPath, "update") && <Button onClick={() => setDialog("renew")}>Renew</Button>}
+            {token.entityId !== "" && (
+              <RevokeEntityButton label="Revoke entity's tokens" onClick={() => setEntityToRevoke(token.entityId)} />
+            )}
             {stored && can(revokePath, "update") && (
               <Button icon="trash" onClick={() => setDialog("revoke")}>
                 Revoke
@@ -104,6 +110,13 @@ export function TokenDetail({ accessor: requested, description }: { accessor?: s
       </Async>
       {token && dialog === "revoke" && (
         <RevokeToken token={token} onClose={close} onRevoked={() => navigate(href("tokens"))} />
+      )}
+      {entityToRevoke && (
+        <RevokeEntity
+          id={entityToRevoke}
+          onClose={() => setEntityToRevoke(undefined)}
+          onDone={() => navigate(href("tokens"))}
+        />
       )}
       {token && dialog === "renew" && (
         <RenewDialog
