@@ -164,6 +164,51 @@ fn leased_responses_are_cached() {
     });
 }
 
+/// The revocation bypasses the agent. The TTLs are too long for a failed renewal to cause the
+/// eviction.
+#[test]
+fn revoking_an_entity_evicts_its_cached_login_and_lease() {
+    run(async |scenario| {
+        let fixture = AgentFixture::new(scenario).await?;
+        let mut root = Http::connect(&fixture.cluster, 0, fixture.cluster.root().expose()).await?;
+        root.request("POST", "sys/auth/userpass", r#"{"type":"userpass"}"#).await?.must_be(204)?;
+
+        let user = r#"{"password":"ann-password","token_policies":"service","token_ttl":"1h"}"#;
+        root.request("POST", "auth/userpass/users/ann", user).await?.must_be(204)?;
+
+        let log_in = async || -> TestResult<HttpResponse> {
+            let mut http = fixture.http("").await?;
+            http.request("POST", "auth/userpass/login/ann", r#"{"password":"ann-password"}"#).await
+        };
+        let token = log_in().await?.must_be(200)?.text("/auth/client_token")?;
+        expect_cache("hit", log_in().await?)?;
+
+        let grant = async || -> TestResult<HttpResponse> {
+            let mut http = fixture.http(&token).await?;
+            http.request("POST", "sys/leases/grant/app", r#"{"ttl":"30m"}"#).await
+        };
+        expect_cache("miss", grant().await?)?;
+        expect_cache("hit", grant().await?)?;
+
+        let revocation = r#"{"entity":"ann"}"#;
+        root.request("POST", "auth/token/revoke-entity", revocation).await?.must_be(200)?;
+
+        wait_until("the agent evicts the login", WAIT_TIMEOUT, async || {
+            let current = log_in().await?.must_be(200)?.text("/auth/client_token")?;
+            ensure!(current != token, "the revoked token is still cached");
+            Ok(())
+        })
+        .await?;
+
+        wait_until("the agent evicts the lease", WAIT_TIMEOUT, async || {
+            grant().await?.must_be(403).map(drop)
+        })
+        .await?;
+
+        fixture.agent.stop()
+    });
+}
+
 #[test]
 fn programs_call_the_cluster_through_the_agent() {
     run(async |scenario| {

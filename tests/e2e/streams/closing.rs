@@ -3,13 +3,17 @@
 
 use std::time::Duration;
 
-use tenure_client::proto::{CreateTokenRequest, LeaseRenewal};
+use tenure_client::proto::{
+    CreateTokenRequest, LeaseRenewal, RevokeEntityRequest, Texts, WriteTokenRoleRequest,
+};
 use tenure_client::{Client, KeepAlive, Secret, Watch};
 use tenure_tests::server_cluster::ServerCluster;
 use tenure_tests::time_bound;
 use tokio::time::{Instant, timeout};
 
-use super::{CLOSE_TIMEOUT, grant_lease, open_watch, wait_for_close, watch};
+use super::{
+    CLOSE_TIMEOUT, grant_lease, open_watch, read_events, summaries, wait_for_close, watch,
+};
 use crate::{TestResult, create_token, run, seconds, stable_cluster, token_request};
 
 const WATCHER_POLICY: &str = r#"path "sys/leases/*" { capabilities = ["read", "update"] }
@@ -111,6 +115,60 @@ fn streams_close_with_their_token() {
         check_all_close(streams, &root, "PERMISSION_DENIED")
             .await
             .map_err(|reason| failure!("policy: {reason}"))
+    });
+}
+
+/// A descendant's streams close too, although it belongs to another entity. That entity's other
+/// streams stay open.
+#[test]
+fn revoking_an_entity_closes_its_streams_on_every_node() {
+    run(async |scenario| {
+        let mut cluster = stable_cluster(scenario).await?;
+        let standby = cluster.standby().await?;
+        let root = cluster.root_at(standby)?;
+
+        let role_rule = r#"path "auth/token/create/people" { capabilities = ["update"] }"#;
+        root.write_policy("people", &format!("{WATCHER_POLICY}\n{role_rule}")).await?;
+
+        let role = WriteTokenRoleRequest {
+            name: "people".into(),
+            allowed_entity_aliases: Some(Texts { values: vec!["*".into()] }),
+            ..Default::default()
+        };
+        root.write_token_role(role).await?;
+
+        let request = |alias: &str| CreateTokenRequest {
+            role: "people".into(),
+            entity_alias: alias.into(),
+            policies: vec!["people".into()],
+            ..token_request(alias)
+        };
+        let (ann, _) = create_token(&root, request("ann")).await?;
+        let (bob, _) = create_token(&root, request("bob")).await?;
+        let ann_client = cluster.node(standby)?.client_with_token(&ann);
+        let (descendant, _) = create_token(&ann_client, request("bob")).await?;
+
+        let mut revoked = Vec::new();
+        let mut unaffected = Vec::new();
+        for node in 0..3 {
+            revoked.push(open_streams(&cluster, node, &ann).await?);
+            revoked.push(open_streams(&cluster, node, &descendant).await?);
+
+            let client = cluster.node(node)?.client_with_token(&bob);
+            unaffected.push(open_watch(watch(&client, "bob", None)).await?);
+        }
+
+        let revocation = RevokeEntityRequest { entity: "ann".into(), ..Default::default() };
+        root.revoke_entity(revocation).await?;
+        check_all_close(revoked, &root, "INVALID_TOKEN").await?;
+
+        let bob_client = cluster.node(standby)?.client_with_token(&bob);
+        let lease = grant_lease(&bob_client, "bob/after", 3600).await?;
+        for (node, stream) in unaffected.iter_mut().enumerate() {
+            let events = summaries(&read_events(stream, 1).await?);
+            ensure!(events == [format!("granted {lease}")], "node {node}: {events:?}");
+        }
+        Ok(())
     });
 }
 

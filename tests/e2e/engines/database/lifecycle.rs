@@ -77,6 +77,48 @@ fn user_exists_as_long_as_its_lease() {
     });
 }
 
+#[test]
+fn revoking_an_entity_drops_the_users_of_its_service_and_batch_tokens() {
+    run(async |scenario| {
+        let (cluster, database, mut http) =
+            with_single_server::<Postgres>(scenario, ("10m", "1h")).await?;
+
+        let policy = r#"path "db/creds/app" { capabilities = ["read"] }"#;
+        cluster.client()?.write_policy("orders", policy).await?;
+
+        let role = r#"{"allowed_entity_aliases":["*"]}"#;
+        http.request("POST", "auth/token/roles/people", role).await?.must_be(204)?;
+
+        let mut issue = async |alias: &str, token_type: &str| -> TestResult<User> {
+            let body = json!({"entity_alias": alias, "type": token_type, "policies": ["orders"]});
+            let created =
+                http.request("POST", "auth/token/create/people", &body.to_string()).await?;
+            let token = created.must_be(200)?.text("/auth/client_token")?;
+
+            let mut service = Http::connect(&cluster, 0, &token).await?;
+            User::from_response(&service.request("GET", "db/creds/app", "").await?.must_be(200)?)
+        };
+        issue("ann", "service").await?;
+        issue("ann", "batch").await?;
+        let bob = issue("bob", "service").await?;
+
+        let users = database.users()?;
+        ensure!(users.len() == 3, "expected three users: {users:?}");
+
+        let revocation = r#"{"entity":"ann"}"#;
+        http.request("POST", "auth/token/revoke-entity", revocation).await?.must_be(200)?;
+
+        wait_until("only the other entity's user remains", DB_TIMEOUT, async || {
+            let users = database.users()?;
+            ensure!(users == [bob.name.as_str()], "{users:?}");
+            Ok(())
+        })
+        .await?;
+        ensure!(database.can_log_in(&bob.name, &bob.password), "{} cannot log in", bob.name);
+        Ok(())
+    });
+}
+
 /// Fails if users in an unavailable database are treated as revoked.
 #[test]
 fn users_are_revoked_after_a_database_outage() {
