@@ -190,6 +190,9 @@ fn revoking_an_entity_evicts_its_cached_login_and_lease() {
         expect_cache("miss", grant().await?)?;
         expect_cache("hit", grant().await?)?;
 
+        // The agent renews a new lease once it watches the token. That must precede the revocation.
+        fixture.agent.wait_for_log("secret renewed: path=/v1/sys/leases/grant/app", 1).await?;
+
         let revocation = r#"{"entity":"ann"}"#;
         root.request("POST", "auth/token/revoke-entity", revocation).await?.must_be(200)?;
 
