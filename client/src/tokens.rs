@@ -111,6 +111,19 @@ impl Client {
         Ok(response.warnings)
     }
 
+    /// Revokes all tokens of an entity and their descendants, or returns a page of a dry run.
+    pub async fn revoke_entity(
+        &self,
+        request: v1::RevokeEntityRequest,
+    ) -> Result<v1::RevokeEntityResponse, Error> {
+        let idempotency = if request.dry_run {
+            Idempotency::Repeatable
+        } else {
+            Idempotency::Once
+        };
+        self.invoke(idempotency, request).await
+    }
+
     /// Revokes a token and orphans its children, which stay valid. Returns warnings like
     /// [`Client::revoke_token`].
     pub async fn revoke_orphan(&self, token: &Secret) -> Result<Vec<String>, Error> {

@@ -532,3 +532,15 @@ def write_version_7(r: Recorder) -> None:
     r.store("identity/entity/name/many", {"policies": policies})
     r.store("identity/group/name/many", {"policies": policies})
     r.read("auth/token/lookup-self", r.token(policies=policies))
+
+    r.write("sys/policies/acl/orphans", {"policy": 'path "auth/token/create-orphan" { capabilities = ["update"] }'})
+    r.write("auth/token/roles/people", {"allowed_entity_aliases": ["leaver"], "orphan": True})
+    leaver = r.token(path="create/people", entity_alias="leaver", policies=["app", "orphans"])
+    batch = r.token(path="create/people", entity_alias="leaver", type="batch")
+    orphan = r.token(leaver, "create-orphan")
+    r.write("auth/token/revoke-entity", {"entity": "leaver"})
+
+    r.expect_revoked_token(leaver)
+    r.expect_revoked_token(batch)
+    r.read("auth/token/lookup-self", orphan)
+    r.expect_valid_lease(r.lease("jobs/later", r.token(path="create/people", entity_alias="leaver", type="batch")))

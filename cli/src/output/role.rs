@@ -82,6 +82,7 @@ pub(crate) fn tokens_report(tokens: &[proto::TokenSummary]) -> Report<Vec<Value>
         "Created",
         "Uses",
         "Orphan",
+        "Entity",
     ];
     let rows: Vec<_> = tokens
         .iter()
@@ -106,6 +107,11 @@ pub(crate) fn tokens_report(tokens: &[proto::TokenSummary]) -> Report<Vec<Value>
                     .num_uses
                     .map_or_else(|| "∞".to_owned(), |uses| uses.to_string()),
                 token.orphan.to_string(),
+                if token.entity_id.is_empty() {
+                    "n/a".to_owned()
+                } else {
+                    token.entity_id.clone()
+                },
             ]
         })
         .collect();
@@ -149,7 +155,9 @@ fn token_json(token: &proto::TokenSummary) -> Value {
         "accessor": token.accessor,
         "creation_time": format_time(&token.creation_time),
         "display_name": token.display_name,
+        "entity_id": token.entity_id,
         "expire_time": format_time(&token.expire_time),
+        "identity_policies": token.identity_policies,
         "num_uses": token.num_uses.unwrap_or(0),
         "orphan": token.orphan,
         "parent_accessor": token.parent_accessor,

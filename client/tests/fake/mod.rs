@@ -614,6 +614,8 @@ impl v1::token_service_server::TokenService for Fake {
         empty_response:
         delete_token_role(DeleteTokenRoleRequest),
         get_token_tuning(GetTokenTuningRequest),
+        revoke_entity(RevokeEntityRequest),
+        count_tokens(CountTokensRequest),
         tidy_tokens(TidyTokensRequest),
     }
 }

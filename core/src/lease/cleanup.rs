@@ -7,9 +7,9 @@ use super::{LeaseError, credential};
 use crate::{
     barrier::{Barrier, NameChain, TokenHash},
     state::{
-        BatchLeases, Due, DueKind, Event, EventKind, EventSubject, Leases, LeasesByToken,
-        PrefixTombstones, ReadError, RevocationStage, Row, TimeIndex, Txn, key_of, range_of,
-        successor,
+        BatchLeases, BatchOwner, Due, DueKind, Event, EventKind, EventSubject, Leases,
+        LeasesByToken, PrefixTombstones, ReadError, RevocationStage, Row, TimeIndex, Txn, key_of,
+        range_of, successor,
     },
     token::{Context, Plan},
     types::UnixMillis,
@@ -124,16 +124,16 @@ pub(crate) fn delete_token_leases(
     Ok(deleted)
 }
 
-/// Deletes the leases of batch tokens issued under `path` at or before `max_revision`, visiting the
+/// Deletes the leases of batch tokens issued under `path` that are revoked, visiting the
 /// next `limit` index rows after `after`. Returns the last row visited, if any, and whether
 /// anything was deleted.
 pub(crate) fn delete_batch_token_leases(
     context: Context<'_>,
     txn: &mut Txn,
     path: &NameChain,
-    max_revision: u64,
     after: Option<&(NameChain, NameChain)>,
     limit: usize,
+    is_revoked: impl Fn(&BatchOwner) -> bool,
 ) -> Result<(Option<(NameChain, NameChain)>, bool), ReadError> {
     let view = context.view;
     let termination = Termination::new(EventKind::Revoked, context.now);
@@ -146,16 +146,15 @@ pub(crate) fn delete_batch_token_leases(
     let last = rows.last().map(|row| row.key.clone());
 
     let mut deleted_any = false;
-    // A batch token issued before the tombstone cannot be granted a lease after it. A lease newer
-    // than the tombstone therefore belongs to an unaffected token.
-    for row in rows
-        .iter()
-        .filter(|row| row.create_revision <= max_revision)
-    {
-        match view.get::<Leases>(&row.key.1)? {
+    for row in &rows {
+        // Renewals of the other leases must cause no conflict.
+        match view.peek_row::<Leases>(&row.key.1)? {
+            Some(lease) if !lease.value.batch.as_ref().is_some_and(&is_revoked) => continue,
             Some(lease) => remove(view.barrier(), txn, &lease, termination),
             None => txn.delete::<BatchLeases>(&row.key),
         }
+
+        view.depend_on::<Leases>(&row.key.1);
         deleted_any = true;
     }
 

@@ -5,6 +5,7 @@ use super::{
     entry::{ValidLease, depend_on_prefix_tombstones},
 };
 use crate::{
+    cluster_version::{self, ClusterVersion},
     quota,
     random::Random,
     state::{
@@ -92,7 +93,7 @@ pub(super) fn create_lease(
     let mut granted = token::grant(&new.bounds, requested_ttls, context.now);
     let mut ttl = granted.ttl.unwrap_or(new.bounds.default_ttl());
 
-    let batch = owner_if_batch(caller.entry());
+    let batch = owner_if_batch(context, caller.entry());
     let mut expires = context.now.saturating_add(ttl);
     if let Some(batch_token_expiry) = batch.as_ref().map(|batch| batch.expires)
         && batch_token_expiry < expires
@@ -179,8 +180,12 @@ pub(super) fn create_lease(
 }
 
 /// Returns the owner details to store in the lease if the owner is a batch token.
-fn owner_if_batch(owner: &TokenEntry) -> Option<BatchOwner> {
-    owner.is_batch().then(|| token::batch_owner_of(owner))
+fn owner_if_batch(context: Context<'_>, owner: &TokenEntry) -> Option<BatchOwner> {
+    let mut batch = owner.is_batch().then(|| token::batch_owner_of(owner))?;
+    if !cluster_version::is_at_least(context.view, ClusterVersion::V7) {
+        batch.entity = None;
+    }
+    Some(batch)
 }
 
 /// Returns the warning for a lease whose TTL was capped by its batch token.

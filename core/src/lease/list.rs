@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{
     barrier::NameChain,
-    state::{Leases, LeasesByToken, key_of, range_of, successor},
-    token::{Permit, issues_tokens},
+    state::{Leases, LeasesByToken, TokenLeases, key_of, range_of, successor},
+    token::{self, Permit, issues_tokens},
     types::{
         Path,
         limits::{COUNT_ROWS_MAX, PAGE_ROWS_MAX},
@@ -209,15 +209,32 @@ fn walk(
     }
 }
 
+/// Returns a prefix as it is stored. A username is in lower case, unless tokens from before cluster
+/// version 7 have the given spelling.
+fn stored_prefix(context: token::Context<'_>, prefix: &Path) -> Result<NameChain, LeaseError> {
+    let view = context.view;
+    let given = view.barrier().name_chain(prefix.segments());
+    let normalized = token::normalize_source_path(context, prefix.as_str())?;
+
+    if normalized == prefix.as_str()
+        || !view
+            .peek_keys::<TokenLeases>(range_of::<TokenLeases>(given.as_bytes()), 1)?
+            .is_empty()
+    {
+        return Ok(given);
+    }
+    Ok(view.barrier().name_chain(normalized.split('/')))
+}
+
 /// Returns the key prefix of the listing, after checking that the cursor is within it.
 fn key_prefix(
     permit: &Permit<'_, ListLeases>,
     after: Option<&NameChain>,
 ) -> Result<NameChain, LeaseError> {
-    let prefix = permit.action.prefix();
-    let prefix = prefix.map_or_else(NameChain::default, |prefix: &Path| {
-        permit.context.view.barrier().name_chain(prefix.segments())
-    });
+    let prefix = match permit.action.prefix() {
+        Some(prefix) => stored_prefix(permit.context, prefix)?,
+        None => NameChain::default(),
+    };
     match after {
         Some(after) if !after.starts_with(&prefix) => Err(LeaseError::argument(
             "page_token",

@@ -118,7 +118,10 @@ pub(crate) fn write_prefix_tombstone(
     }
 
     if token::issues_tokens(prefix) {
-        token::revoke_path(context, &mut txn, &chain, random)?;
+        for spelling in token::source_path_spellings(context, prefix)? {
+            let chain = barrier.name_chain(spelling.split('/'));
+            token::revoke_path(context, &mut txn, &chain, random)?;
+        }
     }
 
     Ok(Plan { txn, response: () })

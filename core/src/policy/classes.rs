@@ -28,22 +28,7 @@ pub struct PathClasses {
 impl PathClasses {
     /// Finds every class on which the ACLs may differ. Subtracts its work from `steps`.
     pub fn between(acls: &[Acl], names: &[NameRoute], steps: &mut usize) -> Self {
-        let mut grants: BTreeMap<&Pattern, Vec<_>> = BTreeMap::new();
-        let mut patterns = Vec::new();
-        for acl in acls {
-            for (pattern, grant) in acl.merged_rules() {
-                grants.entry(pattern).or_default().push(grant);
-            }
-            let rejected = acl.rejected_rules();
-            patterns.extend(rejected.map(|(_, rule)| (rule.denial.pattern.clone(), true)));
-            patterns.extend(acl.root.then(|| (parse("*"), true)));
-        }
-        patterns.extend(grants.into_iter().map(|(pattern, grants)| {
-            let is_shared =
-                grants.len() == acls.len() && grants.windows(2).all(|two| two[0] == two[1]);
-            (pattern.clone(), !is_shared)
-        }));
-        Self::search(patterns, names, steps)
+        Self::search(compare_patterns(acls), names, steps)
     }
 
     /// Finds every class that one of the patterns matches. Subtracts its work from `steps`.
@@ -56,8 +41,39 @@ impl PathClasses {
         Self::search(patterns.collect(), names, steps)
     }
 
+    /// Finds the classes into which the ACLs divide the paths of one pattern. Subtracts its work from
+    /// `steps`.
+    pub fn within(pattern: &str, acls: &[Acl], names: &[NameRoute], steps: &mut usize) -> Self {
+        let wanted = parse(pattern);
+        let dividing = compare_patterns(acls)
+            .into_iter()
+            .map(|(pattern, _)| (pattern, false));
+
+        let mut classes = Self::search(
+            dividing.chain([(wanted.clone(), true)]).collect(),
+            names,
+            steps,
+        );
+        classes
+            .paths
+            .retain(|path| wanted.matches(path) || wanted.matches(path.trim_end_matches('/')));
+        classes
+    }
+
+    /// Returns the patterns of all ACLs, each with whether its rule differs between them.
+    pub fn patterns(acls: &[Acl]) -> Vec<(String, bool)> {
+        compare_patterns(acls)
+            .into_iter()
+            .map(|(pattern, differs)| (pattern.to_string(), differs))
+            .collect()
+    }
+
     /// Each pattern comes with whether its classes are wanted. The others only divide them.
-    fn search(mut patterns: Vec<(Pattern, bool)>, names: &[NameRoute], steps: &mut usize) -> Self {
+    pub(super) fn search(
+        mut patterns: Vec<(Pattern, bool)>,
+        names: &[NameRoute],
+        steps: &mut usize,
+    ) -> Self {
         let mut normalized = BTreeSet::new();
         for (pattern, is_wanted) in patterns.iter().filter(|(one, _)| one.has_capitals()) {
             for route in names {
@@ -97,6 +113,24 @@ impl PathClasses {
             is_complete,
         }
     }
+}
+
+fn compare_patterns(acls: &[Acl]) -> Vec<(Pattern, bool)> {
+    let mut grants: BTreeMap<&Pattern, Vec<_>> = BTreeMap::new();
+    let mut patterns = Vec::new();
+    for acl in acls {
+        for (pattern, grant) in acl.merged_rules() {
+            grants.entry(pattern).or_default().push(grant);
+        }
+        let rejected = acl.rejected_rules();
+        patterns.extend(rejected.map(|(_, rule)| (rule.denial.pattern.clone(), true)));
+        patterns.extend(acl.root.then(|| (parse("*"), true)));
+    }
+    patterns.extend(grants.into_iter().map(|(pattern, grants)| {
+        let is_shared = grants.len() == acls.len() && grants.windows(2).all(|two| two[0] == two[1]);
+        (pattern.clone(), !is_shared)
+    }));
+    patterns
 }
 
 fn parse(text: &str) -> Pattern {

@@ -27,6 +27,13 @@ impl Permissions {
         !self.constraints.is_empty() && !self.constraints.contains(&Grant::default())
     }
 
+    /// Returns whether a list omits the names that the caller cannot read.
+    pub fn filters_names(&self) -> bool {
+        self.constraints
+            .iter()
+            .any(|grant| grant.requirements.list_filter.is_some())
+    }
+
     /// Returns what either allows.
     #[must_use]
     pub fn union(mut self, other: Self) -> Self {

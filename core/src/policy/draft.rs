@@ -26,7 +26,7 @@ pub struct Diagnostic {
 pub struct DraftReport {
     /// The reason why the draft cannot be stored. If it is set, the other fields are empty.
     pub error: Option<Diagnostic>,
-    /// The parser's warnings.
+    /// The warnings that writing the policy would return.
     pub warnings: Vec<Diagnostic>,
     /// The capabilities and the deciding rule for each of the action's paths.
     pub paths: Vec<CapabilityReport>,
@@ -68,7 +68,11 @@ pub fn check_draft(
         message: message.clone(),
         at: Some(*at),
     });
-    let warnings = warnings.collect();
+    let outranked = policy
+        .outranked_denials(context.now)
+        .into_iter()
+        .map(|message| Diagnostic { message, at: None });
+    let warnings = warnings.chain(outranked).collect();
 
     let policy = policy.with_template_options(draft.templates);
     let mut policies = vec![policy.named(draft.name.clone())];

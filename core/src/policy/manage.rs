@@ -149,7 +149,7 @@ impl ManagePolicyError {
 }
 
 /// Creates or replaces a policy. The text is HCL or JSON, optionally base64-encoded. The response
-/// lists the parser's warnings.
+/// lists the warnings.
 ///
 /// # Errors
 /// The text is not a valid policy, the policy cannot be changed, or the policy limit is reached.
@@ -184,7 +184,11 @@ pub fn write(
 
     Ok(Plan {
         txn,
-        response: policy.warnings(),
+        response: [
+            policy.warnings(),
+            policy.outranked_denials(permit.context().now),
+        ]
+        .concat(),
     })
 }
 
@@ -380,7 +384,8 @@ pub(super) fn reports(
     explain: bool,
 ) -> Result<Vec<CapabilityReport>, ReadError> {
     let results = paths.iter().map(|path| {
-        let Normalized { acl, path } = acl.normalize(context, path.trim_start_matches('/'))?;
+        let path = super::authorized_path(path.trim_start_matches('/'));
+        let Normalized { acl, path } = acl.normalize(context, &path)?;
         let mut capabilities = acl.capabilities(&path);
 
         let list = Capability::List.as_str();

@@ -28,6 +28,17 @@ pub struct NameRoute {
 }
 
 impl NameRoute {
+    /// Returns the routes that contain this one as a lease prefix, if it is a login.
+    pub fn as_lease_prefix(&self) -> impl Iterator<Item = Self> {
+        LEASE_PREFIXES
+            .into_iter()
+            .filter(|_| self.prefix.ends_with("/login/"))
+            .map(|outer| Self {
+                prefix: [outer, &self.prefix].concat(),
+                name: self.name.below(outer),
+            })
+    }
+
     /// Returns the routes that do not belong to a mount.
     pub fn system() -> impl Iterator<Item = Self> {
         SYSTEM_PREFIXES.into_iter().map(|prefix| Self {
@@ -45,6 +56,21 @@ const SYSTEM_PREFIXES: [&str; 2] = ["sys/policies/acl/", "sys/config/auditing/re
 /// The paths under which backends can declare such names. Requests for secrets skip the lookup.
 const BACKEND_PREFIXES: [&str; 3] = ["auth/", "identity/", "sys/locked-users/"];
 
+/// The paths that a lease prefix follows, which can be the path of a login.
+const LEASE_PREFIXES: [&str; 3] = [
+    "sys/leases/lookup/",
+    "sys/leases/revoke-force/",
+    "sys/leases/revoke-prefix/",
+];
+
+/// Splits a path into one of the [`LEASE_PREFIXES`], and the path of a login.
+fn split_login_prefix(path: &str) -> Option<(&'static str, &str)> {
+    LEASE_PREFIXES
+        .into_iter()
+        .find_map(|outer| Some((outer, path.strip_prefix(outer)?)))
+        .filter(|(_, inner)| inner.starts_with("auth/") && inner.contains("/login/"))
+}
+
 impl NameInPath {
     /// The position of the user's name in the path of an unlock request.
     pub const LOCKED_USER: Self = Self {
@@ -55,6 +81,7 @@ impl NameInPath {
 
     /// Returns whether `path` can contain a case-insensitive name, without reading the state.
     pub fn is_possible(path: &str) -> bool {
+        let path = split_login_prefix(path).map_or(path, |(_, inner)| inner);
         let mut prefixes = SYSTEM_PREFIXES.iter().chain(&BACKEND_PREFIXES);
         prefixes.any(|prefix| path.starts_with(prefix)) && !path.starts_with("auth/token/")
     }
@@ -64,12 +91,24 @@ impl NameInPath {
     /// # Errors
     /// Fails if the state cannot be read.
     pub fn find(context: Context<'_>, path: &str) -> Result<Option<Self>, ReadError> {
+        if let Some((outer, inner)) = split_login_prefix(path) {
+            return Ok((context.find_name)(context, inner)?.map(|name| name.below(outer)));
+        }
+
         match SYSTEM_PREFIXES
             .iter()
             .find(|prefix| path.starts_with(**prefix))
         {
             Some(prefix) => Ok(Some(Self::after_system_prefix(prefix))),
             None => (context.find_name)(context, path),
+        }
+    }
+
+    /// Returns the position in a path to which `prefix` is prepended.
+    fn below(self, prefix: &str) -> Self {
+        Self {
+            segment: self.segment + prefix.matches('/').count(),
+            ..self
         }
     }
 

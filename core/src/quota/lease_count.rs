@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     barrier::NameChain,
+    cluster_version::{self, ClusterVersion},
     mount::mount_for_path,
     policy::NameInPath,
     random::Random,
@@ -59,13 +60,14 @@ pub(super) fn store_quotas(
     Ok(())
 }
 
-/// Returns the chain of the lease IDs that a quota covers. They have a userpass name in lower case.
-/// An LDAP name keeps the spelling of its alias.
+/// Returns the chain of the lease IDs that a quota covers. They have a username in lower case,
+/// except that an LDAP name keeps the spelling of its alias before cluster version 7.
 fn covered_chain(context: Context<'_>, path: &QuotaPath) -> Result<NameChain, ReadError> {
     let barrier = context.view.barrier();
     let text = path.normalized();
     if let Ok(parsed) = Path::parse(text)
-        && mount_for_path(context, &parsed)?.is_some_and(|mount| mount.backend == "userpass")
+        && (cluster_version::is_at_least(context.view, ClusterVersion::V7)
+            || mount_for_path(context, &parsed)?.is_some_and(|mount| mount.backend == "userpass"))
         && let Some(name) = NameInPath::find(context, text)?
     {
         return Ok(barrier.name_chain(name.normalize(text).split('/')));

@@ -1,5 +1,5 @@
-//! The queue of cleanup tasks (stored under the table name `leftover`) for revoked paths and
-//! deleted tokens, whose remaining rows could not be found otherwise.
+//! The queue of cleanup tasks (stored under the table name `leftover`) for revoked paths, revoked
+//! entities and deleted tokens, whose remaining rows could not be found otherwise.
 //!
 //! - Key: the task kind, and the hashes of the path or token.
 //! - Value: none. The row's revision is that of the revocation. The task leaves alone any records
@@ -22,10 +22,13 @@ pub enum CleanupTask {
     Path(NameChain),
     /// A token's record was deleted. Delete its cubbyhole secrets.
     Cubbyhole(TokenHash),
+    /// Entities were revoked. Delete their tokens and the leases of their batch tokens.
+    Entities,
 }
 
 const PATH: u8 = 1;
 const CUBBYHOLE: u8 = 2;
+const ENTITIES: u8 = 3;
 
 impl CleanupQueue {
     /// Returns whether a storage key belongs to this table.
@@ -45,6 +48,7 @@ impl Table for CleanupQueue {
         let (kind, hashes) = match key {
             CleanupTask::Path(path) => (PATH, path.as_bytes()),
             CleanupTask::Cubbyhole(token) => (CUBBYHOLE, token.as_bytes().as_slice()),
+            CleanupTask::Entities => (ENTITIES, [].as_slice()),
         };
         out.push(kind);
         out.extend_from_slice(hashes);
@@ -55,6 +59,7 @@ impl Table for CleanupQueue {
         match kind {
             PATH => NameChain::from_slice(hashes).map(CleanupTask::Path),
             CUBBYHOLE => TokenHash::from_slice(hashes).map(CleanupTask::Cubbyhole),
+            ENTITIES => hashes.is_empty().then_some(CleanupTask::Entities),
             _ => None,
         }
     }

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     barrier::{Barrier, NameChain, TokenHash},
-    types::{DisplayName, LeaseId, Path, RoleName, Secret, Ttl, UnixMillis},
+    types::{DisplayName, EntityId, LeaseId, Path, RoleName, Secret, Ttl, UnixMillis},
 };
 
 /// The table of leases.
@@ -90,6 +90,8 @@ pub struct BatchOwner {
     pub created_revision: u64,
     /// The role that the token was created with.
     pub role: Option<RoleName>,
+    /// The token's entity. A lease from before cluster version 7 does not record it.
+    pub entity: Option<EntityId>,
 }
 
 impl Table for Leases {
@@ -127,6 +129,7 @@ impl Table for Leases {
                 expires_ms: batch.expires.get(),
                 created_revision: batch.created_revision,
                 role: batch.role.as_ref().map(|role| role.as_str().into()),
+                entity: batch.entity.map(|id| id.as_bytes().to_vec()),
             }),
             credential: value.credential.as_ref().map(LeasedCredential::to_proto),
         };
@@ -161,6 +164,7 @@ impl Table for Leases {
                     expires: UnixMillis::new(batch.expires_ms),
                     created_revision: batch.created_revision,
                     role: super::decode_role(batch.role.as_deref())?,
+                    entity: super::decode_entity(batch.entity.as_deref())?,
                 }),
             },
             credential: match plain.credential.take() {

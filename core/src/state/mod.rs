@@ -66,6 +66,8 @@
 //! | 92 | [`Memberships`] | member, group ID | same as the membership, or until the entity's next login |
 //! | 93 | [`MembershipCounts`] | member | while the member has a row in table 92 |
 //! | 94 | [`GroupMembers`] | group ID, member | same as the membership |
+//! | 95 | [`EntityTombstones`] | entity ID | the max TTL of a batch token |
+//! | 96 | [`OrphansByCreator`] | entity ID, token hash | same as its token |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
@@ -99,6 +101,7 @@ mod lease_quota_removals;
 mod lease_quotas;
 mod membership;
 mod mount;
+mod orphan_by_creator;
 mod policy;
 mod rate_limits;
 mod read_set;
@@ -165,6 +168,7 @@ pub use lease_quota_removals::{LeaseQuotaRemovalRecord, LeaseQuotaRemovals, Quot
 pub use lease_quotas::{LeaseQuotaRecord, LeaseQuotas, LeaseQuotasRecord};
 pub use membership::{GroupMembers, Member, MembershipCounts, Memberships};
 pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLockout};
+pub use orphan_by_creator::OrphansByCreator;
 pub use policy::{Policies, PolicyRecord, TemplateOptions};
 pub use rate_limits::{RateLimitRecord, RateLimits, RateLimitsRecord};
 pub use read_set::{ReadMark, ViewReadSet};
@@ -195,7 +199,9 @@ pub use token_child::TokenChildren;
 pub use token_lease::TokenLeases;
 pub use token_role::{RoleTokenType, TokenRoleRecord, TokenRoles};
 pub use token_tuning::{TokenTuning, TokenTunings};
-pub use tombstone::{OrphanMarkers, PrefixTombstones, TokenPathTombstones, Tombstones};
+pub use tombstone::{
+    EntityTombstones, OrphanMarkers, PrefixTombstones, TokenPathTombstones, Tombstones,
+};
 pub use txn::{Op, Txn};
 pub use urgency::Urgency;
 pub use view::{ReadError, View, ViewId, read_plain, successor};

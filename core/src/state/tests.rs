@@ -135,7 +135,7 @@ prop_compose! {
     ) -> BatchOwner {
         let display_name = DisplayName::for_token("n").unwrap();
         let role = role.map(|role| RoleName::parse(&role).unwrap());
-        BatchOwner { parent, path, display_name, expires, created_revision, role }
+        BatchOwner { parent, path, display_name, expires, created_revision, role, entity: None }
     }
 }
 
@@ -159,6 +159,7 @@ prop_compose! {
     ) -> TokenRecord {
         TokenRecord {
             accessor: Some(Accessor::issue(&mut TestRandom::new(seed))),
+            creators: vec![crate::types::EntityId::issue(&mut TestRandom::new(seed)); (seed % 3) as usize],
             ancestors,
             policies: PolicySet::parse(policies.iter().map(String::as_str)).unwrap(),
             path,
@@ -540,6 +541,7 @@ fn no_canary_is_stored_in_plaintext() {
         bound_cidrs: Cidrs::default(),
         entity: None,
         login: None,
+        creators: Vec::new(),
     };
     let token = barrier.token_hash(&id);
     let hash = barrier.accessor_hash(&accessor);
@@ -617,6 +619,7 @@ fn stored_encoding_is_stable() {
         bound_cidrs: Cidrs::default(),
         entity: None,
         login: None,
+        creators: Vec::new(),
     };
     assert_eq!(
         hex::encode(Tokens::encode(&record)),

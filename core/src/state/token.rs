@@ -66,6 +66,20 @@ pub struct TokenRecord {
     pub entity: Option<EntityId>,
     /// The login that issued the token.
     pub login: Option<LoginRecord>,
+    /// The other entities whose tokens created this one, directly or through further tokens, oldest
+    /// first. They do not affect its validity.
+    pub creators: Vec<EntityId>,
+}
+
+impl TokenRecord {
+    /// Returns the entities under which [`OrphansByCreator`](super::OrphansByCreator) has the token.
+    pub(crate) fn indexed_creators(&self) -> &[EntityId] {
+        if self.ancestors.is_empty() {
+            &self.creators
+        } else {
+            &[]
+        }
+    }
 }
 
 /// The login details that are passed to the auth method when its token is renewed.
@@ -137,6 +151,11 @@ impl Table for Tokens {
             bound_cidrs: value.bound_cidrs.to_strings().collect(),
             entity: value.entity.map(|id| id.as_bytes().to_vec()),
             login: value.login.as_ref().map(login),
+            creators: value
+                .creators
+                .iter()
+                .map(|id| id.as_bytes().to_vec())
+                .collect(),
         };
 
         Zeroizing::new(plain.encode_to_vec())
@@ -172,6 +191,11 @@ impl Table for Tokens {
             period: ttl(plain.period_s)?,
             renewable: plain.renewable,
             last_renewal: plain.last_renewal_ms.map(UnixMillis::new),
+            creators: plain
+                .creators
+                .iter()
+                .map(|id| EntityId::from_slice(id))
+                .collect::<Option<_>>()?,
             last_increment: ttl(plain.last_increment_s)?,
             role: decode_role(plain.role.as_deref())?,
             bound_cidrs: Cidrs::parse(plain.bound_cidrs.iter().map(String::as_str)).ok()?,

@@ -1,5 +1,5 @@
 //! The tables that record revocations. A tombstone is one row that revokes many tokens or leases at
-//! once; cleanup deletes their records later. In each table, the key is a hash and the value is the
+//! once; cleanup deletes their records later. In each table, the value is the
 //! time at which the row was written.
 
 use prost::Message;
@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{
     barrier::{NameChain, TokenHash},
-    types::UnixMillis,
+    types::{EntityId, UnixMillis},
 };
 
 /// Defines a table whose values are stored as the proto message `$message`.
@@ -103,4 +103,15 @@ tombstone_table! {
     /// to this table, so its revision is that of the latest path revocation. Each node holds that
     /// revision in memory, and skips the tombstone lookups for tokens created after it.
     TokenPathTombstones { id: 51, name: "token_path_tombstone", key: NameChain, message: Tombstone }
+}
+
+tombstone_table! {
+    /// Table `entity_tombstone`: revokes the tokens that store an entity ID, and their descendants.
+    ///
+    /// - Key: the entity ID. The entity need not exist.
+    /// - Value (encrypted): the time of revocation. The row's `mod_revision` revokes the tokens
+    ///   created at or before it.
+    /// - Lifetime: until no revoked token remains, and at least the max TTL of a batch token. Like
+    ///   token tombstones, all of these are also held in memory.
+    EntityTombstones { id: 95, name: "entity_tombstone", key: EntityId, message: Tombstone }
 }

@@ -8,9 +8,9 @@
 use super::{
     Accessors, BackendRows, BatchLeases, CleanupQueue, CredentialQueue, Credentials,
     CubbyholeSecrets, Cubbyholes, Dedupes, Entities, EntityKeys, Events, KvDeletions, KvMetadatas,
-    KvVersions, LeaseQuotaCreations, LeaseQuotaRemovals, Leases, LeasesByToken, Op, RowCounts,
-    SecretEvents, SecretNames, Secrets, TAG, Table, TimeIndex, TokenChildren, TokenLeases, Tokens,
-    Txn,
+    KvVersions, LeaseQuotaCreations, LeaseQuotaRemovals, Leases, LeasesByToken, Op,
+    OrphansByCreator, RowCounts, SecretEvents, SecretNames, Secrets, TAG, Table, TimeIndex,
+    TokenChildren, TokenLeases, Tokens, Txn,
 };
 
 /// The tables whose rows may be read before they commit.
@@ -34,6 +34,7 @@ pub(super) const READABLE_BEFORE_COMMIT: &[u8] = &[
     LeaseQuotaRemovals::ID,
     Leases::ID,
     LeasesByToken::ID,
+    OrphansByCreator::ID,
     RowCounts::ID,
     SecretEvents::ID,
     SecretNames::ID,
@@ -61,14 +62,15 @@ impl Txn {
 mod tests {
     use super::*;
     use crate::state::{
-        AuditedHeaders, Keyrings, Mounts, OrphanMarkers, Policies, PrefixTombstones, RateLimits,
-        TokenPathTombstones, Tombstones, range_of,
+        AuditedHeaders, EntityTombstones, Keyrings, Mounts, OrphanMarkers, Policies,
+        PrefixTombstones, RateLimits, TokenPathTombstones, Tombstones, range_of,
     };
 
     #[test]
     fn tables_that_nodes_hold_in_memory_are_read_only_after_commit() {
         for table in [
             AuditedHeaders::ID,
+            EntityTombstones::ID,
             Keyrings::ID,
             Mounts::ID,
             OrphanMarkers::ID,

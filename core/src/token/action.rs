@@ -68,6 +68,8 @@ pub struct Renew(pub TokenTarget, pub TtlRequest);
 pub struct Revoke(pub TokenTarget);
 /// Revoke a token and make its children orphans.
 pub struct RevokeOrphan(pub TokenTarget);
+/// Revoke all tokens of an entity, or preview that.
+pub struct RevokeEntity;
 /// List all tokens.
 pub struct ListTokens;
 
@@ -117,6 +119,12 @@ impl Action for Revoke {
 impl Action for RevokeOrphan {
     fn required_access(&self) -> RequiredAccess<'_> {
         RequiredAccess::new(Operation::Update, "auth/token/revoke-orphan").root_protected()
+    }
+}
+
+impl Action for RevokeEntity {
+    fn required_access(&self) -> RequiredAccess<'_> {
+        RequiredAccess::new(Operation::Update, "auth/token/revoke-entity").root_protected()
     }
 }
 

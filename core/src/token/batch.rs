@@ -1,5 +1,6 @@
 //! Batch tokens. The token is its own encrypted record, and nothing is stored. It is valid until it
-//! expires, or its parent expires or is revoked. Any unsealed node can validate it.
+//! expires, its path or entity is revoked, or its parent expires or is revoked. Any unsealed node
+//! can validate it.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -7,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::{
     Context, TokenEntry, TokenError,
-    entry::{ValidAncestry, find_by_hash, is_revoked_by_path},
+    entry::{ValidAncestry, find_by_hash, is_revoked_by_entity, is_revoked_by_path},
 };
 use crate::{
     barrier::{BATCH_OVERHEAD_BYTES, TokenHash},
@@ -98,6 +99,7 @@ pub(crate) fn to_owner(entry: &TokenEntry) -> BatchOwner {
         expires: entry.record.expiry.at().unwrap_or_default(),
         created_revision: entry.created,
         role: entry.record.role.clone(),
+        entity: entry.record.entity,
     }
 }
 
@@ -126,6 +128,7 @@ pub(super) fn validate(
     if batch.expires <= context.now
         || context.view.has_expired(batch.expires, context.now)
         || is_revoked_by_path(context, (&batch.path, &hashes), batch.created_revision)?
+        || is_revoked_by_entity(context, batch.entity, batch.created_revision)
     {
         return Ok(None);
     }
@@ -196,6 +199,7 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
         bound_cidrs: Cidrs::parse(plain.bound_cidrs.iter().map(String::as_str)).ok()?,
         entity: decode_entity(plain.entity.as_deref())?,
         login: None,
+        creators: Vec::new(),
     };
 
     Some((record, plain.created_revision))
@@ -230,6 +234,7 @@ mod tests {
             bound_cidrs: Cidrs::parse(["10.0.0.0/8"]).unwrap(),
             entity: None,
             login: None,
+            creators: Vec::new(),
         };
         let plain = encode(&record, 5).encode_to_vec();
         let expected_hex = format!(

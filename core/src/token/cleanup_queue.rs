@@ -1,5 +1,5 @@
-//! The on-disk queue of cleanup tasks: cubbyholes of deleted tokens, and tokens revoked by the path
-//! that issued them. Without the queue, cleanup could not find these rows. A revocation writes just
+//! The on-disk queue of cleanup tasks: cubbyholes of deleted tokens, and tokens revoked by path
+//! or by entity. Without the queue, cleanup could not find these rows. A revocation writes just
 //! one queue row, however much there is to delete.
 
 use super::{Context, Plan, TokenError};
@@ -11,8 +11,8 @@ use crate::{
     },
 };
 
-/// Returns the next task after `after`, to pass to [`super::clean_up_path`] or
-/// [`clean_up_cubbyhole`].
+/// Returns the next task after `after`, to pass to [`super::clean_up_path`],
+/// [`super::clean_up_entities`] or [`clean_up_cubbyhole`].
 pub fn next_cleanup_task(
     view: &View<'_>,
     after: Option<&CleanupTask>,
@@ -59,7 +59,7 @@ pub fn clean_up_cubbyholes(
         let next = next_cleanup_task(context.view, Some(&CleanupTask::Cubbyhole(token)))?;
         match next.filter(|task| txn.ops().len() < limit && !is_skipped(task)) {
             Some(CleanupTask::Cubbyhole(next)) => token = next,
-            Some(CleanupTask::Path(_)) | None => {
+            Some(CleanupTask::Path(_) | CleanupTask::Entities) | None => {
                 return Ok(Plan {
                     txn,
                     response: token,

@@ -14,7 +14,7 @@ pub(super) use self::effective::{initial_ttl, resolve_token_type};
 
 use super::{
     Context, Create, CreatePath, MissingPrivilege, Permit, Plan, TokenEntry, TokenError, TokenInfo,
-    TokenPrecondition, TokenType, batch, entry::ROOT_PATH, role_policies,
+    TokenPrecondition, TokenType, batch, entry::ROOT_PATH, orphans::creators, role_policies,
     token_lease::key_of_token_lease,
 };
 use crate::{
@@ -24,8 +24,8 @@ use crate::{
     policy, quota,
     random::Random,
     state::{
-        AccessorRecord, Accessors, Due, DueKind, TimeIndex, TokenChildren, TokenLeases,
-        TokenRecord, TokenRoleRecord, Tokens, Txn,
+        AccessorRecord, Accessors, Due, DueKind, OrphansByCreator, TimeIndex, TokenChildren,
+        TokenLeases, TokenRecord, TokenRoleRecord, Tokens, Txn,
     },
     types::{
         Accessor, Cidrs, DisplayName, Expiry, Meta, PolicyName, PolicySet, PolicySetError, TokenId,
@@ -187,6 +187,7 @@ pub fn create(
         meta: request.meta,
         entity: entity.as_ref().map(|entity| entity.record().id),
         login: None,
+        creators: creators(context, parent, entity.as_ref()),
     };
 
     let issued = plan_token(context, request.id, record, entity, warnings, random)?;
@@ -220,6 +221,7 @@ pub fn create_root(
         bound_cidrs: Cidrs::default(),
         entity: None,
         login: None,
+        creators: Vec::new(),
     };
 
     plan_token(context, id, record, None, Vec::new(), random)
@@ -406,6 +408,9 @@ pub(crate) fn plan_token(
     txn.insert::<TokenLeases>(barrier, &lease, &hash, random)?;
     if let Some(parent) = record.ancestors.last() {
         txn.insert::<TokenChildren>(barrier, &(*parent, hash), &(), random)?;
+    }
+    for creator in record.indexed_creators() {
+        txn.insert::<OrphansByCreator>(barrier, &(*creator, hash), &(), random)?;
     }
     if let Expiry::At(at) = record.expiry {
         txn.insert::<TimeIndex>(

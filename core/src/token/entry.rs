@@ -9,8 +9,11 @@ use crate::{
     cache::DecodedToken,
     identity::{self, ResolvedEntity},
     policy::{Acl, Identity, template_identity},
-    state::{ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones, ViewId},
-    types::{Accessor, PolicyName, PolicySet, TokenId, UnixMillis},
+    state::{
+        EntityTombstones, ReadError, Row, TokenPathTombstones, TokenRecord, Tokens, Tombstones,
+        ViewId,
+    },
+    types::{Accessor, EntityId, PolicyName, PolicySet, TokenId, UnixMillis},
 };
 
 /// The source path (the path recorded as having issued a token) of root tokens from init and
@@ -347,6 +350,7 @@ pub(crate) fn find_by_hash(
         .to_vec();
     if context.revocations.revokes_token(hash, &ancestors, created)
         || is_revoked_by_path(context, (&record.path, &path), created)?
+        || is_revoked_by_entity(context, record.entity, created)
         || has_expired(context, &record)
     {
         return Ok(None);
@@ -393,6 +397,7 @@ fn validate_ancestors(
         // ID.
         let is_valid = ancestor_created < created
             && !is_revoked_by_path(context, (&record.path, &path), ancestor_created)?
+            && !is_revoked_by_entity(context, record.entity, ancestor_created)
             && !has_expired(context, &record);
         if !is_valid {
             return Ok(None);
@@ -430,4 +435,17 @@ pub(super) fn is_revoked_by_path(
         }
     }
     Ok(false)
+}
+
+/// Returns whether an entity tombstone revokes a token that stores `entity`, and was created at
+/// revision `created`. The tombstone's key enters the read set.
+pub(super) fn is_revoked_by_entity(
+    context: Context<'_>,
+    entity: Option<EntityId>,
+    created: u64,
+) -> bool {
+    if let Some(entity) = &entity {
+        context.view.depend_on::<EntityTombstones>(entity);
+    }
+    context.revocations.revokes_entity(entity, created)
 }

@@ -1,9 +1,9 @@
 //! Lists tokens in bounded pages. Batch tokens are not stored, so they are not listed. Read-only.
 
-use super::{ListTokens, Permit, TokenError, TokenInfo, entry::find_by_hash};
+use super::{Context, ListTokens, Permit, TokenEntry, TokenError, TokenInfo, entry::find_by_hash};
 use crate::{
-    barrier::AccessorHash,
-    state::{Accessors, key_of, range_of, successor},
+    barrier::{AccessorHash, TokenHash},
+    state::{Accessors, Tokens, key_of, range_of, successor},
     types::{
         PolicyName, RoleName, UnixMillis,
         limits::{PAGE_ROWS_MAX, TOKENS_SCANNED_MAX},
@@ -98,4 +98,50 @@ pub fn list(
 
         start = successor(&key_of::<Accessors>(&last));
     }
+}
+
+/// Returns the next tokens after `after` that can make requests, now or once their entity is
+/// enabled, and the cursor of the next page. A token of a merged entity has the ID of the target.
+pub fn scan(
+    permit: &Permit<'_, ListTokens>,
+    after: Option<&TokenHash>,
+) -> Result<(Vec<TokenInfo>, Option<TokenHash>), TokenError> {
+    let (entries, next) = valid_entries(permit.context, after)?;
+
+    let tokens = entries
+        .iter()
+        .filter(|entry| entry.record.entity.is_none() || entry.entity.is_some())
+        .map(|entry| TokenInfo {
+            entity: entry.entity.as_ref().map(|entity| entity.record().id),
+            ..TokenInfo::new(entry, None, permit.context.now)
+        });
+    Ok((tokens.collect(), next))
+}
+
+/// Returns the valid tokens among the next rows after `after`, and the cursor of the next page.
+pub(super) fn valid_entries(
+    context: Context<'_>,
+    after: Option<&TokenHash>,
+) -> Result<(Vec<TokenEntry>, Option<TokenHash>), TokenError> {
+    let (mut start, end) = range_of::<Tokens>(&[]);
+    if let Some(after) = after {
+        start = successor(&key_of::<Tokens>(after));
+    }
+    let rows = context
+        .view
+        .peek_keys::<Tokens>((start, end.clone()), TOKENS_SCANNED_MAX)?;
+    let Some((last, _)) = rows.last() else {
+        return Ok((Vec::new(), None));
+    };
+
+    let mut entries = Vec::new();
+    for (hash, _) in &rows {
+        entries.extend(find_by_hash(context, hash)?);
+    }
+
+    // Large rows shorten a page.
+    let rest = context
+        .view
+        .peek_keys::<Tokens>((successor(&key_of::<Tokens>(last)), end), 1)?;
+    Ok((entries, (!rest.is_empty()).then_some(*last)))
 }

@@ -8,6 +8,7 @@ use super::{
     TokenType, TtlConfig,
     create::{check_assignable, initial_ttl, plan_token, resolve_token_type},
     lookup::resolve,
+    source_path,
     ttl::min_ttl,
 };
 use crate::{
@@ -78,18 +79,6 @@ impl Default for TokenParams {
     }
 }
 
-/// Returns the path under which a login's token is recorded. If the path ends in the username, that
-/// segment is replaced by `alias`, the auth method's canonical spelling. Revoking that one prefix
-/// then reaches all of the user's tokens, whatever letter case they logged in with.
-fn source_path(path: &str, alias: &str) -> String {
-    match path.rsplit_once("/login/") {
-        Some((mount, name)) if name.to_lowercase() == alias.to_lowercase() => {
-            format!("{mount}/login/{alias}")
-        }
-        _ => path.to_owned(),
-    }
-}
-
 /// Issues an orphan token for the user that the auth method at `mount` identified as `alias`,
 /// through a request to `path`. The token belongs to the alias's entity, which is created if
 /// necessary. `renewal` is passed back to the auth method when the token is renewed.
@@ -138,7 +127,7 @@ pub fn login(
         accessor: is_service.then(|| Accessor::issue(random)),
         ancestors: Vec::new(),
         policies,
-        path: source_path(path, alias),
+        path: source_path::for_login(context, path, alias)?,
         display_name: DisplayName::for_login(mount.path.as_str(), &params.display_name),
         meta: params.meta,
         uses_left: params.num_uses,
@@ -153,6 +142,7 @@ pub fn login(
         role: None,
         bound_cidrs: params.bound_cidrs,
         entity: Some(entity.record().id),
+        creators: Vec::new(),
         login: is_service.then(|| LoginRecord {
             mount: mount.id,
             alias: alias.to_owned(),
@@ -234,21 +224,4 @@ pub(super) fn renewal_terms(
         ..record.clone()
     };
     Ok((ttl_bounds(context, mount, params.max_ttl), record))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::source_path;
-
-    #[test]
-    fn the_source_path_has_one_spelling_for_each_user() {
-        assert_eq!(
-            source_path("auth/Staff/login/ANN", "ann"),
-            "auth/Staff/login/ann"
-        );
-        assert_eq!(
-            source_path("auth/github/login", "Login"),
-            "auth/github/login"
-        );
-    }
 }

@@ -3,9 +3,9 @@
 //! its response). Nothing here commits, blocks or holds state.
 //!
 //! A service token is valid if its record exists, it has not expired, no tombstone (revocation
-//! record) covers it or an ancestor, all its ancestors are valid, and the request path that issued
-//! it has not been revoked since. A batch token carries its own record, and is valid until it
-//! expires or its parent expires or is revoked. [`identify`] checks this on every use.
+//! record) covers it or an ancestor, all its ancestors are valid, and neither its entity nor the
+//! request path that issued it has been revoked since. A batch token carries its own record, and
+//! depends on its parent, entity and path in the same way. [`identify`] checks this on every use.
 
 mod access;
 mod action;
@@ -16,12 +16,15 @@ mod cleanup;
 mod cleanup_queue;
 mod create;
 mod denial;
+mod entity_cleanup;
+mod entity_revocation;
 mod entry;
 mod error;
 mod expire;
 mod list;
 mod login;
 mod lookup;
+mod orphans;
 mod path_revocation;
 mod renew;
 mod revocations;
@@ -29,6 +32,7 @@ mod revoke;
 mod role;
 mod role_policies;
 mod self_init;
+mod source_path;
 mod spend;
 mod tidy;
 mod token_lease;
@@ -38,7 +42,7 @@ mod tuning;
 
 pub use access::{Action, RequiredAccess};
 pub use action::{
-    Create, CreatePath, ListTokens, Lookup, Renew, Revoke, RevokeOrphan, TokenTarget,
+    Create, CreatePath, ListTokens, Lookup, Renew, Revoke, RevokeEntity, RevokeOrphan, TokenTarget,
 };
 pub use administer::{Administer, QuorumStep, ShareKind};
 pub(crate) use authorize::is_allowed;
@@ -49,11 +53,13 @@ pub use cleanup_queue::{clean_up_cubbyhole, clean_up_cubbyholes, next_cleanup_ta
 pub(crate) use create::plan_token as issue;
 pub use create::{CreateRequest, CreatedToken, create, create_root};
 pub use denial::Denial;
+pub use entity_cleanup::{EntityCursor, clean_up_entities, delete_old_entity_tombstones};
+pub use entity_revocation::{EntityPreview, EntityRevocation};
 pub use entry::{CallerToken, TokenEntry, TokenType, identify, top_ancestor};
 pub(crate) use entry::{TokenHandle, find, find_by_hash};
 pub use error::{ErrorKind, MissingPrivilege, TokenError, TokenPrecondition};
 pub use expire::{ExpiredCounts, due, expire, next_due, trim_time_index};
-pub use list::{TokenFilter, TokenPage, list};
+pub use list::{TokenFilter, TokenPage, list, scan};
 pub use login::{TokenParams, login, login_to_renew};
 pub(crate) use lookup::lookup_target;
 pub use lookup::{TokenInfo, lookup};
@@ -67,6 +73,7 @@ pub use role::{
 };
 pub use role_policies::matches_glob;
 pub use self_init::{has_self_init_root, self_init_root};
+pub(crate) use source_path::{normalize_source_path, source_path_spellings};
 pub use spend::spend_use;
 pub use tidy::{TidyAction, pending_cleanup_count};
 pub(crate) use token_lease::{key_of_token_lease, lease_id_of, revoke_entry as revoke_token_entry};

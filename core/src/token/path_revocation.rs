@@ -10,18 +10,14 @@
 //! reads the tombstones for each prefix of the token's source path, but only if the token is no
 //! newer than the latest path revocation.
 
-use super::{
-    Context, Plan, TokenEntry, TokenError,
-    entry::ROOT_PATH,
-    revoke::{emit_termination, revoke_tree},
-};
+use super::{Context, Plan, TokenError, entry::ROOT_PATH, revoke::revoke_covered};
 use crate::{
     barrier::NameChain,
     lease,
     random::Random,
     state::{
-        CleanupQueue, CleanupTask, EventKind, Row, TokenLeases, TokenPathTombstones, Tokens,
-        Tombstones, Txn, Urgency, key_of, range_of, successor,
+        CleanupQueue, CleanupTask, TokenLeases, TokenPathTombstones, Tokens, Txn, Urgency, key_of,
+        range_of, successor,
     },
     types::{
         Path, UnixMillis,
@@ -81,7 +77,7 @@ pub fn queue_old_path_tombstones(
     let start = successor(&key_of::<TokenPathTombstones>(&after));
     let rows = view.peek::<TokenPathTombstones>((start, end), limit)?;
     for row in &rows {
-        if retained_until(row) <= context.now {
+        if retained_until(row.value) <= context.now {
             txn.insert_plain::<CleanupQueue>(&CleanupTask::Path(row.key.clone()), &())?;
         }
     }
@@ -91,9 +87,10 @@ pub fn queue_old_path_tombstones(
     })
 }
 
-fn retained_until(tombstone: &Row<TokenPathTombstones>) -> UnixMillis {
+/// Returns when every batch token that was issued before `revoked` has expired.
+pub(super) fn retained_until(revoked: UnixMillis) -> UnixMillis {
     let retention_ms = BATCH_TTL_SECONDS_MAX * 1_000 + TOKEN_PATH_TOMBSTONE_MARGIN_MS;
-    tombstone.value.saturating_add_ms(retention_ms)
+    revoked.saturating_add_ms(retention_ms)
 }
 
 /// Position of a path cleanup between steps. It is only an optimization: cleanup can restart from
@@ -174,14 +171,10 @@ pub fn clean_up_path(
         }
         Position::Leases(after) => {
             let after = after.as_ref();
-            let page = lease::delete_batch_token_leases(
-                context,
-                &mut txn,
-                path,
-                tombstone_revision,
-                after,
-                limit,
-            )?;
+            let page =
+                lease::delete_batch_token_leases(context, &mut txn, path, after, limit, |owner| {
+                    owner.created_revision <= tombstone_revision
+                })?;
             (page.0.map(|last| Position::Leases(Some(last))), page.1)
         }
     };
@@ -193,7 +186,7 @@ pub fn clean_up_path(
         (None, true) => PathProgress::More(PathCursor::default()),
         (None, false) => {
             txn.delete::<CleanupQueue>(&CleanupTask::Path(path.clone()));
-            if retained_until(&row) <= context.now {
+            if retained_until(row.value) <= context.now {
                 txn.delete::<TokenPathTombstones>(path);
             }
             PathProgress::Done
@@ -237,24 +230,8 @@ impl CleanupStep<'_> {
                 continue;
             };
 
-            // Add the token's own tombstone key to the read set, so that this step conflicts with a
-            // concurrent revocation of the token and its event is emitted only once.
-            view.depend_on::<Tombstones>(&hash);
-            let created = token.create_revision;
-            let already_revoked = context.revocations.revokes_token(&hash, &[], created);
-            if created <= self.tombstone_revision && !already_revoked {
-                revoke_tree(context, txn, &hash, &token.value, created, random)?;
-                let entry = TokenEntry {
-                    hash,
-                    ancestors: token.value.ancestors.clone(),
-                    record: token.value.into(),
-                    created,
-                    parent: None,
-                    ancestors_expire: None,
-                    entity: None,
-                };
-                emit_termination(context, txn, EventKind::Revoked, &entry);
-                found = true;
+            if token.create_revision <= self.tombstone_revision {
+                found |= revoke_covered(context, txn, token, random)?;
             }
         }
 

@@ -2,6 +2,7 @@
 //!
 //! - token tombstones, each of which revokes a token and its descendants;
 //! - prefix tombstones, each of which revokes the leases under a prefix;
+//! - entity tombstones, each of which revokes the tokens that store an entity ID;
 //! - orphan markers, each of which records a token that was revoked while its children stay valid;
 //! - the revision of the latest revocation of tokens by source path.
 //!
@@ -19,21 +20,23 @@ use crate::{
     barrier::{NameChain, TokenHash},
     shared_map::SharedMap,
     state::{
-        OrphanMarkers, PrefixTombstones, Store, StoreError, TAG, Table, TokenPathTombstones,
-        Tombstones, key_of, range_of,
+        EntityTombstones, OrphanMarkers, PrefixTombstones, Store, StoreError, TAG, Table,
+        TokenPathTombstones, Tombstones, key_of, range_of,
     },
+    types::EntityId,
 };
 
 /// Number of rows to read per scan while loading.
 const LOAD_ROWS: usize = 1024;
 
 /// The revoked token trees, the tokens revoked without their children, and the revoked lease
-/// prefixes.
+/// prefixes and entities.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revocations {
     tombstones: SharedMap<TokenHash, u64>,
     markers: SharedMap<TokenHash, u64>,
     prefixes: SharedMap<NameChain, u64>,
+    entities: SharedMap<EntityId, u64>,
     /// Revision of the latest source path revocation. Path tombstones are unlimited in number, so
     /// they are read from the state, and only for tokens no newer than this.
     last_path_revocation: Option<u64>,
@@ -44,6 +47,7 @@ enum TrackedKey {
     Tombstone(TokenHash),
     Marker(TokenHash),
     Prefix(NameChain),
+    Entity(EntityId),
     /// The row that is rewritten with every path revocation.
     LastPathRevocation,
 }
@@ -91,6 +95,7 @@ impl Revocations {
             Some(TrackedKey::Tombstone(hash)) => self.tombstones.insert(hash, revision),
             Some(TrackedKey::Marker(hash)) => self.markers.insert(hash, revision),
             Some(TrackedKey::Prefix(chain)) => self.prefixes.insert(chain, revision),
+            Some(TrackedKey::Entity(id)) => self.entities.insert(id, revision),
             Some(TrackedKey::LastPathRevocation) => self.last_path_revocation.replace(revision),
             None => None,
         };
@@ -102,6 +107,7 @@ impl Revocations {
             Some(TrackedKey::Tombstone(hash)) => self.tombstones.remove(&hash),
             Some(TrackedKey::Marker(hash)) => self.markers.remove(&hash),
             Some(TrackedKey::Prefix(chain)) => self.prefixes.remove(&chain),
+            Some(TrackedKey::Entity(id)) => self.entities.remove(&id),
             Some(TrackedKey::LastPathRevocation) => self.last_path_revocation.take(),
             None => None,
         };
@@ -112,6 +118,7 @@ impl Revocations {
         remove_range::<Tombstones>(&mut self.tombstones, start, end);
         remove_range::<OrphanMarkers>(&mut self.markers, start, end);
         remove_range::<PrefixTombstones>(&mut self.prefixes, start, end);
+        remove_range::<EntityTombstones>(&mut self.entities, start, end);
         let last_path_revocation = last_path_revocation_key();
         if start <= last_path_revocation.as_ref() && last_path_revocation.as_ref() < end {
             self.last_path_revocation = None;
@@ -194,6 +201,23 @@ impl Revocations {
         !self.prefixes.is_empty() && lease.prefixes().any(is_revoked_by)
     }
 
+    /// Returns whether an entity tombstone revokes a token created at this revision. The token's
+    /// ancestors must be checked separately.
+    pub(super) fn revokes_entity(&self, entity: Option<EntityId>, create_revision: u64) -> bool {
+        entity
+            .and_then(|id| self.entities.get(&id))
+            .is_some_and(|&at| create_revision <= at)
+    }
+
+    /// Returns the index as it would be after these entities were revoked.
+    pub(super) fn with_entities(&self, ids: &[EntityId]) -> Self {
+        let mut revocations = self.clone();
+        for id in ids {
+            revocations.entities.insert(*id, u64::MAX);
+        }
+        revocations
+    }
+
     /// Returns the revision of a token's tombstone.
     pub(super) fn tombstone(&self, hash: &TokenHash) -> Option<u64> {
         self.tombstones.get(hash).copied()
@@ -236,11 +260,12 @@ impl Revocations {
 }
 
 /// Returns the key ranges of the tables that are held entirely in memory.
-fn tracked_ranges() -> [(Bytes, Bytes); 3] {
+fn tracked_ranges() -> [(Bytes, Bytes); 4] {
     [
         range_of::<Tombstones>(&[]),
         range_of::<OrphanMarkers>(&[]),
         range_of::<PrefixTombstones>(&[]),
+        range_of::<EntityTombstones>(&[]),
     ]
 }
 
@@ -272,6 +297,7 @@ fn parse_key(key: &[u8]) -> Option<TrackedKey> {
         Tombstones::ID => TokenHash::from_slice(rest).map(TrackedKey::Tombstone),
         OrphanMarkers::ID => TokenHash::from_slice(rest).map(TrackedKey::Marker),
         PrefixTombstones::ID => NameChain::from_slice(rest).map(TrackedKey::Prefix),
+        EntityTombstones::ID => EntityId::from_slice(rest).map(TrackedKey::Entity),
         TokenPathTombstones::ID => rest.is_empty().then_some(TrackedKey::LastPathRevocation),
         _ => None,
     }

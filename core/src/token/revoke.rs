@@ -12,8 +12,8 @@ use crate::{
     random::Random,
     state::{
         Accessors, Due, DueKind, Event, EventKind, EventSubject, ExpirationHolds, Leases,
-        LeasesByToken, OrphanMarkers, ReadError, Row, TimeIndex, TokenChildren, TokenLeases,
-        TokenRecord, Tokens, Tombstones, Txn, View, key_of, range_of, successor,
+        LeasesByToken, OrphanMarkers, OrphansByCreator, ReadError, Row, TimeIndex, TokenChildren,
+        TokenLeases, TokenRecord, Tokens, Tombstones, Txn, View, key_of, range_of, successor,
     },
     types::{
         Expiry,
@@ -139,6 +139,39 @@ pub(super) fn expire_tree(
     }
 
     Ok(())
+}
+
+/// Revokes the tree of a token that a path or entity tombstone covers, and emits its event. Returns
+/// `false` if the token already has a tombstone of its own.
+pub(super) fn revoke_covered(
+    context: Context<'_>,
+    txn: &mut Txn,
+    token: Row<Tokens>,
+    random: &mut dyn Random,
+) -> Result<bool, TokenError> {
+    let hash = token.key;
+    let created = token.create_revision;
+
+    // Conflict with a concurrent revocation of the token, so that its event is emitted only once.
+    context.view.depend_on::<Tokens>(&hash);
+    context.view.depend_on::<Tombstones>(&hash);
+    if context.revocations.revokes_token(&hash, &[], created) {
+        return Ok(false);
+    }
+
+    revoke_tree(context, txn, &hash, &token.value, created, random)?;
+
+    let entry = TokenEntry {
+        hash,
+        ancestors: token.value.ancestors.clone(),
+        record: token.value.into(),
+        created,
+        parent: None,
+        ancestors_expire: None,
+        entity: None,
+    };
+    emit_termination(context, txn, EventKind::Revoked, &entry);
+    Ok(true)
 }
 
 /// Revokes a token and its leases. Its children become orphans, and they and their descendants stay
@@ -323,6 +356,9 @@ pub(super) fn remove(
     }
     if let Some(parent) = record.ancestors.last() {
         txn.delete::<TokenChildren>(&(*parent, *hash));
+    }
+    for creator in record.indexed_creators() {
+        txn.delete::<OrphansByCreator>(&(*creator, *hash));
     }
     if let Expiry::At(at) = record.expiry {
         txn.delete::<TimeIndex>(&Due {

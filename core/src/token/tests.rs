@@ -3,6 +3,7 @@
 
 mod diagnostics;
 mod entity_aliases;
+mod entity_revocation;
 mod kinds;
 pub(crate) mod logins;
 mod model;
@@ -311,8 +312,10 @@ impl TestCluster {
             match task {
                 CleanupTask::Path(path) => self.clean_up_path(&path, usize::MAX),
                 CleanupTask::Cubbyhole(token) => self.clean_up_cubbyhole(&token),
+                CleanupTask::Entities => self.clean_up_entities(usize::MAX),
             }
         }
+        self.delete_old_entity_tombstones();
         for tree_root in self.revocations.tombstones().copied().collect::<Vec<_>>() {
             self.clean_up(&tree_root);
         }

@@ -244,6 +244,7 @@ mod tests {
             bound_cidrs: Cidrs::default(),
             entity: None,
             login: None,
+            creators: Vec::new(),
         }
     }
 

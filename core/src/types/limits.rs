@@ -52,6 +52,8 @@ pub const BATCH_TTL_SECONDS_MAX: u64 = TTL_SYSTEM_SECONDS_DEFAULT;
 pub const TOKEN_PATH_TOMBSTONE_MARGIN_MS: u64 = 3_600_000;
 /// Maximum number of rows scanned for one page of a filtered token listing.
 pub const TOKENS_SCANNED_MAX: usize = 1_000;
+/// The number of other entities that a token records as its creators.
+pub const TOKEN_CREATORS_MAX: usize = 8;
 
 /// Maximum length of a policy name.
 pub const POLICY_NAME_BYTES_MAX: usize = 256;

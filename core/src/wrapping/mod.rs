@@ -164,6 +164,7 @@ fn wrapping_token_record(
         bound_cidrs: Cidrs::default(),
         entity: None,
         login: None,
+        creators: Vec::new(),
     }
 }
 

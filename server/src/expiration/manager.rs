@@ -324,6 +324,9 @@ impl Manager {
                 Err(SubmitError::TooLarge { .. }) => return Ok(Attempt::Failed(TOO_LARGE)),
                 Err(error) => return Err(error.into()),
             }
+        } else {
+            // A scan that finds nothing must not hold the thread.
+            tokio::task::yield_now().await;
         }
 
         on_commit(&mut self.shared);

@@ -268,7 +268,13 @@ fn irrevocable_page_token(next: Option<&QueuedCredential>) -> String {
 pub fn direct_child(prefix: &str, id: &str) -> Option<String> {
     let relative = match prefix {
         "" => id,
-        prefix => id.strip_prefix(prefix)?.strip_prefix('/')?,
+        prefix => {
+            // A username in the prefix can have another case than in the ID.
+            let (end, _) = id.match_indices('/').nth(prefix.matches('/').count())?;
+            let (parent, rest) = id.split_at(end);
+            (parent == prefix || parent.to_lowercase() == prefix.to_lowercase()).then_some(())?;
+            rest.strip_prefix('/')?
+        }
     };
     Some(match relative.split_once('/') {
         Some((directory, _)) => format!("{directory}/"),

@@ -90,6 +90,7 @@ mod seal;
 mod secrets;
 mod streams;
 mod token;
+mod token_entity;
 mod token_info;
 mod token_list;
 mod token_maintenance;

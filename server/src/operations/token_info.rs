@@ -1,5 +1,7 @@
 //! Converts a token's details to the protobuf messages that describe it.
 
+use std::collections::BTreeMap;
+
 use tenure_core::{
     token::{self, TokenInfo},
     types::{Accessor, PolicySet},
@@ -132,4 +134,42 @@ pub(super) fn summary(info: TokenInfo) -> v1::TokenSummary {
         ttl: info.ttl.map(duration),
         period: info.period.map(duration),
     }
+}
+
+/// Counts tokens by their policies, entity and origin.
+pub(super) fn groups(tokens: &[TokenInfo]) -> Vec<v1::TokenGroup> {
+    let mut groups = BTreeMap::new();
+    for token in tokens {
+        let role = if token.role.is_some() {
+            role(token)
+        } else {
+            login_role(token)
+        };
+        let key = (
+            entity_id(token),
+            policies(&token.policies),
+            token.path.clone(),
+            role,
+        );
+
+        let (count, expires) = groups.entry(key).or_insert((0, token.expiry.at()));
+        *count += 1;
+        *expires = expires
+            .zip(token.expiry.at())
+            .map(|(one, other)| one.max(other));
+    }
+
+    groups
+        .into_iter()
+        .map(
+            |((entity_id, policies, path, role), (count, expires))| v1::TokenGroup {
+                policies,
+                entity_id,
+                path,
+                role,
+                count,
+                expire_time: expires.map(timestamp),
+            },
+        )
+        .collect()
 }

@@ -1,7 +1,7 @@
-//! The `TokenService` call that lists tokens: all of them, or one subtree.
+//! The `TokenService` calls that list and count tokens.
 
 use tenure_core::{
-    barrier::AccessorHash,
+    barrier::{AccessorHash, TokenHash},
     token::{self, ListTokens, Permit, TokenFilter, TreePosition},
     types::{Accessor, PolicyName, UnixMillis},
 };
@@ -9,7 +9,7 @@ use tenure_proto::v1;
 
 use super::{
     convert::{page_rows, page_start, page_token},
-    token_info::summary,
+    token_info::{groups, summary},
     token_role::role_name,
 };
 use crate::{
@@ -52,6 +52,30 @@ impl Call for v1::ListAccessorsRequest {
                 ..v1::TokenSummary::default()
             };
         }
+    }
+}
+
+impl Call for v1::CountTokensRequest {
+    const ACCESS: Access = Access::Read;
+    const IS_LIST: bool = true;
+    type Action = ListTokens;
+
+    fn action(&self) -> Result<ListTokens, Error> {
+        Ok(ListTokens)
+    }
+
+    fn plan(
+        &self,
+        permit: &Permit<'_, ListTokens>,
+        _scope: &Scope<'_>,
+    ) -> Result<Planned<Self::Answer>, Error> {
+        let after = page_start(&self.page_token, TokenHash::from_slice)?;
+        let (tokens, next) = token::scan(permit, after.as_ref())?;
+
+        Ok(Planned::read_only(v1::CountTokensResponse {
+            groups: groups(&tokens),
+            next_page_token: page_token(next.as_ref().map(|next| next.as_bytes().as_slice())),
+        }))
     }
 }
 

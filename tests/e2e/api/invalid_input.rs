@@ -24,6 +24,7 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
     "ListTokenRoles",
     "TuneTokens",
     "GetTokenTuning",
+    "CountTokens",
     "TidyTokens",
     "TidyLeases",
     "ListLeases",
@@ -212,6 +213,8 @@ const STRING_FIRST: &[&str] = &[
     "RenewAccessor",
     "RevokeToken",
     "RevokeOrphan",
+    "RevokeEntity",
+    "CountTokens",
     "RevokeAccessor",
 ];
 

@@ -1,45 +1,14 @@
 //! Formats a policy that allows a request.
 
 use serde_json::Value;
+use tenure_core::policy::{authorized_path, is_sudo_path};
 
 use super::request::{HttpRequest, Operation};
 use crate::failure::Failure;
 
-/// The paths that require `sudo`. A trailing slash matches every path under it.
-const SUDO_PATHS: [&str; 27] = [
-    "auth/token/accessors",
-    "auth/token/revoke-orphan",
-    "auth/token/tidy",
-    "sys/audit",
-    "sys/audit/",
-    "sys/auth/",
-    "sys/cluster-version/raise",
-    "sys/config/auditing/",
-    "sys/expiration/resume",
-    "sys/generate-root/",
-    "sys/leases/revoke-force/",
-    // Allowed without `sudo`, but it would then revoke only the caller's own leases.
-    "sys/leases/revoke-prefix/",
-    "sys/leases/tidy",
-    "sys/remount",
-    "sys/recovery-unseal",
-    "sys/recovery-unseal/",
-    "sys/rotate",
-    "sys/rotate/recovery/",
-    "sys/rotate/root/",
-    "sys/seal",
-    "sys/step-down",
-    "sys/storage/raft/demote",
-    "sys/storage/raft/join-token",
-    "sys/storage/raft/promote",
-    "sys/storage/raft/remove-peer",
-    "sys/storage/raft/snapshot",
-    "sys/storage/raft/snapshot-force",
-];
-
 /// Returns the policy in HCL. Fails if the path would grant access to other paths too.
 pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
-    let path = policy_path(&request.path);
+    let path = authorized_path(&request.path);
     if path.contains('*') || path.contains("{{") || path.split('/').any(|segment| segment == "+") {
         return Err(Failure::local(format!(
             "Error: no policy can match only {path:?}: *, + and {{{{ have a special meaning in \
@@ -74,24 +43,12 @@ pub(super) fn render(request: &HttpRequest) -> Result<String, Failure> {
     ))
 }
 
-/// Returns the path that the server authorizes. It differs for legacy paths, and for paths that end
-/// in a lease ID.
-fn policy_path(path: &str) -> String {
-    let segments: Vec<_> = path.split('/').collect();
-    match segments.as_slice() {
-        ["sys", "policy", _, ..] => path.replacen("sys/policy/", "sys/policies/acl/", 1),
-        ["sys", verb @ ("renew" | "revoke"), ..]
-        | ["sys", "leases", verb @ ("renew" | "revoke"), ..] => format!("sys/leases/{verb}"),
-        ["sys", "revoke-prefix" | "revoke-force", ..] => path.replacen("sys/", "sys/leases/", 1),
-        _ => path.to_owned(),
-    }
-}
-
 fn requires_sudo(request: &HttpRequest) -> bool {
-    let path = &*policy_path(&request.path);
-    let matches = |entry: &&str| path == *entry || entry.ends_with('/') && path.starts_with(entry);
+    let path = &*authorized_path(&request.path);
     request.requires_sudo
-        || SUDO_PATHS.iter().any(matches)
+        || is_sudo_path(path)
+        // Allowed without `sudo`, but it would then revoke only the caller's own leases.
+        || path.starts_with("sys/leases/revoke-prefix/")
         || (request.operation, path) == (Operation::Write, "sys/rotate/config")
 }
 

@@ -68,6 +68,10 @@ async fn translate_revoke(
     if args.after.is_some() {
         return Err(unsupported("-after"));
     }
+    if let Some(entity) = &args.entity {
+        let fields = json!({ "entity": entity, "dry_run": args.dry_run.then_some(true) });
+        return Ok(HttpRequest::write("auth/token/revoke-entity", fields));
+    }
     if let Some(prefix) = args.path_prefix()? {
         let path = format!("sys/leases/revoke-prefix/{prefix}");
         return Ok(HttpRequest::new(Operation::Write, path));

@@ -31,7 +31,7 @@ pub(crate) struct ListArgs {
     )]
     role: String,
 
-    /// List only tokens that have this policy
+    /// List only tokens that have this policy, also through their entity or its groups
     #[arg(
         long,
         value_name = "NAME",
@@ -77,6 +77,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         page_size: PAGE_ROWS,
         role: args.role,
         policy: args.policy,
+        include_identity_policies: true,
         display_name_prefix: args.display_name,
         orphan: args.orphan,
         expires_before: before,

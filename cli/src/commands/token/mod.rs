@@ -8,6 +8,7 @@ mod list;
 mod lookup;
 mod renew;
 mod revoke;
+mod revoke_entity;
 mod role;
 mod tree;
 
@@ -27,7 +28,7 @@ pub(crate) enum TokenCommand {
     /// Renew a token
     #[command(after_help = TOKEN_ARGUMENT_HELP)]
     Renew(renew::RenewArgs),
-    /// Revoke a token and its descendants
+    /// Revoke a token and its descendants, or all tokens of an entity
     #[command(after_help = TOKEN_ARGUMENT_HELP)]
     Revoke(revoke::RevokeArgs),
     /// List the cluster's tokens with their origin, policies and TTL

@@ -12,10 +12,14 @@ use crate::{
     connection::ConnectionArgs,
     duration,
     failure::{Failure, code},
+    output::{Format, OutputArgs},
 };
 
 /// The maximum delay of `-after`.
 const DELAY_MAX: Duration = Duration::from_secs(3_600);
+
+/// The arguments that select something other than an entity.
+const OTHER_TARGETS: [&str; 4] = ["target", "accessor", "mode", "revoke_self"];
 
 /// Revocation modes. Without one, the token's descendants are revoked too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -33,7 +37,7 @@ pub(crate) struct RevokeArgs {
     /// Token, or - or @file to read it, or with -accessor an accessor, or with -mode=path a path
     #[arg(
         value_name = "TOKEN|-|@FILE|ACCESSOR",
-        required_unless_present_any = ["revoke_self", "accessor"]
+        required_unless_present_any = ["revoke_self", "accessor", "entity"]
     )]
     pub(super) target: Option<String>,
 
@@ -43,6 +47,19 @@ pub(crate) struct RevokeArgs {
     /// Revoke the current token
     #[arg(long = "self", id = "revoke_self", conflicts_with_all = ["target", "accessor", "mode"])]
     pub(super) revoke_self: bool,
+
+    /// Revoke all tokens of the entity with this name, ID or alias, and their descendants. Requires
+    /// sudo on auth/token/revoke-entity
+    #[arg(long, value_name = "NAME", conflicts_with_all = OTHER_TARGETS)]
+    pub(super) entity: Option<String>,
+
+    /// With -entity, list the tokens that would be revoked, and change nothing
+    #[arg(long, requires = "entity", conflicts_with_all = OTHER_TARGETS)]
+    pub(super) dry_run: bool,
+
+    /// Output format of -entity. Default: table. Environment: TENURE_FORMAT or VAULT_FORMAT
+    #[arg(long, value_enum, value_name = "FORMAT", ignore_case = true)]
+    format: Option<Format>,
 
     /// Wait this long (at most 1h) before revoking. Useful in shutdown hooks, while other processes
     /// still need the token
@@ -89,6 +106,19 @@ fn parse_delay(text: &str) -> Result<Duration, String> {
 pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     if let Some(after) = args.after {
         tokio::time::sleep(after).await;
+    }
+
+    if let Some(entity) = &args.entity {
+        let output = OutputArgs {
+            format: args.format,
+            field: None,
+        };
+        output.format(context.env)?;
+
+        let client = args.connection.client(context.env, context.console)?;
+        let report = super::revoke_entity::run(&client, entity, args.dry_run).await?;
+        output.show(&report, context.env, context.console)?;
+        return Ok(code::OK);
     }
 
     if let Some(prefix) = args.path_prefix()? {

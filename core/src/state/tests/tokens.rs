@@ -37,6 +37,7 @@ fn role_path_and_tuning_encodings_are_stable() {
     };
     let to_hex = |bytes: zeroize::Zeroizing<Vec<u8>>| hex::encode(&*bytes);
     let batch = BatchOwner {
+        entity: None,
         parent: Some(hash),
         path: "p".into(),
         display_name: DisplayName::from_record("n".into()),

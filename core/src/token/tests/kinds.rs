@@ -76,7 +76,11 @@ impl TestCluster {
         self.remote = Some(address.parse().unwrap());
     }
 
-    fn grant_to(&mut self, caller: &TokenId, requested_ttl: &str) -> crate::lease::GrantedLease {
+    pub(super) fn grant_to(
+        &mut self,
+        caller: &TokenId,
+        requested_ttl: &str,
+    ) -> crate::lease::GrantedLease {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
             let action = GrantLease(Path::parse("db/a").unwrap());

@@ -2,12 +2,19 @@
 //! every step, a token must be valid exactly if its node is. At the end, no record of a terminated
 //! token may remain.
 
+mod entities;
+
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
+use self::entities::{EntityStep, Person, entity_step};
 use super::{kinds::cidrs, *};
-use crate::{state::TokenLeases, testing::cases, types::Expiry};
+use crate::{
+    state::{EntityTombstones, TokenLeases},
+    testing::cases,
+    types::Expiry,
+};
 
 struct Node {
     id: TokenId,
@@ -25,6 +32,8 @@ struct Node {
     /// Whether the token is bound to the CIDR 10.0.0.0/8.
     cidr_bound: bool,
     path: &'static str,
+    /// The index of the entity whose ID the token stores.
+    entity: Option<usize>,
 }
 
 /// The role's current settings.
@@ -47,6 +56,7 @@ struct Model {
     root: TokenId,
     nodes: Vec<Node>,
     role: Option<Role>,
+    people: Vec<Person>,
     outside_cidr: bool,
 }
 
@@ -109,6 +119,7 @@ enum Step {
         steps: usize,
     },
     SweepOrphanMarkers,
+    Entity(EntityStep),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -140,6 +151,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (1usize..20).prop_map(|limit| Step::Expire { limit }),
         1 => (1usize..5).prop_map(|steps| Step::CleanUp { steps }),
         1 => Just(Step::SweepOrphanMarkers),
+        10 => entity_step().prop_map(Step::Entity),
     ]
 }
 
@@ -156,6 +168,7 @@ impl Model {
             root,
             nodes: Vec::new(),
             role: None,
+            people: Vec::new(),
             outside_cidr: false,
         }
     }
@@ -169,7 +182,9 @@ impl Model {
 
     /// Returns whether the token can be used from the callers' current address.
     fn usable(&self, node: usize) -> bool {
-        self.is_valid(node) && !(self.nodes[node].cidr_bound && self.outside_cidr)
+        self.is_valid(node)
+            && self.has_usable_entity(node)
+            && !(self.nodes[node].cidr_bound && self.outside_cidr)
     }
 
     /// Picks a node, or returns `None` if there are none yet.
@@ -196,6 +211,7 @@ impl Model {
                 batch,
                 period,
             } => self.write_role(orphan, batch, period.filter(|_| !batch)),
+            Step::Entity(step) => self.run_entity_step(step),
             Step::DeleteRole => {
                 self.role = None;
                 self.cluster.delete_role(&self.root);
@@ -518,6 +534,7 @@ impl Model {
             default_only: false,
             cidr_bound: false,
             path: PATHS[0],
+            entity: parent.and_then(|parent| self.entity_of(parent)),
         });
         self.nodes.last_mut().unwrap()
     }
@@ -565,7 +582,7 @@ proptest! {
 
     /// Guarantee G8 in `GUARANTEES.md`: revocation is complete, and affects neither orphans,
     /// siblings nor any other token. Covers batch tokens, tokens of a changing role, CIDR-bound
-    /// tokens and revocation by source path.
+    /// tokens and revocation by source path and by entity (G59).
     #[test]
     fn tokens_live_exactly_as_the_model_says(
         seed: u64,
@@ -581,6 +598,7 @@ proptest! {
         model.cluster.wait("200000h");
         model.check_after_cleanup();
         prop_assert_eq!(model.cluster.revoked_paths().len(), 0);
+        prop_assert_eq!(model.cluster.rows::<EntityTombstones>().len(), 0);
     }
 }
 

@@ -161,6 +161,7 @@ fn protected() -> Vec<Case> {
         case("auth/token/revoke-orphan", "update", || {
             RevokeOrphan(TokenTarget::Caller)
         }),
+        case("auth/token/revoke-entity", "update", || RevokeEntity),
         case("auth/token/accessors", "list", || ListTokens),
         case("auth/token/tidy", "update", || TidyAction::Tokens),
         case("sys/leases/tidy", "update", || TidyAction::Leases),

@@ -1,6 +1,6 @@
 //! HTTP routes of `TokenService`: `auth/token/…`.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tenure_backends::fields::Field;
 use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1;
@@ -11,9 +11,9 @@ use super::{
     null_if_empty, num_uses,
     reply::Reply,
     route::{Route, list, read, write},
-    seconds,
+    seconds, time,
     token_data::TokenData,
-    token_fields::{ACCESSOR, INCREMENT, TOKEN, create},
+    token_fields::{ACCESSOR, DRY_RUN, ENTITY, INCREMENT, PAGE_TOKEN, TOKEN, create},
 };
 use crate::error::Error;
 
@@ -283,5 +283,69 @@ impl HttpCall for v1::ListAccessorsRequest {
     fn to_reply(response: Self::Answer, input: &Input) -> Reply {
         let accessors = response.tokens.into_iter().map(|token| token.accessor);
         Reply::list(accessors, &input.window, Vec::new())
+    }
+}
+
+impl HttpCall for v1::RevokeEntityRequest {
+    const ROUTES: &'static [Route] = &[write("/v1/auth/token/revoke-entity")];
+    const FIELDS: &'static [Field] = &[ENTITY, DRY_RUN, PAGE_TOKEN];
+
+    fn from_http(input: &mut Input) -> Result<Self, Error> {
+        Ok(Self {
+            entity: input.fields.text(&ENTITY)?,
+            dry_run: input.fields.flag(&DRY_RUN)?,
+            page_token: input.fields.text(&PAGE_TOKEN)?,
+        })
+    }
+
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let summary = |token: &v1::TokenSummary| {
+            json!({
+                "accessor": token.accessor,
+                "display_name": token.display_name,
+                "entity_id": token.entity_id,
+                "expire_time": time(token.expire_time.as_ref()),
+                "path": token.path,
+                "policies": token.policies,
+            })
+        };
+
+        Reply::data(json!({
+            "entity_ids": response.entity_ids,
+            "entity_name": response.entity_name,
+            "can_log_in": response.can_log_in,
+            "orphans": Value::from_iter(response.orphans.iter().map(summary)),
+            "has_more_orphans": response.has_more_orphans,
+            "remaining": response.remaining,
+            "tokens": Value::from_iter(response.tokens.iter().map(summary)),
+            "next_page_token": response.next_page_token,
+        }))
+    }
+}
+
+impl HttpCall for v1::CountTokensRequest {
+    const ROUTES: &'static [Route] = &[read("/v1/auth/token/count")];
+    const FIELDS: &'static [Field] = &[PAGE_TOKEN];
+
+    fn from_http(input: &mut Input) -> Result<Self, Error> {
+        let page_token = input.query.get(&PAGE_TOKEN).unwrap_or_default().to_owned();
+        Ok(Self { page_token })
+    }
+
+    fn to_reply(response: Self::Answer, _input: &Input) -> Reply {
+        let groups = response.groups.iter().map(|group| {
+            json!({
+                "policies": group.policies,
+                "entity_id": group.entity_id,
+                "path": group.path,
+                "role": group.role,
+                "count": group.count,
+                "expire_time": time(group.expire_time.as_ref()),
+            })
+        });
+
+        let mut data = json!({ "next_page_token": response.next_page_token });
+        data["groups"] = groups.collect();
+        Reply::data(data)
     }
 }

@@ -19,6 +19,22 @@ pub const INCREMENT: Field = Field::new(
     "Requested TTL, counted from now. Defaults to the last increment, or the TTL at creation.",
 )
 .ignored_if_empty();
+pub const ENTITY: Field = Field::new(
+    "entity",
+    Text,
+    "The entity's ID or name, or an alias that only one entity has.",
+)
+.required();
+pub const DRY_RUN: Field = Field::new(
+    "dry_run",
+    Bool,
+    "Revoke nothing, and list a page of the service tokens that would be revoked.",
+);
+pub const PAGE_TOKEN: Field = Field::new(
+    "page_token",
+    Text,
+    "The `next_page_token` of the previous page.",
+);
 
 /// The fields of a new token.
 pub mod create {

@@ -1,12 +1,12 @@
 //! Processes the cleanup queue. It deletes the tokens that were issued from a revoked path, such as
-//! an auth method's login path, and the cubbyholes of removed tokens.
+//! an auth method's login path, those of revoked entities, and the cubbyholes of removed tokens.
 
 use std::collections::BTreeMap;
 
 use tenure_core::{
     barrier::NameChain,
     state::{CleanupQueue, CleanupTask, View, key_of},
-    token::{self, Context, PathCursor, PathProgress},
+    token::{self, Context, EntityCursor, PathCursor, PathProgress},
 };
 
 use crate::{
@@ -20,6 +20,7 @@ pub(super) const JOB: JobKind = JobKind::new::<QueuedTasks>("CleanupQueue", RunC
 #[derive(Default)]
 struct QueuedTasks {
     path_cursors: BTreeMap<NameChain, PathCursor>,
+    entity_cursor: Option<EntityCursor>,
     /// The task that was processed last.
     last_task: Option<CleanupTask>,
     /// The revision at which the queue was last found empty. The queue is not scanned again until a
@@ -84,6 +85,14 @@ impl Job for QueuedTasks {
                 let plan = token::clean_up_path(context, &path, cursor, rows, &mut SystemRandom)?;
                 Some(Step::new(plan.txn, move |_| {
                     self.record_path(path, plan.response);
+                }))
+            }
+            Some(CleanupTask::Entities) => {
+                let cursor = self.entity_cursor.clone();
+                let plan = token::clean_up_entities(context, cursor, rows, &mut SystemRandom)?;
+                Some(Step::new(plan.txn, move |_| {
+                    self.entity_cursor = plan.response;
+                    self.last_task = Some(CleanupTask::Entities);
                 }))
             }
             Some(CleanupTask::Cubbyhole(token)) => {

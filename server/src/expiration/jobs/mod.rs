@@ -7,7 +7,7 @@ mod expired_responses;
 pub(super) mod expiry;
 mod kv_deletions;
 mod marker_sweep;
-mod old_path_tombstones;
+mod old_tombstones;
 mod quotas;
 mod revoked_prefixes;
 pub(super) mod revoked_tokens;
@@ -33,8 +33,9 @@ pub(super) const JOB_ORDER: &[JobKind] = &[
     expiry::JOB,
     quotas::JOB,
     kv_deletions::JOB,
-    // Rarely has work.
-    old_path_tombstones::JOB,
+    // These rarely have work.
+    old_tombstones::PATHS,
+    old_tombstones::ENTITIES,
     // Runs only while the expiry job is suspended after a restore.
     expired_responses::JOB,
 ];

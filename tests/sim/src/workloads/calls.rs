@@ -84,7 +84,8 @@ impl Load {
     ) -> Option<(v1::Auth, Span)> {
         let number = world().unique();
         request.display_name = number.to_string();
-        let is_repeatable = random().chance(70);
+        // A batch token commits nothing, so each attempt gets another one.
+        let is_repeatable = random().chance(70) && request.r#type() != v1::TokenType::Batch;
         if is_repeatable {
             request.request_id = number.to_string();
         }
@@ -124,10 +125,21 @@ impl Load {
         parent: Option<&Token>,
         ttl_ms: Option<u64>,
     ) -> Option<Token> {
+        self.create_token_with(parent, ttl_ms, Default::default())
+            .await
+    }
+
+    /// Like [`Self::create_token`], with the other fields of `request`.
+    pub(super) async fn create_token_with(
+        &self,
+        parent: Option<&Token>,
+        ttl_ms: Option<u64>,
+        request: v1::CreateTokenRequest,
+    ) -> Option<Token> {
         let request = v1::CreateTokenRequest {
             policies: vec![POLICY.to_owned()],
             ttl: duration(ttl_ms),
-            ..Default::default()
+            ..request
         };
         let (auth, span) = self.send_creation(parent, request).await?;
         let id = auth.client_token;

@@ -3,6 +3,7 @@
 
 mod access;
 mod calls;
+mod entities;
 mod expiry;
 mod follow;
 mod kv;
@@ -61,6 +62,8 @@ pub enum Workload {
     Leases,
     /// Logins with use-limited secret IDs.
     Logins,
+    /// Entities whose tokens create children while they are revoked.
+    Entities,
 }
 
 impl Workload {
@@ -74,6 +77,7 @@ impl Workload {
         Self::Sessions,
         Self::Leases,
         Self::Logins,
+        Self::Entities,
     ];
 
     /// Returns how many of its rounds have succeeded. A round is one pass through its calls.
@@ -98,6 +102,7 @@ impl Workload {
             Self::Sessions => sessions::start(load),
             Self::Leases => leases::start(load),
             Self::Logins => logins::start(load).await,
+            Self::Entities => entities::start(load).await,
         }
     }
 }

@@ -345,6 +345,8 @@ proptest! {
 /// control how the response is returned. All other fields, including new ones, are checked.
 const UNCONSTRAINED_FIELDS: &str = "
     CreateTokenRequest request_id role orphan
+    RevokeEntityRequest page_token
+    CountTokensRequest page_token
     ListAccessorsRequest page_size page_token
     WriteTokenRoleRequest name
     ReadTokenRoleRequest name

@@ -1,0 +1,96 @@
+//! `tenure token revoke -entity`.
+
+use serde_json::{Value, json};
+use tenure_client::{
+    Client,
+    proto::{RevokeEntityRequest, RevokeEntityResponse},
+};
+
+use crate::{
+    failure::Failure,
+    output::{Report, tokens_report},
+};
+
+/// Revokes the entity's tokens, or collects all pages of a dry run.
+pub(super) async fn run(
+    client: &Client,
+    entity: &str,
+    dry_run: bool,
+) -> Result<Report<Value>, Failure> {
+    let send = async |page_token| {
+        let request = RevokeEntityRequest {
+            entity: entity.to_owned(),
+            dry_run,
+            page_token,
+        };
+        client
+            .revoke_entity(request)
+            .await
+            .map_err(|error| Failure::call("revoking the entity's tokens", &error))
+    };
+
+    let mut result = send(String::new()).await?;
+    while !result.next_page_token.is_empty() {
+        let page = send(result.next_page_token).await?;
+        result.tokens.extend(page.tokens);
+        result.next_page_token = page.next_page_token;
+    }
+
+    let mut document = json!({
+        "dry_run": dry_run,
+        "entity_ids": result.entity_ids,
+        "entity_name": result.entity_name,
+        "can_log_in": result.can_log_in,
+        "orphans": tokens_report(&result.orphans).document,
+        "has_more_orphans": result.has_more_orphans,
+        "remaining": result.remaining,
+    });
+    if dry_run {
+        document["tokens"] = json!(tokens_report(&result.tokens).document);
+    }
+
+    Report::flat(describe(&result, dry_run), document)
+}
+
+fn describe(result: &RevokeEntityResponse, dry_run: bool) -> String {
+    let ids = result.entity_ids.join(", ");
+    let entity = match result.entity_name.as_str() {
+        "" => format!("the deleted or unknown entity {ids}"),
+        name => format!("the entity {name:?} ({ids})"),
+    };
+
+    let mut sections = vec![if dry_run {
+        format!(
+            "Dry run: nothing was revoked. Revoking {entity} would end its batch tokens, which \
+             cannot be listed, and {} service token(s), each with its leases.",
+            result.tokens.len()
+        )
+    } else {
+        format!(
+            "Success! Revoked all tokens of {entity}, and their descendants. Their leases are being revoked."
+        )
+    }];
+    if !result.tokens.is_empty() {
+        sections.push(tokens_report(&result.tokens).table);
+    }
+
+    if !result.orphans.is_empty() {
+        sections.push(format!(
+            "These orphan tokens were created by the entity, and stay valid. Services may depend \
+             on them. To end one, run `tenure token revoke -accessor`.\n{}",
+            tokens_report(&result.orphans).table
+        ));
+    }
+    if result.has_more_orphans {
+        sections.push(
+            "More orphans may exist. Run the command again once any listed ones are revoked."
+                .to_owned(),
+        );
+    }
+    sections.push(format!(
+        "What remains:\n  - {}",
+        result.remaining.join("\n  - ")
+    ));
+
+    Vec::from_iter(sections.iter().map(|section| section.trim_end())).join("\n\n") + "\n"
+}

@@ -1,0 +1,152 @@
+//! Deletes what entity tombstones have revoked, and later the tombstones. Tokens have no index by
+//! entity, so one pass over all tokens and batch token leases serves every tombstone that existed
+//! when it began.
+
+use super::{Context, Plan, TokenError, path_revocation::retained_until, revoke::revoke_covered};
+use crate::{
+    barrier::{NameChain, TokenHash},
+    lease,
+    random::Random,
+    state::{
+        BatchOwner, CleanupQueue, CleanupTask, EntityTombstones, Tokens, Txn, key_of, range_of,
+        successor,
+    },
+    types::EntityId,
+};
+
+/// The number of tokens that a step reads for each one that it may revoke. Few of them match.
+const ROWS_PER_REVOCATION: usize = 4;
+
+/// Position of a pass between steps. Cleanup can restart without it at any time.
+#[derive(Clone, Debug)]
+pub struct EntityCursor {
+    /// Revision of the latest revocation when the pass began.
+    revision: Option<u64>,
+    position: Position,
+}
+
+/// The phase of a pass, and the last row visited in it.
+#[derive(Clone, Debug)]
+enum Position {
+    Tokens(Option<TokenHash>),
+    Leases(Option<(NameChain, NameChain)>),
+}
+
+/// Plans one step of [`CleanupTask::Entities`], revoking at most `limit` rows. Responds with the next
+/// cursor, or `None` at the end of a pass.
+pub fn clean_up_entities(
+    context: Context<'_>,
+    cursor: Option<EntityCursor>,
+    limit: usize,
+    random: &mut dyn Random,
+) -> Result<Plan<Option<EntityCursor>>, TokenError> {
+    let view = context.view;
+    let task = CleanupTask::Entities;
+    let latest = view.peek_revision::<CleanupQueue>(&task)?;
+    let EntityCursor { revision, position } = cursor.unwrap_or(EntityCursor {
+        revision: latest,
+        position: Position::Tokens(None),
+    });
+
+    let mut txn = Txn::default();
+    let next = match position {
+        Position::Tokens(after) => match revoke_tokens(context, &mut txn, after, limit, random)? {
+            None => Some(Position::Leases(None)),
+            last => Some(Position::Tokens(last)),
+        },
+        Position::Leases(after) => {
+            let is_revoked = |owner: &BatchOwner| {
+                context
+                    .revocations
+                    .revokes_entity(owner.entity, owner.created_revision)
+            };
+            let all_paths = NameChain::default();
+            let (last, _) = lease::delete_batch_token_leases(
+                context,
+                &mut txn,
+                &all_paths,
+                after.as_ref(),
+                limit,
+                is_revoked,
+            )?;
+            last.map(|last| Position::Leases(Some(last)))
+        }
+    };
+
+    // A revocation during this pass needs another one.
+    if next.is_none() && revision == latest {
+        view.depend_on::<CleanupQueue>(&task);
+        txn.delete::<CleanupQueue>(&task);
+    }
+
+    Ok(Plan {
+        txn,
+        response: next.map(|position| EntityCursor { revision, position }),
+    })
+}
+
+/// Revokes up to `limit` of the next covered tokens, with their trees. Returns the last one visited.
+fn revoke_tokens(
+    context: Context<'_>,
+    txn: &mut Txn,
+    after: Option<TokenHash>,
+    limit: usize,
+    random: &mut dyn Random,
+) -> Result<Option<TokenHash>, TokenError> {
+    let (mut start, end) = range_of::<Tokens>(&[]);
+    if let Some(after) = &after {
+        start = successor(&key_of::<Tokens>(after));
+    }
+    let rows = context
+        .view
+        .peek::<Tokens>((start, end), limit.saturating_mul(ROWS_PER_REVOCATION))?;
+
+    let mut last = None;
+    let mut revoked = 0;
+    for row in rows {
+        last = Some(row.key);
+        if context
+            .revocations
+            .revokes_entity(row.value.entity, row.create_revision)
+        {
+            revoked += usize::from(revoke_covered(context, txn, row, random)?);
+        }
+        if revoked >= limit {
+            break;
+        }
+    }
+
+    Ok(last)
+}
+
+/// Checks the next `limit` entity tombstones after `after`, and deletes those that no token can need
+/// any more. Responds with the last one checked, or `None` if there was none.
+pub fn delete_old_entity_tombstones(
+    context: Context<'_>,
+    after: Option<&EntityId>,
+    limit: usize,
+) -> Result<Plan<Option<EntityId>>, TokenError> {
+    let view = context.view;
+    let (mut start, end) = range_of::<EntityTombstones>(&[]);
+    if let Some(after) = after {
+        start = successor(&key_of::<EntityTombstones>(after));
+    }
+    let rows = view.peek::<EntityTombstones>((start, end), limit)?;
+
+    // Every revocation writes the task, and so conflicts with this step.
+    let is_clean = view
+        .mod_revision::<CleanupQueue>(&CleanupTask::Entities)?
+        .is_none();
+
+    let mut txn = Txn::default();
+    for row in &rows {
+        if is_clean && retained_until(row.value) <= context.now {
+            txn.delete::<EntityTombstones>(&row.key);
+        }
+    }
+
+    Ok(Plan {
+        txn,
+        response: rows.last().map(|row| row.key),
+    })
+}

@@ -1,0 +1,260 @@
+//! Revocation by entity. One commit writes a tombstone for each ID that the entity's tokens can
+//! store: its own, and those of the entities that were merged into it. The tombstones are separate
+//! from the entity, so a later merge, deletion or enabling changes nothing. Later tokens are valid.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{
+    Context, Permit, RevokeEntity, TokenError, TokenInfo, entry::find_by_hash, list::valid_entries,
+    orphans,
+};
+use crate::{
+    barrier::TokenHash,
+    cluster_version::{self, ClusterVersion},
+    identity::{self, EntityLookup},
+    mount::token_mount,
+    random::Random,
+    state::{CleanupQueue, CleanupTask, EntityRecord, EntityTombstones, MountRecord, Txn, Urgency},
+    types::EntityId,
+};
+
+const FIELD: &str = "entity";
+
+/// What no revocation by entity ends or can list.
+const ALWAYS_REMAINING: [&str; 3] = [
+    "certificates, identity tokens, AppRole secret IDs, wrapped responses and AWS STS credentials \
+     stay valid until they expire or are revoked separately",
+    "orphan tokens cannot be attributed to their creator if they are batch tokens, are older \
+     than cluster version 7, or lost their parent through revoke-orphan",
+    "leases that batch tokens obtained before cluster version 7 may remain until they expire",
+];
+
+/// The revocation of one entity's tokens, with what outlives it.
+pub struct EntityRevocation<'a> {
+    context: Context<'a>,
+    /// The entity's ID, followed by the IDs that were merged into it.
+    pub ids: Vec<EntityId>,
+    /// The entity's name, unless it does not exist.
+    pub name: Option<String>,
+    /// Whether Tenure would accept another login. Only a disabled entity prevents that.
+    pub can_log_in: bool,
+    /// The first valid orphans that originate from the entity's tokens.
+    pub orphans: Vec<TokenInfo>,
+    /// Whether there may be more orphans.
+    pub has_more_orphans: bool,
+    /// Descriptions of the access that remains.
+    pub remaining: Vec<String>,
+}
+
+/// A page of the stored tokens that a revocation would end.
+#[derive(Default)]
+pub struct EntityPreview {
+    /// The tokens. A page can be empty even if it is not the last.
+    pub tokens: Vec<TokenInfo>,
+    /// Cursor for the next page, or `None` on the last page.
+    pub next: Option<TokenHash>,
+}
+
+impl<'a> EntityRevocation<'a> {
+    /// Finds the entity with this ID, name or alias, in that order. Any other ID is taken for that
+    /// of a deleted entity.
+    ///
+    /// # Errors
+    /// No entity matches, the alias belongs to several, or the cluster version is too low.
+    pub fn new(permit: &Permit<'a, RevokeEntity>, entity: &str) -> Result<Self, TokenError> {
+        let context = permit.context;
+        cluster_version::require(
+            context.view,
+            ClusterVersion::V7,
+            "revoking an entity's tokens",
+        )?;
+        identity::check_name(FIELD, entity)?;
+
+        // The entity must not be able to delay its revocation, by logging in or creating orphans.
+        let untracked_view = context.view.fork();
+        let untracked = Context {
+            view: &untracked_view,
+            ..context
+        };
+
+        let methods = auth_methods(untracked)?;
+        let mut namesakes = with_alias(untracked, &methods, entity)?;
+        let record = find(untracked, entity, &namesakes)?;
+        let ids = match (&record, EntityId::parse(entity)) {
+            (Some(record), _) => [&[record.id], &record.merged_ids[..]].concat(),
+            (None, Some(id)) => vec![id],
+            (None, None) => {
+                return Err(TokenError::argument(
+                    FIELD,
+                    "no entity has this name, ID or alias; for a deleted entity, specify its ID",
+                ));
+            }
+        };
+
+        let revocations = context.revocations.with_entities(&ids);
+        let revoked = Context {
+            revocations: &revocations,
+            ..untracked
+        };
+        let (orphans, has_more_orphans) = orphans::created_by(revoked, &ids)?;
+
+        let mut remaining = describe_logins(record.as_deref(), &methods);
+        namesakes.retain(|id, _| !ids.contains(id));
+        remaining.extend(namesakes.values().map(|other| {
+            format!(
+                "the entity {:?} has an alias with the same name, and keeps its tokens",
+                other.name
+            )
+        }));
+        remaining.extend(ALWAYS_REMAINING.map(str::to_owned));
+
+        Ok(Self {
+            context,
+            ids,
+            name: record.as_ref().map(|record| record.name.clone()),
+            can_log_in: record.is_none_or(|record| !record.disabled),
+            orphans,
+            has_more_orphans,
+            remaining,
+        })
+    }
+
+    /// Returns the transaction that revokes the entity's tokens and their descendants.
+    pub fn revoke(&self, random: &mut dyn Random) -> Result<Txn, TokenError> {
+        let mut txn = Txn::default();
+        txn.mark_urgent(Urgency::Revocation);
+
+        for id in &self.ids {
+            txn.insert::<EntityTombstones>(
+                self.context.view.barrier(),
+                id,
+                &self.context.now,
+                random,
+            )?;
+        }
+        txn.insert_plain::<CleanupQueue>(&CleanupTask::Entities, &())?;
+
+        Ok(txn)
+    }
+
+    /// Returns the next stored tokens that [`Self::revoke`] would end.
+    pub fn preview(&self, after: Option<&TokenHash>) -> Result<EntityPreview, TokenError> {
+        let untracked_view = self.context.view.fork();
+        let untracked = Context {
+            view: &untracked_view,
+            ..self.context
+        };
+        let revocations = untracked.revocations.with_entities(&self.ids);
+        let revoked = Context {
+            revocations: &revocations,
+            ..untracked
+        };
+
+        let (entries, next) = valid_entries(untracked, after)?;
+        let mut tokens = Vec::new();
+        for entry in entries {
+            if find_by_hash(revoked, &entry.hash)?.is_none() {
+                tokens.push(TokenInfo::new(&entry, None, untracked.now));
+            }
+        }
+
+        Ok(EntityPreview { tokens, next })
+    }
+}
+
+type EntitiesById = BTreeMap<EntityId, Arc<EntityRecord>>;
+
+fn auth_methods(context: Context<'_>) -> Result<Vec<MountRecord>, TokenError> {
+    let mounts = context.cache.mounts.singleton(context.view)?;
+    let methods = mounts
+        .iter()
+        .flat_map(|mounts| mounts.iter())
+        .filter(|mount| super::issues_tokens(&mount.path));
+    Ok(methods
+        .cloned()
+        .chain([token_mount(context.view)?])
+        .collect())
+}
+
+/// Returns the entities that have an alias with this name.
+fn with_alias(
+    context: Context<'_>,
+    methods: &[MountRecord],
+    name: &str,
+) -> Result<EntitiesById, TokenError> {
+    let mut entities = BTreeMap::new();
+    for method in methods {
+        let found = identity::find(context, EntityLookup::Alias(&method.accessor, name))?;
+        entities.extend(found.map(|entity| (entity.id, entity)));
+    }
+    Ok(entities)
+}
+
+fn find(
+    context: Context<'_>,
+    text: &str,
+    by_alias: &EntitiesById,
+) -> Result<Option<Arc<EntityRecord>>, TokenError> {
+    if let Some(entity) = identity::resolve_token_entity(context, EntityId::parse(text))? {
+        return Ok(Some(Arc::new(entity.record().clone())));
+    }
+    if let Some(entity) = identity::find(context, EntityLookup::Entity(text))? {
+        return Ok(Some(entity));
+    }
+
+    if by_alias.len() > 1 {
+        let names = Vec::from_iter(by_alias.values().map(|entity| format!("{:?}", entity.name)));
+        let problem = format!(
+            "several entities have this alias; specify one of {}",
+            names.join(", ")
+        );
+        return Err(TokenError::argument(FIELD, problem));
+    }
+    Ok(by_alias.values().next().cloned())
+}
+
+/// Describes whether the entity's client can get a new token.
+fn describe_logins(entity: Option<&EntityRecord>, methods: &[MountRecord]) -> Vec<String> {
+    let Some(entity) = entity else {
+        return vec![
+            "no entity has this ID; if it was deleted, its client can log in again and gets a new \
+             entity, unless the auth method rejects it"
+                .to_owned(),
+            "the IDs that were merged into a deleted entity are not known: revoke each of them"
+                .to_owned(),
+        ];
+    };
+
+    if entity.disabled {
+        return vec![
+            "the entity is disabled, so it cannot log in again; a login that is not one of its \
+             aliases gets another entity"
+                .to_owned(),
+        ];
+    }
+
+    let paths: Vec<_> = methods
+        .iter()
+        .filter(|method| {
+            entity
+                .aliases
+                .iter()
+                .any(|alias| alias.mount == method.accessor)
+        })
+        .map(|method| method.path.as_str())
+        .collect();
+    if paths.is_empty() {
+        return vec![
+            "the entity has no alias; its client can log in again as a new entity, unless the \
+             auth method rejects it"
+                .to_owned(),
+        ];
+    }
+
+    vec![format!(
+        "the entity can log in again at {}; to prevent that, run `tenure write \
+         identity/entity/id/{} disabled=true`, and then revoke its tokens again",
+        paths.join(", "),
+        entity.id
+    )]
+}

@@ -1,0 +1,68 @@
+//! The `TokenService` call that revokes all tokens of an entity.
+
+use tenure_core::{
+    barrier::TokenHash,
+    state::{Txn, Urgency},
+    token::{EntityPreview, EntityRevocation, Permit, RevokeEntity},
+};
+use tenure_proto::v1;
+
+use super::{
+    convert::{page_start, page_token},
+    token_info::summary,
+};
+use crate::{
+    error::Error,
+    pipeline::{Access, Call, Planned, Scope},
+    random::SystemRandom,
+};
+
+impl Call for v1::RevokeEntityRequest {
+    const ACCESS: Access = Access::Write;
+    const URGENCY: Urgency = Urgency::Revocation;
+    type Action = RevokeEntity;
+
+    fn action(&self) -> Result<RevokeEntity, Error> {
+        Ok(RevokeEntity)
+    }
+
+    fn plan(
+        &self,
+        permit: &Permit<'_, RevokeEntity>,
+        _scope: &Scope<'_>,
+    ) -> Result<Planned<Self::Answer>, Error> {
+        let after = page_start(&self.page_token, TokenHash::from_slice)?;
+        if after.is_some() && !self.dry_run {
+            return Err(Error::invalid_argument("page_token: requires dry_run"));
+        }
+
+        let revocation = EntityRevocation::new(permit, &self.entity)?;
+        let (txn, preview) = if self.dry_run {
+            (Txn::default(), revocation.preview(after.as_ref())?)
+        } else {
+            (
+                revocation.revoke(&mut SystemRandom)?,
+                EntityPreview::default(),
+            )
+        };
+
+        let response = v1::RevokeEntityResponse {
+            entity_ids: revocation.ids.iter().map(ToString::to_string).collect(),
+            entity_name: revocation.name.unwrap_or_default(),
+            can_log_in: revocation.can_log_in,
+            orphans: revocation
+                .orphans
+                .into_iter()
+                .filter(|_| after.is_none())
+                .map(summary)
+                .collect(),
+            has_more_orphans: revocation.has_more_orphans,
+            remaining: revocation.remaining,
+            tokens: preview.tokens.into_iter().map(summary).collect(),
+            next_page_token: page_token(
+                preview.next.as_ref().map(|next| next.as_bytes().as_slice()),
+            ),
+        };
+        Ok(Planned { txn, response })
+    }
+}
