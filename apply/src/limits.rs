@@ -24,3 +24,7 @@ pub(crate) const AUDIT_LINE_BYTES_MAX: u64 = 16 << 20;
 pub(crate) const AUDIT_PASSES_MAX: usize = 100;
 /// The number of requests that are remembered to pair their records and to detect duplicates.
 pub(crate) const RECENT_REQUESTS_MAX: usize = 100_000;
+/// The number of people, or of groups of tokens, above which similar ones are reported together.
+pub(crate) const NAMED_HOLDERS_MAX: usize = 100;
+/// The work of finding the combinations that reduce the access in one answer of `who`.
+pub(crate) const CONDITION_STEPS_MAX: usize = 3_000_000;

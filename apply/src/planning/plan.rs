@@ -13,12 +13,13 @@ use super::{
     issuer_ttl,
     options::Options,
     order, prune,
-    rehearse::Rehearser,
+    rehearse::{Rehearser, now},
     schedule, warnings,
 };
 use crate::{
     error::{Error, Result, printable},
     model::{
+        address::affects_access,
         issuer,
         names::{alias_for_role, for_each_string, role_of_alias},
         object::Objects,
@@ -33,6 +34,7 @@ use crate::{
         config::Config,
         secrets::{self, SecretSources},
         snapshot::Snapshot,
+        tokens::ExistingTokens,
     },
 };
 
@@ -73,6 +75,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     if !plan.is_empty() {
         let status = api.get("sys/cluster-version").await.unwrap_or_default();
         plan.check_cluster_version(status["cluster_version"].as_u64().unwrap_or(u64::MAX))?;
+        plan.compare_access(api, token.unwrap_or_default()).await?;
     }
 
     for change in plan.changes.iter().filter(|change| change.object.is_none()) {
@@ -253,14 +256,8 @@ impl Plan {
             &caller.own,
         ));
 
-        let access = if changes.is_empty() {
-            Report::default()
-        } else {
-            Engine::new(&snapshot, &changes).report()
-        };
-
         Ok(Self {
-            access,
+            access: Report::default(),
             changes,
             warnings,
             obstacles: Vec::new(),
@@ -268,6 +265,25 @@ impl Plan {
             snapshot,
             mounts,
         })
+    }
+
+    /// Computes who gains and who loses access. `caller` is the lookup of the caller's token.
+    async fn compare_access(&mut self, api: Api<'_>, caller: Value) -> Result<()> {
+        if self
+            .changes
+            .iter()
+            .any(|change| affects_access(&change.address))
+        {
+            self.snapshot
+                .check_list_filters(api, &caller, now())
+                .await?;
+            self.snapshot.tokens = ExistingTokens::read(api).await?;
+        }
+
+        let engine = Engine::new(&self.snapshot, &self.changes);
+        self.access = engine.report();
+        self.warnings.extend(engine.warnings());
+        Ok(())
     }
 
     /// Notes the references outside the allowed places. Only `apply` needs any place to be allowed.

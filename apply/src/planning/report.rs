@@ -158,6 +158,7 @@ impl fmt::Display for Plan {
         }
 
         for (title, items) in [
+            ("Not covered:", &self.access.not_covered),
             ("Warnings:", &self.warnings),
             ("Cannot be applied:", &self.obstacles),
         ] {

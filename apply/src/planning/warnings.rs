@@ -127,5 +127,27 @@ pub(crate) fn for_changes(
         }
     }
 
+    warnings.extend(
+        snapshot
+            .objects
+            .values()
+            .filter(|group| !deleted.contains(&group.address.key()))
+            .filter_map(for_retired_group),
+    );
     warnings
+}
+
+/// Returns a warning if an external group has members that no login can remove.
+fn for_retired_group(group: &Stored) -> Option<String> {
+    let is_retired = group.address.kind() == Kind::Group
+        && group.data["type"] == "external"
+        && value::text(&group.data["alias"]["mount_path"]).is_empty();
+    let members = value::strings(&group.data["member_entity_ids"]).count();
+
+    (is_retired && members > 0).then(|| format!(
+        "{}: its auth method is disabled, but {members} member(s) keep its policies; to end that, \
+         run `tenure delete identity/group-alias/id/{}`",
+        group.address,
+        value::text(&group.data["alias"]["id"])
+    ))
 }

@@ -2,7 +2,6 @@
 
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
-use zeroize::Zeroizing;
 
 use super::cluster::{BoxFuture, Cluster, Method, Request};
 use crate::{
@@ -23,12 +22,12 @@ pub(crate) struct Api<'a>(pub &'a dyn Cluster);
 
 impl Api<'_> {
     pub async fn send(self, method: Method, path: &str, body: String) -> Result<Reply> {
-        let request = Request {
-            method,
-            path: path.to_owned(),
-            body: Zeroizing::new(body),
-        };
-        let verb = match method {
+        self.send_request(Request::new(method, path, body)).await
+    }
+
+    pub async fn send_request(self, request: Request) -> Result<Reply> {
+        let path = request.path.clone();
+        let verb = match request.method {
             Method::Get => "read",
             Method::List => "list",
             Method::Post => "write",

@@ -49,17 +49,33 @@ pub struct Request {
     pub method: Method,
     /// The path after `/v1/`, without percent-encoding.
     pub path: String,
+    /// For a read, the position of a further page. Otherwise empty.
+    pub page_token: String,
     /// A JSON object for a write, and otherwise empty.
     pub body: Zeroizing<String>,
 }
 
 impl Request {
+    /// Creates a request without a page token.
+    pub fn new(method: Method, path: &str, body: String) -> Self {
+        Self {
+            method,
+            path: path.to_owned(),
+            page_token: String::new(),
+            body: Zeroizing::new(body),
+        }
+    }
+
     /// Returns the encoded path and query of the URL, such as `/v1/sys/policies/acl?list=true`.
     pub fn target(&self) -> String {
         let path = utf8_percent_encode(&self.path, ESCAPED_IN_PATHS);
         match self.method {
             Method::List => format!("/v1/{path}?list=true"),
-            _ => format!("/v1/{path}"),
+            _ if self.page_token.is_empty() => format!("/v1/{path}"),
+            _ => format!(
+                "/v1/{path}?page_token={}",
+                utf8_percent_encode(&self.page_token, NON_ALPHANUMERIC)
+            ),
         }
     }
 }

@@ -8,3 +8,5 @@ pub(crate) mod files;
 pub(crate) mod role_ids;
 pub(crate) mod secrets;
 pub(crate) mod snapshot;
+pub(crate) mod tokens;
+mod unlisted;

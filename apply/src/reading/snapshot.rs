@@ -12,6 +12,7 @@ use tenure_core::{
 use super::{
     api::{Api, concurrently, key_info},
     cluster::{BoxFuture, Method},
+    tokens::ExistingTokens,
 };
 use crate::{
     error::{Error, Result},
@@ -42,6 +43,12 @@ pub(crate) struct Snapshot {
     pub occupied: BTreeSet<String>,
     /// The reasons for which objects that decide on access may be missing.
     pub access_gaps: Vec<String>,
+    /// The paths at which such objects were listed.
+    pub(super) access_lists: Vec<String>,
+    /// The entities and groups that files cannot name, and their aliases.
+    pub unmanaged: Vec<Stored>,
+    /// Empty unless they were read separately.
+    pub tokens: ExistingTokens,
     /// The error of a denied read of a role ID, if there was one.
     pub role_id_denial: Option<String>,
 }
@@ -119,15 +126,13 @@ impl Snapshot {
     /// Reads everything but the mounts. Access to the `declared` objects is required.
     pub async fn read_objects(&mut self, api: Api<'_>, declared: &Objects) -> Result<()> {
         let mut addresses = self.list_all(api, declared).await?;
+        let mut invalid = Vec::new();
         addresses.retain(|_, address| {
             let is_valid = Path::parse_logical(&address.path()).is_ok();
             if !is_valid {
                 self.skipped
                     .push(format!("{address}, whose name is not a valid path"));
-                self.add_gap(
-                    address,
-                    format!("the name of {address} is not a valid path"),
-                );
+                invalid.push(address.clone());
             }
             is_valid
         });
@@ -152,10 +157,10 @@ impl Snapshot {
 
         self.read_role_ids(api, &found, declared).await?;
         self.add_all(found);
-        Ok(())
+        self.read_by_id(api, invalid).await
     }
 
-    fn add_gap(&mut self, address: &Address, reason: String) {
+    pub(super) fn add_gap(&mut self, address: &Address, reason: String) {
         self.access_gaps
             .extend(affects_access(address).then_some(reason));
     }
@@ -177,6 +182,11 @@ impl Snapshot {
         let mut lists: Vec<BoxFuture<'_, _>> = Vec::new();
         for (r#type, mount) in &types {
             lists.push(Box::pin(list(api, r#type, mount)));
+
+            let parent = Address::new(r#type, mount, "");
+            if affects_access(&parent) && r#type.resource.parent().is_some() {
+                self.access_lists.push(parent.path());
+            }
         }
         let results = concurrently(lists).await?;
 

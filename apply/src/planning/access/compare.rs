@@ -14,26 +14,29 @@ use super::{
     engine::{Engine, Resolved},
     principals::{Principal, Principals, Role, is_built_in_default},
     report::Line,
+    similar::Similar,
     token::{self, Token},
     world::World,
 };
+use crate::model::stored::Stored;
 
 /// The steps that one principal costs in one world.
 const STEPS_PER_TOKEN: usize = 10;
 
 /// A principal's token in each world.
-type Tokens = Vec<Option<Token>>;
+pub(super) type Tokens = Vec<Option<Token>>;
 
 pub(super) struct Comparison<'e> {
-    engine: &'e Engine<'e>,
-    worlds: Vec<&'e World<'e>>,
+    pub engine: &'e Engine<'e>,
+    pub worlds: Vec<&'e World<'e>>,
     pub principals: Principals,
     /// The tokens of each principal.
-    tokens: Vec<Tokens>,
+    pub tokens: Vec<Tokens>,
     /// The principals that have a rule with each head.
     by_head: BTreeMap<String, BTreeSet<usize>>,
     /// The principals that have a templated policy other than the built-in one.
     templated: BTreeSet<usize>,
+    pub similar: Similar,
 }
 
 impl<'e> Comparison<'e> {
@@ -43,7 +46,17 @@ impl<'e> Comparison<'e> {
         worlds: Vec<&'e World<'e>>,
         absent: &[(Binding, usize)],
     ) -> Self {
-        let principals = Principals::new(&worlds);
+        let mut principals = Principals::new(&worlds);
+        for principal in principals
+            .all
+            .iter_mut()
+            .filter(|one| !one.login_names.is_empty())
+        {
+            let stored = engine.snapshot.objects.get(&principal.address.key());
+            if stored.is_some_and(Stored::is_login_entity) {
+                principal.label += &format!(" [{}]", principal.logins().join(", "));
+            }
+        }
 
         let mut tokens = Vec::new();
         let mut templated = BTreeSet::new();
@@ -84,6 +97,14 @@ impl<'e> Comparison<'e> {
             tokens.push(own);
         }
 
+        let similar = Similar::new(engine, &worlds, &principals, &tokens);
+        for index in (0..tokens.len()).filter(|index| similar.is_represented(*index)) {
+            principals.hide(index);
+        }
+        for holders in by_head.values_mut() {
+            holders.retain(|index| !similar.is_represented(*index));
+        }
+
         Self {
             engine,
             worlds,
@@ -91,6 +112,7 @@ impl<'e> Comparison<'e> {
             tokens,
             by_head,
             templated,
+            similar,
         }
     }
 
@@ -129,7 +151,7 @@ impl<'e> Comparison<'e> {
                 break;
             }
 
-            let label = self.principals.label(&parts);
+            let label = self.principals.label(&parts) + &self.similar.suffix(&parts);
             let mut lines = self.path_lines(&self.combined(&parts), &label, false);
             let known = || parts.iter().filter_map(|part| own.get(*part)).flatten();
 
@@ -165,13 +187,13 @@ impl<'e> Comparison<'e> {
     }
 
     /// Returns whether a principal exists both in the last world and in another.
-    fn stays(&self, index: usize) -> bool {
+    pub fn stays(&self, index: usize) -> bool {
         self.tokens[index]
             .split_last()
             .is_some_and(|(new, old)| new.is_some() && old.iter().any(Option::is_some))
     }
 
-    fn has_new_identity(&self, index: usize) -> bool {
+    pub fn has_new_identity(&self, index: usize) -> bool {
         let mut identities = self.tokens[index].iter().flatten().map(Token::fingerprint);
         let first = identities.next();
         identities.any(|other| Some(other) != first)
@@ -273,7 +295,7 @@ impl<'e> Comparison<'e> {
     }
 
     /// Everyone has the built-in `default` policy, so it is left out for those who come or go.
-    fn resolve(&self, tokens: &Tokens) -> Vec<Resolved> {
+    pub fn resolve(&self, tokens: &Tokens) -> Vec<Resolved> {
         let sides = || self.worlds.iter().zip(tokens);
         let resolved = sides().map(|(world, token)| match token {
             Some(token) => self.engine.resolve(world, token),
@@ -295,7 +317,7 @@ impl<'e> Comparison<'e> {
 
     /// Compares the tokens now, and whenever one of their rules expires. A denial that overrides no
     /// rule is reported only if `is_partial`, where it can override those of a token's other parts.
-    fn path_lines(&self, tokens: &Tokens, label: &str, is_partial: bool) -> Vec<Line> {
+    pub fn lines_for_values(&self, tokens: &Tokens, label: &str, is_partial: bool) -> Vec<Line> {
         let engine = self.engine;
         let resolved = self.resolve(tokens);
         let mut lines = Vec::<Line>::new();
@@ -351,33 +373,6 @@ impl<'e> Comparison<'e> {
         lines
     }
 
-    /// Reports the templated rules that a removed, more specific rule no longer overrides. Their
-    /// variables may have the very value that it named.
-    fn uncovered_templates(&self, acls: &[Acl], difference: &Difference) -> Vec<Line> {
-        let rules = match (acls, difference.kind) {
-            ([.., new], DifferenceKind::NoLongerDenied) | ([_, new], DifferenceKind::Loses) => {
-                new.effective_rules().unwrap_or_default()
-            }
-            _ => return Vec::new(),
-        };
-
-        let uncovered = rules.into_iter().filter(|rule| {
-            let is_new = |name: &&str| *name != "deny" && !difference.privileges.contains(*name);
-            let named = head(&difference.pattern).strip_prefix(head(&rule.path));
-            rule.path.contains("<identity.")
-                && named.is_some_and(|named| !named.is_empty())
-                && rule.capabilities.iter().any(is_new)
-        });
-
-        let lines = uncovered.map(|rule| {
-            let [path, rule] =
-                [&difference.pattern, &rule.path].map(|text| self.engine.display(text));
-            let text = format!("may gain access on {path}, if the variables of {rule} match");
-            Line::new(Effect::Unknown, &text)
-        });
-        lines.collect()
-    }
-
     /// Returns whether a difference is only that the built-in policy lets a token read its entity.
     fn is_own_entity(&self, acls: &[Acl], difference: &Difference) -> bool {
         difference.example.starts_with("identity/entity/")
@@ -394,7 +389,8 @@ impl<'e> Comparison<'e> {
         let principal = &self.principals.all[index];
         let tokens = &self.tokens[index];
         let mut found = BTreeMap::new();
-        if principal.aliases.is_empty() || !self.stays(index) {
+        if principal.aliases.is_empty() || !self.stays(index) || self.similar.is_represented(index)
+        {
             return found;
         }
 
@@ -453,10 +449,10 @@ pub(super) fn has_built_in(world: &World<'_>, name: &str) -> bool {
 }
 
 /// Returns the part of a pattern before its first wildcard or variable.
-fn head(pattern: &str) -> &str {
+pub(super) fn head(pattern: &str) -> &str {
     pattern.split(['<', '+', '*']).next().unwrap_or_default()
 }
 
 fn has_variable(line: &Line) -> bool {
-    line.text.contains("<identity.")
+    !line.is_conditional && line.text.contains("<identity.")
 }

@@ -46,9 +46,17 @@ pub(super) struct Parsed {
     /// Whether a rule grants anything, and whether one denies everything.
     pub grants: bool,
     pub denies: bool,
+    pub options: TemplateOptions,
 }
 
 impl Parsed {
+    /// Returns whether a rule may match a path that starts with `head`, which is in lower case.
+    pub fn overlaps(&self, head: &str) -> bool {
+        self.heads
+            .iter()
+            .any(|own| own.starts_with(head) || head.starts_with(own))
+    }
+
     /// Returns whether a rule may treat a path with this template value unlike other paths.
     pub fn mentions(&self, value: &str) -> bool {
         let is_prefix = |segment: &str| {
@@ -112,6 +120,10 @@ impl<'a> Engine<'a> {
             names.insert(&change.address, &sample_id(&change.address));
         }
 
+        for stored in &snapshot.unmanaged {
+            names.insert(&stored.address, &stored.id);
+        }
+
         let before = World::new(snapshot, []);
         let after = World::new(snapshot, changes);
 
@@ -146,6 +158,10 @@ impl<'a> Engine<'a> {
                 });
             }
         }
+
+        routes.extend(Vec::from_iter(
+            routes.iter().flat_map(NameRoute::as_lease_prefix),
+        ));
 
         Self {
             snapshot,
@@ -195,15 +211,28 @@ impl<'a> Engine<'a> {
     }
 
     pub(super) fn policy(&self, world: &World<'_>, name: &str) -> Option<Rc<Parsed>> {
-        let values = *world.policies.get(name)?;
-        let mut parsed = self.parsed.borrow_mut();
-        let parsed = parsed
-            .entry(ptr::from_ref(values))
-            .or_insert_with(|| self.parse(name, values));
+        let parsed = self.parse_once(name, world.policies.get(name)?);
         if parsed.is_none() {
             self.add_gap(format!("this version cannot parse the policy {name:?}"));
         }
-        parsed.clone()
+        parsed
+    }
+
+    /// Returns the policies that can be parsed. The others are a gap only if a token has them.
+    pub(super) fn all_policies<'w>(&self, world: &World<'w>) -> Vec<(&'w str, Rc<Parsed>)> {
+        world
+            .policies
+            .iter()
+            .filter_map(|(name, values)| Some((*name, self.parse_once(name, values)?)))
+            .collect()
+    }
+
+    fn parse_once(&self, name: &str, values: &Values) -> Option<Rc<Parsed>> {
+        self.parsed
+            .borrow_mut()
+            .entry(ptr::from_ref(values))
+            .or_insert_with(|| self.parse(name, values))
+            .clone()
     }
 
     fn parse(&self, name: &str, values: &Values) -> Option<Rc<Parsed>> {
@@ -244,6 +273,7 @@ impl<'a> Engine<'a> {
             denies: denials > 0,
             policy,
             variables,
+            options,
         }))
     }
 
@@ -292,9 +322,29 @@ impl<'a> Engine<'a> {
             return Vec::new();
         };
 
+        let paths = self.classes(label, |steps| {
+            PathClasses::between(acls, &self.routes, steps)
+        });
+        policy::differences(&paths, |path| {
+            let old = old.iter().map(|acl| self.permissions(acl, path));
+            [
+                old.reduce(Permissions::union).unwrap_or_default(),
+                self.permissions(new, path),
+            ]
+        })
+    }
+
+    /// Returns an example of each class into which the ACLs divide the paths of a pattern.
+    pub(super) fn examples(&self, pattern: &str, acls: &[Acl]) -> Vec<String> {
+        self.classes(pattern, |steps| {
+            PathClasses::within(pattern, acls, &self.routes, steps)
+        })
+    }
+
+    fn classes(&self, label: &str, search: impl FnOnce(&mut usize) -> PathClasses) -> Vec<String> {
         let allowed = COMPARISON_STEPS_MAX.min(self.steps.get());
         let mut steps = allowed;
-        let classes = PathClasses::between(acls, &self.routes, &mut steps);
+        let classes = search(&mut steps);
         if !classes.is_complete && allowed == COMPARISON_STEPS_MAX {
             self.add_gap(format!("the rules of {label} overlap in too many ways"));
         }
@@ -304,13 +354,7 @@ impl<'a> Engine<'a> {
             self.spend(usize::MAX);
         }
 
-        policy::differences(&classes.paths, |path| {
-            let old = old.iter().map(|acl| self.permissions(acl, path));
-            [
-                old.reduce(Permissions::union).unwrap_or_default(),
-                self.permissions(new, path),
-            ]
-        })
+        classes.paths
     }
 
     /// Returns a path or a pattern with names in place of the IDs in its variables.

@@ -1,32 +1,44 @@
-//! Computes who can do what, from a cluster's configuration and with the server's own matcher. It
-//! sends no request. Whatever it cannot decide is part of its result.
+//! Computes who can do what, from a cluster's configuration and tokens, with the server's own
+//! matcher. It sends no request. Whatever it cannot decide is part of its result.
 //!
 //! ```text
 //! Snapshot + Changes ─▶ World ─▶ Principal ─▶ Token ─▶ Acl ─┬▶ compare: the differences of a plan
-//!                                                           └▶ query: who and what
+//!                                                           └▶ who and what
 //! ```
 
+mod admission;
 mod bindings;
 mod compare;
 mod direction;
 mod engine;
+mod engines;
 mod exercised;
+mod existing;
 mod principals;
 mod query;
 mod report;
 mod restrictions;
+mod similar;
+mod templates;
 mod token;
+mod unify;
 pub(crate) mod unused;
+mod warnings;
+mod what;
+mod who;
 mod world;
 
 pub use self::query::{Access, AccessReview};
-pub(crate) use self::query::{what, who};
 pub(crate) use self::{
     direction::{Direction, directions},
     engine::Engine,
     principals::Role,
     report::Report,
     restrictions::{Attachment, Membership, RestrictionFinder},
+};
+pub(crate) use self::{
+    what::{what, what_tokens},
+    who::{is_pattern, who},
 };
 
 const DEFAULT: &str = "default";

@@ -17,7 +17,7 @@ use crate::model::{
     address::{Address, TOKEN_METHOD, auth_method},
     names::role_of_alias,
     schema::Kind,
-    value::{Values, names, text},
+    value::{Values, names, strings, text},
 };
 
 /// The part that a principal has in a token.
@@ -72,11 +72,21 @@ pub(super) struct Principal {
     /// An entity's or a group's aliases. A login or a mapping has its auth method, with each pattern
     /// of the aliases that a token role allows.
     pub aliases: BTreeSet<AliasKey>,
+    /// The names under which an entity logs in, each with its auth method. They include no role ID.
+    pub login_names: Vec<(String, String)>,
     /// Whether this is a token role whose tokens have their creator's entity.
     inherits_entity: bool,
 }
 
 impl Principal {
+    /// Returns the login names in the form "ann at auth/oidc".
+    pub fn logins(&self) -> Vec<String> {
+        self.login_names
+            .iter()
+            .map(|(name, mount)| format!("{name} at {mount}"))
+            .collect()
+    }
+
     pub fn mounts(&self) -> impl Iterator<Item = &String> {
         self.aliases.iter().map(|(mount, _)| mount)
     }
@@ -184,6 +194,33 @@ impl Principals {
         }
     }
 
+    /// Leaves a principal out of [`Self::neighbours`].
+    pub fn hide(&mut self, index: usize) {
+        for mount in self.all[index].mounts() {
+            self.by_mount
+                .entry(mount.clone())
+                .or_default()
+                .remove(&index);
+        }
+    }
+
+    /// Returns the index of each entity, by its ID and by those that were merged into it.
+    pub fn entities_by_id<'w>(&self, world: &World<'w>) -> BTreeMap<&'w str, usize> {
+        let mut entities = BTreeMap::new();
+        for (index, principal) in self
+            .all
+            .iter()
+            .enumerate()
+            .filter(|(_, one)| one.role == Role::Entity)
+        {
+            if let Some(stored) = world.get(&principal.address).and_then(|entry| entry.stored) {
+                let ids = strings(&stored.data["merged_entity_ids"]).chain([stored.id.as_str()]);
+                entities.extend(ids.map(|id| (id, index)));
+            }
+        }
+        entities
+    }
+
     /// Returns the indexes of the principals that may satisfy [`Self::can_combine`].
     pub fn neighbours(&self, principal: &Principal) -> BTreeSet<usize> {
         let mounts = principal
@@ -271,6 +308,7 @@ fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>)
         label: label.clone(),
         policy: policy.to_owned(),
         aliases: aliases.clone(),
+        login_names: login_names(world, key),
         inherits_entity: auth_method(address) == Some(TOKEN_METHOD)
             && !entry.values.contains_key("orphan"),
     };
@@ -284,6 +322,21 @@ fn add_object(found: &mut Found, world: &World<'_>, key: &str, entry: Entry<'_>)
             }
         }
     }
+}
+
+fn login_names(world: &World<'_>, key: &str) -> Vec<(String, String)> {
+    let aliases = world.aliases.get(key).into_iter().flatten();
+    let names = aliases
+        .filter(|(_, alias)| alias.address.kind() == Kind::EntityAlias)
+        .filter_map(|((mount, _), alias)| {
+            let name = if world.is_role_id(*alias) {
+                role_of_alias(alias.text("name"))?
+            } else {
+                alias.text("name")
+            };
+            Some((name.to_owned(), mount.clone()))
+        });
+    names.collect()
 }
 
 /// Adds the aliases of `world` that have another owner, or none, in one of `worlds`.
@@ -325,6 +378,7 @@ fn add_moved_aliases(found: &mut Found, world: &World<'_>, worlds: &[&World<'_>]
                     },
                     policy: String::new(),
                     aliases: BTreeSet::from([alias.clone()]),
+                    login_names: Vec::new(),
                     inherits_entity: false,
                 };
                 add(found, format!("{mount}\n{name}"), principal);

@@ -2,9 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tenure_core::policy::{Difference, DifferenceKind};
+use tenure_core::{
+    policy::{Difference, DifferenceKind},
+    token::matches_glob,
+};
 
-use super::{Effect, bindings, compare::Comparison, engine::Engine, world::World};
+use super::{
+    Effect, bindings, compare::Comparison, engine::Engine, engines, unify::placeholders,
+    world::World,
+};
+use crate::model::address::affects_access;
+
+/// The lines of each principal, by its label.
+pub(super) type Lines = BTreeMap<String, BTreeSet<Line>>;
 
 /// The differences in access.
 #[derive(Default)]
@@ -13,6 +23,8 @@ pub(crate) struct Report {
     blocks: Vec<(Vec<String>, BTreeSet<Line>)>,
     /// The reasons for which differences may be missing.
     pub gaps: Vec<String>,
+    /// The tokens that were not compared.
+    pub not_covered: Vec<String>,
 }
 
 impl Report {
@@ -44,6 +56,8 @@ pub(super) struct Line {
     difference: Option<Difference>,
     pub effect: Effect,
     pub text: String,
+    /// Whether the difference needs particular template values.
+    pub is_conditional: bool,
 }
 
 impl Line {
@@ -52,10 +66,30 @@ impl Line {
             difference: None,
             effect,
             text: text.to_owned(),
+            is_conditional: false,
         }
     }
 
+    /// Returns whether the other line is this one, for some values of its placeholders.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        self.difference
+            .as_ref()
+            .zip(other.difference.as_ref())
+            .is_some_and(|(own, other)| {
+                let glob = placeholders(&own.pattern)
+                    .fold(own.pattern.clone(), |glob, name| glob.replace(name, "*"));
+
+                own.kind == other.kind
+                    && other.privileges.is_subset(&own.privileges)
+                    && matches_glob(&glob, &other.pattern)
+            })
+    }
+
     pub(super) fn implies(&self, other: &Self) -> bool {
+        if self.is_conditional && !other.is_conditional {
+            return false;
+        }
+
         self.difference
             .as_ref()
             .zip(other.difference.as_ref())
@@ -88,7 +122,33 @@ impl Engine<'_> {
                     .insert(Line::new(binding.effect, &binding.text));
             }
         }
-        self.group(lines)
+        for (label, line) in self.changes.iter().filter_map(engines::changed) {
+            lines.entry(label).or_default().insert(line);
+        }
+
+        if let Some(reason) = self.snapshot.tokens.unlisted {
+            comparison.add_possible_tokens(&mut lines);
+            return Report {
+                not_covered: vec![format!(
+                    "{reason}, so they are assumed to have any policies"
+                )],
+                ..self.group(lines)
+            };
+        }
+
+        comparison.add_existing_tokens(&mut lines);
+        let mut report = self.group(lines);
+
+        if self
+            .changes
+            .iter()
+            .any(|change| affects_access(&change.address))
+        {
+            report
+                .not_covered
+                .push("existing batch tokens, which cannot be listed".to_owned());
+        }
+        report
     }
 
     /// Returns the access that exists once the changes marked in `is_applied` are made, but neither
@@ -125,7 +185,7 @@ impl Engine<'_> {
         self.group(lines)
     }
 
-    fn group(&self, lines: BTreeMap<String, BTreeSet<Line>>) -> Report {
+    fn group(&self, lines: Lines) -> Report {
         let mut grouped = BTreeMap::<_, Vec<_>>::new();
         for (label, lines) in lines.into_iter().filter(|(_, lines)| !lines.is_empty()) {
             grouped.entry(lines).or_default().push(label);
@@ -138,6 +198,7 @@ impl Engine<'_> {
         Report {
             blocks,
             gaps: self.gaps(),
+            not_covered: Vec::new(),
         }
     }
 
@@ -172,6 +233,7 @@ impl Engine<'_> {
             difference: Some(difference),
             effect,
             text: text + suffix,
+            is_conditional: false,
         }
     }
 }

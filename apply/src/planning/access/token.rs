@@ -7,17 +7,18 @@ use tenure_core::policy::{Alias, Group, Identity};
 use super::{
     DEFAULT,
     principals::{Principal, Role, is_user, issues, lists_policy},
-    world::{Entry, World, group_alias_key},
+    unify::Assignment,
+    world::{Entry, World, group_alias_key, is_approle},
 };
 use crate::model::{
     address::{Address, auth_method},
     names::{Names, alias_for_role},
     system::string_map,
-    value::names,
+    value::{names, text},
 };
 
 /// Stands for the name of an AppRole's alias, which is a credential.
-const ROLE_ID: &str = "<role ID>";
+pub(super) const ROLE_ID: &str = "<role ID>";
 
 /// A token, or the part of one that a principal contributes.
 #[derive(Clone, Default)]
@@ -30,6 +31,10 @@ pub(super) struct Token {
     /// Whether the token is known to have this entity, or a new one if there is none.
     is_identified: bool,
     pub is_disabled: bool,
+    /// Whether the token exists, so that its variables have no unknown values.
+    pub is_existing: bool,
+    /// The values that are tried in place of some placeholders.
+    tried_values: Assignment,
 }
 
 impl Token {
@@ -37,6 +42,32 @@ impl Token {
     pub fn with_policy(name: &str) -> Self {
         let mut token = Self::default();
         token.attach([name.to_owned()], "");
+        token
+    }
+
+    /// Returns an existing token with these policies, and with its entity's part if it has one.
+    pub fn existing(policies: &[String], entity: Option<&Self>) -> Self {
+        let mut token = entity.cloned().unwrap_or_default();
+        token.attach(policies.iter().cloned(), "the token");
+        token.is_existing = true;
+        token
+    }
+
+    /// Returns the token with these values in place of its placeholders. A new login also replaces
+    /// the metadata of the last one.
+    pub fn with_values(&self, values: &Assignment) -> Self {
+        let mut token = self.clone();
+        token.tried_values.clone_from(values);
+
+        for alias in token.identity.aliases.values_mut() {
+            if let Some(role_id) = values.get(ROLE_ID).filter(|_| alias.name == ROLE_ID) {
+                alias.name.clone_from(role_id);
+            }
+            if !self.is_existing {
+                alias.metadata.clear();
+            }
+        }
+
         token
     }
 
@@ -93,7 +124,8 @@ impl Token {
     /// name in angle brackets as its value.
     pub fn identity_for<'v>(&self, variables: impl Iterator<Item = &'v String>) -> Identity {
         let mut identity = self.identity.clone();
-        let variables = variables.filter(|variable| value(&self.identity, variable).is_none());
+        let variables = variables
+            .filter(|variable| !self.is_existing && value(&self.identity, variable).is_none());
         for variable in variables {
             self.add_placeholder(&mut identity, variable);
         }
@@ -160,7 +192,10 @@ impl Token {
             None if field == "id" => id,
             None => name,
         };
-        value.is_empty().then(|| *value = placeholder)
+        let tried = self.tried_values.get(&placeholder).cloned();
+        value
+            .is_empty()
+            .then(|| *value = tried.unwrap_or(placeholder))
     }
 }
 
@@ -321,11 +356,37 @@ impl Issuer<'_> {
         );
         token.identity.metadata = entity.map("metadata");
 
+        // An alias outlives its auth method, and still fills templates.
+        let stored = entity
+            .stored
+            .and_then(|stored| stored.data["aliases"].as_array());
+        for alias in stored.into_iter().flatten() {
+            let accessor = text(&alias["mount_accessor"]);
+            if self
+                .world
+                .mount(text(&alias["mount_path"]).trim_end_matches('/'))
+                .is_none()
+            {
+                let details = Alias {
+                    id: text(&alias["id"]).to_owned(),
+                    name: if is_approle(accessor) {
+                        ROLE_ID
+                    } else {
+                        text(&alias["name"])
+                    }
+                    .to_owned(),
+                    metadata: string_map(&alias["metadata"]),
+                    custom_metadata: string_map(&alias["custom_metadata"]),
+                };
+                token.identity.aliases.insert(accessor.to_owned(), details);
+            }
+        }
+
         for ((mount, _), alias) in self.world.aliases.get(&key).into_iter().flatten() {
             let metadata = alias
                 .unchanged_alias()
                 .map(|stored| string_map(&stored.data["metadata"]));
-            let is_role_id = self.world.method_type(mount) == "approle";
+            let is_role_id = self.world.is_role_id(*alias);
             let details = Alias {
                 id: alias
                     .stored

@@ -13,7 +13,8 @@ use super::{
 };
 use crate::{
     error::{Error, Result, printable},
-    model::{audit_record::sanitized, object::Objects, schema::IDENTITY, value::text},
+    model::{audit_record::sanitized, value::text},
+    planning::review,
     reading::{
         api::Api,
         audit_files::{AuditFiles, Coverage},
@@ -64,14 +65,7 @@ impl Grants {
     /// # Errors
     /// Fails if the cluster is unavailable.
     pub async fn read(cluster: &dyn Cluster) -> Result<Self> {
-        let api = Api(cluster);
-        let mut snapshot = Snapshot::read_visible_mounts(api).await?;
-        snapshot
-            .mounts
-            .0
-            .retain(|path, _| path.starts_with("auth/") || path == IDENTITY);
-        snapshot.read_objects(api, &Objects::new()).await?;
-
+        let (snapshot, _) = review::read(Api(cluster)).await?;
         Ok(Self(snapshot))
     }
 

@@ -8,7 +8,7 @@ use crate::{
         names::auth_mount,
         schema::Kind,
         stored::Stored,
-        system::{MEMBER_ENTITIES, MEMBER_GROUPS, string_map},
+        system::{ENTITY_ALIAS, GROUP_ALIAS, MEMBER_ENTITIES, MEMBER_GROUPS, string_map},
         value::{Values, names, strings, text},
     },
     planning::diff::Change,
@@ -71,12 +71,12 @@ impl<'a> World<'a> {
     /// Returns the cluster after `changes`.
     pub fn new(snapshot: &'a Snapshot, changes: impl IntoIterator<Item = &'a Change>) -> Self {
         let mut objects = BTreeMap::new();
-        for (key, stored) in &snapshot.objects {
+        for stored in snapshot.objects.values().chain(&snapshot.unmanaged) {
             let address = &stored.address;
             let values = &stored.values;
             let stored = Some(stored);
             objects.insert(
-                key.clone(),
+                address.key(),
                 Entry {
                     address,
                     values,
@@ -119,24 +119,67 @@ impl<'a> World<'a> {
             external_groups: BTreeMap::new(),
         };
 
+        let mut groups = Vec::new();
         for entry in Vec::from_iter(world.objects.values().copied()) {
             match entry.address.kind() {
                 Kind::Policy => drop(world.policies.insert(&entry.address.name, entry.values)),
-                Kind::Group => world.add_members(entry, &names_of_members(entry)),
+                Kind::Group => groups.push(entry),
                 _ => world.add_alias(entry),
+            }
+        }
+
+        // A member that files cannot name is listed by its ID.
+        let unmanaged =
+            BTreeMap::from_iter(snapshot.unmanaged.iter().map(|one| (&one.id, &one.address)));
+        for group in groups {
+            for member in [names_of_members(group), world.external_members(group)].concat() {
+                let key = unmanaged
+                    .get(&member.name)
+                    .copied()
+                    .unwrap_or(&member)
+                    .key();
+                world
+                    .parents
+                    .entry(key)
+                    .or_default()
+                    .push(group.address.key());
             }
         }
 
         world
     }
 
-    fn add_members(&mut self, group: Entry<'_>, members: &[Address]) {
-        for member in members {
-            self.parents
-                .entry(member.key())
-                .or_default()
-                .push(group.address.key());
-        }
+    /// Returns the members that logins have given an external group. A member leaves when its alias
+    /// or the group's changes, but not when their auth method is disabled.
+    fn external_members(&self, group: Entry<'_>) -> Vec<Address> {
+        let Some(stored) = group.stored else {
+            return Vec::new();
+        };
+        let mount = text(&stored.data["alias"]["mount_path"]).trim_end_matches('/');
+
+        let has_same_alias = match self.get(&Address::new(&GROUP_ALIAS, "", &group.address.name)) {
+            Some(alias) => alias.stored.is_some_and(|old| {
+                old.values.get("auth") == alias.values.get("auth")
+                    && text(&old.data["name"]).to_lowercase() == alias.text("name").to_lowercase()
+            }),
+            None => mount.is_empty(),
+        };
+        let stays = |member: &Address| {
+            let alias = Address::new(&ENTITY_ALIAS, mount, &member.name);
+            let key = |values: &Values| self.alias_key(mount, values.get("name").map_or("", text));
+            let old = self.snapshot.objects.get(&alias.key());
+
+            self.mount(mount).is_none()
+                || old.is_none_or(|old| {
+                    self.get(&alias)
+                        .is_some_and(|new| key(new.values) == key(&old.values))
+                })
+        };
+
+        strings(&stored.data["member_entity_ids"])
+            .map(|id| Address::entity(self.snapshot.names.name(id)))
+            .filter(|member| has_same_alias && stays(member))
+            .collect()
     }
 
     fn add_alias(&mut self, alias: Entry<'a>) {
@@ -157,18 +200,10 @@ impl<'a> World<'a> {
         };
         index.insert(key.clone(), owner.address.key());
 
-        let is_current = alias.unchanged_alias().is_some() && self.mount(&key.0).is_some();
         self.aliases
             .entry(owner.address.key())
             .or_default()
             .push((key, alias));
-
-        // Logins set the members of an external group.
-        if let Some(group) = owner.stored.filter(|_| is_current) {
-            let ids = strings(&group.data["member_entity_ids"]);
-            let members = ids.map(|id| Address::entity(self.snapshot.names.name(id)));
-            self.add_members(owner, &Vec::from_iter(members));
-        }
     }
 
     pub fn get(&self, address: &Address) -> Option<Entry<'a>> {
@@ -182,6 +217,14 @@ impl<'a> World<'a> {
     /// Returns the type of an auth method.
     pub fn method_type(&self, path: &str) -> &'a str {
         self.mount(path).map_or("", |mount| mount.text("type"))
+    }
+
+    /// Returns whether an alias belongs to an AppRole method, even if that method cannot be read.
+    pub fn is_role_id(&self, alias: Entry<'_>) -> bool {
+        self.method_type(&alias.address.mount) == "approle"
+            || alias
+                .stored
+                .is_some_and(|stored| is_approle(text(&stored.data["mount_accessor"])))
     }
 
     /// Returns whether an LDAP auth method matches its mappings in one spelling only.
@@ -225,6 +268,10 @@ impl<'a> World<'a> {
             .filter_map(|key| self.objects.get(key).copied())
             .collect()
     }
+}
+
+pub(super) fn is_approle(accessor: &str) -> bool {
+    accessor.starts_with("auth_approle_")
 }
 
 pub(super) fn group_alias_key(mount: &str, name: &str) -> AliasKey {

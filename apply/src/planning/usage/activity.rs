@@ -83,12 +83,15 @@ pub(super) fn only_hash(token: &str) -> String {
 
 fn section(record: &Record) -> Section {
     let request = &record.request;
+    // Clients send these before most requests.
+    let is_lookup =
+        request.path.starts_with("sys/internal/ui/") || request.path == "auth/token/lookup-self";
 
     if !record.error.is_empty() {
         Section::Failures
     } else if request.is_directory_watch() {
         Section::Reads
-    } else if request.is_list() || request.is_subscription() {
+    } else if request.is_list() || request.is_subscription() || is_lookup {
         Section::Lists
     } else if request.operation == "read" || is_issuing_write(record) {
         Section::Reads

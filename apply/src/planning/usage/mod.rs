@@ -32,7 +32,7 @@ use crate::{
 pub struct Usage {
     /// Reads, watches, and writes that issue a credential or use a key.
     pub reads: Vec<UsageRow>,
-    /// Lists and event subscriptions, which return no secret values.
+    /// Lists, lookups and event subscriptions, which return no secret values.
     pub lists: Vec<UsageRow>,
     /// All other writes, and deletions.
     pub changes: Vec<UsageRow>,

@@ -16,7 +16,8 @@ use crate::{
 };
 
 const HELP: &str = "Exits 0 if the answer is complete, 2 if it is incomplete, and 1 on error. A complete \
-     answer needs list and read on all auth methods, policies, entities and groups.";
+     answer needs list and read on all auth methods, policies, entities and groups. Existing tokens are \
+     included with list and sudo on auth/token/accessors.";
 
 /// The exit code of an incomplete answer.
 pub(super) const INCOMPLETE: u8 = 2;
@@ -40,7 +41,7 @@ pub(crate) enum ReviewCommand {
     /// List everyone with access to a path, with the policy and the rule that grant it
     #[command(after_help = HELP)]
     Who(Box<WhoArgs>),
-    /// List what a user, role, entity or group can do
+    /// List what a user, role, entity, group or token can do
     #[command(after_help = HELP)]
     What(Box<WhatArgs>),
 }
@@ -48,7 +49,8 @@ pub(crate) enum ReviewCommand {
 /// Flags of `tenure access who`.
 #[derive(Args, Debug)]
 pub(crate) struct WhoArgs {
-    /// API path, or the path of a kv secret as for `tenure kv get`
+    /// API path, or the path of a kv secret as for `tenure kv get`. A final / selects a directory. A
+    /// final * and a segment + match as in a policy
     #[arg(value_name = "PATH")]
     path: String,
 
@@ -66,9 +68,14 @@ pub(crate) struct WhoArgs {
 /// Flags of `tenure access what`.
 #[derive(Args, Debug)]
 pub(crate) struct WhatArgs {
-    /// Path of a user or role, entity/NAME, group/NAME, or a name, which selects all of them
-    #[arg(value_name = "PRINCIPAL")]
-    principal: String,
+    /// Path of a user or role, entity/NAME, group/NAME, an entity ID, or a name or alias, which
+    /// selects all of them
+    #[arg(value_name = "PRINCIPAL", required_unless_present = "accessor")]
+    principal: Option<String>,
+
+    /// List what the token with this accessor can do
+    #[arg(long, value_name = "ACCESSOR", conflicts_with = "principal")]
+    accessor: Option<String>,
 
     #[command(flatten)]
     session: SessionArgs,
@@ -98,20 +105,27 @@ async fn review(command: ReviewCommand, context: &mut Context<'_>) -> Result<u8,
     let session = Session::open(session, context).await?;
     let review = match &command {
         ReviewCommand::Who(args) => {
-            let parts = [args.mount.as_deref().unwrap_or_default(), &args.path];
-            tenure_apply::who(
-                &session.cluster,
-                &parts.map(|part| part.trim_matches('/')).join("/"),
-            )
-            .await
+            let mount = args.mount.as_deref().unwrap_or_default().trim_matches('/');
+            let path = format!("{mount}/{}", args.path.trim_start_matches('/'));
+            tenure_apply::who(&session.cluster, &path).await
         }
-        ReviewCommand::What(args) => tenure_apply::what(&session.cluster, &args.principal).await,
+        ReviewCommand::What(args) => match &args.accessor {
+            Some(accessor) => tenure_apply::what_token(&session.cluster, accessor).await,
+            None => {
+                tenure_apply::what(
+                    &session.cluster,
+                    args.principal.as_deref().unwrap_or_default(),
+                )
+                .await
+            }
+        },
     };
     session.close(context).await;
     let review = review.map_err(failure)?;
 
+    let folds_default = matches!(command, ReviewCommand::What(_));
     output.show(
-        &Report::flat(table(&review), document(&review))?,
+        &Report::flat(table(&review, folds_default), document(&review))?,
         context.env,
         context.console,
     )?;
@@ -122,7 +136,7 @@ async fn review(command: ReviewCommand, context: &mut Context<'_>) -> Result<u8,
     })
 }
 
-fn table(review: &AccessReview) -> String {
+fn table(review: &AccessReview, folds_default: bool) -> String {
     let row = |one: &Access| {
         let [capabilities, policies, through, conditions] = [
             &one.capabilities,
@@ -132,7 +146,11 @@ fn table(review: &AccessReview) -> String {
         ]
         .map(|list| list.join(", "));
         vec![
-            one.principal.clone(),
+            if one.aliases.is_empty() {
+                one.principal.clone()
+            } else {
+                format!("{} [{}]", one.principal, one.aliases.join(", "))
+            },
             capabilities,
             one.path.clone(),
             one.rule.clone(),
@@ -152,13 +170,39 @@ fn table(review: &AccessReview) -> String {
         "Conditions",
     ];
 
-    let mut text = if review.access.is_empty() {
-        "Found no access.".to_owned()
-    } else {
-        columns(&header, &Vec::from_iter(review.access.iter().map(row)))
-            .trim_end()
-            .to_owned()
-    };
+    let all = review.access.iter().chain(review.tokens.iter().flatten());
+    let (folded, shown): (Vec<_>, Vec<_>) = all.partition(|one| folds_default && one.is_default);
+
+    let mut sections = Vec::new();
+    if !shown.is_empty() {
+        sections.push(
+            columns(&header, &Vec::from_iter(shown.into_iter().map(row)))
+                .trim_end()
+                .to_owned(),
+        );
+    }
+    if !folded.is_empty() {
+        sections.push(
+            "The built-in default policy lets a token manage itself. -format=json lists its rules."
+                .to_owned(),
+        );
+    }
+    if sections.is_empty() {
+        let scope = if review.tokens.is_some() {
+            ""
+        } else {
+            " for new logins"
+        };
+        sections.push(format!("Found no access{scope}."));
+    }
+    sections.extend(
+        review
+            .warnings
+            .iter()
+            .map(|warning| format!("Warning: {warning}")),
+    );
+
+    let mut text = sections.join("\n\n");
     if !review.incomplete.is_empty() {
         text += &format!(
             "\n\nThis answer is incomplete:\n  {}",
@@ -176,6 +220,7 @@ fn document(review: &AccessReview) -> Value {
     let entry = |one: &Access| {
         json!({
             "principal": one.principal,
+            "aliases": one.aliases,
             "capabilities": one.capabilities,
             "path": one.path,
             "rule": one.rule,
@@ -186,6 +231,8 @@ fn document(review: &AccessReview) -> Value {
     };
     json!({
         "access": Value::from_iter(review.access.iter().map(entry)),
+        "tokens": review.tokens.as_ref().map(|rows| Value::from_iter(rows.iter().map(entry))),
+        "warnings": review.warnings,
         "complete": review.incomplete.is_empty(),
         "incomplete": review.incomplete,
         "not_covered": AccessReview::NOT_COVERED,

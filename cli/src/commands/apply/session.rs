@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use tenure_apply::{Cluster, Method, Request};
 use tenure_client::Secret;
-use zeroize::Zeroizing;
 
 use super::http::HttpCluster;
 use crate::{
@@ -81,11 +80,7 @@ impl Session {
 
     /// Revokes the token of a login.
     pub async fn close(self, context: &mut Context<'_>) {
-        let request = Request {
-            method: Method::Post,
-            path: "auth/token/revoke-self".to_owned(),
-            body: Zeroizing::default(),
-        };
+        let request = Request::new(Method::Post, "auth/token/revoke-self", String::new());
         if self.owns_token
             && !self
                 .cluster

@@ -39,8 +39,8 @@ pub(super) fn send(server: &DevServer, request: &Request) -> Response {
 }
 
 pub(super) fn get(server: &DevServer, path: &str) -> Value {
-    let (method, path, body) = (Method::Get, path.to_owned(), String::new().into());
-    serde_json::from_slice(&send(server, &Request { method, path, body }).body).unwrap()
+    let request = Request::new(Method::Get, path, String::new());
+    serde_json::from_slice(&send(server, &request).body).unwrap()
 }
 
 /// The writes whose responses have been lost, by method and path.

@@ -1,12 +1,14 @@
 //! `tenure plan`, `apply` and `export`.
 
 mod access;
+mod empty_answers;
 mod errors;
 mod faults;
 mod order;
 mod property;
 mod prune;
 mod review;
+mod scale;
 mod secrets;
 mod usage;
 

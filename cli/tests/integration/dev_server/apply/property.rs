@@ -1,5 +1,7 @@
 //! Compares access reports with the truth: random configurations and changes, and real logins.
 
+mod existing;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Mutex,
@@ -15,6 +17,8 @@ use super::faults::send;
 use crate::dev_server::DevServer;
 
 const NAMES: [&str; 3] = ["a", "b", "ab"];
+
+const CLAIM_TEMPLATE: &str = "{{identity.entity.aliases.accessor(jwt).metadata.unit}}/";
 
 /// A SplitMix64 generator.
 struct Random(u64);
@@ -41,7 +45,14 @@ impl Random {
 
     fn policy(&mut self) -> Value {
         let rules = (0..=self.below(3)).map(|_| {
-            let first = self.pick(&["", "a/", "+/", "+/", "{{identity.entity.metadata.team}}/"]);
+            let first = self.pick(&[
+                "",
+                "a/",
+                "+/",
+                "+/",
+                "{{identity.entity.metadata.team}}/",
+                CLAIM_TEMPLATE,
+            ]);
             let last = self.pick(&["*", "*", "a*", "+", "a", "ab", "b/+", "+/*"]);
             let capability = self.pick(&["read", "read", "update", "deny"]);
             format!("path \"kv/{first}{last}\" {{ capabilities = [\"{capability}\"] }}\n")
@@ -60,7 +71,7 @@ impl Random {
             blocks.insert(("resource", format!("auth/approle/role/{name}")), role);
             let role = json!({
                 "role_type": "jwt", "bound_audiences": "tenure", "user_claim": "sub", "groups_claim": "groups",
-                "token_policies": self.some(&policies),
+                "token_policies": self.some(&policies), "claim_mappings": { "unit": "unit" },
             });
             blocks.insert(("resource", format!("auth/jwt/role/{name}")), role);
         }
@@ -96,8 +107,10 @@ impl Random {
     }
 }
 
-/// The capabilities and paths of each client, by the names that a report can use for its parts.
-type Truth = BTreeMap<Vec<String>, BTreeSet<(String, String)>>;
+/// Pairs of a capability and a path.
+type Allowed = BTreeSet<(String, String)>;
+/// The access of each client, by the names that a report can use for its parts.
+type Truth = BTreeMap<Vec<String>, Allowed>;
 
 struct Site {
     server: DevServer,
@@ -128,8 +141,11 @@ impl Site {
         }
     }
 
-    /// Returns whether the plan claimed that nobody gains access.
-    async fn apply(&self, blocks: &BTreeMap<(&str, String), Value>) -> bool {
+    async fn plan(
+        &self,
+        blocks: &BTreeMap<(&str, String), Value>,
+        caller: &dyn Cluster,
+    ) -> tenure_apply::Plan {
         let mut files = self.fixed.clone();
         for ((kind, label), block) in blocks {
             files[kind][label] = block.clone();
@@ -140,8 +156,13 @@ impl Site {
             prune: true,
             ..Options::default()
         };
-        let plan = tenure_apply::plan(&config, self, &options).await.unwrap();
-        tenure_apply::apply(&plan, self, &options, &mut |_| {})
+        tenure_apply::plan(&config, caller, &options).await.unwrap()
+    }
+
+    /// Returns whether the plan claimed that nobody gains access.
+    async fn apply(&self, blocks: &BTreeMap<(&str, String), Value>) -> bool {
+        let plan = self.plan(blocks, self).await;
+        tenure_apply::apply(&plan, self, &Options::default(), &mut |_| {})
             .await
             .unwrap();
         *self.output.lock().unwrap() = plan.to_string();
@@ -149,13 +170,12 @@ impl Site {
     }
 
     fn post(&self, path: &str, body: Value) -> Value {
-        let (method, path, body) = (Method::Post, path.to_owned(), body.to_string().into());
-        serde_json::from_slice(&send(&self.server, &Request { method, path, body }).body).unwrap()
+        let request = Request::new(Method::Post, path, body.to_string());
+        serde_json::from_slice(&send(&self.server, &request).body).unwrap()
     }
 
-    fn jwt(&self, user: &str, groups: &[&str]) -> String {
-        let claims =
-            json!({ "aud": "tenure", "sub": user, "groups": groups, "exp": 4_000_000_000_u64 });
+    fn jwt(&self, user: &str, groups: &[&str], unit: &str) -> String {
+        let claims = json!({ "aud": "tenure", "sub": user, "groups": groups, "unit": unit, "iat": 1, "exp": 4_000_000_000_u64 });
         let signed = [json!({ "alg": "ES256" }), claims]
             .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
             .join(".");
@@ -165,9 +185,10 @@ impl Site {
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature.unwrap()))
     }
 
-    /// Logs in as each client, and asks the server what its token can do.
-    fn truth(&self) -> Truth {
-        let (mut truth, mut paths, mut level) = (Truth::new(), Vec::new(), vec!["kv".to_owned()]);
+    /// Asks the server what a token can do.
+    fn allowed(&self, token: &Value) -> Allowed {
+        let mut paths = Vec::new();
+        let mut level = vec!["kv".to_owned()];
         for _ in 0..3 {
             level = level
                 .iter()
@@ -175,27 +196,40 @@ impl Site {
                 .collect();
             paths.extend(level.clone());
         }
+
+        let found = self.post(
+            "sys/capabilities",
+            json!({ "token": token, "paths": paths }),
+        );
+        paths
+            .iter()
+            .flat_map(|path| ["read", "update"].map(|name| (name.to_owned(), path.clone())))
+            .filter(|(name, path)| {
+                found["data"][path]
+                    .as_array()
+                    .is_some_and(|all| all.contains(&json!(name)))
+            })
+            .collect()
+    }
+
+    /// Logs in as each client, and returns what its token can do.
+    fn truth(&self) -> Truth {
+        let mut truth = Truth::new();
         let mut log_in = |path: &str, body: Value, parts: &[&str]| {
-            let token = &self.post(path, body)["auth"]["client_token"];
+            let response = self.post(path, body);
+            assert!(
+                !response.to_string().contains("error validating"),
+                "{response}"
+            );
+
+            let token = &response["auth"]["client_token"];
             // A policy that a token role refuses is not a client that is locked out.
             if token.is_null() && path.starts_with("auth/token/") {
                 return;
             }
-            let found = self.post(
-                "sys/capabilities",
-                json!({ "token": token, "paths": paths }),
-            );
-            let allowed = paths
-                .iter()
-                .flat_map(|path| ["read", "update"].map(|name| (name.to_owned(), path.clone())));
-            let allowed = allowed.filter(|(name, path)| {
-                found["data"][path]
-                    .as_array()
-                    .is_some_and(|all| all.contains(&json!(name)))
-            });
             truth.insert(
                 parts.iter().map(|part| (*part).to_owned()).collect(),
-                allowed.collect(),
+                self.allowed(token),
             );
         };
         for n in 0..2 {
@@ -225,7 +259,8 @@ impl Site {
                     .into_iter()
                     .chain(groups.iter().map(|name| format!("group \"{name}\"")));
                 let parts: Vec<_> = parts.collect();
-                let body = json!({ "role": format!("r{n}"), "jwt": self.jwt(&user, groups) });
+                let body =
+                    json!({ "role": format!("r{n}"), "jwt": self.jwt(&user, groups, "unnamed") });
                 log_in(
                     "auth/jwt/login",
                     body,
@@ -251,7 +286,8 @@ impl Site {
         };
         let is_own = |label: &str| {
             label
-                .trim()
+                .trim_start_matches(|letter: char| letter == ' ' || letter.is_ascii_digit())
+                .replace("existing tokens", "existing token")
                 .split(" with ")
                 .all(|one| parts.iter().any(|part| one.starts_with(part)))
         };
@@ -260,6 +296,7 @@ impl Site {
             let pattern = pattern.split(' ').next().unwrap();
             let glob = pattern
                 .replace("<identity.entity.metadata.team>", "*")
+                .replace("<identity.entity.aliases.accessor(jwt).metadata.unit>", "*")
                 .replace('+', "*");
             line.trim() == disabled
                 || (effect.starts_with(verb)
@@ -305,7 +342,10 @@ async fn no_difference_in_access_is_missing_from_the_plan() {
             let mut rows = review.access.iter();
             let has_row = rows.any(|one| one.principal.split(" with ").all(is_own));
             // An AppRole's token is known exactly.
-            let listed = review.access.iter().filter(|one| one.principal == parts[0]);
+            let listed = review
+                .access
+                .iter()
+                .filter(|one| one.principal == parts[0] && !one.rule.contains('<'));
             let is_listed = listed
                 .flat_map(|one| &one.capabilities)
                 .any(|name| name == "read");

@@ -29,7 +29,7 @@ pub(super) fn company() -> String {
 }
 
 /// Returns the entries of an answer, without those of the default policy.
-fn answer(server: &DevServer, question: &str) -> Vec<String> {
+pub(super) fn answer(server: &DevServer, question: &str) -> Vec<String> {
     let answer: Value =
         serde_json::from_str(&server.run(&format!("tenure access {question} -format=json")))
             .unwrap();
@@ -73,7 +73,7 @@ fn who_and_what_explain_each_grant() {
         answer(&server, "who home/ann"),
         [
             "auth/jwt/role/staff [update] home/<identity.entity.name> [home] [auth/jwt/role/staff] [if the rule's variables match the path]",
-            "auth/jwt/role/staff with entity ann (in ops) [update] home/ann [home] [auth/jwt/role/staff] []",
+            "auth/jwt/role/staff with entity ann (in ops) [update] home/ann [home] [auth/jwt/role/staff] [if its login satisfies bound_audiences]",
         ]
     );
     assert_eq!(
@@ -89,7 +89,11 @@ fn who_and_what_explain_each_grant() {
     );
     assert_contains(
         &server.run("tenure access who nowhere"),
-        &["Found no access.", "tokens that were issued earlier"],
+        &[
+            "1 existing token (policies root",
+            "found no mount",
+            "batch tokens that were issued earlier",
+        ],
     );
     server.assert_fails("tenure access what nobody", 1, "found no user");
     server.assert_fails("tenure access who a/../b", 1, "invalid path");
@@ -99,7 +103,7 @@ fn who_and_what_explain_each_grant() {
 fn a_denied_read_makes_the_answer_incomplete() {
     let server = DevServer::start_empty();
     server.apply("", &company());
-    server.write("new.hcl", &policy("unused", "a=read"));
+    server.write("new.hcl", &policy("unused", "a=deny"));
     for (hidden, plan_code) in [
         ("identity/group/name/ops", "1"),
         ("sys/auth", "1"),

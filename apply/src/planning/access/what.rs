@@ -1,0 +1,117 @@
+//! Answers what a principal or a token can do.
+
+use std::collections::BTreeSet;
+
+use tenure_core::policy::DifferenceKind;
+
+use super::{
+    engine::{Engine, Resolved},
+    existing::is_issued_by,
+    principals::{Principal, Role},
+    query::{Access, AccessReview, Holder, Holders},
+};
+
+/// Returns what the principals with this path, ID or name can do, or `None` if there are none.
+pub(crate) fn what(engine: &Engine<'_>, name: &str) -> Option<AccessReview> {
+    let holders = Holders::new(engine);
+    let principals = &holders.principals.all;
+    let named: BTreeSet<_> = (0..principals.len())
+        .filter(|index| is_named(&principals[*index], name))
+        .chain(holders.entities.get(name).copied())
+        .collect();
+    named.first()?;
+
+    let mut found = Vec::new();
+    for &index in &named {
+        let own = rules(engine, &holders.all[index]);
+        let logins = (0..index).filter(|other| {
+            principals[index].role.is_entity() && principals[*other].role.is_login()
+        });
+
+        for login in logins {
+            if holders.all[login].token.entity == holders.all[index].token.entity {
+                found.extend(rules(engine, &holders.all[login]));
+            }
+
+            // Each role would repeat the entity's own rules.
+            let combined = holders
+                .pair(login, index)
+                .into_iter()
+                .flat_map(|pair| rules(engine, &pair));
+            found.extend(combined.filter(|row| {
+                !own.iter()
+                    .any(|same| (&same.rule, &same.policies) == (&row.rule, &row.policies))
+            }));
+        }
+
+        found.extend(own);
+    }
+
+    let tokens = holders.existing(|group, entity| {
+        named.iter().any(|index| {
+            let principal = &principals[*index];
+            entity == Some(*index)
+                || (principal.role == Role::Login && is_issued_by(group, principal))
+        })
+    });
+    let tokens = tokens.flat_map(|holder| rules(engine, &holder)).collect();
+
+    Some(engine.review(found, tokens))
+}
+
+/// Returns what the snapshot's tokens can do.
+pub(crate) fn what_tokens(engine: &Engine<'_>) -> AccessReview {
+    let holders = Holders::new(engine);
+    let tokens = holders
+        .existing(|_, _| true)
+        .flat_map(|holder| rules(engine, &holder))
+        .collect();
+
+    engine.review(Vec::new(), tokens)
+}
+
+/// Returns a row for each of the holder's rules that decides on some path.
+fn rules(engine: &Engine<'_>, holder: &Holder) -> Vec<Access> {
+    if holder.is_root {
+        return vec![engine.root_access(holder, "*")];
+    }
+
+    let sides = [
+        Resolved::default(),
+        engine.resolve(&engine.before, &holder.token),
+    ];
+    let [Some(nothing), Some(acl)] = sides.map(|side| engine.compile(&side, engine.now)) else {
+        return Vec::new();
+    };
+
+    let rows = engine
+        .differences(&[nothing, acl.clone()], &holder.label)
+        .into_iter()
+        .map(|difference| {
+            let mut permissions = engine.permissions(&acl, &difference.example);
+            if difference.kind == DifferenceKind::Gains {
+                permissions.privileges = difference.privileges;
+            }
+            engine.access(holder, &difference.example, permissions)
+        });
+    rows.collect()
+}
+
+/// Accepts an API path, `entity/NAME`, `group/NAME`, or only a name or an entity's alias.
+fn is_named(principal: &Principal, name: &str) -> bool {
+    let address = &principal.address;
+    let path = address.path();
+    let short = path
+        .strip_prefix("identity/")
+        .map(|rest| rest.replacen("/name/", "/", 1));
+    let aliases = principal.login_names.iter().map(|(alias, _)| alias);
+
+    let normalize = |text: &str| text.trim_matches('/').to_lowercase();
+    let name = normalize(name);
+    !name.is_empty()
+        && [&path, &address.name]
+            .into_iter()
+            .chain(&short)
+            .chain(aliases)
+            .any(|one| normalize(one) == name)
+}

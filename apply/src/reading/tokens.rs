@@ -1,0 +1,161 @@
+//! Reads a cluster's valid service tokens, in groups that have the same access.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::{
+    api::Api,
+    cluster::{Method, Request},
+};
+use crate::{
+    error::{Error, Result},
+    model::value::{strings, text},
+};
+
+const COUNT_PATH: &str = "auth/token/count";
+
+/// The existing tokens, or the reason why they are not known.
+#[derive(Default)]
+pub(crate) struct ExistingTokens {
+    pub groups: BTreeMap<TokenGroup, Tally>,
+    pub unlisted: Option<&'static str>,
+}
+
+/// What the tokens of a group have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TokenGroup {
+    /// Empty if they have no entity.
+    pub entity_id: String,
+    pub policies: Vec<String>,
+    /// The path that issued them.
+    pub path: String,
+    /// Their token role or login role, if they have one.
+    pub role: String,
+}
+
+/// A number of tokens, and when the last of them expires.
+#[derive(Clone, Default)]
+pub(crate) struct Tally {
+    pub count: u64,
+    /// In RFC 3339 form, without the zone, which is UTC.
+    last_expiry: String,
+    never_expires: bool,
+}
+
+impl Tally {
+    pub fn add(&mut self, other: &Self) {
+        self.count = self.count.saturating_add(other.count);
+        self.never_expires |= other.never_expires;
+        if other.last_expiry > self.last_expiry {
+            self.last_expiry.clone_from(&other.last_expiry);
+        }
+    }
+
+    /// Returns a phrase such as "2 existing tokens".
+    pub fn noun(&self) -> String {
+        match self.count {
+            1 => "1 existing token".to_owned(),
+            count => format!("{count} existing tokens"),
+        }
+    }
+
+    pub fn lifetime(&self) -> String {
+        if self.never_expires {
+            "until revoked".to_owned()
+        } else {
+            format!("until {}Z", self.last_expiry)
+        }
+    }
+}
+
+impl ExistingTokens {
+    /// Reads all tokens. A denial is not an error.
+    pub async fn read(api: Api<'_>) -> Result<Self> {
+        let mut tokens = Self::default();
+        let mut page_token = String::new();
+
+        loop {
+            let request = Request {
+                page_token,
+                ..Request::new(Method::Get, COUNT_PATH, String::new())
+            };
+            let page = match api.send_request(request).await {
+                Ok(reply) => reply.data,
+                Err(error) => return Self::for_error(error),
+            };
+            let (Some(groups), Some(next)) =
+                (page["groups"].as_array(), page["next_page_token"].as_str())
+            else {
+                return Err(Error::new(format!(
+                    "failed to read {COUNT_PATH}: unexpected response"
+                )));
+            };
+
+            groups.iter().for_each(|group| tokens.add(group));
+            if next.is_empty() {
+                return Ok(tokens);
+            }
+            page_token = next.to_owned();
+        }
+    }
+
+    /// Reads one token.
+    pub async fn read_one(api: Api<'_>, accessor: &str) -> Result<Self> {
+        let body = json!({ "accessor": accessor });
+        let token = api
+            .post("auth/token/lookup-accessor", &body, &mut Vec::new())
+            .await?;
+
+        let mut tokens = Self::default();
+        tokens.add(&token);
+        Ok(tokens)
+    }
+
+    fn for_error(error: Error) -> Result<Self> {
+        let reason = match error.status {
+            Some(403) => {
+                "existing tokens cannot be listed without list and sudo on auth/token/accessors"
+            }
+            Some(404 | 405) => {
+                "existing tokens cannot be listed, because the server is older than 0.5.0"
+            }
+            _ => return Err(error),
+        };
+        Ok(Self {
+            unlisted: Some(reason),
+            ..Self::default()
+        })
+    }
+
+    fn add(&mut self, data: &Value) {
+        let group = TokenGroup {
+            entity_id: text(&data["entity_id"]).to_owned(),
+            policies: strings(&data["policies"]).map(str::to_owned).collect(),
+            path: text(&data["path"]).to_owned(),
+            role: text(&data["role"]).to_owned(),
+        };
+        let expiry = text(&data["expire_time"])
+            .split(['.', 'Z'])
+            .next()
+            .unwrap_or_default();
+
+        self.groups.entry(group).or_default().add(&Tally {
+            count: data["count"].as_u64().unwrap_or(1),
+            last_expiry: expiry.to_owned(),
+            never_expires: expiry.is_empty(),
+        });
+    }
+}
+
+impl TokenGroup {
+    pub fn is_root(&self) -> bool {
+        self.policies.iter().any(|name| name == "root")
+    }
+
+    /// Returns the role or the user that got the tokens, if the auth method at `mount` issued them.
+    pub fn login_at(&self, mount: &str) -> Option<&str> {
+        let route = self.path.strip_prefix(mount)?.strip_prefix('/')?;
+        Some(route.strip_prefix("login/").unwrap_or(&self.role))
+    }
+}
