@@ -123,9 +123,9 @@ async fn review(command: ReviewCommand, context: &mut Context<'_>) -> Result<u8,
     session.close(context).await;
     let review = review.map_err(failure)?;
 
-    let folds_default = matches!(command, ReviewCommand::What(_));
+    let is_what = matches!(command, ReviewCommand::What(_));
     output.show(
-        &Report::flat(table(&review, folds_default), document(&review))?,
+        &Report::flat(table(&review, is_what), document(&review))?,
         context.env,
         context.console,
     )?;
@@ -136,7 +136,7 @@ async fn review(command: ReviewCommand, context: &mut Context<'_>) -> Result<u8,
     })
 }
 
-fn table(review: &AccessReview, folds_default: bool) -> String {
+fn table(review: &AccessReview, is_what: bool) -> String {
     let row = |one: &Access| {
         let [capabilities, policies, through, conditions] = [
             &one.capabilities,
@@ -171,7 +171,7 @@ fn table(review: &AccessReview, folds_default: bool) -> String {
     ];
 
     let all = review.access.iter().chain(review.tokens.iter().flatten());
-    let (folded, shown): (Vec<_>, Vec<_>) = all.partition(|one| folds_default && one.is_default);
+    let (folded, shown): (Vec<_>, Vec<_>) = all.partition(|one| is_what && one.is_default);
 
     let mut sections = Vec::new();
     if !shown.is_empty() {
@@ -187,8 +187,8 @@ fn table(review: &AccessReview, folds_default: bool) -> String {
                 .to_owned(),
         );
     }
-    if sections.is_empty() {
-        let scope = if review.tokens.is_some() {
+    if sections.is_empty() || (review.access.is_empty() && !is_what) {
+        let scope = if review.tokens.as_ref().is_some_and(Vec::is_empty) {
             ""
         } else {
             " for new logins"

@@ -58,7 +58,7 @@ pub(crate) struct RevokeArgs {
     pub(super) dry_run: bool,
 
     /// Output format of -entity. Default: table. Environment: TENURE_FORMAT or VAULT_FORMAT
-    #[arg(long, value_enum, value_name = "FORMAT", ignore_case = true)]
+    #[arg(long, value_enum, value_name = "FORMAT", ignore_case = true, conflicts_with_all = OTHER_TARGETS)]
     format: Option<Format>,
 
     /// Wait this long (at most 1h) before revoking. Useful in shutdown hooks, while other processes

@@ -91,6 +91,7 @@ fn who_and_what_explain_each_grant() {
         &server.run("tenure access who nowhere"),
         &[
             "1 existing token (policies root",
+            "Found no access for new logins.",
             "found no mount",
             "batch tokens that were issued earlier",
         ],
