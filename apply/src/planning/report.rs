@@ -157,8 +157,11 @@ impl fmt::Display for Plan {
             out.push(String::new());
         }
 
+        for tokens in &self.access.not_covered {
+            out.extend([format!("Not covered: {tokens}."), String::new()]);
+        }
+
         for (title, items) in [
-            ("Not covered:", &self.access.not_covered),
             ("Warnings:", &self.warnings),
             ("Cannot be applied:", &self.obstacles),
         ] {
