@@ -33,6 +33,7 @@ mod runner;
 mod scenario;
 mod shares;
 mod simulation;
+mod watchdog;
 mod workloads;
 mod world;
 

@@ -12,10 +12,11 @@ use std::{
 use crate::{
     report::{Report, Summary},
     simulation::{self, DEFAULT_LENGTH_SECONDS},
+    watchdog,
 };
 
-/// A run that takes this long in real time, per simulated second of faults, is stuck in a loop.
-const REAL_SECONDS_MAX: u64 = 60;
+/// A run that uses this much CPU time, per simulated second of faults, is stuck in a loop.
+const CPU_SECONDS_MAX: u64 = 60;
 
 /// The options of a series of runs.
 #[derive(clap::Args)]
@@ -102,13 +103,16 @@ fn run_process(seed: u64, length: u64) -> io::Result<Summary> {
         let _ = stdout.as_mut().map(|pipe| pipe.read_to_string(&mut text));
         let _ = sender.send(text);
     });
-    let limit = Duration::from_secs(REAL_SECONDS_MAX * length.max(DEFAULT_LENGTH_SECONDS));
-    let output = output.recv_timeout(limit);
+
+    let limit = Duration::from_secs(CPU_SECONDS_MAX * length.max(DEFAULT_LENGTH_SECONDS));
+    let output = watchdog::wait(&output, limit, || watchdog::cpu_time(child.id()));
+
     let mut summary = Summary::parse(output.as_deref().unwrap_or_default());
-    if output.is_err() {
+    if let Err(failure) = output {
         child.kill()?;
-        summary.failure = Some(format!("the run did not finish within {limit:?}"));
+        summary.failure = Some(failure);
     }
+
     let status = child.wait()?;
     if !status.success() && summary.failure.is_none() {
         summary.failure = Some(format!("the run ended with {status}"));
