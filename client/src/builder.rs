@@ -135,6 +135,7 @@ impl Builder {
     }
 
     /// Sets how long a read waits for one node before it tries another. The default is 3 seconds.
+    /// The last attempt of a nonzero retry window waits until the deadline.
     #[must_use]
     pub fn read_attempt(mut self, attempt: Duration) -> Self {
         self.read_attempt = attempt;

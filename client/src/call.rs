@@ -220,10 +220,18 @@ impl Client {
                 return Err(error.with_time_limit(self.settings.deadline));
             }
 
+            // Abandoning a slow read helps only if another attempt can follow.
+            let is_last_attempt = scope == Scope::Cluster
+                && !window.is_zero()
+                && (attempt + 1) % count == 0
+                && start.elapsed().saturating_add(self.settings.read_attempt) >= window;
             let attempt_timeout = match idempotency {
-                Idempotency::Repeatable => remaining.min(self.settings.read_attempt),
-                Idempotency::Once => remaining,
+                Idempotency::Repeatable if !is_last_attempt => {
+                    remaining.min(self.settings.read_attempt)
+                }
+                _ => remaining,
             };
+
             let request = self.request(message.clone(), token.as_deref(), attempt_timeout)?;
             let sending = node.attempt(idempotency, send(node.channel(), request));
             let error = match timeout(attempt_timeout, sending).await {

@@ -350,6 +350,24 @@ async fn read_fails_over_from_a_hung_node() {
 }
 
 #[tokio::test]
+async fn the_last_attempt_of_a_slow_read_waits_until_the_deadline() {
+    let server = Fake::new().serve().await;
+    server.fake.push(Step::Delay(Duration::from_millis(400)));
+    let client = Client::builder()
+        .address(server.url())
+        .token(Secret::new(ROOT))
+        .read_attempt(Duration::from_millis(100))
+        .retry_window(Duration::from_millis(100))
+        .deadline(Duration::from_secs(30))
+        .build()
+        .unwrap();
+
+    client.lookup_self().await.unwrap();
+
+    assert_eq!(server.fake.calls(), ["lookup_self"]);
+}
+
+#[tokio::test]
 async fn zero_retry_window_tries_each_address_once() {
     let server = Fake::new().serve().await;
     for _ in 0..5 {
