@@ -53,6 +53,9 @@ pub(crate) struct Record {
     pub response: ResponsePart,
     #[serde(default)]
     pub error: String,
+    /// Whether a device removed fields to fit its message size.
+    #[serde(default)]
+    pub truncated: bool,
 }
 
 #[derive(Deserialize, PartialEq)]

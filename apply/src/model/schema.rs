@@ -16,6 +16,17 @@ use super::{
 /// The name and mount path of the identity backend.
 pub(crate) const IDENTITY: &str = "identity";
 
+/// The segments that precede a secret's name in a kv version 2 mount.
+pub(crate) const KV_SECRET_ROUTES: [&str; 7] = [
+    "data",
+    "delete",
+    "destroy",
+    "detailed-metadata",
+    "metadata",
+    "subkeys",
+    "undelete",
+];
+
 /// How objects of a type are declared, read and written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {

@@ -1,6 +1,6 @@
 //! Compares all declared objects with a cluster. It writes nothing, and resolves no reference.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use tenure_core::{cluster_version::RAISE_COMMAND, types::ClusterVersion};
@@ -11,6 +11,7 @@ use super::{
     conflicts,
     diff::Change,
     issuer_ttl,
+    normalize::{complete_alias_case, normalize},
     options::Options,
     order, prune,
     rehearse::{Rehearser, now},
@@ -21,12 +22,10 @@ use crate::{
     model::{
         address::affects_access,
         issuer,
-        names::{alias_for_role, for_each_string, role_of_alias},
         object::Objects,
         schema::{self, Kind, Mounts},
         stored::Stored,
-        system::{self, ALIAS_CASE},
-        value::text,
+        system,
     },
     reading::{
         api::Api,
@@ -384,62 +383,6 @@ fn declared_changes(
     mark_default_issuers(&mut changes);
 
     Ok(changes)
-}
-
-/// Where [`ALIAS_CASE`] is the default, a file that omits it leaves an existing mount unchanged,
-/// because the setting decides which entity a login gets.
-fn complete_alias_case(objects: &mut Objects, snapshot: &Snapshot) {
-    for (key, object) in objects {
-        let stored = snapshot.objects.get(key);
-        if system::ignores_alias_case_by_default(&object.address, &object.values)
-            && !object.is_given(ALIAS_CASE)
-            && stored.is_none_or(|stored| stored.values.contains_key(ALIAS_CASE))
-        {
-            object.values.insert(ALIAS_CASE, true.into());
-        }
-    }
-}
-
-/// Rewrites the values that only this cluster can normalize: its accessors and IDs, and user names.
-fn normalize(objects: &mut Objects, mounts: &Mounts, snapshot: &Snapshot) {
-    let keeps_case: BTreeMap<_, _> = snapshot
-        .objects
-        .values()
-        .map(|one| (&one.address, &one.values))
-        .chain(objects.values().map(|one| (&one.address, &one.values)))
-        .filter(|(address, _)| matches!(address.kind(), Kind::Mount(_)))
-        .map(|(address, values)| (address.mount.clone(), values.contains_key(ALIAS_CASE)))
-        .collect();
-
-    for object in objects.values_mut() {
-        for value in object
-            .values
-            .values_mut()
-            .chain(object.written.values_mut())
-        {
-            for_each_string(value, &mut |text| snapshot.names.name_templates(text));
-        }
-
-        let is_role = object.aliased_role(mounts).is_some();
-        if let Some(name) = object.values.get_mut("name") {
-            snapshot.names.name_role_id(&object.address, name);
-            if let Some(role) = role_of_alias(text(name)).filter(|_| is_role) {
-                *name = alias_for_role(role).into();
-            }
-        }
-
-        let mount = &object.address.mount;
-        if object.address.kind() == Kind::EntityAlias
-            && keeps_case.get(mount) == Some(&false)
-            && let Some(logins) = mounts
-                .0
-                .get(mount)
-                .and_then(|backend| backend.logins.as_ref())
-            && let Some(name) = object.values.get_mut("name")
-        {
-            *name = logins.normalize_name(text(name)).into();
-        }
-    }
 }
 
 /// Adds the declared settings that a new mount has from the start.

@@ -1,5 +1,6 @@
 //! Reads a cluster's configuration to answer who has access to what. It writes nothing.
 
+use futures_util::future;
 use tenure_backends::EndpointAuth;
 use tenure_core::{policy::authorized_path, types::Path};
 
@@ -12,25 +13,13 @@ use crate::{
     model::{
         address::join,
         object::Objects,
-        schema::{IDENTITY, Mounts},
+        schema::{IDENTITY, KV_SECRET_ROUTES, Mounts},
     },
     reading::{api::Api, cluster::Cluster, snapshot::Snapshot, tokens::ExistingTokens},
 };
 
 /// The mounts that every cluster has, and that [`Mounts`] leaves out.
 const BUILT_IN_MOUNTS: [&str; 3] = ["auth/token", "cubbyhole", "sys"];
-
-/// The first segments of the API paths in a kv version 2 mount.
-const KV_ROUTES: [&str; 8] = [
-    "config",
-    "data",
-    "delete",
-    "destroy",
-    "detailed-metadata",
-    "metadata",
-    "subkeys",
-    "undelete",
-];
 
 /// Lists everyone with access to a path, to a directory, which ends in a slash, or to a pattern as in
 /// a policy. In a kv version 2 mount, that is the path of a secret.
@@ -49,8 +38,7 @@ pub async fn who(cluster: &dyn Cluster, path: &str) -> Result<AccessReview> {
         ));
     }
 
-    let (mut snapshot, mounts) = read(Api(cluster)).await?;
-    snapshot.tokens = ExistingTokens::read(Api(cluster)).await?;
+    let (snapshot, mounts) = read_with_tokens(Api(cluster)).await?;
 
     let pattern = if (is_directory || mounts.0.contains_key(path)) && !path.ends_with('*') {
         join(path, "*")
@@ -90,7 +78,7 @@ fn api_paths(path: &str, mounts: &Mounts) -> Vec<String> {
     {
         // Such a name is more likely an API path, so both are answered.
         let first = name.split('/').next().unwrap_or_default();
-        if !KV_ROUTES.contains(&first) && first != "+" {
+        if !KV_SECRET_ROUTES.contains(&first) && !matches!(first, "config" | "+") {
             paths.clear();
         }
         paths.push(join(&join(mount, "data"), name));
@@ -117,8 +105,7 @@ fn sudo_paths(mounts: &Mounts) -> Vec<String> {
 /// # Errors
 /// Fails if no such principal is found, or if the cluster is unavailable.
 pub async fn what(cluster: &dyn Cluster, principal: &str) -> Result<AccessReview> {
-    let (mut snapshot, _) = read(Api(cluster)).await?;
-    snapshot.tokens = ExistingTokens::read(Api(cluster)).await?;
+    let (snapshot, _) = read_with_tokens(Api(cluster)).await?;
 
     access::what(&Engine::new(&snapshot, &[]), principal).ok_or_else(|| {
         let mut error = Error::new(format!(
@@ -142,6 +129,14 @@ pub async fn what_token(cluster: &dyn Cluster, accessor: &str) -> Result<AccessR
     snapshot.tokens = token;
 
     Ok(access::what_tokens(&Engine::new(&snapshot, &[])))
+}
+
+async fn read_with_tokens(api: Api<'_>) -> Result<(Snapshot, Mounts)> {
+    let (objects, tokens) = future::join(read(api), ExistingTokens::read(api)).await;
+
+    let (mut snapshot, mounts) = objects?;
+    snapshot.tokens = tokens?;
+    Ok((snapshot, mounts))
 }
 
 /// Returns the objects that decide on access, and all mounts.

@@ -89,7 +89,9 @@ impl AuditFiles {
                 ..FileCoverage::default()
             };
 
+            let mut truncated = 0;
             let result = read(input, &mut file, |record| {
+                truncated += u64::from(record.truncated);
                 if self.includes(record.time) {
                     extend(&mut coverage.period, record.time);
                 }
@@ -110,6 +112,12 @@ impl AuditFiles {
                 coverage
                     .incomplete
                     .push(format!("failed to parse {count} of the lines in {name}"));
+            }
+
+            if truncated > 0 {
+                coverage.incomplete.push(format!(
+                    "the audit device shortened {truncated} of the records in {name}; use a file device's log"
+                ));
             }
             coverage.files.push(file);
         }

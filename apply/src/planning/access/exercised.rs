@@ -83,17 +83,20 @@ impl GrantTracker {
             }
         });
 
-        // The recorded rule has been edited, so the request would now depend on another one.
-        if !is_known {
-            let path = fold_case(request.path.trim_end_matches('/'));
-            let directory = format!("{path}/");
-            self.for_each_rule(held, |rule| {
-                if matches_glob(&rule.path_glob, &path) || matches_glob(&rule.path_glob, &directory)
-                {
-                    rule.exercise(&capabilities);
-                }
-            });
-        }
+        // The request would now depend on another rule if the recorded one has been edited, or a
+        // narrower one has been added.
+        let recorded_glob = fold_case(&deciding.path).replace('+', "*");
+        let path = fold_case(request.path.trim_end_matches('/'));
+        let directory = format!("{path}/");
+        self.for_each_rule(held, |rule| {
+            let may_decide = !is_known || matches_glob(&recorded_glob, &rule.path_glob);
+            if may_decide
+                && (matches_glob(&rule.path_glob, &path)
+                    || matches_glob(&rule.path_glob, &directory))
+            {
+                rule.exercise(&capabilities);
+            }
+        });
 
         if request.is_subscription() {
             self.for_each_rule(held, |rule| rule.exercise(&["subscribe"]));
@@ -195,5 +198,27 @@ mod tests {
 
             assert_eq!(tracker.0["p"].rules[0].unused.join(" "), unused, "{rule}");
         }
+    }
+
+    #[test]
+    fn a_narrower_rule_that_was_added_later_counts_as_used() {
+        let rules = ["secret/*", "secret/data/app", "secret/data/other", "*"]
+            .map(|path| TrackedRule::new(path.to_owned(), vec!["read"]));
+        let policy = TrackedPolicy {
+            rules: rules.into(),
+            filters_lists: false,
+        };
+        let mut tracker = GrantTracker([("p".to_owned(), policy)].into());
+        let line = br#"{"time": "2026-01-01T00:00:00Z", "type": "request",
+            "auth": {"policies": ["p"], "policy_results": {"rule": {"path": "secret/*", "policies": ["p"]}}},
+            "request": {"operation": "read", "path": "secret/data/app"}}"#;
+
+        tracker.add(&Record::parse(line).unwrap());
+
+        let used = tracker.0["p"]
+            .rules
+            .iter()
+            .map(|rule| rule.unused.is_empty());
+        assert_eq!(Vec::from_iter(used), [true, true, false, false]);
     }
 }

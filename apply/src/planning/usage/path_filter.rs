@@ -4,19 +4,8 @@ use tenure_core::types::Path;
 
 use crate::{
     error::{Error, Result},
-    model::audit_record::RequestPart,
+    model::{audit_record::RequestPart, schema::KV_SECRET_ROUTES},
 };
-
-/// The segments that precede a secret's name in a kv version 2 mount.
-const SECRET_ROUTES: [&str; 7] = [
-    "data",
-    "delete",
-    "destroy",
-    "detailed-metadata",
-    "metadata",
-    "subkeys",
-    "undelete",
-];
 
 /// Selects a path and everything under it.
 pub(super) struct PathFilter(String);
@@ -38,18 +27,20 @@ impl PathFilter {
         let is_watch = request.is_directory_watch();
         if request.mount_type != "kv" {
             // Many other backends ignore the case of names.
-            return covers(
-                &self.0.to_lowercase(),
-                &request.path.to_lowercase(),
-                is_watch,
-            );
+            let pattern = self.0.to_lowercase();
+            let path = request.path.to_lowercase();
+
+            // A lease's ID starts with the path that issued it.
+            let lease = path.strip_prefix("sys/leases/payload/");
+            return covers(&pattern, &path, is_watch)
+                || lease.is_some_and(|lease| covers(&pattern, lease, false));
         }
 
         // A record does not have the kv version, so both are tried.
         let is_match = |path: &str| covers(&self.0, path, is_watch);
         let (route, name) = request.route();
         is_match(&request.path)
-            || (SECRET_ROUTES.contains(&route)
+            || (KV_SECRET_ROUTES.contains(&route)
                 && is_match(&format!("{}{name}", request.mount_point)))
             || (is_watch && route == "metadata" && is_match(&request.with_route("data")))
     }

@@ -160,3 +160,23 @@ fn paths_match_secrets_directories_patterns_and_watches() {
     }
     assert!(PathFilter::parse("secret/*/db").is_err());
 }
+
+#[test]
+fn shortened_records_make_a_report_incomplete() {
+    let shortened = read(1, "a").replacen('{', r#"{"truncated":true,"#, 1);
+
+    let usage = report(&[shortened], None, None);
+
+    assert!(usage.coverage.incomplete[0].contains("shortened 1 of"));
+}
+
+#[test]
+fn a_path_includes_the_payloads_of_its_leases() {
+    let payload = "sys/leases/payload/app/creds/1";
+    let record = read(1, payload).replace(r#""kv""#, r#""system""#);
+
+    assert_eq!(
+        paths(&report(&[record], Some("app/creds"), None)),
+        [payload]
+    );
+}

@@ -3,9 +3,10 @@
 use std::{cell::RefCell, rc::Rc};
 
 use tenure_core::{
+    quota,
     request_error::RequestError,
-    token::{CreatedToken, Plan},
-    types::ClusterVersion,
+    token::{CreatedToken, Plan, authorize, identify},
+    types::{ClusterVersion, Path},
 };
 
 use super::BACKEND;
@@ -293,4 +294,31 @@ fn mounting_needs_cluster_version_5() {
         Ok::<_, RequestError>(Plan { txn, response: () })
     });
     assert!(checked.unwrap_err().message.contains("cluster version 5"));
+}
+
+#[test]
+fn a_quota_on_a_mixed_case_name_still_applies_after_the_raise() {
+    let (mut cluster, _) = setup(service_account());
+    let root = cluster.root.clone();
+    cluster.store.set_cluster_version(ClusterVersion::V6);
+    log_in(&mut cluster, "Ann", "pw").unwrap();
+
+    let written = cluster.commit(|context, random| {
+        let action = quota::WriteLeaseCount {
+            name: Path::parse("q").unwrap(),
+            path: "auth/ldap/login/Ann".to_owned(),
+            max: 1,
+        };
+        let permit = authorize(context, &identify(context, &root)?, action)?;
+        quota::write_lease_count(&permit, random)
+    });
+    written.unwrap();
+    while cluster
+        .commit(|context, random| quota::count_existing(context.view, 100, random))
+        .unwrap()
+    {}
+
+    cluster.store.set_cluster_version(ClusterVersion::V7);
+
+    assert_eq!(reason(log_in(&mut cluster, "Ann", "pw")), "QUOTA_EXCEEDED");
 }
