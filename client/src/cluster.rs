@@ -149,6 +149,28 @@ impl Client {
         Ok(())
     }
 
+    /// Tells a recovered cluster to permanently stop its old members. They stop later; see
+    /// [`Self::fence_status`].
+    pub async fn fence(&self) -> Result<v1::FenceStatus, Error> {
+        let request = v1::FenceRequest { dismiss: false };
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.status.unwrap_or_default())
+    }
+
+    /// Tells a recovered cluster to stop waiting for its old voters, because they are destroyed.
+    pub async fn dismiss_fence(&self) -> Result<v1::FenceStatus, Error> {
+        let request = v1::FenceRequest { dismiss: true };
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.status.unwrap_or_default())
+    }
+
+    /// Returns the cluster's recoveries, and whether their old members are fenced.
+    pub async fn fence_status(&self) -> Result<v1::FenceStatus, Error> {
+        let request = v1::GetFenceRequest {};
+        let response = self.invoke(Idempotency::Repeatable, request).await?;
+        Ok(response.status.unwrap_or_default())
+    }
+
     /// Returns the metrics of the node at the first address, in the OpenMetrics text format.
     pub async fn metrics(&self) -> Result<String, Error> {
         let request = v1::GetMetricsRequest {};

@@ -9,6 +9,8 @@ pub mod backup;
 pub mod batch;
 pub mod clock;
 pub mod codec;
+mod completeness;
+pub mod fence;
 pub mod files;
 pub mod identity;
 pub mod limits;

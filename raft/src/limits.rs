@@ -8,6 +8,8 @@ pub const BASELINE_CLUSTER_VERSION: u32 = 1;
 pub use tenure_proto::CLUSTER_VERSION;
 /// The cluster version from which members can be non-voters.
 pub const NON_VOTER_CLUSTER_VERSION: u32 = 6;
+/// The cluster version from which members can be fenced, and a non-voter can be recovered.
+pub const FENCE_CLUSTER_VERSION: u32 = 7;
 /// The `format` of a non-voter's join request. An earlier release rejects it, where it would otherwise
 /// ignore the role and make the node a voter.
 pub const NON_VOTER_JOIN_FORMAT: u32 = 2;

@@ -4,7 +4,8 @@
 //!
 //! Recovery appends three entries in a new term: the blank entry that starts every term, one that
 //! advances the revision past any that the lost writes may have used, and a membership with only
-//! this node. The other members must rejoin as new nodes.
+//! this node. The other members must rejoin as new nodes. The second entry records them, so that the
+//! cluster can [fence] them later.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,9 +26,11 @@ use prost::Message;
 use tenure_proto::internal as wire;
 
 use crate::{
-    batch, codec, files,
+    batch,
+    clock::{SystemClock, WallClock},
+    codec, completeness, fence, files,
     identity::{IdentityError, NodeIdentity},
-    limits::FORMAT,
+    limits::{FENCE_CLUSTER_VERSION, FORMAT},
     log::{self, LogError},
     node::INITIAL_MEMBERS_FILE,
     state::{AppliedInfo, NoObserver},
@@ -54,12 +57,13 @@ pub enum RecoverError {
     /// The node is not in the membership.
     #[error("this node is not a cluster member: it was removed or never joined")]
     NotMember,
-    /// The node is a non-voter.
+    /// The node is a non-voter, and its cluster's version does not support fencing.
     #[error(
-        "this node is a non-voter, and a cluster cannot be recovered from one: recover a voter, or \
-         initialize a new cluster and run `tenure operator raft snapshot restore`"
+        "this node is a non-voter at cluster version {0}, and recovering one requires version \
+         {FENCE_CLUSTER_VERSION}: recover a voter, or initialize a new cluster and run `tenure \
+         operator raft snapshot restore`"
     )]
-    NonVoter,
+    NonVoter(u32),
     /// The node is already the only member.
     #[error("this node is already the only member of its cluster: start it normally")]
     AlreadySoleMember,
@@ -99,6 +103,11 @@ pub struct SurvivingNode {
     /// The revision and time after that entry.
     applied: AppliedInfo,
     members: BTreeMap<NodeId, Member>,
+    cluster_version: u32,
+    is_non_voter: bool,
+    is_fenced: bool,
+    complete_until_ms: Option<u64>,
+    opened_ms: u64,
 }
 
 impl SurvivingNode {
@@ -122,8 +131,12 @@ impl SurvivingNode {
         let last_log_id = found.last.ok_or(RecoverError::NotMember)?;
         replay(&mut found, last_log_id).await?;
 
+        let is_fenced = fence::file::load(data_dir)?.is_some();
+        check_membership(&found, identity.node_id, is_fenced)?;
+
         let membership = found.membership.membership();
-        check_membership(membership, identity.node_id)?;
+        let complete_until = completeness::load(data_dir);
+        let is_non_voter = is_non_voter(membership, identity.node_id, complete_until.is_some());
         let members = membership.nodes().map(|(id, member)| (*id, member.clone()));
 
         Ok(Self {
@@ -134,6 +147,14 @@ impl SurvivingNode {
             last_log_id,
             applied: found.applied,
             members: members.collect(),
+            cluster_version: found.cluster_version,
+            is_non_voter,
+            is_fenced,
+            // A copy of a running node's directory can have an older log than this record.
+            complete_until_ms: complete_until
+                .filter(|(_, log_id)| is_non_voter && *log_id <= last_log_id)
+                .map(|(time_ms, _)| time_ms),
+            opened_ms: SystemClock.wall_ms(),
         })
     }
 
@@ -157,6 +178,32 @@ impl SurvivingNode {
     /// `None` if there is none.
     pub fn last_write_ms(&self) -> Option<u64> {
         Some(self.applied.time_ms).filter(|time| *time > 0)
+    }
+
+    /// Returns whether the node is a non-voter, or was on its way to or from that role.
+    pub fn is_non_voter(&self) -> bool {
+        self.is_non_voter
+    }
+
+    /// Returns whether another recovered cluster has fenced the node. Recovery undoes that.
+    pub fn is_fenced(&self) -> bool {
+        self.is_fenced
+    }
+
+    /// Returns whether the recovered cluster will be able to fence the other members.
+    pub fn can_fence(&self) -> bool {
+        self.cluster_version >= FENCE_CLUSTER_VERSION && self.members.len() > 1
+    }
+
+    /// Returns a time before which the node has every acknowledged write, in milliseconds since the
+    /// Unix epoch. Only a non-voter records one.
+    pub fn complete_until_ms(&self) -> Option<u64> {
+        self.complete_until_ms
+    }
+
+    /// Returns the wall clock time that is recorded as the time of the recovery.
+    pub fn recovery_time_ms(&self) -> u64 {
+        self.opened_ms
     }
 
     /// Returns the other members, which recovery removes.
@@ -198,13 +245,40 @@ impl SurvivingNode {
             .await
             .map_err(io::Error::other)?;
         log.close();
-        Ok(())
+
+        // Only now can the node no longer count for its old cluster's quorum.
+        completeness::remove(&self.data_dir)?;
+        Ok(fence::file::remove(&self.data_dir)?)
     }
 
-    fn recovery_entries(&self, term: u64, writes: Vec<Op>) -> Result<Vec<Entry>, RecoverError> {
+    fn record(&self, id: u64) -> wire::Recovery {
+        let mut members = self.members.clone();
+        let survivor = members.remove(&self.identity.node_id);
+        let old_member = |member| wire::OldMember {
+            node: Some(codec::member_to_proto(member)),
+            ..wire::OldMember::default()
+        };
+
+        wire::Recovery {
+            format: FORMAT,
+            id,
+            survivor: survivor.map(|member| wire::Node {
+                non_voter: self.is_non_voter,
+                ..codec::member_to_proto(&member)
+            }),
+            recovered_ms: self.opened_ms,
+            complete_until_ms: self.complete_until_ms,
+            members: members
+                .iter()
+                .map(|(id, member)| (*id, old_member(member)))
+                .collect(),
+            progress: wire::FenceProgress::Unspecified.into(),
+        }
+    }
+
+    fn recovery_entries(&self, term: u64, mut writes: Vec<Op>) -> Result<Vec<Entry>, RecoverError> {
         let own_id = self.identity.node_id;
         let own_member = Member {
-            // The quorum may have been lost during this node's demotion.
             role: Role::Voter,
             ..self
                 .members
@@ -217,6 +291,10 @@ impl SurvivingNode {
 
         let first_revision = batch::first_restored_revision(self.applied.revision)
             .ok_or_else(|| io::Error::other("failed to generate random bytes"))?;
+        if self.can_fence() {
+            writes.push(fence::record::put(&self.record(first_revision)));
+        }
+
         let command = wire::Command {
             format: FORMAT,
             first_revision,
@@ -242,22 +320,43 @@ impl SurvivingNode {
 }
 
 /// Fails unless a cluster with this membership can be recovered from the node `own_id`.
-fn check_membership(membership: &Membership, own_id: NodeId) -> Result<(), RecoverError> {
+fn check_membership(
+    found: &Inspection,
+    own_id: NodeId,
+    is_fenced: bool,
+) -> Result<(), RecoverError> {
+    let membership = found.membership.membership();
     let own_member = membership
         .get_node(&own_id)
         .ok_or(RecoverError::NotMember)?;
 
-    if own_member.role.is_non_voter() && !membership.voter_ids().any(|voter| voter == own_id) {
-        return Err(RecoverError::NonVoter);
+    if own_member.role.is_non_voter()
+        && !membership.voter_ids().any(|voter| voter == own_id)
+        && found.cluster_version < FENCE_CLUSTER_VERSION
+    {
+        return Err(RecoverError::NonVoter(found.cluster_version));
     }
-    if membership.nodes().count() == 1 {
+    if membership.nodes().count() == 1 && !is_fenced {
         return Err(RecoverError::AlreadySoleMember);
     }
 
     Ok(())
 }
 
-/// Advances the revision, time and membership over the entries that the state has not applied.
+/// Returns whether a member has a non-voter's role, or had it before an unfinished promotion.
+fn is_non_voter(membership: &Membership, id: NodeId, was_non_voter: bool) -> bool {
+    let has_role = membership
+        .get_node(&id)
+        .is_some_and(|member| member.role.is_non_voter());
+    let votes = membership
+        .get_joint_config()
+        .iter()
+        .all(|voters| voters.contains(&id));
+
+    has_role || (was_non_voter && !votes)
+}
+
+/// Advances the revision, time, version and membership over the unapplied entries.
 async fn replay(found: &mut Inspection, last: LogId) -> io::Result<()> {
     let applied = &mut found.applied;
     // An empty state has index 0 too, and needs the membership at that index.
@@ -281,6 +380,7 @@ async fn replay(found: &mut Inspection, last: LogId) -> io::Result<()> {
                 applied.revision = applied.revision.max(revision);
                 applied.time_ms = applied.time_ms.max(command.time_ms);
                 applied.time_ahead_ms = command.time_ahead_ms;
+                found.cluster_version = found.cluster_version.max(command.format);
             }
         }
     }

@@ -1,7 +1,10 @@
 //! Quorum recovery on a stopped node. Needs neither configuration nor keys.
 
 use bytes::Bytes;
-use tenure_core::state::{RestoreMarks, key_of};
+use tenure_core::{
+    state::{ExpirationHolds, RestoreMarks, Table, key_of},
+    types::UnixMillis,
+};
 pub use tenure_raft::recover::{RecoverError, SurvivingNode};
 use tenure_raft::txn::Op;
 
@@ -11,13 +14,32 @@ use tenure_raft::txn::Op;
 /// as a restore does. Because of that record, watches that began before the recovery fail with
 /// COMPACTED, and database users whose leases were lost are dropped.
 ///
+/// If it [holds expiration](holds_expiration), those users remain until an operator resumes it.
+///
 /// # Errors
 /// The disk fails; recovery can be tried again.
-pub async fn recover(survivor: SurvivingNode) -> Result<(), RecoverError> {
-    let restore_marker = Op::Put {
-        key: key_of::<RestoreMarks>(&()),
-        value: Bytes::new(),
+pub async fn recover(survivor: SurvivingNode, hold_expiration: bool) -> Result<(), RecoverError> {
+    let mut writes = vec![put::<RestoreMarks>(&())];
+
+    if holds_expiration(&survivor, hold_expiration) {
+        let since = UnixMillis::new(survivor.recovery_time_ms());
+        writes.push(put::<ExpirationHolds>(&since));
+    }
+
+    survivor.make_sole_member(writes).await
+}
+
+/// Returns whether a recovery holds expiration. It always does for a non-voter or a fenced node,
+/// because another cluster may be serving. Scripts that recover a voter would never resume it.
+pub fn holds_expiration(survivor: &SurvivingNode, is_requested: bool) -> bool {
+    is_requested || survivor.is_non_voter() || survivor.is_fenced()
+}
+
+/// Writes the only row of an unencrypted table.
+fn put<T: Table<Key = ()>>(value: &T::Value) -> Op {
+    Op::Put {
+        key: key_of::<T>(&()),
+        value: Bytes::copy_from_slice(&T::encode(value)),
         create_revision: None,
-    };
-    survivor.make_sole_member(vec![restore_marker]).await
+    }
 }

@@ -196,4 +196,5 @@ async fn shut_down(server: &Components, listeners: Vec<RunningListener>, mut tas
 
     keys.close();
     node.shutdown().await;
+    server.instance.audit.flush().await;
 }

@@ -115,6 +115,21 @@ tests:
               summary: A voter of tenure does not respond to its peers.
               runbook: docs/operations/runbooks.md#tenuredeadvoter
       - {alertname: TenureDeadVoter, eval_time: 26m}
+  # A collector misses records for one minute.
+  - interval: 1m
+    input_series:
+      - series: tenure_problem{job="tenure",instance="a",kind="audit_records_dropped"}
+        values: 0x4 1 0x20
+    alert_rule_test:
+      - {alertname: TenureAuditRecordsDropped, eval_time: 4m}
+      - alertname: TenureAuditRecordsDropped
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tenure, instance: a, kind: audit_records_dropped, severity: warning}
+            exp_annotations:
+              summary: An audit collector may have missed records from a.
+              runbook: docs/operations/runbooks.md#tenureauditrecordsdropped
+      - {alertname: TenureAuditRecordsDropped, eval_time: 12m}
   # A read replica is dead.
   - interval: 1m
     input_series:

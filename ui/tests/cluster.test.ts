@@ -151,7 +151,7 @@ test("cluster: backups are listed and downloaded, a restore is resumed, and the 
       env,
       stdio: "pipe",
     });
-    await see(page, "Expiration is held after a restore");
+    await see(page, "Expiration is held after a restore or a recovery");
     await t.inspect(page, "cluster-restored");
     await confirm(page, "Resume expiration");
     await see(page, "Healthy");

@@ -67,6 +67,8 @@ pub(crate) struct StatusBody {
     raft_applied_index: u64,
     expiration_held: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
+    complete_until: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     cluster_version: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pending_cluster_version: Option<u32>,
@@ -111,6 +113,7 @@ pub(crate) fn seal_report(status: &SealStatus) -> Result<Report<StatusBody>, Fai
         raft_committed_index: ha.committed_index,
         raft_applied_index: ha.applied_index,
         expiration_held: ha.expiration_held,
+        complete_until: ha.complete_until.as_ref().map(time),
         cluster_version: Some(ha.cluster_version).filter(|version| *version != 0),
         pending_cluster_version: Some(ha.pending_cluster_version).filter(|version| *version != 0),
         join_error: status.join_error.clone(),
@@ -211,8 +214,11 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
     }
 
     if ha.expiration_held {
-        let held = "held after a restore (run: tenure operator expiration resume)";
+        let held = "held after a restore or a recovery (run: tenure operator expiration resume)";
         rows.push(("Expiration", held.to_owned()));
+    }
+    if let Some(until) = &ha.complete_until {
+        rows.push(("Recovered Data", format!("complete up to {}", time(until))));
     }
     if !status.join_error.is_empty() {
         rows.push(("Join Error", status.join_error.clone()));

@@ -310,6 +310,7 @@ impl Fake {
                 committed_index: 42,
                 applied_index: 41,
                 expiration_held: false,
+                complete_until: None,
                 no_quorum: false,
                 removed: false,
                 non_voter: false,
@@ -859,6 +860,8 @@ impl v1::cluster_service_server::ClusterService for Fake {
         raise_cluster_version(RaiseClusterVersionRequest),
         promote_peer(PromotePeerRequest),
         demote_peer(DemotePeerRequest),
+        fence(FenceRequest),
+        get_fence(GetFenceRequest),
         step_down(StepDownRequest),
     }
 }

@@ -20,6 +20,7 @@ pub(super) enum Domain {
     TokenLease = 6,
     AuditDevice = 7,
     SelfInitToken = 8,
+    Fence = 9,
 }
 
 /// An HMAC-SHA256 key.

@@ -200,6 +200,12 @@ impl Barrier {
         TokenId::issue(&mut Stream(&self.tokens, seed, 0))
     }
 
+    /// Returns the key that signs fences. No rotation or rekey changes it, so both sides of a
+    /// recovery have the same one.
+    pub fn fence_key(&self) -> Zeroizing<[u8; 32]> {
+        Zeroizing::new(self.tokens.hash(Domain::Fence, &[]))
+    }
+
     /// Returns the hash of an accessor.
     pub fn accessor_hash(&self, accessor: &Accessor) -> AccessorHash {
         self.tokens.accessor(accessor)

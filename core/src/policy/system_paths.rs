@@ -2,7 +2,7 @@
 //! path. Requests themselves are authorized by their actions.
 
 /// The paths that require `sudo`. A trailing slash matches every path under it.
-const SUDO_PATHS: [&str; 27] = [
+const SUDO_PATHS: [&str; 28] = [
     "auth/token/accessors",
     "auth/token/revoke-entity",
     "auth/token/revoke-orphan",
@@ -25,6 +25,7 @@ const SUDO_PATHS: [&str; 27] = [
     "sys/seal",
     "sys/step-down",
     "sys/storage/raft/demote",
+    "sys/storage/raft/fence",
     "sys/storage/raft/join-token",
     "sys/storage/raft/promote",
     "sys/storage/raft/remove-peer",

@@ -4,7 +4,7 @@
 //! - Key: fixed.
 //! - Value (plaintext): when the pause began. It is not encrypted, because it is written before the
 //!   restored keyring can be decrypted, and because sealed nodes report it.
-//! - Lifetime: from a restore until expiration is resumed.
+//! - Lifetime: from a restore or a recovery until expiration is resumed.
 
 use prost::Message;
 use tenure_proto::state as proto;

@@ -9,7 +9,7 @@
 //! | 1 | [`SealConfigs`] | fixed | from init |
 //! | 2 | [`Keyrings`] | fixed | from init |
 //! | 3 | [`RootKeys`] | fixed | from init |
-//! | 4 | [`ExpirationHolds`] | fixed | from a restore until expiration is resumed |
+//! | 4 | [`ExpirationHolds`] | fixed | from a restore or a recovery until expiration is resumed |
 //! | 5 | [`RotationConfigs`] | fixed | from the first change |
 //! | 6 | [`ShareDigestSets`] | fixed | from init |
 //! | 9 | [`RecoverableRootKeys`] | fixed | while recovery unseal is enabled |

@@ -3,6 +3,8 @@
 use super::{Action, RequiredAccess};
 use crate::policy::Operation;
 
+const FENCE_PATH: &str = "sys/storage/raft/fence";
+
 /// Administrative actions on the cluster or a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Administer {
@@ -34,6 +36,10 @@ pub enum Administer {
     PromoteMember,
     /// Make a member a non-voter.
     DemoteMember,
+    /// Stop the members that a recovery removed.
+    Fence,
+    /// Read whether those members have stopped.
+    ReadFence,
     /// Save a snapshot of the state.
     SaveSnapshot,
     /// Restore a snapshot.
@@ -138,6 +144,8 @@ impl Action for Administer {
             Self::DemoteMember => {
                 RequiredAccess::new(Operation::Update, "sys/storage/raft/demote").root_protected()
             }
+            Self::Fence => RequiredAccess::new(Operation::Update, FENCE_PATH).root_protected(),
+            Self::ReadFence => RequiredAccess::new(Operation::Read, FENCE_PATH).root_protected(),
             Self::SaveSnapshot => {
                 RequiredAccess::new(Operation::Read, "sys/storage/raft/snapshot").root_protected()
             }

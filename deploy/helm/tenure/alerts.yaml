@@ -100,6 +100,12 @@ groups:
         annotations:
           summary: "No audit device works on {{ $labels.instance }}, so it rejects requests."
           runbook: docs/operations/runbooks.md#tenureauditblocked
+      - alert: TenureAuditRecordsDropped
+        expr: max_over_time(tenure_problem{kind="audit_records_dropped"}[5m]) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "An audit collector may have missed records from {{ $labels.instance }}."
+          runbook: docs/operations/runbooks.md#tenureauditrecordsdropped
       - alert: TenureStorageReadError
         expr: tenure_problem{kind="storage_read_error"} == 1
         labels: {severity: critical}
@@ -162,7 +168,8 @@ groups:
       - alert: TenureProblem
         expr: |
           tenure_problem{
-            kind!~"audit_blocked|backup_overdue|certificate_expiring|dead_non_voter|dead_voter|disk_nearly_full",
+            kind!~"audit_blocked|audit_records_dropped",
+            kind!~"backup_overdue|certificate_expiring|dead_non_voter|dead_voter|disk_nearly_full",
             kind!~"no_quorum|revocation_backlog|seal_check_failed|seal_provider_failing|storage_read_error"
           } == 1
           or (tenure_problem{kind="no_quorum"} == 1

@@ -221,6 +221,10 @@ server:
   audit:
     # Log every request: to audit.log in auditStorage if that is enabled, or to standard output.
     enabled: false
+    # Additional devices by name, each with a type (socket, syslog or http) and the options of its
+    # audit stanza. They are stored in a ConfigMap, so refer to secrets with file:// or env://.
+    #   siem: {type: http, options: {uri: "https://logs.example.com", headers: {X-Key: ["env://KEY"]}}}
+    devices: {}
 
   backups:
     # Scheduled snapshots by name, each with the keys of a snapshot_auto stanza. For example:
@@ -363,8 +367,8 @@ server:
     enabled: true
     # Rules that replace the default for clients, which allows port 8200 from any address.
     ingress: []
-    # If set, pods can reach only each other and these destinations. Include DNS and the
-    # Kubernetes API.
+    # If set, pods can reach only each other and these destinations. Include DNS, the
+    # Kubernetes API and the collectors of audit.devices.
     egress: []
     # The namespace that may scrape metrics.
     monitoringNamespace: monitoring

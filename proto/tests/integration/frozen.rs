@@ -5,9 +5,10 @@
 use bytes::Bytes;
 use prost::Message;
 use tenure_proto::internal::{
-    Applied, Blank, Command, Identity, JoinToken, KeyRange, LogEntry, LogId, Membership, Node,
-    Operation, Put, SnapshotChunk, SnapshotData, SnapshotFile, SnapshotHeader, StoredMembership,
-    Transaction, Vote, VoterSet, log_entry, operation, snapshot_chunk::Part,
+    Applied, Blank, Command, FenceNotice, FenceProgress, FenceReceipt, Identity, JoinToken,
+    KeyRange, LogEntry, LogId, Membership, Node, OldMember, Operation, Put, Recovery,
+    SnapshotChunk, SnapshotData, SnapshotFile, SnapshotHeader, StoredMembership, Transaction, Vote,
+    VoterSet, log_entry, operation, snapshot_chunk::Part,
 };
 
 fn check<M: Message + Default + PartialEq>(message: M, frozen: &str) {
@@ -181,4 +182,44 @@ fn snapshot_encoding_is_stable() {
     check(chunk(Part::Data(data)), "1a060a0261621007");
     check(chunk(Part::FileEnd(7)), "2007");
     check(chunk(Part::End(Blank {})), "2a00");
+}
+
+#[test]
+fn recoveries_and_fences() {
+    let notice = FenceNotice {
+        cluster_id: "c".into(),
+        node_id: 7,
+        public_key: "k".into(),
+        survivor_key: "s".into(),
+    };
+    check(notice, "0a016310071a016b220173");
+
+    let receipt = FenceReceipt {
+        notice: "n".into(),
+        rejected: true,
+        committed: Some(StoredMembership::default()),
+        latest: Some(StoredMembership {
+            log_id: log_id(),
+            membership: None,
+        }),
+        last_recovery: 5,
+    };
+    let member = OldMember {
+        node: Some(Node::default()),
+        notice: "n".into(),
+        receipt: Some(receipt),
+    };
+    let recovery = Recovery {
+        format: 1,
+        id: 2,
+        survivor: Some(Node::default()),
+        recovered_ms: 3,
+        complete_until_ms: Some(4),
+        members: [(7, member)].into(),
+        progress: FenceProgress::Confirmed.into(),
+    };
+    check(
+        recovery,
+        "080110021a0020032804321d080712190a0012016e1a120a016e10011a0022070a05080310ac0228053802",
+    );
 }

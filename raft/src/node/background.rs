@@ -34,9 +34,9 @@ impl Core {
 }
 
 impl Node {
-    /// Spawns the background tasks. They stop with the node.
+    /// Spawns the background tasks. They stop with the node, or when it is fenced.
     pub(super) fn start_background_tasks(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 16] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 17] = [
             |node| Box::pin(async move { node.send_heartbeats().await }),
             |node| Box::pin(async move { node.watchdog().await }),
             |node| Box::pin(async move { node.probe_request_threads().await }),
@@ -46,6 +46,7 @@ impl Node {
             |node| Box::pin(async move { node.poll_voters().await }),
             |node| Box::pin(async move { node.poll_non_voters().await }),
             |node| Box::pin(async move { node.probe_reads().await }),
+            |node| Box::pin(async move { node.track_completeness().await }),
             |node| Box::pin(async move { node.search_for_members().await }),
             |node| Box::pin(async move { node.sample_disk_space().await }),
             |node| Box::pin(async move { node.watch_leader_disconnect().await }),
@@ -58,7 +59,12 @@ impl Node {
         for task in tasks {
             let node = self.clone();
             let stop = self.shared.stop.clone();
-            tokio::spawn(stop.run_until_cancelled_owned(task(node)));
+            let until_fenced = self
+                .shared
+                .fenced
+                .clone()
+                .run_until_cancelled_owned(task(node));
+            tokio::spawn(stop.run_until_cancelled_owned(until_fenced));
         }
     }
 
@@ -106,6 +112,10 @@ impl Node {
             }
 
             if metrics.changed().await.is_err() {
+                if self.is_fenced() {
+                    return;
+                }
+
                 // During shutdown, Raft may stop before this task does.
                 if !self.shared.stop.is_cancelled() {
                     tracing::error!("Raft has stopped; this node must be restarted");

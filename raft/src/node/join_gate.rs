@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tenure_proto::internal as wire;
 use tonic::Status;
 
-use crate::{peer_server::async_trait, types::Member};
+use crate::{fence::FenceKey, peer_server::async_trait, types::Member};
 
 /// The message with which [`JoinGate::verify`] rejects a response. Joining nodes of any release may
 /// compare it.
@@ -37,6 +37,10 @@ pub trait JoinGate: Send + Sync + 'static {
         membership: &[u8],
         now_ms: u64,
     ) -> Option<Bytes>;
+    /// Returns the key that signs and verifies fences, or `None` while sealed.
+    fn fence_key(&self) -> Option<FenceKey> {
+        None
+    }
     /// Called after a node was admitted with this proof.
     fn admitted(&self, _member: &Member, _proof: &wire::ChallengeProof) {}
     /// Returns the authenticated response of this node, `name`, while it is uninitialized. The keys

@@ -11,7 +11,10 @@ mod admit;
 mod background;
 mod cluster_version;
 mod compaction;
+mod completeness;
 mod duplicate;
+mod fenced;
+mod fencing;
 #[doc(hidden)]
 pub mod fuzz;
 mod init_status;
@@ -42,17 +45,18 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicBool, AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use bytes::Bytes;
 use openraft::Raft;
 use tenure_platform::blocking::spawn_blocking;
 use tokio::{
     runtime::Handle,
-    sync::watch,
+    sync::{OnceCell, watch},
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -61,6 +65,7 @@ pub(crate) use self::join::INITIAL_MEMBERS_FILE;
 pub use self::{
     active::ActivateError,
     cluster_version::{RaiseError, RaisedVersion},
+    fencing::FenceError,
     join::{ChallengeSolver, JoinCredential, JoinError},
     join_gate::{INVALID_CHALLENGE_RESPONSE, JoinGate, TokensOnly},
     leadership_transfer::TransferLeadershipError,
@@ -209,6 +214,16 @@ pub(crate) struct Shared {
     removal_reported_since: Mutex<Option<Duration>>,
     /// Whether the removal is confirmed.
     removed: AtomicBool,
+    /// Cancelled when this node accepts a fence.
+    fenced: CancellationToken,
+    /// This node's signed receipt, once the fence is durable.
+    fence_receipt: OnceCell<Bytes>,
+    /// Notices for this node that arrived while it was sealed, newest first.
+    unverified_notices: Mutex<Vec<Bytes>>,
+    /// The notices for the members that recoveries removed, by public key.
+    fence_notices: ArcSwap<BTreeMap<Bytes, Bytes>>,
+    /// The time in the `complete-until` file, or 0.
+    complete_until_ms: AtomicU64,
     /// Set while this follower is too far behind its leader to serve reads.
     lagging: AtomicBool,
     /// This node does not take part in elections until this time, because it gave up leadership.
@@ -261,7 +276,7 @@ impl Node {
     }
 
     /// Returns this node's public key (DER SubjectPublicKeyInfo).
-    pub fn public_key(&self) -> bytes::Bytes {
+    pub fn public_key(&self) -> Bytes {
         self.shared.key.public_key()
     }
 
@@ -395,6 +410,8 @@ impl Node {
     pub async fn shutdown(&self) {
         self.shared.stop.cancel();
         self.deactivate();
+        self.wait_until_fence_is_stored().await;
+
         if let Some(core) = self.core() {
             let _ = core.raft.shutdown().await;
 

@@ -162,6 +162,18 @@ impl PeerHandler for Node {
         })
     }
 
+    fn is_fenced(&self) -> bool {
+        Node::is_fenced(self)
+    }
+
+    fn fence_notice(&self, peer_key: &[u8]) -> Option<Bytes> {
+        self.shared.fence_notices.load().get(peer_key).cloned()
+    }
+
+    async fn fence(&self, notice: Bytes) -> Result<Bytes, Status> {
+        self.receive_fence(notice).await
+    }
+
     async fn init_status(
         &self,
         peer_key: Bytes,

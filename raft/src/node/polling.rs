@@ -85,7 +85,9 @@ impl Node {
         for id in ids {
             if id != core.identity.node_id {
                 polls.push(async move {
-                    let sample = self.sample_peer(core, id).await?;
+                    let sample = self.sample_peer(core, id).await;
+                    let sample = sample.inspect_err(|status| self.check_for_fence(status))?;
+
                     // Store it at once, so that a paused peer does not delay the others.
                     self.shared.samples().insert(id, sample.clone());
                     Ok(sample)

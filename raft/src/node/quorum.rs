@@ -146,7 +146,7 @@ impl Node {
         })
     }
 
-    /// Returns whether the leader has reported this node's removal.
+    /// Returns whether the leader has reported this node's removal, or the node is fenced.
     pub fn is_removed(&self) -> bool {
         self.shared.removed.load(Ordering::Acquire)
     }

@@ -9,12 +9,17 @@ use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use openraft::Raft;
 use tenure_platform::net::TcpListener;
-use tokio::{runtime::Handle, sync::watch, time::Instant};
+use tokio::{
+    runtime::Handle,
+    sync::{OnceCell, watch},
+    time::Instant,
+};
 use tokio_util::{context::TokioContext, sync::CancellationToken};
 
 use super::{Core, JoinGate, Node, NodeConfig, Shared, StartError, member_health::MemberHealth};
 use crate::{
     clock::ClusterClock,
+    completeness, fence,
     identity::{NodeIdentity, NodeKey},
     network::NetworkFactory,
     options::raft_config,
@@ -70,6 +75,13 @@ impl Node {
             })?;
 
         let identity = NodeIdentity::load(&config.data_dir)?;
+        let fence_receipt =
+            fence::file::load(&config.data_dir).map_err(|source| StartError::Io {
+                what: "failed to read whether this node is fenced".to_owned(),
+                source,
+            })?;
+        let complete_until_ms = completeness::load(&config.data_dir).map_or(0, |(ms, _)| ms);
+
         let node = Self {
             shared: Arc::new(Shared {
                 member_health: Mutex::new(MemberHealth::new(config.timing.lag_limit())),
@@ -98,6 +110,11 @@ impl Node {
                 read_confirmed_at: Mutex::default(),
                 removal_reported_since: Mutex::default(),
                 removed: AtomicBool::new(false),
+                fenced: CancellationToken::new(),
+                fence_receipt: OnceCell::new_with(fence_receipt),
+                unverified_notices: Mutex::default(),
+                fence_notices: Default::default(),
+                complete_until_ms: complete_until_ms.into(),
                 lagging: AtomicBool::new(false),
                 no_campaign_until: Mutex::default(),
                 started_ns: super::duplicate::now_ns(),
@@ -171,6 +188,11 @@ impl Node {
             };
             if shared.core.set(core).is_err() {
                 return Err(StartError::Initialized);
+            }
+
+            if let Some(core) = self.core().filter(|_| shared.fence_receipt.initialized()) {
+                self.stop_raft(core).await;
+                return Ok(());
             }
 
             self.trust_initial_members();

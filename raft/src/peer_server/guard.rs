@@ -8,6 +8,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use bytes::Bytes;
 use futures_util::future::Either;
 use http::{Request, Response};
 use http_body_util::BodyExt;
@@ -15,7 +16,7 @@ use tenure_proto::internal::join_service_server;
 use tonic::{
     Code, Status,
     body::Body,
-    metadata::{AsciiMetadataValue, MetadataMap},
+    metadata::{AsciiMetadataValue, BinaryMetadataValue, MetadataMap},
 };
 use tower::{Layer, Service};
 
@@ -27,6 +28,13 @@ use crate::{
 
 /// Set on a rejection when the leader knows that the caller has been removed.
 const REMOVED_HEADER: &str = "x-tenure-removed";
+/// Set on the rejection of a member that a recovery removed, once a fence is requested.
+const FENCE_HEADER: &str = "x-tenure-fence-bin";
+
+/// Returns the unverified fence notice that a rejection carries.
+pub(crate) fn fence_notice(status: &Status) -> Option<Bytes> {
+    status.metadata().get_bin(FENCE_HEADER)?.to_bytes().ok()
+}
 
 /// Returns whether `status` is a leader's report that this node was removed.
 pub(crate) fn reports_removal(status: &Status) -> bool {
@@ -126,9 +134,14 @@ impl GuardLayer {
             return Ok((key.clone(), identity));
         }
 
+        if self.handler.is_fenced() {
+            return Err(Status::unavailable(
+                "the target node is fenced, because a recovered cluster has replaced its cluster",
+            ));
+        }
         if identity.is_none() {
             self.peers.record_rejection();
-            return Err(self.reject_non_member(&headers));
+            return Err(self.reject_non_member(key, &headers));
         }
         self.check_cluster(&headers)?;
         Ok((key.clone(), identity))
@@ -137,7 +150,7 @@ impl GuardLayer {
     /// Returns the error for a non-member. On the leader, the error also carries the removal
     /// header: a node that was removed while it was down cannot learn of that from its own log. A
     /// caller without the cluster ID was never a member and does not get the header.
-    fn reject_non_member(&self, headers: &MetadataMap) -> Status {
+    fn reject_non_member(&self, key: &PeerKey, headers: &MetadataMap) -> Status {
         // The leader starts replicating to a new node before that node has its join response. The
         // leader logs this error, so it must not suggest that a key is wrong.
         let message = match self.handler.cluster_id() {
@@ -149,6 +162,12 @@ impl GuardLayer {
             let yes = AsciiMetadataValue::from_static("yes");
             status.metadata_mut().insert(REMOVED_HEADER, yes);
         }
+
+        if let Some(notice) = self.handler.fence_notice(&key.0) {
+            let notice = BinaryMetadataValue::from_bytes(&notice);
+            status.metadata_mut().insert_bin(FENCE_HEADER, notice);
+        }
+
         status
     }
 

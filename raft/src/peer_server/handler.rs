@@ -81,6 +81,18 @@ pub trait PeerHandler: Send + Sync + 'static {
     ) -> Result<HandOverResponse, Status>;
     /// Returns a join challenge for the node that holds `peer_key`.
     async fn challenge(&self, peer_key: Bytes) -> Result<ChallengeResponse, Status>;
+    /// Returns whether a recovered cluster has stopped this node.
+    fn is_fenced(&self) -> bool {
+        false
+    }
+    /// Returns the fence notice for the holder of `peer_key`, if there is one.
+    fn fence_notice(&self, _peer_key: &[u8]) -> Option<Bytes> {
+        None
+    }
+    /// Handles a fence notice for this node, and returns its receipt.
+    async fn fence(&self, _notice: Bytes) -> Result<Bytes, Status> {
+        Err(Status::unimplemented("this node cannot be fenced"))
+    }
     /// Reports to the holder of `peer_key` whether this node belongs to a cluster.
     async fn init_status(
         &self,

@@ -1,4 +1,4 @@
-//! `JoinService`, for nodes that are not members yet. This module limits concurrent calls; the
+//! `JoinService`, for nodes that are not members. This module limits concurrent calls; the
 //! handler decides whether a node may join.
 
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_admission::{ClientNetwork, FairLimiter, Slot, SlotClass, SlotLimits};
 use tenure_proto::internal::{
-    ChallengeRequest, ChallengeResponse, InitStatusRequest, InitStatusResponse, JoinRequest,
-    JoinResponse, join_service_server::JoinService,
+    ChallengeRequest, ChallengeResponse, FenceRequest, FenceResponse, InitStatusRequest,
+    InitStatusResponse, JoinRequest, JoinResponse, join_service_server::JoinService,
 };
 use tonic::{Extensions, Request, Response, Status};
 
@@ -75,6 +75,16 @@ impl JoinService for Service {
         let key = peer_key(request.extensions())?;
         let status = self.handler.init_status(key, request.into_inner()).await?;
         Ok(Response::new(status))
+    }
+
+    async fn fence(
+        &self,
+        request: Request<FenceRequest>,
+    ) -> Result<Response<FenceResponse>, Status> {
+        let _slot = self.acquire_slot(request.extensions())?;
+
+        let receipt = self.handler.fence(request.into_inner().notice).await?;
+        Ok(Response::new(FenceResponse { receipt }))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {

@@ -1,6 +1,6 @@
 //! The peer port: the gRPC services that other nodes call.
 //!
-//! Every call first passes [`guard`], which limits non-member keys to joining. The
+//! Every call first passes [`guard`], which limits non-member keys to `JoinService`. The
 //! caller's identity must come only from the TLS connection.
 
 use std::{future::Future, io, sync::Arc, time::Duration};
@@ -19,7 +19,11 @@ use crate::{
 };
 
 pub use self::handler::{PeerHandler, PeerIdentity, PeerKey, RaftHandle};
-pub(crate) use self::{guard::reports_removal, handler::PeerCaller, heartbeat::HEARTBEAT_HEADER};
+pub(crate) use self::{
+    guard::{fence_notice, reports_removal},
+    handler::PeerCaller,
+    heartbeat::HEARTBEAT_HEADER,
+};
 pub use tonic::async_trait;
 
 mod accept;

@@ -36,6 +36,8 @@ pub(crate) struct Inspection {
     pub applied: AppliedInfo,
     /// The membership at that position.
     pub membership: StoredMembership,
+    /// The cluster version at that position.
+    pub cluster_version: u32,
     /// The last entry in the state or the log.
     pub last: Option<LogId>,
     pub vote: Option<Vote>,
@@ -89,6 +91,7 @@ pub(crate) async fn inspect(
     Ok(Inspection {
         applied: newest.applied.info(),
         membership: newest.membership,
+        cluster_version: newest.applied.cluster_version,
         last,
         vote: bounds.vote,
         log,

@@ -19,6 +19,7 @@ use tenure_proto::internal as wire;
 
 use super::*;
 use crate::{
+    completeness,
     identity::NodeIdentity,
     marker::{Mark, Marker},
     recover::SurvivingNode,
@@ -333,4 +334,62 @@ async fn recovery_appends_after_a_state_that_is_ahead_of_the_log() {
     let ids: Vec<_> = entries.iter().map(|entry| entry.log_id).collect();
     assert_eq!(ids, [7, 8, 9].map(|index| log_id(9, index)));
     assert_eq!(state.snapshot_log_id(), Some(log_id(1, 6)));
+}
+
+/// Returns a directory whose log ends at index 3, with a membership in which this node has `role`
+/// and does not vote. Only the log has the cluster version.
+async fn outside_the_voters(role: Role, version: u32) -> Directory {
+    let nodes = BTreeMap::from([
+        (
+            1,
+            Member {
+                role,
+                ..Member::default()
+            },
+        ),
+        (2, Member::default()),
+    ]);
+    let membership = Membership::new(vec![BTreeSet::from([2])], nodes).unwrap();
+    let raise = wire::Command {
+        format: version,
+        ..Default::default()
+    };
+
+    let mut entries = history("111");
+    entries[2].payload = EntryPayload::Normal(Command(raise.encode_to_vec().into()));
+    entries[3].payload = EntryPayload::Membership(membership);
+
+    Directory::new(entries, history("1")).await
+}
+
+#[tokio::test]
+async fn recovering_a_non_voter_requires_cluster_version_7() {
+    let dir = outside_the_voters(Role::NonVoter, 6).await;
+    let error = SurvivingNode::open(dir.path()).await.err().unwrap();
+    assert!(error.to_string().contains("requires version 7"), "{error}");
+
+    let dir = outside_the_voters(Role::NonVoter, 7).await;
+    let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+    assert!(survivor.is_non_voter() && survivor.can_fence());
+    assert_eq!(survivor.complete_until_ms(), None);
+}
+
+/// With a voter's role, the node's promotion has not finished.
+#[tokio::test]
+async fn a_recovery_point_counts_only_if_the_log_reaches_it() {
+    for role in [Role::NonVoter, Role::Voter] {
+        let dir = outside_the_voters(role, 7).await;
+
+        for (recorded, expected) in [
+            (log_id(1, 3), Some(9)),
+            (log_id(1, 4), None),
+            (log_id(2, 3), None),
+        ] {
+            completeness::save(dir.path(), 9, &recorded).unwrap();
+            let survivor = SurvivingNode::open(dir.path()).await.unwrap();
+
+            assert!(survivor.is_non_voter());
+            assert_eq!(survivor.complete_until_ms(), expected);
+        }
+    }
 }

@@ -36,7 +36,7 @@ type AuditDevice struct {
 
 	// The device name.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	// "file" or "stdout".
+	// "file" or "stdout". A listing can also contain "socket", "syslog" and "http".
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	// A human-readable description.
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`

@@ -42,6 +42,14 @@ type ClusterServiceClient interface {
 	// FAILED_PRECONDITION if it is the leader, if the remaining voters would have no quorum, or below
 	// cluster version 6. Requires `update` and `sudo` on `sys/storage/raft/demote`.
 	DemotePeer(ctx context.Context, in *DemotePeerRequest, opts ...grpc.CallOption) (*DemotePeerResponse, error)
+	// Permanently stops the members that `tenure operator raft recover` removed from this cluster.
+	// Returns once the request is stored. Each member stops when it is next unsealed and reachable;
+	// GetFence reports the progress. Fails with FAILED_PRECONDITION unless the cluster was recovered
+	// at cluster version 7 or later. Requires `update` and `sudo` on `sys/storage/raft/fence`.
+	Fence(ctx context.Context, in *FenceRequest, opts ...grpc.CallOption) (*FenceResponse, error)
+	// Returns this cluster's recoveries, and whether their old members are fenced. Requires `read`
+	// and `sudo` on `sys/storage/raft/fence`.
+	GetFence(ctx context.Context, in *GetFenceRequest, opts ...grpc.CallOption) (*GetFenceResponse, error)
 	// Transfers leadership from the active node to another unsealed, up-to-date voter. Fails with
 	// FAILED_PRECONDITION if there is none. Has no effect in a single-node cluster. Requires `update`
 	// and `sudo` on `sys/step-down`.
@@ -126,6 +134,24 @@ func (c *clusterServiceClient) DemotePeer(ctx context.Context, in *DemotePeerReq
 	return out, nil
 }
 
+func (c *clusterServiceClient) Fence(ctx context.Context, in *FenceRequest, opts ...grpc.CallOption) (*FenceResponse, error) {
+	out := new(FenceResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/Fence", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) GetFence(ctx context.Context, in *GetFenceRequest, opts ...grpc.CallOption) (*GetFenceResponse, error) {
+	out := new(GetFenceResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/GetFence", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) StepDown(ctx context.Context, in *StepDownRequest, opts ...grpc.CallOption) (*StepDownResponse, error) {
 	out := new(StepDownResponse)
 	err := c.cc.Invoke(ctx, "/tenure.v1.ClusterService/StepDown", in, out, opts...)
@@ -200,6 +226,14 @@ type ClusterServiceServer interface {
 	// FAILED_PRECONDITION if it is the leader, if the remaining voters would have no quorum, or below
 	// cluster version 6. Requires `update` and `sudo` on `sys/storage/raft/demote`.
 	DemotePeer(context.Context, *DemotePeerRequest) (*DemotePeerResponse, error)
+	// Permanently stops the members that `tenure operator raft recover` removed from this cluster.
+	// Returns once the request is stored. Each member stops when it is next unsealed and reachable;
+	// GetFence reports the progress. Fails with FAILED_PRECONDITION unless the cluster was recovered
+	// at cluster version 7 or later. Requires `update` and `sudo` on `sys/storage/raft/fence`.
+	Fence(context.Context, *FenceRequest) (*FenceResponse, error)
+	// Returns this cluster's recoveries, and whether their old members are fenced. Requires `read`
+	// and `sudo` on `sys/storage/raft/fence`.
+	GetFence(context.Context, *GetFenceRequest) (*GetFenceResponse, error)
 	// Transfers leadership from the active node to another unsealed, up-to-date voter. Fails with
 	// FAILED_PRECONDITION if there is none. Has no effect in a single-node cluster. Requires `update`
 	// and `sudo` on `sys/step-down`.
@@ -244,6 +278,12 @@ func (UnimplementedClusterServiceServer) PromotePeer(context.Context, *PromotePe
 }
 func (UnimplementedClusterServiceServer) DemotePeer(context.Context, *DemotePeerRequest) (*DemotePeerResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method DemotePeer not implemented")
+}
+func (UnimplementedClusterServiceServer) Fence(context.Context, *FenceRequest) (*FenceResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Fence not implemented")
+}
+func (UnimplementedClusterServiceServer) GetFence(context.Context, *GetFenceRequest) (*GetFenceResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method GetFence not implemented")
 }
 func (UnimplementedClusterServiceServer) StepDown(context.Context, *StepDownRequest) (*StepDownResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method StepDown not implemented")
@@ -381,6 +421,42 @@ func _ClusterService_DemotePeer_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_Fence_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).Fence(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.ClusterService/Fence",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).Fence(ctx, req.(*FenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_GetFence_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetFenceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).GetFence(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.ClusterService/GetFence",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).GetFence(ctx, req.(*GetFenceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_StepDown_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StepDownRequest)
 	if err := dec(in); err != nil {
@@ -498,6 +574,14 @@ var _ClusterService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DemotePeer",
 			Handler:    _ClusterService_DemotePeer_Handler,
+		},
+		{
+			MethodName: "Fence",
+			Handler:    _ClusterService_Fence_Handler,
+		},
+		{
+			MethodName: "GetFence",
+			Handler:    _ClusterService_GetFence_Handler,
 		},
 		{
 			MethodName: "StepDown",

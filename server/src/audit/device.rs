@@ -23,6 +23,13 @@ use crate::{
 };
 
 const WRITE_TIMEOUT: Duration = Duration::from_millis(AUDIT_WRITE_MS_MAX);
+/// How long a device reports that it dropped records. A stalled or slow collector fails only
+/// intermittently, which monitoring would otherwise miss.
+const DROP_REPORT_TIME: Duration = Duration::from_secs(60);
+/// How long a replaced device may keep sending its queued records to a collector.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(60);
+/// The size at which a batch for a collector is full. Proxies often reject a body over 1 MiB.
+const COLLECTOR_BATCH_BYTES: usize = 512 << 10;
 
 /// An enabled audit device. When it is dropped, its thread writes the queued records and exits.
 pub struct Device {
@@ -50,6 +57,8 @@ pub(super) type RejectedFlag = Arc<AtomicBool>;
 
 struct WriteJob {
     lines: Vec<u8>,
+    /// When it was queued, if it goes to a collector.
+    queued_at: Option<Instant>,
     rejected: RejectedFlag,
     written: oneshot::Sender<bool>,
 }
@@ -66,8 +75,12 @@ struct DeviceHealth {
 struct IoStatus {
     /// When the current open or write started.
     busy_since: Option<Instant>,
+    /// When the oldest record that a collector has not received was queued.
+    waiting_since: Option<Instant>,
     /// The error from the last open or write, if it failed.
     error: Option<String>,
+    /// When the device last dropped a record, or may have.
+    dropped_at: Option<Instant>,
 }
 
 impl Device {
@@ -78,7 +91,7 @@ impl Device {
         let (jobs, receiver) = channel();
         let health = Arc::new(DeviceHealth::default());
         health.lock_status().error = problem;
-        let sink = Sink::new(config.file.clone());
+        let sink = Sink::new(&config);
         let thread_health = Arc::clone(&health);
         let started =
             spawn_parking_worker("audit", |parker| run(sink, receiver, thread_health, parker));
@@ -113,33 +126,71 @@ impl Device {
         }
     }
 
-    fn queue(&self, lines: Vec<u8>, rejected: &RejectedFlag) -> Option<oneshot::Receiver<bool>> {
+    fn queue(
+        &self,
+        mut lines: Vec<u8>,
+        rejected: &RejectedFlag,
+    ) -> Option<oneshot::Receiver<bool>> {
         let queued_bytes = &self.health.queued_bytes;
         if self.health.is_hung() || queued_bytes.load(Ordering::Relaxed) > AUDIT_QUEUED_BYTES_MAX {
+            self.health.note_drop();
             return None;
         }
+
+        // A collector's queue can stay full, so its limit must cover the allocated memory.
+        let is_collector = self.config.collector.is_some();
+        if is_collector {
+            lines.shrink_to_fit();
+        }
+
         let (written, ack) = oneshot::channel();
         let rejected = Arc::clone(rejected);
         queued_bytes.fetch_add(lines.len(), Ordering::Relaxed);
         let job = WriteJob {
             lines,
+            queued_at: is_collector.then(Instant::now),
             rejected,
             written,
         };
         self.jobs.send(job).ok().map(|()| ack)
     }
 
-    /// Returns whether the target can be opened.
+    /// Waits for the queued records, and returns whether the target can be opened.
     pub(super) async fn can_open(&self) -> bool {
         self.write(Vec::new(), &RejectedFlag::default()).await
+    }
+
+    /// Returns whether the device's collector may have missed a record recently.
+    pub(super) fn has_dropped_records(&self) -> bool {
+        let dropped_at = self.health.lock_status().dropped_at;
+        self.config.collector.is_some()
+            && dropped_at.is_some_and(|at| at.elapsed() < DROP_REPORT_TIME)
     }
 
     /// Returns the device's current error, if any.
     pub(super) fn problem(&self) -> Option<String> {
         if self.health.is_hung() {
-            Some("the device is not responding".to_owned())
-        } else {
-            self.health.lock_status().error.clone()
+            return Some("the device is not responding".to_owned());
+        }
+
+        // A request that depends on such a device times out, although every write succeeds.
+        let status = self.health.lock_status();
+        let is_behind = status
+            .waiting_since
+            .is_some_and(|at| at.elapsed() >= WRITE_TIMEOUT);
+        let backlog =
+            is_behind.then(|| "records arrive faster than the collector accepts them".to_owned());
+
+        status.error.clone().or(backlog)
+    }
+
+    /// Takes over the report of dropped records from the device that this one replaces. A failing
+    /// device is about to discard its queue.
+    pub(super) fn inherit_drops(&self, old: &Self) {
+        let has_queue = old.health.queued_bytes.load(Ordering::Relaxed) > 0;
+
+        if old.has_dropped_records() || (has_queue && old.problem().is_some()) {
+            self.health.note_drop();
         }
     }
 }
@@ -147,6 +198,10 @@ impl Device {
 impl DeviceHealth {
     fn lock_status(&self) -> MutexGuard<'_, IoStatus> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_drop(&self) {
+        self.lock_status().dropped_at = Some(Instant::now());
     }
 
     fn is_hung(&self) -> bool {
@@ -193,6 +248,13 @@ async fn run(
     parker: Parker,
 ) {
     let mut is_working = health.track_io(|| sink.open());
+    let mut replaced_at = None;
+    let batch_bytes_max = if sink.is_collector() {
+        COLLECTOR_BATCH_BYTES
+    } else {
+        AUDIT_BATCH_BYTES
+    };
+
     loop {
         let retry_at =
             (!is_working).then(|| Instant::now() + Duration::from_millis(AUDIT_RETRY_MS));
@@ -207,6 +269,8 @@ async fn run(
             Err(RecvTimeoutError::Disconnected) => return,
         };
 
+        health.lock_status().waiting_since = next.as_ref().and_then(|job| job.queued_at);
+
         let mut lines = Vec::new();
         let mut acks = Vec::new();
         let mut batch_bytes = 0;
@@ -216,19 +280,38 @@ async fn run(
                 lines.extend_from_slice(&job.lines);
                 acks.push(job.written);
             }
-            let batch_has_capacity = batch_bytes < AUDIT_BATCH_BYTES;
+            let batch_has_capacity = sink.accepts_batches() && batch_bytes < batch_bytes_max;
             next = batch_has_capacity.then(|| jobs.try_recv().ok()).flatten();
         }
 
         if !acks.is_empty() {
             is_working = health.track_io(|| sink.write(&lines));
         }
+        if sink.take_loss() || (!is_working && !lines.is_empty()) {
+            health.note_drop();
+        }
 
-        health
+        let is_drained = health
             .queued_bytes
-            .fetch_sub(batch_bytes, Ordering::Relaxed);
+            .fetch_sub(batch_bytes, Ordering::Relaxed)
+            == batch_bytes;
+        if is_drained {
+            health.lock_status().waiting_since = None;
+        }
+
         for written in acks {
             let _ = written.send(is_working);
+        }
+
+        // Draining the queue into a stalled collector could take hours, and each reload would leave
+        // another queue behind.
+        let is_replaced = Arc::strong_count(&health) == 1;
+        if is_replaced && !is_drained && sink.is_collector() {
+            let since = *replaced_at.get_or_insert_with(Instant::now);
+            if !is_working || since.elapsed() >= DRAIN_TIME_MAX {
+                tracing::warn!("a replaced audit device is slow or failing; discarding its queue");
+                return;
+            }
         }
     }
 }

@@ -5,8 +5,11 @@
 //! `incoming.rs` records requests that never reach the pipeline.
 
 mod call;
+mod collector;
 mod device;
+mod file;
 mod hashed;
+mod health;
 mod incoming;
 mod message;
 mod record;
@@ -26,6 +29,7 @@ use tonic::Code;
 use self::device::{Device, RejectedFlag};
 pub use self::{
     call::{AuditCollector, AuditDetails},
+    health::BLOCKED,
     incoming::{IncomingRequest, response_code},
     message::request_fields_json,
     record::{
@@ -35,13 +39,7 @@ pub use self::{
 use crate::{
     config::{AuditConfig, AuditDevice},
     error::Error,
-    problems::Problems,
 };
-
-/// Health problem: an audit device is failing, but another one works.
-const DEVICE_FAILING: &str = "audit_device";
-/// Health problem: no audit device works, so requests are rejected.
-pub const BLOCKED: &str = "audit_blocked";
 
 /// A node's set of audit devices. With no devices, auditing does no work.
 #[derive(Default)]
@@ -76,13 +74,20 @@ impl Audit {
                 .all(|new| new.path != api_devices.path)
         };
         let api_devices = old.api_devices().filter(is_not_configured);
-        let opened = config
+        let (collectors, files): (Vec<_>, Vec<_>) = config
             .devices
             .iter()
             .chain(api_devices)
             .cloned()
-            .map(|new| old.open_replacement(new));
-        let (devices, problems): (Vec<_>, Vec<_>) = join_all(opened).await.into_iter().unzip();
+            .partition(|device| device.collector.is_some());
+
+        // A rotated file may be deleted at any moment, so its replacement waits for no collector.
+        let mut opened = join_all(files.into_iter().map(|new| old.open_replacement(new))).await;
+        self.active.store(Arc::new(old.with_replacements(&opened)));
+
+        opened.extend(join_all(collectors.into_iter().map(|new| old.open_replacement(new))).await);
+
+        let (devices, problems): (Vec<_>, Vec<_>) = opened.into_iter().unzip();
         self.active.store(Arc::new(ActiveDevices {
             config,
             devices,
@@ -95,6 +100,19 @@ impl Audit {
     pub async fn reopen(&self) {
         let config = self.active.load().config.clone();
         self.configure(config).await;
+    }
+
+    /// Waits up to three seconds until the working devices have written their queued records.
+    pub async fn flush(&self) {
+        let active = self.active.load_full();
+        let mut writes = Vec::new();
+        for device in &active.devices {
+            if device.problem().is_none() {
+                writes.push(device.can_open());
+            }
+        }
+
+        join_all(writes).await;
     }
 
     /// Returns whether any device is enabled.
@@ -114,14 +132,17 @@ impl Audit {
     ) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         let active = self.active.load();
         let rejected = RejectedFlag::default();
-        let writes = active
-            .devices
-            .iter()
-            .map(|device| device.write(encode(&device.config), &rejected));
-        let mut writes: FuturesUnordered<_> = writes.collect();
+        let has_devices = !active.devices.is_empty();
+
+        let mut writes = FuturesUnordered::new();
+        for device in &active.devices {
+            let written = device.write(encode(&device.config), &rejected);
+            if !device.config.is_best_effort() {
+                writes.push(written);
+            }
+        }
 
         async move {
-            let has_devices = !writes.is_empty();
             while let Some(written) = writes.next().await {
                 if written {
                     return Ok(());
@@ -271,46 +292,6 @@ impl Audit {
             None => Err(Error::invalid_argument("unknown audit backend")),
         }
     }
-
-    /// Updates the audit health problems. Returns false if every device is failing.
-    pub fn report_problems(&self, problems: &Problems) -> bool {
-        let active = self.active.load();
-        let failing = active.devices.iter().filter_map(|device| {
-            let problem = device.problem()?;
-            Some(format!("{}/: {problem}", device.config.path))
-        });
-        let mut failing: Vec<_> = failing.collect();
-        let is_blocked = !failing.is_empty() && failing.len() == active.devices.len();
-        failing.extend_from_slice(&active.reopen_errors);
-        let details = failing.join("; ");
-
-        match (failing.is_empty(), is_blocked) {
-            (true, _) => {
-                problems.clear(DEVICE_FAILING);
-                problems.clear(BLOCKED);
-            }
-            (false, false) => {
-                problems.clear(BLOCKED);
-                problems.set(
-                    DEVICE_FAILING,
-                    format!(
-                        "requests are being audited, but not on all configured devices: {details}"
-                    ),
-                );
-            }
-            (false, true) => {
-                problems.clear(DEVICE_FAILING);
-                problems.set(
-                    BLOCKED,
-                    format!(
-                        "all audit devices are failing, so this node rejects requests: {details}"
-                    ),
-                );
-            }
-        }
-
-        !is_blocked
-    }
 }
 
 impl ActiveDevices {
@@ -331,6 +312,23 @@ impl ActiveDevices {
         })
     }
 
+    /// Returns a copy in which the `opened` devices replace those with the same paths.
+    fn with_replacements(&self, opened: &[(Arc<Device>, Option<String>)]) -> Self {
+        let replace = |old: &Arc<Device>| {
+            let mut new = opened.iter().map(|(device, _)| device);
+            Arc::clone(
+                new.find(|new| new.config.path == old.config.path)
+                    .unwrap_or(old),
+            )
+        };
+
+        Self {
+            config: self.config.clone(),
+            devices: self.devices.iter().map(replace).collect(),
+            reopen_errors: self.reopen_errors.clone(),
+        }
+    }
+
     /// Opens a replacement for the device with the same path. If that fails and the old device
     /// works, returns the old device and the error.
     async fn open_replacement(&self, new: AuditDevice) -> (Arc<Device>, Option<String>) {
@@ -338,6 +336,10 @@ impl ActiveDevices {
         let problem = old.and_then(|old| old.problem());
         let old_is_working = problem.is_none();
         let device = Arc::new(Device::start(new, problem));
+        if let Some(old) = old {
+            device.inherit_drops(old);
+        }
+
         match old.filter(|_| old_is_working) {
             Some(old) if !device.can_open().await => {
                 let path = &device.config.path;
@@ -347,8 +349,11 @@ impl ActiveDevices {
                     problem,
                     "failed to open the new audit target; keeping the old one"
                 );
+
+                // An unchanged device reconnects to its collector by itself, and reports its own errors.
+                let is_outdated = old.config.collector.is_none() || old.config != device.config;
                 let details = format!("{path}/: failed to open the new target: {problem}");
-                (Arc::clone(old), Some(details))
+                (Arc::clone(old), is_outdated.then_some(details))
             }
             _ => (device, None),
         }

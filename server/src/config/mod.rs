@@ -5,6 +5,7 @@
 mod audit;
 mod aws_seal;
 mod changes;
+mod client_tls;
 mod cloud_seal;
 pub mod defaults;
 mod env;
@@ -35,9 +36,13 @@ use tenure_edge::limits::EdgeLimits;
 use tenure_edge::listen::bindable_address;
 use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 
-pub use audit::{AuditConfig, AuditDevice};
+pub use audit::{
+    AuditConfig, AuditDevice, CollectorAddress, CollectorConfig, HttpCollector, IpFamily,
+    SocketCollector, SyslogHeader,
+};
 pub use aws_seal::AwsKmsSeal;
 pub use changes::{matching_listeners, needs_restart};
+pub use client_tls::ClientTls;
 pub(crate) use cloud_seal::METADATA_ENDPOINT;
 pub use cloud_seal::{AzureIdentity, AzureKeyVaultSeal, ClientCredential, GcpKmsSeal};
 pub use initialize::{EvalType, Expression, InitializeRequest, InitializeStanza, Source};

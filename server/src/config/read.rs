@@ -225,30 +225,10 @@ impl Draft {
             prefixing: is_set(&self.audit_prefixing),
         };
 
-        let mut names: Vec<_> = audit.devices.iter().map(|device| &device.path).collect();
-        names.sort();
-        let invalid = |problem| ConfigError::Missing {
+        audit.check().map_err(|problem| ConfigError::Missing {
             key: "audit",
             problem,
-        };
-        if names.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err(invalid("two devices have the same name"));
-        }
-
-        let mut files: Vec<_> = audit
-            .devices
-            .iter()
-            .filter_map(|device| device.file.as_ref())
-            .collect();
-        files.sort();
-        if files.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err(invalid("two devices write to the same file"));
-        }
-
-        let has_prefix = |device: &AuditDevice| !device.prefix.is_empty();
-        if !audit.prefixing && audit.devices.iter().any(has_prefix) {
-            return Err(invalid("prefix: requires allow_audit_log_prefixing = true"));
-        }
+        })?;
 
         Ok(audit)
     }
@@ -395,7 +375,7 @@ pub(super) fn read(
 
     draft.seal = seal::read(top.stanzas("seal", true)?, env, &mut draft.warnings)?;
     for (kind, section) in top.stanzas("audit", true)? {
-        let device = audit::read(&kind, section, &mut draft.warnings)?;
+        let device = audit::read(&kind, section, env, &mut draft.warnings)?;
         draft.audits.push(device);
     }
 

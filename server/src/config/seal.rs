@@ -118,7 +118,7 @@ impl fmt::Debug for KeySource {
 }
 
 impl KeySource {
-    fn parse(text: String) -> Self {
+    pub(super) fn parse(text: String) -> Self {
         if let Some(path) = text.strip_prefix("file://") {
             Self::File(path.into())
         } else if let Some(name) = text.strip_prefix("env://") {

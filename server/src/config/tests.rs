@@ -1,5 +1,6 @@
 //! Table-driven tests of valid and invalid configurations.
 
+mod audit_collectors;
 mod real_world;
 mod seal_variables;
 mod self_init;

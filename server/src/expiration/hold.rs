@@ -1,4 +1,4 @@
-//! The expiration hold: after a snapshot is restored, expired records are not deleted until an
+//! The expiration hold: after a restore or a recovery, expired records are not deleted until an
 //! operator resumes expiration.
 
 use tenure_core::{
@@ -18,9 +18,5 @@ use crate::{error::Error, state::StateView};
 /// # Errors
 /// Fails if the state cannot be read.
 pub fn expiration_hold(state: &StateView) -> Result<Option<UnixMillis>, Error> {
-    // Only a restore writes the hold record, so skip the read if there has never been one.
-    match state.0.restores() {
-        0 => Ok(None),
-        _ => Ok(read_plain::<ExpirationHolds>(state, &())?),
-    }
+    Ok(read_plain::<ExpirationHolds>(state, &())?)
 }

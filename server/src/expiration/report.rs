@@ -36,8 +36,8 @@ impl Reporter {
         if held {
             self.problems.set(
                 EXPIRATION_HELD,
-                "Expiration is held after a restore. Expired tokens and leases are \
-                 rejected, but are not deleted until an operator resumes expiration.",
+                "Expiration is held after a restore or a recovery. Expired tokens and leases are \
+                 rejected, but are not deleted until you run `tenure operator expiration resume`.",
             )
         } else {
             self.problems.clear(EXPIRATION_HELD)

@@ -1,6 +1,7 @@
 //! High availability: leadership, health checks and node monitoring. This module never reads
 //! secrets or authorizes requests.
 
+pub mod fencing;
 pub mod health;
 pub mod leadership;
 mod observe;

@@ -57,7 +57,7 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
             quorum_last_seen = Instant::now();
         }
         let is_lost = quorum == Quorum::Lost && quorum_last_seen.elapsed() >= QUORUM_SILENCE_MAX;
-        report_quorum(&instance.problems, quorum, is_lost);
+        report_quorum(&instance.problems, node, is_lost);
         report_disk_space(&instance.problems, node.disk());
         report_replication(&instance.problems, node);
 
@@ -116,7 +116,7 @@ impl AuditWatchdog {
     }
 }
 
-fn report_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
+fn report_quorum(problems: &Problems, node: &Node, is_lost: bool) {
     if is_lost {
         problems.set(
             NO_QUORUM,
@@ -126,7 +126,7 @@ fn report_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
     } else {
         problems.clear(NO_QUORUM);
     }
-    if quorum == Quorum::Removed {
+    if node.is_removed() && !node.is_fenced() {
         problems.set(
             REMOVED,
             "this node was permanently removed from the cluster. To add it again, move its \

@@ -7,6 +7,7 @@ mod certificates;
 mod non_voters;
 mod quotas;
 mod record_counts;
+mod recovery_point;
 mod replication;
 mod silence;
 mod voters;
@@ -21,7 +22,8 @@ use tokio::time::sleep;
 use self::{
     backlog::BacklogCheck, caches::CacheMonitor, certificates::CertificateCheck,
     non_voters::NonVoterCheck, quotas::QuotaGauges, record_counts::RecordCounter,
-    replication::ReplicationCheck, voters::VoterCheck, write_backlog::WriteBacklogCheck,
+    recovery_point::RecoveryPointCheck, replication::ReplicationCheck, voters::VoterCheck,
+    write_backlog::WriteBacklogCheck,
 };
 use crate::{
     instance::Instance,
@@ -55,6 +57,7 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
     let mut voters = VoterCheck::new(metrics);
     let mut non_voters = NonVoterCheck::new(metrics, instance.sealer.join_role(false));
     let replication = ReplicationCheck::new(metrics);
+    let recovery_point = RecoveryPointCheck::new(metrics);
     let mut writes = WriteBacklogCheck::default();
     let caches = CacheMonitor::new(metrics);
 
@@ -67,6 +70,9 @@ async fn run_in_memory_checks(instance: &Instance, listeners: Vec<(String, TlsRe
             non_voters.check(&status, problems);
             replication.check(&status, problems);
         }
+
+        let age = instance.state.node.recovery_point_age();
+        recovery_point.check(age.unwrap_or_default(), problems);
 
         // Damaged data does not heal, so the problem lasts until the node restarts.
         if let errors @ 1.. = read_errors::counter().get() {

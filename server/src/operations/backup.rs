@@ -72,7 +72,7 @@ impl Call for v1::ResumeExpirationRequest {
 
     fn effect<'a>(&'a self, _context: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            tracing::warn!("expiration resumed after a restore");
+            tracing::warn!("expiration resumed after a restore or a recovery");
             Ok(None)
         }))
     }

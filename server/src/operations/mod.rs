@@ -76,6 +76,7 @@ mod cluster_version;
 pub(crate) mod convert;
 mod description;
 mod events;
+mod fence;
 mod key;
 mod kv_watch;
 mod lease;

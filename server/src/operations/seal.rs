@@ -183,6 +183,7 @@ fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealSta
             committed_index: ha.committed_index,
             applied_index: ha.applied_index,
             expiration_held: ha.expiration_held,
+            complete_until: ha.complete_until.map(timestamp),
             no_quorum: ha.quorum == Quorum::Lost,
             removed: ha.quorum == Quorum::Removed,
             non_voter: ha.non_voter,

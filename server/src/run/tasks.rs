@@ -11,7 +11,7 @@ use crate::{
     config::Config,
     effects::{credentials, orphans, passwords},
     expiration::{self, Expiration},
-    ha::{leadership, registration, versions},
+    ha::{fencing, leadership, registration, versions},
     instance::Instance,
     monitor, periodic,
     seal::{ProviderHealth, persist_each_key_change, rotation},
@@ -101,6 +101,10 @@ impl Tasks {
     fn start_seal(&mut self, server: &Components) {
         let instance = &server.instance;
         self.spawn_until_stopped(follow_keys(instance.state.clone()));
+        self.spawn_until_stopped(fencing::run(
+            instance.state.clone(),
+            Arc::clone(&instance.problems),
+        ));
 
         let sealer = Arc::clone(&instance.sealer);
         let problems = Arc::clone(&instance.problems);

@@ -119,6 +119,10 @@ impl Sealer {
         let mut backoff = PROVIDER_BACKOFF;
         let mut was_unsealed = false;
         loop {
+            if self.node.is_fenced() {
+                return health.record(UNSEAL, false);
+            }
+
             if !self.keys.is_sealed() {
                 was_unsealed = true;
                 health.record(UNSEAL, false);

@@ -24,6 +24,7 @@ use tenure_proto::internal::{
     ChallengeProof, InitStatusRequest, InitStatusResponse, JoinChallenge,
 };
 use tenure_raft::{
+    fence::FenceKey,
     node::{ChallengeSolver, INVALID_CHALLENGE_RESPONSE, JoinError, JoinGate},
     peer_server::async_trait,
     types::Member,
@@ -203,6 +204,10 @@ fn exchange_key(
 
 #[async_trait]
 impl JoinGate for SealJoinGate {
+    fn fence_key(&self) -> Option<FenceKey> {
+        self.keys.get().map(|keys| keys.fence_key())
+    }
+
     async fn challenge(&self, public_key: &[u8], now_ms: u64) -> Result<Bytes, Status> {
         if self.join_token_required {
             return Err(token_required());

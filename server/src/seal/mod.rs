@@ -167,8 +167,10 @@ pub struct HaStatus {
     pub committed_index: u64,
     /// The last applied log index.
     pub applied_index: u64,
-    /// Whether lease expiration is paused after a restore.
+    /// Whether lease expiration is paused after a restore or a recovery.
     pub expiration_held: bool,
+    /// The time before which that recovery lost no write, if it is known.
+    pub complete_until: Option<UnixMillis>,
     /// Whether this node is a non-voter.
     pub non_voter: bool,
     /// The quorum's state, as seen by this node.
@@ -248,10 +250,10 @@ impl Sealer {
         let (shares, threshold) = share_config.unwrap_or_default();
         let sealed = self.keys.is_sealed();
         let progress_snapshot = self.progress_snapshot().clone();
-        let is_expiration_paused = if self.node.is_initialized() {
-            expiration_hold(&StateView(self.node.view()?))?.is_some()
+        let held_since = if self.node.is_initialized() {
+            expiration_hold(&StateView(self.node.view()?))?
         } else {
-            false
+            None
         };
 
         let info = self.seal_info()?;
@@ -279,7 +281,8 @@ impl Sealer {
                     .map_or_else(String::new, |leader| leader.member.peer_address.clone()),
                 committed_index: status.committed_index,
                 applied_index: status.applied_index,
-                expiration_held: is_expiration_paused,
+                expiration_held: held_since.is_some(),
+                complete_until: held_since.and_then(|since| self.complete_until(since)),
                 non_voter: status.is_non_voter(),
                 quorum: status.quorum,
                 cluster_version: has_data.then_some(status.cluster_version),
@@ -306,6 +309,14 @@ impl Sealer {
             join_error: progress_snapshot.join_error,
             ha,
         })
+    }
+
+    /// Returns how current the survivor was, if this expiration hold comes from its recovery.
+    fn complete_until(&self, held_since: UnixMillis) -> Option<UnixMillis> {
+        let last = self.node.recoveries().ok()?.pop();
+        let recovery = last.filter(|recovery| recovery.recovered_ms == held_since.get())?;
+
+        recovery.complete_until_ms.map(UnixMillis::new)
     }
 
     fn progress_snapshot(&self) -> std::sync::MutexGuard<'_, UnsealProgress> {

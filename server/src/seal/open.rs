@@ -29,7 +29,7 @@ use super::{
     CATCH_UP_WAIT, Keys, SealInfo, Sealer, Unsealed, gate::SharesSolver,
     migration::MigrationApproval, seal, unseal::CLUSTER_WAIT, wrong_shares,
 };
-use crate::{error::Error, state::StateView};
+use crate::{error::Error, ha::fencing, state::StateView};
 
 /// How long an unseal request waits for the key to be verified again, if the node reached no
 /// leader. The request cannot wait indefinitely: nodes are unsealed one at a time, and no leader
@@ -141,7 +141,9 @@ impl Sealer {
         if verified.is_current {
             return Ok(());
         }
-        self.reverify(verified.root, verified.combined_key).await
+
+        self.reverify(verified.root, verified.combined_key).await?;
+        fencing::check_not_fenced(&self.node)
     }
 
     /// Verifies the shares' key again once the state is known to be current, because the unapplied
@@ -203,6 +205,11 @@ impl Sealer {
     /// Decrypts the keyring in this node's state and installs the keys. A new node first waits for
     /// the keyring to be replicated.
     pub(super) async fn unseal_with_root_key(&self, root: &RootKey) -> Result<(), Error> {
+        if let Some((keys, _)) = self.decrypt_keyring(root)? {
+            self.node.poll_for_fence(&keys.fence_key()).await;
+        }
+        fencing::check_not_fenced(&self.node)?;
+
         let open = |keys, revision| self.keys.open(keys, revision);
         self.decrypt_keyring_until_accepted(root, open).await?;
         self.node.set_unsealed(true).await;

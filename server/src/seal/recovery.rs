@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     error::Error,
+    ha::fencing,
     random::SystemRandom,
     state::{StateView, transaction},
 };
@@ -76,6 +77,8 @@ impl Sealer {
     }
 
     fn check_can_recover(&self) -> Result<(), Error> {
+        fencing::check_not_fenced(&self.node)?;
+
         let info = self.seal_info()?.ok_or_else(|| {
             let message = "this node has no data to recover; use a node of the cluster, or restore \
                  a snapshot with -recover";

@@ -15,7 +15,7 @@ use tokio::{
 use tonic::Code;
 
 use super::{CATCH_UP_WAIT, SealStatus, Sealer, attempt::ShareValidity, attempts};
-use crate::{error::Error, state::StateView};
+use crate::{error::Error, ha::fencing, state::StateView};
 
 /// How long a node tries to join a cluster that has no leader.
 pub(super) const CLUSTER_WAIT: Duration = Duration::from_secs(20);
@@ -121,6 +121,8 @@ impl Sealer {
         source: Option<IpAddr>,
         migrate: bool,
     ) -> Result<SealStatus, Error> {
+        fencing::check_not_fenced(&self.node)?;
+
         if self.keys.is_sealed() {
             self.catch_up_and_check_migrate_flag(migrate).await?;
         } else if migrate {

@@ -17,7 +17,7 @@ use tenure_core::{
         Store, StoreError, StoredRecord, StoredRootKey, StoredRootKeys, key_of, read_plain,
     },
 };
-use tenure_raft::state::Change;
+use tenure_raft::{fence::FenceKey, state::Change};
 use tokio::sync::Notify;
 
 use super::rate_limits::RateLimitCache;
@@ -95,6 +95,11 @@ impl Unsealed {
     /// Returns whether both have the same root key.
     pub fn has_same_root_key(&self, other: &Self) -> bool {
         self.join.has_same_root(&other.join)
+    }
+
+    /// Returns the key that signs and verifies fences.
+    pub fn fence_key(&self) -> FenceKey {
+        FenceKey::new(&self.barrier.fence_key())
     }
 
     /// Builds the barrier and the join key, with which a joining node and the cluster prove to each

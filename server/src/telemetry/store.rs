@@ -30,7 +30,7 @@ pub struct StoreMetrics {
     /// What this node has proposed while active.
     pub proposed: ProposedMetrics,
     rows_read: Counter,
-    /// 1 while lease expiration is paused after a restore.
+    /// 1 while lease expiration is paused after a restore or a recovery.
     pub expiration_held: Gauge,
     /// Voting members.
     pub voters: Gauge,
@@ -93,7 +93,7 @@ impl StoreMetrics {
         registry.register("raft_voters", "Number of voting members", voters);
         registry.register(
             "expiration_held",
-            "1 while the expiration manager is held after a restore",
+            "1 while the expiration manager is held after a restore or a recovery",
             self.expiration_held.clone(),
         );
 

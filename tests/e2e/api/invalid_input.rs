@@ -49,6 +49,7 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
     "CreateJoinToken",
     "StepDown",
     "RaiseClusterVersion",
+    "GetFence",
     "Rotate",
     "GetKeyStatus",
     "GetRotationConfig",

@@ -15,7 +15,11 @@ fn peer(cluster: &ServerCluster, index: usize) -> TestResult<Peer> {
 }
 
 /// Runs the CLI as root against a node, and returns all of its output.
-fn tenure(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> TestResult<String> {
+pub(crate) fn tenure(
+    cluster: &ServerCluster,
+    index: usize,
+    arguments: &[&str],
+) -> TestResult<String> {
     let node = cluster.node(index)?;
     let ca_file = node.dir.join("cluster-ca.pem");
     std::fs::write(&ca_file, cluster.ca.pem())?;
@@ -102,8 +106,8 @@ fn a_configured_non_voter_stays_one_until_it_is_promoted() {
 
         cluster.node_mut(replica)?.kill();
         let data = cluster.node(replica)?.data.display().to_string();
-        let refusal = tenure(&cluster, 0, &["operator", "raft", "recover", &data])?;
-        ensure!(refusal.contains("snapshot restore"), "{refusal}");
+        let prompt = tenure(&cluster, 0, &["operator", "raft", "recover", &data])?;
+        ensure!(prompt.contains("Complete up to") && prompt.contains("drill"), "{prompt}");
         wait_until("the leader reports the replica", WAIT_TIMEOUT, async || {
             let problems = cluster.node(0)?.status().await?.problems;
             let kinds: Vec<_> = problems.iter().map(|problem| problem.kind.as_str()).collect();

@@ -69,6 +69,7 @@ fn survivor_recovers_as_the_only_member() {
         let node = cluster.node(survivor)?;
         node.wait_health("tenure.active", Health::Serving).await?;
         node.ensure_accepts(&token).await?;
+        ensure!(node.status().await?.ha.is_some_and(|ha| !ha.expiration_held), "expiry is held");
         let (after, _) = create_token(&cluster.root_at(survivor)?, token_request("after")).await?;
         let mut resumed = cluster.root_at(survivor)?.watch(WatchRequest {
             start_revision: Some(watched_revision + 1),

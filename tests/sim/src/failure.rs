@@ -107,6 +107,7 @@ impl Target {
             ("GetSecret", "SECRET_NOT_FOUND") | ("GrantLease", "QUOTA_EXCEEDED") => {
                 !self.is_restricted
             }
+            ("Unseal", "FENCED") => world().counted("fault", "region lost") > 0,
             ("PutSecret", "CAS_MISMATCH")
             | ("LookupToken", "TOKEN_NOT_FOUND")
             | ("LookupLease" | "RenewLease" | "RevokeLease", "LEASE_NOT_FOUND")

@@ -27,6 +27,7 @@ mod operator;
 mod plan;
 mod random;
 mod recovery;
+mod region;
 mod replicas;
 mod report;
 mod runner;

@@ -51,6 +51,8 @@ pub struct Plan {
     pub restores: bool,
     /// Whether the run ends with a quorum recovery.
     pub recovers: bool,
+    /// Whether the run ends with a recovery from a non-voter, and a fence.
+    pub loses_region: bool,
     /// How long all nodes are down at the end, if they are. It outlasts the retention times.
     pub outage: Option<Duration>,
     pub is_audited: bool,
@@ -170,6 +172,7 @@ impl Plan {
             },
             // The survivors are chosen among the nodes that joined as voters.
             recovers: turn.is_multiple_of(3) && !faults.contains(&Fault::ChangeRole),
+            loses_region: non_voters > 0 && !faults.contains(&Fault::ChangeRole),
             liveness: None,
             faults,
             workloads,
@@ -212,6 +215,7 @@ impl Plan {
             wakeup_ms_max: 0,
             limits,
             recovers: false,
+            loses_region: false,
             faults: Vec::new(),
             restores: false,
             outage: None,

@@ -44,10 +44,16 @@ pub struct Replicas {
     checksums: RefCell<BTreeMap<u64, (usize, Checksums)>>,
     /// The size of the last state that was hashed.
     state_bytes: Cell<u64>,
+    /// A node that forms a cluster of its own.
+    separate: Cell<Option<usize>>,
 }
 
 impl Replicas {
     pub fn elected(&self, node: usize, term: u64) {
+        if self.separate.get() == Some(node) {
+            return;
+        }
+
         let other = *self.leaders.borrow_mut().entry(term).or_insert(node);
         if other != node {
             world().fail(format_args!("n{other} and n{node} both led term {term}"));
@@ -69,7 +75,16 @@ impl Replicas {
         self.checksums.take();
     }
 
+    /// Ignores a node from now on, because it is recovered while the others carry on.
+    pub fn stop_comparing(&self, node: usize) {
+        self.separate.set(Some(node));
+    }
+
     pub fn entry_applied(&self, node: usize, index: u64, content: &[u8]) {
+        if self.separate.get() == Some(node) {
+            return;
+        }
+
         let (checksum, mut entries) = (crc32fast::hash(content), self.entries.borrow_mut());
         let first = entries.entry(index).or_insert(Entry {
             node,
@@ -85,6 +100,10 @@ impl Replicas {
     }
 
     pub fn state_reached(&self, node: usize, state: Box<dyn Replica>) {
+        if self.separate.get() == Some(node) {
+            return;
+        }
+
         let stride = (self.state_bytes.get() / HASHED_BYTES_PER_INDEX).next_power_of_two();
         // An empty state has index 0 too.
         if state.index() > 0 && state.index().is_multiple_of(stride.max(STRIDE_MIN)) {

@@ -10,6 +10,7 @@ const OTHER_FAULTS: &[&str] = &[
     "connection stalls",
     "long outage",
     "quorum recovery",
+    "region lost",
     "slow stream reader",
 ];
 /// The rare paths of the server and the clients.
@@ -46,6 +47,7 @@ const PATHS: &[&str] = &[
     "time index trimmed",
     "transaction conflicted",
     "transaction sequenced after an expiry that it depends on",
+    "write before the recovery point checked",
     "write evicted from the conflict window",
     "write rejected for lack of request slots",
     "write waits for the backlog",

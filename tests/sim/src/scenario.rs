@@ -13,6 +13,7 @@ use crate::{
     faults::{Fault, Injector},
     health, operator,
     recovery::Outage,
+    region::LostRegion,
     workloads::{self, Load, restore},
     world::{model, random, world},
 };
@@ -88,6 +89,17 @@ pub async fn run() {
     if plan.recovers {
         recover_quorum(client).await;
     }
+    if plan.loses_region {
+        lose_region(client).await;
+    }
+}
+
+async fn lose_region(client: &'static Client) {
+    let region = step("stop a non-voter", LostRegion::cause(client)).await;
+    step("serve from the non-voter", region.recover()).await;
+    step("change the old cluster", region.change_old_cluster()).await;
+    step("confirm the fence", region.fence()).await;
+    step("stay fenced", region.check_fenced()).await;
 }
 
 async fn recover_quorum(client: &'static Client) {

@@ -7,6 +7,7 @@ use serde_json::json;
 use tenure_core::{
     random::push_base62,
     request_error::RequestError,
+    state::ExpirationHolds,
     types::{Secret, UnixMillis},
 };
 
@@ -256,6 +257,11 @@ pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Ok(Reply::default());
     };
     if request.context.now.get() < stored_intent.started_ms.saturating_add(AWS_ROTATION_MS_MAX) {
+        return Ok(Reply::default());
+    }
+
+    // The rotation may have completed in the cluster from before a restore or a recovery.
+    if request.context.view.get::<ExpirationHolds>(&())?.is_some() {
         return Ok(Reply::default());
     }
 

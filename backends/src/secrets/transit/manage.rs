@@ -2,7 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
-use tenure_core::{request_error::RequestError, types::UnixMillis};
+use tenure_core::{request_error::RequestError, state::ExpirationHolds, types::UnixMillis};
 
 use super::{
     batch::{CONTEXT, Item},
@@ -104,6 +104,11 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 /// Rotates the keys that are due, in one page of the automatic rotation index. Until this task
 /// rotates a due key, requests keep using its current version.
 pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    // A restore or a recovery may have lost a version. Its number must not go to another key.
+    if request.context.view.get::<ExpirationHolds>(&())?.is_some() {
+        return Ok(Reply::default());
+    }
+
     let page = match request.list::<AutoRotated>() {
         Err(error) if error.reason == NOT_FOUND.reason => return Ok(Reply::default()),
         page => page?,

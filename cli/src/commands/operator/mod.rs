@@ -1,6 +1,7 @@
 //! `tenure operator`: cluster administration.
 
 mod cluster_version;
+mod fence;
 mod generate_root;
 pub(super) mod http_request;
 mod init;

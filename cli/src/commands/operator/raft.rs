@@ -12,7 +12,7 @@ use tenure_client::{
 
 use super::{
     super::common::{CommonArgs, Context},
-    recover, snapshot,
+    fence, recover, snapshot,
 };
 use crate::{
     connection::ConnectionArgs,
@@ -40,6 +40,8 @@ pub(crate) enum RaftCommand {
     Demote(PeerArgs),
     /// Make a stopped server the only member of its cluster, after the permanent loss of quorum
     Recover(recover::RecoverArgs),
+    /// Permanently stop the members that a recovery removed. Run it on the recovered cluster
+    Fence(fence::FenceArgs),
     /// Save, restore and inspect snapshots
     #[command(subcommand, arg_required_else_help = true)]
     Snapshot(snapshot::SnapshotCommand),
@@ -107,6 +109,7 @@ pub(crate) async fn run(command: RaftCommand, context: &mut Context<'_>) -> Resu
         RaftCommand::Promote(args) => promote(args, context).await?,
         RaftCommand::Demote(args) => demote(args, context).await?,
         RaftCommand::Recover(args) => recover::run(args, context).await?,
+        RaftCommand::Fence(args) => return fence::run(args, context).await,
         RaftCommand::Snapshot(command) => snapshot::run(command, context).await?,
     }
     Ok(code::OK)

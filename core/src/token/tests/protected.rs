@@ -34,6 +34,8 @@ fn is_protected(action: Administer) -> bool {
         | Administer::RemoveMember
         | Administer::PromoteMember
         | Administer::DemoteMember
+        | Administer::Fence
+        | Administer::ReadFence
         | Administer::RaiseClusterVersion
         | Administer::SaveSnapshot
         | Administer::RestoreSnapshot
@@ -77,6 +79,8 @@ fn administration() -> Vec<(&'static str, &'static str, Administer)> {
         ("sys/storage/raft/remove-peer", "update", RemoveMember),
         ("sys/storage/raft/promote", "update", PromoteMember),
         ("sys/storage/raft/demote", "update", DemoteMember),
+        ("sys/storage/raft/fence", "update", Fence),
+        ("sys/storage/raft/fence", "read", ReadFence),
         ("sys/storage/raft/snapshot", "read", SaveSnapshot),
         ("sys/storage/raft/snapshot", "update", RestoreSnapshot),
         (

@@ -27,6 +27,7 @@ audit "file" "file" {
   }
 }
 {{- end }}
+{{- include "tenure.config.auditDevices" . }}
 {{- range $name, $schedule := $server.backups.schedules }}
 
 snapshot_auto {{ quote $name }} {

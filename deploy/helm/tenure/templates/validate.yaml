@@ -72,6 +72,7 @@
   {{- include "tenure.validate.environment" . }}
   {{- include "tenure.validate.config" . }}
   {{- include "tenure.validate.seal" . }}
+  {{- include "tenure.validate.audit" . }}
   {{- if $server.selfInit }}{{ include "tenure.validate.selfInit" . }}{{ end }}
   {{- if $server.apply }}{{ include "tenure.validate.apply" . }}{{ end }}
 

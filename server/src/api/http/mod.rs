@@ -14,6 +14,7 @@ mod envelope;
 mod error;
 mod error_messages;
 mod events;
+mod fence;
 mod fields;
 #[doc(hidden)]
 pub mod fuzz;

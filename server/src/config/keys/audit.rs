@@ -3,15 +3,39 @@
 use tenure_edge::config::keys::UnsupportedKey::{
     Ignored, Rejected, RejectedUnless, RejectedUnlessFalse,
 };
-use tenure_edge::config::keys::{KeyTable, PATH, TEXT, ValueType, key, no_default};
+use tenure_edge::config::keys::{
+    ConfigKey, KeyTable, PATH, TEXT, UnsupportedKey, ValueType, key, no_default,
+};
 
-/// `audit "file" "name"`, `audit "stdout" "name"`.
+pub(super) const HMAC_ACCESSOR: ConfigKey = key(
+    "hmac_accessor",
+    ValueType::Flag,
+    || "true".into(),
+    "Hash token accessors too.",
+);
+pub(super) const PREFIX: ConfigKey = key(
+    "prefix",
+    TEXT,
+    no_default,
+    "Prefix for each line. Requires `allow_audit_log_prefixing`.",
+);
+pub(super) const LOG_RAW: (&str, UnsupportedKey) = (
+    "log_raw",
+    RejectedUnlessFalse("secrets are never logged in plain text"),
+);
+pub(super) const FORMAT: (&str, UnsupportedKey) = (
+    "format",
+    RejectedUnless("json", "records are always JSON, one per line"),
+);
+
+/// An `audit` stanza of any type.
 pub const AUDIT: KeyTable = KeyTable {
     stanza: "audit \"file\" \"name\"",
     about: "An audit device on this node. Every request is recorded, or else rejected \
-         (`docs/operations/audit.md`). `audit \"stdout\" \"name\"` writes to standard output. Configure \
+         (`docs/operations/audit.md`). The other types are `stdout`, `socket`, `syslog` and \
+         `http` (`docs/operations/audit-collectors.md`). Configure \
          the same devices on all nodes, because a device's name determines its HMAC key. \
-         SIGHUP reloads the devices and reopens their files.",
+         SIGHUP reloads the devices and reopens their files and connections.",
     keys: &[
         key(
             "description",
@@ -38,10 +62,10 @@ pub const AUDIT: KeyTable = KeyTable {
     )],
 };
 
-/// `options` of an audit device.
+/// `options` of a `file` or `stdout` device.
 pub const AUDIT_OPTIONS: KeyTable = KeyTable {
     stanza: "audit \"file\" \"name\": options",
-    about: "Options of an audit device.",
+    about: "Options of a `file` or `stdout` device.",
     keys: &[
         key(
             "file_path",
@@ -51,39 +75,20 @@ pub const AUDIT_OPTIONS: KeyTable = KeyTable {
              `file`. The file is created with mode 0600 and appended to. `stdout` selects \
              standard output.",
         ),
-        key(
-            "hmac_accessor",
-            ValueType::Flag,
-            || "true".into(),
-            "Hash token accessors too.",
-        ),
-        key(
-            "prefix",
-            TEXT,
-            no_default,
-            "Prefix for each line. Requires `allow_audit_log_prefixing`.",
-        ),
+        HMAC_ACCESSOR,
+        PREFIX,
     ],
     unsupported: &[
-        (
-            "log_raw",
-            RejectedUnlessFalse("secrets are never logged in plain text"),
-        ),
+        LOG_RAW,
         (
             "mode",
             RejectedUnless("0600", "only the server's user may access the audit log"),
         ),
-        (
-            "format",
-            RejectedUnless("json", "records are always JSON, one per line"),
-        ),
+        FORMAT,
         (
             "elide_list_responses",
             Ignored("long lists are always truncated"),
         ),
-        (
-            "address",
-            Rejected("write to a file or to standard output, and use a log collector"),
-        ),
+        ("address", Rejected("use a device of type socket or syslog")),
     ],
 };

@@ -2,6 +2,7 @@
 //! `docs/reference/server-configuration.md` is generated from these tables.
 
 mod audit;
+mod audit_collectors;
 mod cloud_seal;
 mod listener;
 mod registration;
@@ -15,6 +16,7 @@ mod top;
 use tenure_edge::config::keys::KeyTable;
 
 pub use audit::{AUDIT, AUDIT_OPTIONS};
+pub use audit_collectors::{AUDIT_HTTP_OPTIONS, AUDIT_SOCKET_OPTIONS, AUDIT_SYSLOG_OPTIONS};
 pub use cloud_seal::{SEAL_AZUREKEYVAULT, SEAL_GCPCKMS};
 pub use listener::{LISTENER, SOCKET};
 pub use registration::SERVICE_REGISTRATION;
@@ -43,6 +45,9 @@ pub const TABLES: &[&KeyTable] = &[
     &TELEMETRY,
     &AUDIT,
     &AUDIT_OPTIONS,
+    &AUDIT_SOCKET_OPTIONS,
+    &AUDIT_SYSLOG_OPTIONS,
+    &AUDIT_HTTP_OPTIONS,
     &SNAPSHOT_AUTO,
     &SERVICE_REGISTRATION,
     &SELF_INIT,

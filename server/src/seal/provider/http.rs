@@ -1,18 +1,18 @@
 //! Sends JSON requests to the server that holds the transit seal's key.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use http::StatusCode;
-use rustls::ClientConfig;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use serde::Deserialize;
 use tenure_core::outbound::HttpsRequest;
 use tenure_outbound::https::{Delivery, EgressPolicy, HttpClient};
-use tenure_tls::{ServerVerifier, client_config_builder, without_byte_order_marks};
 use tenure_url::HttpUrl;
 use zeroize::Zeroizing;
 
-use crate::{config::TransitSeal, limits::SEAL_REQUEST_MS_MAX};
+use crate::{
+    config::{ClientTls, TransitSeal},
+    limits::SEAL_REQUEST_MS_MAX,
+};
 
 /// Why a request failed. It never quotes what was sent.
 #[derive(Debug, thiserror::Error)]
@@ -92,42 +92,18 @@ pub async fn send(
 
 fn new_client(seal: &TransitSeal) -> Result<HttpClient, String> {
     let url = HttpUrl::parse(&seal.address.to_string())?;
-    let tls = || tls_config(seal).map_err(|problem| format!("TLS: {problem}"));
+    let settings = ClientTls {
+        ca_cert: seal.tls_ca_cert.clone(),
+        identity: seal.tls_client.clone(),
+        server_name: None,
+    };
+    let tls = || settings.load().map_err(|problem| format!("TLS: {problem}"));
     HttpClient::new(
         &url,
         EgressPolicy::Unrestricted,
         tls,
         seal.tls_server_name.clone(),
     )
-}
-
-fn tls_config(seal: &TransitSeal) -> Result<ClientConfig, String> {
-    let ca = match &seal.tls_ca_cert {
-        Some(path) => read_pem("tls_ca_cert", path)?,
-        None => Zeroizing::default(),
-    };
-    let verifier = ServerVerifier::new(&ca).map_err(|problem| format!("tls_ca_cert: {problem}"))?;
-    let config = client_config_builder(verifier)?;
-    let Some((certificate, key)) = &seal.tls_client else {
-        return Ok(config.with_no_client_auth());
-    };
-    let chain = CertificateDer::pem_slice_iter(&read_pem("tls_client_cert", certificate)?)
-        .collect::<Result<_, _>>()
-        .map_err(|error| format!("tls_client_cert: {error}"))?;
-    let key = PrivateKeyDer::from_pem_slice(&read_pem("tls_client_key", key)?)
-        .map_err(|error| format!("tls_client_key: {error}"))?;
-    config
-        .with_client_auth_cert(chain, key)
-        .map_err(|error| error.to_string())
-}
-
-fn read_pem(setting: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
-    let pem = std::fs::read(path).map(Zeroizing::new);
-    let pem = pem.map_err(|error| format!("{setting}: {}: {error}", path.display()))?;
-    match Zeroizing::new(without_byte_order_marks(&pem)) {
-        pem if pem.is_empty() => Err(format!("{setting}: {} is empty", path.display())),
-        pem => Ok(pem),
-    }
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod lifecycle;
 mod mysql;
 mod ownership;
 mod providers;
+mod regions;
 mod restored;
 mod revocation;
 mod rotation;

@@ -1,9 +1,11 @@
 //! Audit devices on real nodes: what is recorded, how calls fail when it cannot be, and how nodes
 //! recover.
 
+mod collectors;
 mod recipe;
 mod records;
 mod reload;
+mod rsyslog;
 mod trouble;
 mod watch;
 
@@ -11,9 +13,11 @@ use std::fs;
 use std::path::PathBuf;
 
 use serde_json::Value;
-use tenure_tests::server_cluster::{ServerCluster, ServerOptions};
+use tenure_tests::Scenario;
+use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
 
-use crate::TestResult;
+use crate::http_client::Http;
+use crate::{TestResult, start};
 
 /// An audit device that writes to a file in each node's directory.
 const FILE_DEVICE: &str =
@@ -69,4 +73,33 @@ async fn reload_audit_config(cluster: &mut ServerCluster, index: usize, audit: &
     fs::write(node.config(), new)?;
 
     Ok(cluster.node_mut(index)?.reload().await?)
+}
+
+/// Returns an audit stanza with the options of a JSON object.
+fn stanza(kind: &str, name: &str, options: &Value) -> String {
+    let options = options.as_object().into_iter().flatten();
+    let options: Vec<_> = options.map(|(key, value)| format!("{key} = {value}\n")).collect();
+
+    format!("audit \"{kind}\" \"{name}\" {{\noptions {{\n{}}}\n}}\n", options.concat())
+}
+
+/// Starts one node with these audit stanzas, and connects to it with the root token.
+async fn start_with(scenario: &Scenario, devices: &str) -> TestResult<(ServerCluster, Http)> {
+    let options = ServerOptions { extra_config: devices.to_owned(), ..ServerOptions::new(1)? };
+    let cluster = start(scenario, options).await?;
+    let http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
+
+    Ok((cluster, http))
+}
+
+/// Waits until the first node reports a problem, or until it no longer does.
+async fn wait_for_problem(cluster: &ServerCluster, kind: &str, is_present: bool) -> TestResult {
+    wait_until(&format!("{kind} is {is_present}"), WAIT_TIMEOUT, async || {
+        let problems = cluster.node(0)?.status().await?.problems;
+        ensure!(problems.iter().any(|problem| problem.kind == kind) == is_present, "{problems:?}");
+        Ok(())
+    })
+    .await?;
+
+    Ok(())
 }

@@ -126,7 +126,7 @@ impl Process {
         self.machine().enter();
 
         let runtime = new_runtime()?;
-        runtime.block_on(async { recover(SurvivingNode::open(&old).await?).await })?;
+        runtime.block_on(async { recover(SurvivingNode::open(&old).await?, false).await })?;
         files::copy_surviving(&old, self.data.insert(new_path()), 0)?;
 
         drop(runtime);

@@ -90,6 +90,11 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "audit.md#when-a-device-fails",
     "Read the log for the device's error, and fix it before the other devices fail too.",
   ),
+  audit_records_dropped: runbook(
+    "An audit collector may have missed records",
+    "runbooks.md#tenureauditrecordsdropped",
+    "Fix the collector, then fill the gap from the node's file device.",
+  ),
   audit_blocked: runbook(
     "All audit devices are failing",
     "runbooks.md#tenureauditblocked",
@@ -108,10 +113,26 @@ export const RUNBOOKS: Readonly<Record<string, Runbook>> = {
     "monitoring.md#problems",
     "Check the nodes' clocks. Cluster time converges by itself.",
   ),
+  fence_unconfirmed: runbook(
+    "The voters from before the recovery may still accept writes",
+    "regions.md#fencing",
+    "Unless this is a drill, fence the old voters. They confirm once they are unsealed and reachable.",
+    "If they are destroyed, dismiss the fence.",
+  ),
+  fenced: runbook(
+    "A recovered cluster has stopped this node",
+    "regions.md#lose-the-voters-region",
+    "Move the node's data directory aside, keep it, and join the node to the new cluster.",
+  ),
+  recovery_point_old: runbook(
+    "A read replica has not been current for a minute",
+    "regions.md#what-is-lost",
+    "Check the replica's link to the voters, its disk and its clock.",
+  ),
   expiration_held: runbook(
-    "Expiration is held after a restore",
+    "Expiration is held after a restore or a recovery",
     "backup-and-restore.md#restore-a-snapshot",
-    "Check that no other cluster still uses the snapshot's databases and cloud accounts, then resume expiration.",
+    "Check that no other cluster still uses the same databases and cloud accounts, then resume expiration.",
   ),
   expiration_stuck: runbook(
     "Cleanup is stuck",

@@ -1,5 +1,7 @@
 //! Tests of key management and key versions.
 
+use tenure_core::state::{ExpirationHolds, Txn};
+
 use super::*;
 
 #[test]
@@ -180,6 +182,27 @@ fn keys_rotate_automatically_when_due() {
         text(&keys.unwrap()["keys"], "2")
     };
     assert_ne!(key(&mut cluster, "a"), key(&mut cluster, "b"));
+}
+
+#[test]
+fn automatic_rotation_waits_while_expiration_is_held() {
+    let mut cluster = transit_cluster(4);
+    let key = json!({"auto_rotate_period": "1h"});
+    cluster.write("t/keys/a", key).unwrap();
+    cluster.advance_seconds(3_600);
+
+    let mut hold = Txn::default();
+    hold.insert_plain::<ExpirationHolds>(&(), &cluster.now)
+        .unwrap();
+    let mut resume = Txn::default();
+    resume.delete::<ExpirationHolds>(&());
+
+    for (txn, prefix) in [(hold, "vault:v1:"), (resume, "vault:v2:")] {
+        cluster.store.commit(txn.into_ops());
+        cluster.run_periodic("t");
+
+        assert!(encrypt(&mut cluster, "a").starts_with(prefix));
+    }
 }
 
 #[test]

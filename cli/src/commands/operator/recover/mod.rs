@@ -17,6 +17,11 @@ pub(crate) struct RecoverArgs {
     #[arg(value_name = "DATA_DIR")]
     data_dir: PathBuf,
 
+    /// Delete no expired leases or unknown database users until `tenure operator expiration
+    /// resume`. Always set for a non-voter or a fenced server
+    #[arg(long)]
+    hold_expiration: bool,
+
     /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-use tenure_server::recover::{SurvivingNode, recover};
+use tenure_server::recover::{SurvivingNode, holds_expiration, recover};
 
 use super::RecoverArgs;
 use crate::{
@@ -12,63 +12,124 @@ use crate::{
     progress,
 };
 
+const VOTER_WARNINGS: &str = "\
+- Writes that the cluster acknowledged after the last write above will be LOST permanently.
+- Continue only if a majority of the members will never return.
+- Never start the other members with their current data: a majority of them would form a second
+  cluster.
+";
+
+const NON_VOTER_WARNINGS: &str = "\
+- Writes that the voters acknowledged after the \"Complete up to\" time may be LOST, including
+  revocations, and so is every write that they acknowledge from now on.
+- Recovery does not stop the voters. If they still run, or return, they form a second cluster.
+  Redirect the clients and stop the voters first, if you can.
+";
+
+const COMMON_WARNINGS: &str = "\
+- If several servers survive, choose the one whose log has the highest term, and then the highest
+  index.
+- Move the other members' data directories aside before you rejoin them. Keep those directories and
+  their volumes: they may hold the only copy of a lost write, such as a rotated key.
+- For a drill on a copied disk, isolate the copy from production's peers, databases, AWS and
+  snapshot storage. It has production's identity and credentials.
+";
+
+const FENCED_WARNING: &str = "\
+- This server is FENCED: another cluster has replaced its cluster. Recovery removes the fence, so
+  isolate this server as for a drill.
+";
+
 pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let failed = |error: &dyn std::fmt::Display| Failure::local(format!("Error: {error}"));
     let survivor = SurvivingNode::open(&args.data_dir)
         .await
         .map_err(|e| failed(&e))?;
+
     context.console.line(&describe(&survivor))?;
     if !args.yes && !is_confirmed(survivor.name()).await? {
         return Err(Failure::local("Nothing was changed."));
     }
-    let name = survivor.name().to_owned();
-    progress::wait("Recovering", recover(survivor))
+
+    let next_steps = next_steps(&survivor, args.hold_expiration);
+    progress::wait("Recovering", recover(survivor, args.hold_expiration))
         .await
         .map_err(|e| failed(&e))?;
-    context.console.line(&format!(
-        "Success! {name} is now the only member of its cluster. Start and unseal it, then \
-         rejoin the other nodes, each with a new, empty data directory. Keep their old ones."
-    ))
+
+    context.console.line(&next_steps)
 }
 
 fn describe(survivor: &SurvivingNode) -> String {
-    let last_write = survivor.last_write_ms().map_or_else(
-        || "none".to_owned(),
-        |ms| {
-            let seconds = ms / 1_000;
-            let subsec_millis = ms % 1_000;
-            time(&tenure_client::proto::Timestamp {
-                seconds: i64::try_from(seconds).unwrap_or(i64::MAX),
-                nanos: i32::try_from(subsec_millis * 1_000_000).unwrap_or(0),
-            })
-        },
-    );
     let others: Vec<String> = survivor
         .others()
         .map(|member| format!("{} ({})", member.name, member.peer_address))
         .collect();
+    let last_entry = format!(
+        "term {}, index {}",
+        survivor.last_term(),
+        survivor.last_index()
+    );
 
-    let facts = key_values(&[
+    let mut facts = vec![
         ("This server".to_owned(), survivor.name().to_owned()),
-        ("Last write".to_owned(), last_write),
-        ("Last log entry".to_owned(), {
-            let term = survivor.last_term();
-            let index = survivor.last_index();
-            format!("term {term}, index {index}")
-        }),
+        (
+            "Last write".to_owned(),
+            time_or(survivor.last_write_ms(), "none"),
+        ),
+        ("Last log entry".to_owned(), last_entry),
         ("Members to remove".to_owned(), others.join(", ")),
-    ]);
+    ];
+    if survivor.is_non_voter() {
+        let until = time_or(survivor.complete_until_ms(), "unknown");
+        facts.push(("Complete up to".to_owned(), until));
+    }
+
+    let role_warnings = if survivor.is_non_voter() {
+        NON_VOTER_WARNINGS
+    } else {
+        VOTER_WARNINGS
+    };
+    let fenced_warning = if survivor.is_fenced() {
+        FENCED_WARNING
+    } else {
+        ""
+    };
 
     format!(
-        "{facts}\nThis server will become the only member of its cluster, with its current \
-         data.\n- Writes that the cluster acknowledged after the last write above will be \
-         LOST permanently.\n- Continue only if a majority of the members will never return. \
-         If several servers survive, choose\n  the one whose log has the highest term, and \
-         then the highest index.\n- Never start the other members with their current data: a \
-         majority of them would form a second\n  cluster. Move their data directories aside, then \
-         rejoin them.\n- Keep those directories and their volumes: they may hold the only copy of \
-         a lost write, such as\n  a rotated key.\n"
+        "{}\nThis server will become the only member of its cluster, with its current data.\n\
+         {role_warnings}{COMMON_WARNINGS}{fenced_warning}",
+        key_values(&facts)
     )
+}
+
+fn next_steps(survivor: &SurvivingNode, hold_expiration: bool) -> String {
+    let mut text = format!(
+        "Success! {} is now the only member of its cluster. Start and unseal it, then rejoin the \
+         other nodes, each with a new, empty data directory. Keep their old ones.",
+        survivor.name()
+    );
+
+    if survivor.can_fence() && !survivor.is_fenced() {
+        text += "\n\nUnless this is a drill, stop the old members from forming a second cluster:\n  \
+                 tenure operator raft fence";
+    }
+    if holds_expiration(survivor, hold_expiration) {
+        text += "\n\nExpiration is held. Once the old cluster has stopped, resume it:\n  \
+                 tenure operator expiration resume";
+    }
+
+    text
+}
+
+fn time_or(ms: Option<u64>, fallback: &str) -> String {
+    let Some(ms) = ms else {
+        return fallback.to_owned();
+    };
+
+    time(&tenure_client::proto::Timestamp {
+        seconds: i64::try_from(ms / 1_000).unwrap_or(i64::MAX),
+        nanos: i32::try_from(ms % 1_000 * 1_000_000).unwrap_or(0),
+    })
 }
 
 /// Prompts for the server's name as confirmation.

@@ -1,12 +1,25 @@
 //! Validates audit devices, both from configuration files and from API requests. It opens no files.
 
+mod http;
+mod options;
+mod socket;
+
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
-use tenure_edge::config::{ConfigError, Section, as_string};
+use tenure_edge::config::{ConfigError, Environment, Section, as_string};
 
+use self::options::OptionReader;
+pub use self::{
+    http::HttpCollector,
+    socket::{CollectorAddress, IpFamily, SocketCollector, SyslogHeader},
+};
+pub(super) use self::{
+    options::WRITE_TIMEOUT,
+    socket::{DATAGRAM_BYTES_MAX, SYSLOG_MESSAGE_BYTES},
+};
 use super::keys;
 
 /// The device type, and the special file path, for standard output.
@@ -25,19 +38,59 @@ pub struct AuditConfig {
     pub prefixing: bool,
 }
 
+impl AuditConfig {
+    /// Checks the devices of all files together.
+    pub(super) fn check(&self) -> Result<(), &'static str> {
+        let devices = &self.devices;
+        if has_duplicates(devices.iter().map(|device| &device.path)) {
+            return Err("two devices have the same name");
+        }
+        if has_duplicates(devices.iter().filter_map(|device| device.file.as_ref())) {
+            return Err("two devices write to the same file");
+        }
+
+        if !self.prefixing && devices.iter().any(|device| !device.prefix.is_empty()) {
+            return Err("prefix: requires allow_audit_log_prefixing = true");
+        }
+        if !devices.is_empty() && devices.iter().all(AuditDevice::is_best_effort) {
+            return Err(
+                "UDP cannot confirm that a request was recorded; add another kind of device",
+            );
+        }
+
+        Ok(())
+    }
+}
+
+fn has_duplicates<T: Ord>(mut items: impl Iterator<Item = T>) -> bool {
+    let mut seen = BTreeSet::new();
+    items.any(|item| !seen.insert(item))
+}
+
+/// The log collector to which a device sends its records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CollectorConfig {
+    /// A `socket` or `syslog` device.
+    Socket(SocketCollector),
+    /// An `http` device.
+    Http(HttpCollector),
+}
+
 /// An audit device.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditDevice {
     /// The device's name, without a trailing slash.
     pub path: String,
-    /// `file` or `stdout`.
+    /// `file`, `stdout`, `socket`, `syslog` or `http`.
     pub kind: String,
     /// A human-readable description.
     pub description: String,
-    /// The options, as given.
+    /// The options as given, without credentials.
     pub options: BTreeMap<String, String>,
-    /// The log file, or `None` for standard output.
+    /// The log file, or `None` for standard output or a collector.
     pub file: Option<PathBuf>,
+    /// The collector of a `socket`, `syslog` or `http` device.
+    pub collector: Option<CollectorConfig>,
     /// Whether token accessors are hashed.
     pub hmac_accessor: bool,
     /// The prefix of each line.
@@ -47,7 +100,16 @@ pub struct AuditDevice {
 }
 
 impl AuditDevice {
-    /// Validates a device's settings.
+    /// Returns whether the device uses UDP, so that it never counts as having recorded a request.
+    pub fn is_best_effort(&self) -> bool {
+        let Some(CollectorConfig::Socket(socket)) = &self.collector else {
+            return false;
+        };
+
+        matches!(socket.address, CollectorAddress::Udp(..))
+    }
+
+    /// Validates the settings of a `file` or `stdout` device, the only types that the API creates.
     ///
     /// # Errors
     /// Returns the name of the invalid setting and the problem.
@@ -67,6 +129,12 @@ impl AuditDevice {
                 "must be a valid path without . or .. segments, such as file",
             );
         }
+        if ["socket", "syslog", "http"].contains(&kind) {
+            return invalid(
+                "type",
+                "this type can be defined only in the configuration file",
+            );
+        }
         if !["file", STDOUT].contains(&kind) {
             return invalid("type", "unknown backend type; must be file or stdout");
         }
@@ -84,11 +152,8 @@ impl AuditDevice {
             path: path.to_owned(),
             kind: kind.to_owned(),
             description: description.to_owned(),
-            file: None,
             hmac_accessor: true,
-            prefix: String::new(),
-            local: None,
-            options: BTreeMap::new(),
+            ..Self::default()
         };
 
         let mut file = "";
@@ -144,6 +209,7 @@ impl AuditDevice {
 pub(super) fn read(
     kind: &str,
     mut section: Section,
+    env: &Environment,
     warnings: &mut Vec<String>,
 ) -> Result<AuditDevice, ConfigError> {
     let label = section.label();
@@ -154,25 +220,66 @@ pub(super) fn read(
     let path = value_of(section.parse("path", as_string)?).or(label);
     let description = value_of(section.parse("description", as_string)?).unwrap_or_default();
 
-    let mut options = BTreeMap::new();
-    if let Some(options_stanza) = section.stanza("options")? {
-        let mut options_stanza = options_stanza.with_table(&keys::AUDIT_OPTIONS);
-        for name in ["file_path", "prefix"] {
-            let value = value_of(options_stanza.parse(name, as_string)?);
-            options.extend(value.map(|value| (name.to_owned(), value)));
+    let table = match kind {
+        "file" | STDOUT => &keys::AUDIT_OPTIONS,
+        "socket" => &keys::AUDIT_SOCKET_OPTIONS,
+        "syslog" => &keys::AUDIT_SYSLOG_OPTIONS,
+        "http" => &keys::AUDIT_HTTP_OPTIONS,
+        _ => {
+            let problem = "unknown backend type; must be file, stdout, socket, syslog or http";
+            return Err(section.error("type", problem));
         }
-        let hashed = options_stanza.parse("hmac_accessor", tenure_edge::config::as_bool)?;
-        options
-            .extend(hashed.map(|setting| ("hmac_accessor".to_owned(), setting.value.to_string())));
-        options_stanza.finish(warnings)?;
-    }
+    };
+    let mut options = OptionReader {
+        section: match section.stanza("options")? {
+            Some(stanza) => stanza.with_table(table),
+            None => Section::empty(section.origin(), format!("audit {kind:?}: options"), table),
+        },
+        listed: BTreeMap::new(),
+    };
 
+    let collector = read_collector(kind, &mut options, env)?;
+    let collector_options = std::mem::take(&mut options.listed);
+
+    if collector.is_none() {
+        options.text("file_path")?;
+    }
+    options.text("prefix")?;
+    options.flag("hmac_accessor")?;
+    options.section.finish(warnings)?;
+
+    // Apart from its collector, a device has the same settings as one for standard output.
+    let base_kind = if collector.is_some() { STDOUT } else { kind };
     let path = path.unwrap_or_else(|| kind.to_owned());
     // Allow a prefix for now. Another file may set `allow_audit_log_prefixing`, so it is checked
     // after merging.
-    let device = AuditDevice::new(&path, kind, &description, options, true)
+    let mut device = AuditDevice::new(&path, base_kind, &description, options.listed, true)
         .map_err(|(key, problem)| section.error(&key, problem))?;
+    device.options.extend(collector_options);
 
     section.finish(warnings)?;
-    Ok(device)
+    Ok(AuditDevice {
+        kind: kind.to_owned(),
+        collector,
+        ..device
+    })
+}
+
+fn read_collector(
+    kind: &str,
+    options: &mut OptionReader,
+    env: &Environment,
+) -> Result<Option<CollectorConfig>, ConfigError> {
+    Ok(match kind {
+        "socket" => Some(CollectorConfig::Socket(socket::read(options, None)?)),
+        "syslog" => {
+            let header = socket::read_syslog_header(options, env)?;
+            Some(CollectorConfig::Socket(socket::read(
+                options,
+                Some(header),
+            )?))
+        }
+        "http" => Some(CollectorConfig::Http(http::read(options)?)),
+        _ => None,
+    })
 }

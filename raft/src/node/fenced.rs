@@ -1,0 +1,260 @@
+//! The old cluster's side of [fencing](crate::fence). A fenced node keeps running without Raft, so
+//! that it can report its state to operators, and its receipt to the new cluster.
+
+use std::{
+    io,
+    sync::{MutexGuard, PoisonError, atomic::Ordering},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use openraft::StorageHelper;
+use tenure_platform::{blocking::spawn_blocking, pause_point};
+use tenure_proto::internal::{FenceNotice, FenceReceipt};
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use super::{Core, Leadership, Node, background::TICK};
+use crate::{
+    codec::stored_membership_to_proto,
+    fence::{FenceKey, decode_unverified, file, record},
+    limits::FENCE_CLUSTER_VERSION,
+    peer_server::fence_notice,
+    state::StateMachine,
+};
+
+const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
+const STORE_WAIT: Duration = Duration::from_secs(3);
+/// The number of distinct notices that a sealed node stores.
+const UNVERIFIED_NOTICES_MAX: usize = 8;
+
+impl Node {
+    /// Returns whether a recovered cluster has stopped this node.
+    pub fn is_fenced(&self) -> bool {
+        self.shared.fenced.is_cancelled()
+    }
+
+    /// Resolves once this node is fenced.
+    pub async fn fenced(&self) {
+        self.shared.fenced.cancelled().await;
+    }
+
+    /// Asks the other members for a fence, for at most a second. A node does this before it is
+    /// unsealed, or it could revoke leases that the new cluster has renewed.
+    pub async fn poll_for_fence(&self, key: &FenceKey) {
+        let Some(core) = self.core().filter(|_| !self.is_fenced()) else {
+            return;
+        };
+
+        // A member that accepts this node's polls has not been recovered.
+        let stored = core.membership();
+        let members = stored.membership().nodes().map(|(id, _)| *id);
+        let silent: Vec<_> = members
+            .filter(|id| self.recent_sample(core, *id).is_none())
+            .collect();
+
+        for response in self.sample_peers(core, silent).await {
+            if let Some(notice) = response.as_ref().err().and_then(fence_notice) {
+                self.accept_fence(notice, key);
+            }
+        }
+
+        let received = std::mem::take(&mut *self.unverified_notices());
+        for signed in received {
+            let notice = self.verify_notice(&signed, key);
+            if notice.is_some_and(|notice| !self.has_seen_survivor(core, &notice)) {
+                self.accept_fence(signed, key);
+            }
+        }
+
+        self.wait_until_fence_is_stored().await;
+    }
+
+    /// Handles the notice that a peer's rejection carries, if any.
+    pub(super) fn check_for_fence(&self, rejection: &Status) {
+        let Some(notice) = fence_notice(rejection) else {
+            return;
+        };
+
+        match self.shared.join_gate.fence_key() {
+            Some(key) => self.accept_fence(notice, &key),
+            None => self.save_until_unsealed(&notice),
+        }
+    }
+
+    /// Handles a notice that the new cluster sends. It repeats the call until it gets the receipt.
+    pub(super) async fn receive_fence(&self, signed: Bytes) -> Result<Bytes, Status> {
+        let invalid = || Status::permission_denied("the fence is not valid for this node");
+        let not_stored = || Status::unavailable("this node has not stored the fence yet");
+
+        let core = self.core().ok_or_else(invalid)?;
+        if !decode_unverified(&signed).is_some_and(|notice| self.is_named_in(&notice)) {
+            return Err(invalid());
+        }
+
+        // The caller may be a second recovered cluster, after the first one was lost too.
+        if self.is_fenced() {
+            return self
+                .shared
+                .fence_receipt
+                .get()
+                .cloned()
+                .ok_or_else(not_stored);
+        }
+
+        let Some(key) = self.shared.join_gate.fence_key() else {
+            self.save_until_unsealed(&signed);
+            return Err(Status::unavailable(
+                "this node is sealed, so it cannot verify the fence",
+            ));
+        };
+        let notice = self.verify_notice(&signed, &key).ok_or_else(invalid)?;
+
+        let survivor = self.shared.peers.member_by_key(&notice.survivor_key);
+        if self
+            .sample_peers(core, survivor)
+            .await
+            .iter()
+            .any(Result::is_ok)
+        {
+            tracing::error!(
+                "rejected a fence from a recovered copy of a running member; isolate that copy \
+                 from this cluster, its databases and its snapshot storage"
+            );
+            return Ok(key.sign(&FenceReceipt {
+                notice: signed,
+                rejected: true,
+                ..FenceReceipt::default()
+            }));
+        }
+
+        // One failed poll does not show that the member has left.
+        if !self.has_seen_survivor(core, &notice) {
+            self.accept_fence(signed, &key);
+        }
+        Err(not_stored())
+    }
+
+    /// Returns whether the recovered node has recently responded as a member of this cluster.
+    fn has_seen_survivor(&self, core: &Core, notice: &FenceNotice) -> bool {
+        let survivor = self.shared.peers.member_by_key(&notice.survivor_key);
+        survivor.is_some_and(|id| self.recent_sample(core, id).is_some())
+    }
+
+    fn save_until_unsealed(&self, notice: &[u8]) {
+        let mut notices = self.unverified_notices();
+
+        notices.retain(|saved| saved != notice);
+        notices.insert(0, Bytes::copy_from_slice(notice));
+        notices.truncate(UNVERIFIED_NOTICES_MAX);
+    }
+
+    fn unverified_notices(&self) -> MutexGuard<'_, Vec<Bytes>> {
+        self.shared
+            .unverified_notices
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_named_in(&self, notice: &FenceNotice) -> bool {
+        self.cluster_id()
+            .is_some_and(|id| notice.cluster_id == id[..])
+            && Some(notice.node_id) == self.id()
+            && notice.public_key == self.public_key()
+    }
+
+    /// Returns the notice if it is authentic and names this node. A member that this cluster is
+    /// fencing cannot be recovered to fence it in return.
+    fn verify_notice(&self, signed: &[u8], key: &FenceKey) -> Option<FenceNotice> {
+        let notice: FenceNotice = key.verify(signed)?;
+
+        let is_from_old_member = self
+            .shared
+            .fence_notices
+            .load()
+            .contains_key(&notice.survivor_key)
+            && self
+                .shared
+                .peers
+                .member_by_key(&notice.survivor_key)
+                .is_none();
+
+        (self.is_named_in(&notice) && !is_from_old_member).then_some(notice)
+    }
+
+    fn accept_fence(&self, notice: Bytes, key: &FenceKey) {
+        if self.is_fenced() || self.verify_notice(&notice, key).is_none() {
+            return;
+        }
+        self.shared.fenced.cancel();
+
+        // Being fenced cancels the background task that may be the caller.
+        self.shared
+            .runtime
+            .spawn(self.clone().store_fence(notice, key.clone()));
+    }
+
+    /// Gives a fence that this node has accepted a few seconds to become durable.
+    pub(super) async fn wait_until_fence_is_stored(&self) {
+        let deadline = Instant::now() + STORE_WAIT;
+
+        while self.is_fenced()
+            && !self.shared.fence_receipt.initialized()
+            && Instant::now() < deadline
+        {
+            sleep(TICK).await;
+        }
+    }
+
+    async fn store_fence(self, notice: Bytes, key: FenceKey) {
+        let Some(core) = self.core() else { return };
+
+        // The receipt's memberships are final only once Raft has stopped.
+        self.stop_raft(core).await;
+        pause_point("Raft stopped by a fence").await;
+
+        let store = || self.store_receipt(core, notice.clone(), &key);
+        while let Err(error) = self.shared.fence_receipt.get_or_try_init(store).await {
+            tracing::error!(%error, "failed to store the fence; retrying");
+            sleep(STORE_RETRY_DELAY).await;
+        }
+    }
+
+    pub(super) async fn stop_raft(&self, core: &Core) {
+        self.shared.fenced.cancel();
+        self.shared.removed.store(true, Ordering::Release);
+        self.deactivate();
+
+        let _ = core.raft.shutdown().await;
+        self.shared.leadership.send_replace(Leadership::default());
+    }
+
+    async fn store_receipt(&self, core: &Core, notice: Bytes, key: &FenceKey) -> io::Result<Bytes> {
+        let mut log = core.log.clone();
+        let mut machine = StateMachine::new(core.state.clone());
+        let memberships = StorageHelper::new(&mut log, &mut machine)
+            .get_membership()
+            .await
+            .map_err(io::Error::other)?;
+
+        let view = core.state.view().map_err(io::Error::other)?;
+        let recoveries = record::read_all(&view).map_err(io::Error::other)?;
+        let last_recovery = if view.cluster_version() < FENCE_CLUSTER_VERSION {
+            u64::MAX
+        } else {
+            recoveries.last().map_or(0, |recovery| recovery.id)
+        };
+
+        let receipt = key.sign(&FenceReceipt {
+            notice,
+            rejected: false,
+            committed: Some(stored_membership_to_proto(memberships.committed())),
+            latest: Some(stored_membership_to_proto(memberships.effective())),
+            last_recovery,
+        });
+
+        let data_dir = self.shared.config.data_dir.clone();
+        let saved = spawn_blocking(move || file::save(&data_dir, &receipt).map(|()| receipt));
+        saved.await.map_err(io::Error::other)?
+    }
+}

@@ -1,0 +1,159 @@
+//! Shortens a record that exceeds a message size limit. The result is valid JSON, and still
+//! identifies the caller and the request.
+
+use std::{borrow::Cow, cmp::Reverse, collections::BTreeMap};
+
+use serde_json::{
+    Value, json,
+    value::{RawValue, to_raw_value},
+};
+
+/// One level of a record. Clients choose the keys further down, and `Value` fails to parse some.
+type Fields<'a> = BTreeMap<String, &'a RawValue>;
+
+/// The fields that remain if a record is too large even without its data.
+const ESSENTIAL_FIELDS: [&str; 15] = [
+    "time",
+    "type",
+    "error",
+    "auth.accessor",
+    "auth.client_token",
+    "auth.display_name",
+    "auth.entity_id",
+    "auth.policy_results.allowed",
+    "request.id",
+    "request.operation",
+    "request.path",
+    "request.remote_address",
+    "response.auth.accessor",
+    "response.secret.lease_id",
+    "response.wrap_info.accessor",
+];
+
+/// Returns the record in at most `bytes_max` bytes, or `None` if that is impossible.
+pub(super) fn truncate_record(record: &[u8], bytes_max: usize) -> Option<Cow<'_, [u8]>> {
+    if record.len() <= bytes_max {
+        return Some(Cow::Borrowed(record));
+    }
+
+    let record: &RawValue = serde_json::from_slice(record).ok()?;
+    let shorter = without_data(record, bytes_max).or_else(|| essentials(record, bytes_max))?;
+    Some(Cow::Owned(shorter.into_bytes()))
+}
+
+/// Replaces the request's and the response's data with a marker, the larger one first.
+fn without_data(record: &RawValue, bytes_max: usize) -> Option<String> {
+    let marker = to_raw_value(&json!({ "truncated": true })).ok()?;
+    let mut shorter = with_field(record, "truncated", &to_raw_value(&true).ok()?)?;
+
+    let mut parts = Vec::new();
+    for name in ["request", "response"] {
+        if let Some(part) = field(record, name)
+            && let Some(data) = field(part, "data")
+        {
+            parts.push((name, part, data.get().len()));
+        }
+    }
+    parts.sort_by_key(|(_, _, data_bytes)| Reverse(*data_bytes));
+
+    for (name, part, _) in parts {
+        shorter = with_field(&shorter, name, &with_field(part, "data", &marker)?)?;
+        if shorter.get().len() <= bytes_max {
+            return Some(shorter.get().to_owned());
+        }
+    }
+
+    None
+}
+
+/// Returns only the essential fields, and cuts the longest strings until they fit.
+fn essentials(record: &RawValue, bytes_max: usize) -> Option<String> {
+    let read = |path: &'static str| {
+        let raw = path.split('.').try_fold(record, field)?;
+        Some((path, serde_json::from_str::<Value>(raw.get()).ok()?))
+    };
+    let fields: Vec<_> = ESSENTIAL_FIELDS.into_iter().filter_map(read).collect();
+
+    let mut chars_max = bytes_max;
+    while chars_max > 0 {
+        let mut shorter = json!({ "truncated": true });
+        for (path, value) in &fields {
+            let slot = path
+                .split('.')
+                .fold(&mut shorter, |object, name| &mut object[name]);
+            *slot = match value {
+                Value::String(text) => Value::String(text.chars().take(chars_max).collect()),
+                other => other.clone(),
+            };
+        }
+
+        let shorter = shorter.to_string();
+        if shorter.len() <= bytes_max {
+            return Some(shorter);
+        }
+        chars_max /= 2;
+    }
+
+    None
+}
+
+fn field<'a>(object: &'a RawValue, name: &str) -> Option<&'a RawValue> {
+    let mut fields: Fields<'a> = serde_json::from_str(object.get()).ok()?;
+    fields.remove(name)
+}
+
+fn with_field(object: &RawValue, name: &str, value: &RawValue) -> Option<Box<RawValue>> {
+    let mut fields: Fields<'_> = serde_json::from_str(object.get()).ok()?;
+    fields.insert(name.to_owned(), value);
+    to_raw_value(&fields).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn truncated(record: &Value, bytes_max: usize) -> Value {
+        let record = record.to_string();
+        let shorter = truncate_record(record.as_bytes(), bytes_max).unwrap();
+
+        assert!(shorter.len() <= bytes_max);
+        serde_json::from_slice(&shorter).unwrap()
+    }
+
+    #[test]
+    fn only_the_oversized_data_is_replaced() {
+        let mut record = json!({
+            "request": { "path": "a", "data": { "small": 1 } },
+            "response": { "data": { "$serde_json::private::RawValue": "x".repeat(2_000) } },
+        });
+        let shorter = truncated(&record, 1_000);
+
+        record["truncated"] = json!(true);
+        record["response"]["data"] = json!({ "truncated": true });
+        assert_eq!(shorter, record);
+    }
+
+    #[test]
+    fn long_fields_cannot_displace_the_caller() {
+        let accessor = format!("hmac-sha256:{}", "a".repeat(64));
+
+        for filler in ["x", "é", "\"", "\u{1}"] {
+            let long = filler.repeat(20_000);
+            let record = json!({
+                "auth": { "accessor": accessor, "metadata": { "a": long } },
+                "request": { "path": format!("kv/{long}") },
+                "error": long,
+            });
+            let shorter = truncated(&record, 3_000);
+
+            assert_eq!(shorter["truncated"], true);
+            assert_eq!(shorter["auth"], json!({ "accessor": accessor }));
+            assert!(
+                shorter["request"]["path"]
+                    .as_str()
+                    .unwrap()
+                    .starts_with("kv/")
+            );
+        }
+    }
+}

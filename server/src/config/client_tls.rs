@@ -1,0 +1,58 @@
+//! The TLS settings of a connection that the server opens.
+
+use std::path::{Path, PathBuf};
+
+use rustls::ClientConfig;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use tenure_tls::{ServerVerifier, client_config_builder, without_byte_order_marks};
+use zeroize::Zeroizing;
+
+/// The `tls_*` keys of a stanza.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientTls {
+    /// `tls_ca_cert`. Defaults to the system trust store.
+    pub ca_cert: Option<PathBuf>,
+    /// `tls_client_cert` and `tls_client_key`.
+    pub identity: Option<(PathBuf, PathBuf)>,
+    /// `tls_server_name`. Defaults to the host.
+    pub server_name: Option<String>,
+}
+
+impl ClientTls {
+    /// Reads the certificates and the key.
+    ///
+    /// # Errors
+    /// A file is unreadable or invalid.
+    pub fn load(&self) -> Result<ClientConfig, String> {
+        let ca = match &self.ca_cert {
+            Some(path) => read_pem("tls_ca_cert", path)?,
+            None => Zeroizing::default(),
+        };
+        let verifier =
+            ServerVerifier::new(&ca).map_err(|problem| format!("tls_ca_cert: {problem}"))?;
+        let config = client_config_builder(verifier)?;
+
+        let Some((certificate, key)) = &self.identity else {
+            return Ok(config.with_no_client_auth());
+        };
+        let chain = CertificateDer::pem_slice_iter(&read_pem("tls_client_cert", certificate)?)
+            .collect::<Result<_, _>>()
+            .map_err(|error| format!("tls_client_cert: {error}"))?;
+        // The parser's error can quote a line of the key.
+        let key = PrivateKeyDer::from_pem_slice(&read_pem("tls_client_key", key)?)
+            .map_err(|_| "tls_client_key: is not a private key in PEM format")?;
+
+        config
+            .with_client_auth_cert(chain, key)
+            .map_err(|error| error.to_string())
+    }
+}
+
+fn read_pem(setting: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
+    let pem = std::fs::read(path).map(Zeroizing::new);
+    let pem = pem.map_err(|error| format!("{setting}: {}: {error}", path.display()))?;
+    match Zeroizing::new(without_byte_order_marks(&pem)) {
+        pem if pem.is_empty() => Err(format!("{setting}: {} is empty", path.display())),
+        pem => Ok(pem),
+    }
+}
