@@ -9,6 +9,7 @@ use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
 
 use super::non_voters::tenure;
 use crate::operations::backup::{restore, save};
+use crate::seal::auto_unseal::{init_auto_unsealed, static_seal_options};
 use crate::support::http_client::Http;
 use crate::{TestResult, create_token, run, single_node, three_nodes, token_request};
 
@@ -254,5 +255,34 @@ fn a_recovered_voter_holds_expiration_and_fences_on_request() {
 
         cluster.root_at(survivor)?.fence().await?;
         wait_for_fence(&cluster, survivor, "is confirmed").await
+    });
+}
+
+/// A single voter would otherwise become active, and expire leases, as soon as it is unsealed.
+#[test]
+fn a_returning_voter_is_fenced_before_it_unseals_itself() {
+    run(async |scenario| {
+        let options = static_seal_options(scenario.dir(), 1)?;
+        let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
+        init_auto_unsealed(&mut cluster).await?;
+
+        cluster.options.storage = "retry_join_as_non_voter = true\n".to_owned();
+        cluster.add_node().await?;
+        wait_for_recovery_point(&cluster, REPLICA).await?;
+        cluster.nodes.iter_mut().for_each(|node| node.kill());
+
+        operator(&cluster, REPLICA, "raft recover -yes DATA", "Success")?;
+        cluster.restart(REPLICA).await?;
+        cluster.wait_active_except(&[VOTER]).await?;
+        cluster.root_at(REPLICA)?.fence().await?;
+
+        cluster.restart(VOTER).await?;
+        wait_for_fence(&cluster, REPLICA, "is confirmed").await?;
+        cluster.node(VOTER)?.wait_for_log("this node is fenced").await?;
+
+        let log = std::fs::read_to_string(cluster.node_mut(VOTER)?.process()?.stderr())?;
+        let last_run = log.rsplit("listening for client requests").next().unwrap_or_default();
+        ensure!(!last_run.contains("this node is unsealed"), "{last_run}");
+        Ok(())
     });
 }
