@@ -36,6 +36,7 @@ const MEMBER_LOST_DATA: &str = "member_lost_data";
 /// Monitors the node until the task is cancelled.
 pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
     let node = &instance.state.node;
+    let mut hold_revision = None;
     let mut ticks = interval(MONITOR_INTERVAL);
     // After a long pause of the process, the missed ticks would all run at once.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -72,6 +73,10 @@ pub async fn monitor_node(instance: Arc<Instance>, mut readiness: Readiness) {
         if let Some(status) = node.status() {
             report_clock_problems(&instance.problems, &status);
             update_gauges(&instance, &status);
+
+            if hold_revision != Some(status.revision) {
+                hold_revision = update_hold_gauge(&instance);
+            }
         }
     }
 }
@@ -191,6 +196,19 @@ fn is_disk_low(disk: DiskSpace) -> bool {
     disk.free < DISK_LOW_BYTES.min(disk.total / DISK_LOW_FRACTION)
 }
 
+/// Exports whether expiration is held. Returns the revision that it read, unless the read failed.
+fn update_hold_gauge(instance: &Instance) -> Option<u64> {
+    let state = StateView(instance.state.node.view().ok()?);
+    let is_held = expiration_hold(&state).ok()?.is_some();
+
+    instance
+        .metrics
+        .store
+        .expiration_held
+        .set(i64::from(is_held));
+    Some(state.0.revision())
+}
+
 /// Updates the store's gauges.
 fn update_gauges(instance: &Instance, status: &NodeStatus) {
     let to_i64 = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
@@ -203,15 +221,6 @@ fn update_gauges(instance: &Instance, status: &NodeStatus) {
     gauges.log_bytes.set(to_i64(status.log_bytes));
     gauges.proposed.set(status.proposed);
     gauges.set_rows_read(status.rows_read);
-    let expiration_held = instance
-        .state
-        .node
-        .view()
-        .ok()
-        .map(|view| expiration_hold(&StateView(view)));
-    let expiration_held =
-        expiration_held.is_some_and(|expiration_held| matches!(expiration_held, Ok(Some(_))));
-    gauges.expiration_held.set(i64::from(expiration_held));
     let voters = status.members.iter().filter(|member| member.voter).count();
     gauges.voters.set(i64::try_from(voters).unwrap_or(i64::MAX));
 }

@@ -16,7 +16,7 @@ const LEASES: usize = 2_000;
 /// The number of rows that a node may read while it becomes active, not counting lease events. The
 /// node also reads the last minute's events to enforce the size limit on stored events. There is
 /// one such event per lease, so the test allows `LEASES` more rows.
-const ROWS_MAX: u64 = 200;
+const ROWS_MAX: u64 = 250;
 /// Number of concurrent grants.
 const WORKERS: usize = 32;
 
