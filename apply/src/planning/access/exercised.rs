@@ -56,6 +56,15 @@ impl TrackedRule {
         self.unused.retain(|name| !capabilities.contains(name));
     }
 
+    /// Returns whether this rule may take precedence over `pattern` where both match. An earlier
+    /// wildcard ranks lower.
+    fn may_outrank(&self, pattern: &str) -> bool {
+        let first_wildcard = |path: &str| path.find(['*', '+']);
+
+        first_wildcard(pattern)
+            .is_some_and(|other| first_wildcard(&self.path).is_none_or(|own| own >= other))
+    }
+
     fn may_match_under(&self, prefix: &str) -> bool {
         self.path_glob.starts_with(prefix)
             || self
@@ -84,12 +93,11 @@ impl GrantTracker {
         });
 
         // The request would now depend on another rule if the recorded one has been edited, or a
-        // narrower one has been added.
-        let recorded_glob = fold_case(&deciding.path).replace('+', "*");
+        // rule that outranks it has been added.
         let path = fold_case(request.path.trim_end_matches('/'));
         let directory = format!("{path}/");
         self.for_each_rule(held, |rule| {
-            let may_decide = !is_known || matches_glob(&recorded_glob, &rule.path_glob);
+            let may_decide = !is_known || rule.may_outrank(&deciding.path);
             if may_decide
                 && (matches_glob(&rule.path_glob, &path)
                     || matches_glob(&rule.path_glob, &directory))
@@ -201,8 +209,8 @@ mod tests {
     }
 
     #[test]
-    fn a_narrower_rule_that_was_added_later_counts_as_used() {
-        let rules = ["secret/*", "secret/data/app", "secret/data/other", "*"]
+    fn a_later_rule_that_outranks_the_recorded_one_counts_as_used() {
+        let rules = ["secret/+/app", "secret/data/*", "secret/data/other", "*"]
             .map(|path| TrackedRule::new(path.to_owned(), vec!["read"]));
         let policy = TrackedPolicy {
             rules: rules.into(),
@@ -210,7 +218,7 @@ mod tests {
         };
         let mut tracker = GrantTracker([("p".to_owned(), policy)].into());
         let line = br#"{"time": "2026-01-01T00:00:00Z", "type": "request",
-            "auth": {"policies": ["p"], "policy_results": {"rule": {"path": "secret/*", "policies": ["p"]}}},
+            "auth": {"policies": ["p"], "policy_results": {"rule": {"path": "secret/+/app", "policies": ["p"]}}},
             "request": {"operation": "read", "path": "secret/data/app"}}"#;
 
         tracker.add(&Record::parse(line).unwrap());
