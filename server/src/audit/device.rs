@@ -69,6 +69,9 @@ struct DeviceHealth {
     status: Mutex<IoStatus>,
     /// The size of the queued records, in bytes.
     queued_bytes: AtomicUsize,
+    /// When a record was last dropped, or may have been. Shared with the device that this one
+    /// replaced, which may still discard its queue.
+    dropped_at: Arc<Mutex<Option<Instant>>>,
 }
 
 #[derive(Default)]
@@ -79,18 +82,21 @@ struct IoStatus {
     waiting_since: Option<Instant>,
     /// The error from the last open or write, if it failed.
     error: Option<String>,
-    /// When the device last dropped a record, or may have.
-    dropped_at: Option<Instant>,
 }
 
 impl Device {
-    /// Starts a device, whose thread opens the target. Until then the device reports `problem`,
-    /// inherited from the device that it replaces, so that a reload alone does not make the node
-    /// look healthy.
-    pub(super) fn start(config: AuditDevice, problem: Option<String>) -> Self {
+    /// Starts a device, whose thread opens the target. Until then the device reports the problem of
+    /// the `old` one that it replaces, so that a reload alone does not make the node look healthy.
+    pub(super) fn start(config: AuditDevice, old: Option<&Self>) -> Self {
+        let health = Arc::new(DeviceHealth {
+            dropped_at: old
+                .map(|old| Arc::clone(&old.health.dropped_at))
+                .unwrap_or_default(),
+            ..DeviceHealth::default()
+        });
+        health.lock_status().error = old.and_then(Self::problem);
+
         let (jobs, receiver) = channel();
-        let health = Arc::new(DeviceHealth::default());
-        health.lock_status().error = problem;
         let sink = Sink::new(&config);
         let thread_health = Arc::clone(&health);
         let started =
@@ -162,7 +168,7 @@ impl Device {
 
     /// Returns whether the device's collector may have missed a record recently.
     pub(super) fn has_dropped_records(&self) -> bool {
-        let dropped_at = self.health.lock_status().dropped_at;
+        let dropped_at = *self.health.lock_dropped_at();
         self.config.collector.is_some()
             && dropped_at.is_some_and(|at| at.elapsed() < DROP_REPORT_TIME)
     }
@@ -184,14 +190,9 @@ impl Device {
         status.error.clone().or(backlog)
     }
 
-    /// Takes over the report of dropped records from the device that this one replaces. A failing
-    /// device is about to discard its queue.
-    pub(super) fn inherit_drops(&self, old: &Self) {
-        let has_queue = old.health.queued_bytes.load(Ordering::Relaxed) > 0;
-
-        if old.has_dropped_records() || (has_queue && old.problem().is_some()) {
-            self.health.note_drop();
-        }
+    /// Returns whether the device's writes succeed, even if it is behind.
+    pub(super) fn is_working(&self) -> bool {
+        !self.health.is_hung() && self.health.lock_status().error.is_none()
     }
 }
 
@@ -200,8 +201,14 @@ impl DeviceHealth {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn lock_dropped_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.dropped_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn note_drop(&self) {
-        self.lock_status().dropped_at = Some(Instant::now());
+        *self.lock_dropped_at() = Some(Instant::now());
     }
 
     fn is_hung(&self) -> bool {
@@ -310,6 +317,7 @@ async fn run(
             let since = *replaced_at.get_or_insert_with(Instant::now);
             if !is_working || since.elapsed() >= DRAIN_TIME_MAX {
                 tracing::warn!("a replaced audit device is slow or failing; discarding its queue");
+                health.note_drop();
                 return;
             }
         }
@@ -365,11 +373,10 @@ mod tests {
         assert!(mkfifo.unwrap().success());
         let options = BTreeMap::from([("file_path".into(), pipe.display().to_string())]);
         let config = AuditDevice::new("a", "file", "", options, false).unwrap();
-        let device = Device::start(config, Some("the device is not responding".to_owned()));
-        assert_eq!(
-            device.problem().as_deref(),
-            Some("the device is not responding")
-        );
+        let old = device(&dir.path().join("missing/a.log"));
+        assert!(!old.can_open().await);
+        let device = Device::start(config, Some(&old));
+        assert_eq!(device.problem().unwrap(), old.problem().unwrap());
         let reader = std::thread::spawn(|| fs::File::open(pipe).unwrap());
         assert!(device.can_open().await);
         assert_eq!(device.problem(), None);

@@ -107,7 +107,7 @@ impl Audit {
         let active = self.active.load_full();
         let mut writes = Vec::new();
         for device in &active.devices {
-            if device.problem().is_none() {
+            if device.is_working() {
                 writes.push(device.can_open());
             }
         }
@@ -333,12 +333,8 @@ impl ActiveDevices {
     /// works, returns the old device and the error.
     async fn open_replacement(&self, new: AuditDevice) -> (Arc<Device>, Option<String>) {
         let old = self.find(&new.path);
-        let problem = old.and_then(|old| old.problem());
-        let old_is_working = problem.is_none();
-        let device = Arc::new(Device::start(new, problem));
-        if let Some(old) = old {
-            device.inherit_drops(old);
-        }
+        let old_is_working = old.is_some_and(|old| old.is_working());
+        let device = Arc::new(Device::start(new, old.map(Arc::as_ref)));
 
         match old.filter(|_| old_is_working) {
             Some(old) if !device.can_open().await => {

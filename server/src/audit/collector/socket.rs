@@ -1,17 +1,24 @@
 //! Sends audit records over a socket, and reconnects when necessary. Nothing acknowledges them: a
 //! write succeeds once the kernel has accepted it.
 
-use std::io::{self, ErrorKind};
+use std::{
+    io::{self, ErrorKind},
+    time::{Duration, Instant},
+};
 
 use tokio::time::timeout;
 
 use super::{connection::Connection, framing::frame_records};
 use crate::config::SocketCollector;
 
+/// After this long without a write, a timeout says nothing about the collector's current state.
+const IDLE_TIME: Duration = Duration::from_secs(30);
+
 pub(super) struct SocketSender {
     config: SocketCollector,
     prefix: String,
     connection: Option<Connection>,
+    sent_at: Instant,
     /// Whether a connection was reset or timed out between writes, discarding its buffers.
     has_loss: bool,
 }
@@ -22,6 +29,7 @@ impl SocketSender {
             config,
             prefix: prefix.to_owned(),
             connection: None,
+            sent_at: Instant::now(),
             has_loss: false,
         }
     }
@@ -57,6 +65,7 @@ impl SocketSender {
 
         connection.send(messages).await?;
         self.connection = Some(connection);
+        self.sent_at = Instant::now();
         Ok(())
     }
 
@@ -73,7 +82,7 @@ impl SocketSender {
         self.has_loss |= error.kind() != ErrorKind::UnexpectedEof;
 
         // A stalled collector's kernel would accept a new connection, and hide the failure.
-        if error.kind() == ErrorKind::TimedOut {
+        if error.kind() == ErrorKind::TimedOut && self.sent_at.elapsed() < IDLE_TIME {
             return Err(error);
         }
         Ok(None)
