@@ -73,6 +73,10 @@ pub(crate) fn sign_notices(recovery: &mut Recovery, cluster_id: &[u8], key: &Fen
 
 /// Records a verified receipt. `history` has the IDs of this cluster's recoveries.
 pub(crate) fn add_receipt(recovery: &mut Recovery, receipt: &FenceReceipt, history: &[u64]) {
+    if receipt.rejected && recovery.progress() == FenceProgress::Confirmed {
+        return;
+    }
+
     let mut members = recovery.members.values_mut();
     let Some(member) = members.find(|member| member.notice == receipt.notice) else {
         return;

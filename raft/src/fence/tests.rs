@@ -155,6 +155,18 @@ fn a_rejection_withdraws_every_notice() {
 }
 
 #[test]
+fn a_rejection_does_not_undo_a_confirmation() {
+    let members = membership(5, &[&[1, 2, 3]]);
+    let stored = receipt(&members, &members);
+    let rejection = FenceReceipt {
+        rejected: true,
+        ..FenceReceipt::default()
+    };
+
+    assert!(confirm(&[(1, &stored), (2, &stored), (3, &rejection)]));
+}
+
+#[test]
 fn a_signature_covers_the_key_the_kind_and_every_byte() {
     let notice = FenceNotice {
         node_id: 1,

@@ -108,8 +108,12 @@ impl Node {
             .ok_or(SubmitError::NotActive)?;
         let receipts = join_all(pending.iter().map(|member| self.deliver(member, &key))).await;
 
+        // A rejection withdraws the notices, and must not hide the members that have stopped.
+        let mut receipts: Vec<_> = receipts.into_iter().flatten().collect();
+        receipts.sort_by_key(|receipt| receipt.rejected);
+
         self.update_recoveries(Instant::now() + DELIVERY_TIMEOUT, |recovery, history| {
-            for receipt in receipts.iter().flatten() {
+            for receipt in &receipts {
                 record::add_receipt(recovery, receipt, history);
             }
         })
