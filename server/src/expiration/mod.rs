@@ -25,7 +25,7 @@ mod time_index;
 use tokio_util::sync::CancellationToken;
 
 use self::manager::Manager;
-pub use self::{hold::expiration_hold, job::Expiration};
+pub use self::{hold::expiration_hold, job::Expiration, report::EXPIRATION_HELD};
 
 /// Spawns the manager, which runs until `deactivated` is cancelled.
 pub fn start(deps: Expiration, deactivated: CancellationToken) {

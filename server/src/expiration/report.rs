@@ -13,7 +13,8 @@ const STUCK_AFTER: Duration = Duration::from_millis(CLEANUP_STUCK_MS);
 /// Names of the health problems.
 const CLEANUP_STUCK: &str = "expiration_stuck";
 const CLEANUP_DEFERRED: &str = "expiration_set_aside";
-const EXPIRATION_HELD: &str = "expiration_held";
+/// The name of the problem that is reported while expiration is held.
+pub const EXPIRATION_HELD: &str = "expiration_held";
 
 pub(super) struct Reporter {
     problems: Arc<Problems>,

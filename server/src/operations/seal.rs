@@ -11,6 +11,7 @@ use tonic::Code;
 use super::{UnauthenticatedCall, convert::timestamp};
 use crate::{
     error::Error,
+    expiration::EXPIRATION_HELD,
     instance::Instance,
     pipeline::{Access, Call, Effect, EffectContext},
     problems::Problem,
@@ -157,7 +158,11 @@ impl Call for v1::SealRequest {
 }
 
 fn status_to_proto(instance: &Instance, status: seal::SealStatus) -> v1::SealStatus {
-    let problems = instance.problems.all();
+    // The expiration manager clears this problem a moment after the hold has ended.
+    let is_held = status.ha.as_ref().is_some_and(|ha| ha.expiration_held);
+    let mut problems = instance.problems.all();
+    problems.retain(|problem| is_held || problem.kind != EXPIRATION_HELD);
+
     v1::SealStatus {
         problems: problems.into_iter().map(problem_to_proto).collect(),
         recovery_seal: status.provider.is_some(),
