@@ -34,7 +34,7 @@ export const kindOfPath = (path: string): IdentityKind | undefined =>
 export function kindOfField(name: string, owner?: IdentityKind): IdentityKind | undefined {
   if (name === "canonical_id") return owner;
 
-  return /^(?:(?:member|parent|direct|inherited|from|to)_)?(entity|group)_ids?$/.exec(name)?.[1] as
+  return /^(?:(?:member|parent|direct|inherited|from|to|identity)_)?(entity|group)_ids?$/.exec(name)?.[1] as
     IdentityKind | undefined;
 }
 

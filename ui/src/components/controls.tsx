@@ -176,6 +176,7 @@ interface TextFieldProps extends Omit<FieldProps, "children"> {
   /** Makes the field a textarea. */
   rows?: number;
   autocomplete?: string;
+  inputMode?: "numeric";
   suggestions?: readonly Option[];
   /** For a value that is stored as it is: warns of white space around it, and keeps pasted line ends. */
   checkSpaces?: boolean;

@@ -13,6 +13,7 @@ import { cli } from "../lib/command";
 import { useAction, useInterval, useNow } from "../lib/hooks";
 import { mayLose } from "../lib/router";
 import { useStore } from "../lib/store";
+import { EnrollmentDialog, SELF_ENROLL_PATH } from "../screens/mfa/enrollment";
 import { theme } from "./theme";
 
 const LOOKUP_INTERVAL_MILLISECONDS = 30_000;
@@ -26,9 +27,11 @@ const THEMES = [
 function AccountDialog({ onClose }: { onClose: () => void }) {
   const info = useStore(tokenInfo);
   const currentTheme = useStore(theme);
-  const can = useCan(["auth/token/renew-self", "auth/token/revoke-self"]);
+  const can = useCan(["auth/token/renew-self", "auth/token/revoke-self", SELF_ENROLL_PATH]);
   const renewal = useAction();
   const [revoking, setRevoking] = useState(false);
+  const [enrolling, setEnrolling] = useState(false);
+  if (enrolling) return <EnrollmentDialog onClose={onClose} />;
   if (revoking) {
     const revoke = () => write("auth/token/revoke-self").then(() => signOut("Your token was revoked."));
     return (
@@ -70,6 +73,9 @@ function AccountDialog({ onClose }: { onClose: () => void }) {
       <CliCommand command={cli(renewable ? "token renew" : "token lookup")} />
       <ErrorNotice error={renewal.error} />
       <div class="row end">
+        {info?.entityId !== "" && can(SELF_ENROLL_PATH, "update") && (
+          <Button onClick={() => setEnrolling(true)}>Set up MFA</Button>
+        )}
         {!info?.batch && can("auth/token/revoke-self", "update") && (
           <Button onClick={() => setRevoking(true)}>Revoke token</Button>
         )}

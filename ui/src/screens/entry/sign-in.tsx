@@ -12,6 +12,8 @@ import { hasHeldDrafts } from "../../lib/drafts";
 import { type Action, useAction, useLoad } from "../../lib/hooks";
 import { href } from "../../lib/router";
 import { useStore } from "../../lib/store";
+import { MfaPrompt } from "../mfa/prompt";
+import type { MfaRequirement } from "../mfa/requirement";
 import { EntryFrame } from "./frame";
 import { startOidcLogin, takeOidcCallback } from "./oidc";
 
@@ -26,13 +28,21 @@ type Method = (typeof METHODS)[number][0];
 const serves = (mount: Mount, method: Method) => mount.type === method || (mount.type === "jwt" && method === "oidc");
 const trimSlashes = (path: string) => path.trim().replace(/^\/+|\/+$/g, "");
 
-async function finishLogin(login: Promise<Envelope>): Promise<void> {
-  const token = (await login).auth?.client_token;
+async function acceptToken(token: string | undefined): Promise<void> {
   if (!token) throw new ApiError("invalid", "The login returned no token.");
   await signIn(token);
 }
 
-function MethodForm({ method, mounts, action }: { method: Method; mounts: Mount[]; action: Action }) {
+interface MethodFormProps {
+  method: Method;
+  mounts: Mount[];
+  action: Action;
+  /** Renders nothing, but keeps the name and the mount path for another attempt. */
+  hidden: boolean;
+  finishLogin: (login: Promise<Envelope>) => Promise<void>;
+}
+
+function MethodForm({ method, mounts, action, hidden, finishLogin }: MethodFormProps) {
   const [path, setPath] = useState(trimSlashes(mounts[0]?.path ?? method));
   const [name, setName] = useState("");
   const [secret, setSecret] = useState("");
@@ -43,14 +53,19 @@ function MethodForm({ method, mounts, action }: { method: Method; mounts: Mount[
       await (method === "oidc"
         ? startOidcLogin(mount, name)
         : finishLogin(write(`auth/${mount}/login/${name}`, { password: secret })));
+      setSecret("");
     } catch (error) {
       // Without a token, the server does not disclose whether a path exists.
       const unknownPath = error instanceof ApiError && ["denied", "unauthenticated", "not-found"].includes(error.kind);
       throw unknownPath ? new ApiError("invalid", `${error.message}\nCheck the mount path, auth/${mount}/.`) : error;
     }
   };
+
+  const hasDrafts = useStore(hasHeldDrafts);
+  if (hidden) return null;
+
   // Leaving the page for the provider would lose the drafts. This tab gets the session of the new one.
-  if (useStore(hasHeldDrafts) && method === "oidc")
+  if (hasDrafts && method === "oidc")
     return (
       <a class="button primary" href={href("secrets")} target="_blank" rel="noopener">
         Sign in from a new tab
@@ -111,7 +126,20 @@ export function SignIn() {
     [],
   ).data;
   const [chosen, setChosen] = useState<Method>();
+  const [requirement, setRequirement] = useState<MfaRequirement>();
   const action = useAction();
+
+  const finishLogin = async (login: Promise<Envelope>): Promise<void> => {
+    const { auth } = await login;
+    if (auth?.mfa_requirement) setRequirement(auth.mfa_requirement as MfaRequirement);
+    else await acceptToken(auth?.client_token);
+  };
+
+  const abortMfa = (error?: ApiError): void => {
+    setRequirement(undefined);
+    if (error) action.run(() => Promise.reject(error));
+  };
+
   useLayoutEffect(() => {
     const login = takeOidcCallback();
     if (!login) return;
@@ -127,15 +155,21 @@ export function SignIn() {
     action.run(() => Promise.resolve()); // Clears the previous method's error.
   };
   return (
-    <EntryFrame title="Sign in">
+    <EntryFrame title={requirement ? "Verify your sign-in" : "Sign in"}>
       {advertised ? (
         <>
-          <Segments label="Sign-in method" value={method} options={METHODS} onInput={choose} />
+          {requirement ? (
+            <MfaPrompt requirement={requirement} onToken={acceptToken} onAbort={abortMfa} />
+          ) : (
+            <Segments label="Sign-in method" value={method} options={METHODS} onInput={choose} />
+          )}
           <MethodForm
             key={method}
             method={method}
             mounts={advertised.filter((mount) => serves(mount, method))}
             action={action}
+            hidden={requirement !== undefined}
+            finishLogin={finishLogin}
           />
         </>
       ) : (

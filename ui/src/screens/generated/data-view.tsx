@@ -1,17 +1,19 @@
 // Displays the data of a response, whose fields the server does not declare.
 import type { ComponentChildren } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { type Alias, type IdentityKind, isIdentityId, kindOfField } from "../../api/identities";
 import { Badge, Button } from "../../components/controls";
 import { AliasLink, type IdentityCaches, IdentityList, useIdentityNames } from "../../components/identities";
+import { QrCode } from "../../components/qr-code";
 import { CopyButton, Countdown, download, Facts, SecretValue, Time } from "../../components/values";
+import { fromBase64 } from "../../lib/base64";
 import { isObject } from "../../lib/json";
 import { durationText, isEmpty, isMasked, label, plainText } from "./field-values";
 import type { FieldSpec } from "./openapi";
 
 /** An operation's result is masked, except for these fields. */
 const PUBLIC_RESULT =
-  /^(certificate|signed_key|public_key|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace)_(id|name|path)|id|alias_identifiers|.*_(time|type|accessor|rotation))$/;
+  /^(certificate|signed_key|public_key|issuing_ca|ca_chain|csr|serial_number|ciphertext|signature|hmac|sum|name|username|display_name|path|creation_path|period|accessor|policies|(token|identity)_policies|imported_(issuers|keys)|(issuer|key|entity|lease|canonical|namespace|method)_(id|name|path)|id|alias_identifiers|.*_(time|type|accessor|rotation))$/;
 /** Stored settings are shown, except for these fields and those declared as sensitive. */
 const SECRET_SETTING = /(^|_)(password|secret|secret_key|private_key|token|jwt)$/;
 const DURATION = /(^|_)(ttl|period|duration|interval|leeway)$/;
@@ -53,8 +55,6 @@ export function Brief({ name, value }: { name: string; value: unknown }): Compon
   );
 }
 
-const fromBase64 = (text: string) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
-
 function decodedText(base64: unknown): string | undefined {
   try {
     return typeof base64 === "string"
@@ -65,18 +65,10 @@ function decodedText(base64: unknown): string | undefined {
   }
 }
 
-/** Draws a PNG on a canvas, because the CSP allows no data URLs. */
-function QrCode({ png }: { png: string }) {
+function HiddenQrCode({ png }: { png: string }) {
   const [revealed, setRevealed] = useState(false);
-  const canvas = useRef<HTMLCanvasElement>(null);
-  useEffect(() => {
-    if (revealed)
-      void createImageBitmap(new Blob([fromBase64(png)])).then((image) =>
-        canvas.current?.getContext("2d")?.drawImage(image, 0, 0, 200, 200),
-      );
-  }, [revealed, png]);
   return revealed ? (
-    <canvas ref={canvas} class="qr-code" width={200} height={200} role="img" aria-label="QR code" />
+    <QrCode png={png} />
   ) : (
     <Button icon="eye" onClick={() => setRevealed(true)}>
       Reveal QR code
@@ -119,7 +111,7 @@ function Value({
       </div>
     );
   const text = plainText(value);
-  if (name === "barcode" && text.startsWith("iVBOR")) return <QrCode png={text} />;
+  if (name === "barcode" && text.startsWith("iVBOR")) return <HiddenQrCode png={text} />;
   const taken = () => display.onTaken?.(text);
   const saveFile = () => {
     download(`${name}.pem`, `${text}\n`);

@@ -10,6 +10,7 @@ import { Async, Empty, Loading } from "../../components/states";
 import { toast } from "../../components/toast";
 import { useLoad } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
+import { EnrollmentDialog, ManageMfaButton } from "../mfa/enrollment";
 import { RevokeEntity, RevokeEntityButton } from "../tokens/revoke-entity";
 import { type Call, useAllowed } from "./access";
 import type { Collection, Task } from "./catalog";
@@ -60,6 +61,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   if (stored.data && stored.data !== lastRead) setLastRead(stored.data);
   const [confirming, setConfirming] = useState(false);
   const [revoking, setRevoking] = useState(false);
+  const [enrolling, setEnrolling] = useState(false);
   const entityId = collection.people === "entities" && lastRead ? plainText(lastRead.id) : undefined;
 
   const tasks = (collection.itemTasks ?? []).filter(
@@ -90,6 +92,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   };
   const actions = !editing && !task && stored.data !== undefined && (
     <>
+      {entityId && <ManageMfaButton onClick={() => setEnrolling(true)} />}
       {entityId && <RevokeEntityButton label="Revoke tokens" onClick={() => setRevoking(true)} />}
       {allowed(deleting) && (
         <Button icon="trash" onClick={() => setConfirming(true)}>
@@ -142,6 +145,9 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
         />
       )}
       {content()}
+      {enrolling && entityId && (
+        <EnrollmentDialog entity={{ id: entityId, name }} onClose={() => setEnrolling(false)} />
+      )}
       {revoking && entityId && <RevokeEntity id={entityId} name={name} onClose={() => setRevoking(false)} />}
       {confirming && deleter && (
         <ConfirmDialog

@@ -22,7 +22,7 @@ const DESTRUCTIVE = /revoke|destroy|^seal$|step-down|remove-peer|rotate-root|tri
 /** Logins have their own page, and snapshots are too large for a form. */
 function isListed({ prefix }: Backend, { template }: Operation): boolean {
   if (prefix.startsWith("auth/")) return !/^(login|oidc)(\/|$)/.test(template);
-  return prefix !== "sys/" || !/^(storage\/raft\/snapshot|internal\/)/.test(template);
+  return prefix !== "sys/" || !/^(storage\/raft\/snapshot|internal\/|mfa\/validate$)/.test(template);
 }
 
 /** Returns whether a write updates an object that the same path returns, and if so whether it replaces it. */

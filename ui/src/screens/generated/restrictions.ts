@@ -218,6 +218,13 @@ const MARKED = byName({
   "allowed_sts_header_values allowed_metadata_extensions allowed_redirect_uris": never,
   "certificate ocsp_ca_certificates jwt_validation_pubkeys organization": never,
 
+  // Login MFA
+  "auth_method_accessors auth_method_types identity_group_ids identity_entity_ids": removed(
+    "Unless another target matches, the enforcement will no longer require a code for",
+  ),
+  mfa_method_ids: ({ before, after }) =>
+    difference(after, before).length > 0 && "A code of any added method will satisfy the enforcement.",
+
   // Lockout and quotas
   lockout_disable: turnedOn("Failed logins will never lock a user."),
   lockout_threshold: ({ field, before, after }) =>

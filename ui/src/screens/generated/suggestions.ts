@@ -39,7 +39,7 @@ export async function suggest(
   if (reference)
     return { options: await names(`${reference.startsWith("/") ? reference.slice(1) : prefix + reference}/`) };
   if (name === "default_role") return { options: await names(`${prefix}role/`) };
-  if (name === "mount_accessor")
+  if (name === "mount_accessor" || name === "auth_method_accessors")
     return {
       options: (await visibleMounts(signal)).auth.flatMap(({ accessor, path }) =>
         accessor ? [[accessor, path] as const] : [],
