@@ -37,11 +37,12 @@ impl Clusters {
         let target_status = seal_status("Tenure", &target).await?;
         let pair = pair_name(&source_status, namespace, &target_status)?;
 
-        let target = Target::read_only(target);
+        let mut target = Target::read_only(target);
         let state_key = state_key(&target).await.map_err(|error| {
             SetupError::Rejected(format!("Error reading Tenure's mounts: {}", error.problem))
         })?;
-        check_cluster_version(&target).await?;
+        let version = check_cluster_version(&target).await?;
+        target.supports_mfa = version >= u64::from(ClusterVersion::V7.get());
 
         Ok(Self {
             pair,
@@ -82,15 +83,19 @@ fn pair_name(
 }
 
 /// Checks that Tenure can store the settings that make policies and aliases behave as on the source.
-async fn check_cluster_version(target: &Target) -> Result<(), SetupError> {
+/// Returns its cluster version.
+async fn check_cluster_version(target: &Target) -> Result<u64, SetupError> {
     let status = target.read("sys/cluster-version").await;
     let status = status.and_then(|data| data.map(|data| data.parse::<Value>()).transpose());
     let status = status.map_err(|Error { problem, .. }| {
         SetupError::Rejected(format!("Error reading Tenure's cluster version: {problem}"))
     })?;
     let required = ClusterVersion::V5;
-    if status.unwrap_or_default()["cluster_version"].as_u64() >= Some(required.get().into()) {
-        Ok(())
+    let version = status.unwrap_or_default()["cluster_version"]
+        .as_u64()
+        .unwrap_or_default();
+    if version >= u64::from(required.get()) {
+        Ok(version)
     } else {
         Err(SetupError::Local(format!(
             "Error: a migration requires cluster version {required}: upgrade every node, then run \

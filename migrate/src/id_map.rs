@@ -1,4 +1,4 @@
-//! Maps the source's mount accessors, and its entity, alias and group IDs, to Tenure's.
+//! Maps the source's mount accessors, and its entity, alias, group and MFA method IDs, to Tenure's.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -48,6 +48,8 @@ impl IdMap {
                     "identity/entity-alias/id/",
                     "identity/group/id/",
                     "identity/group-alias/id/",
+                    "identity/mfa/method/",
+                    "identity/mfa/method/totp/",
                     "sys/locked-users/",
                 ]
                 .iter()

@@ -101,14 +101,21 @@ pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
 
 impl Identities {
     /// Disables each entity that lacks a policy or a group. Where that is not enough, because a
-    /// login would not find the entity or its external group, blocks the auth method.
-    pub async fn enforce_dependencies(&self, migration: &Migration, mounts: &[Mount]) {
+    /// login would not find the entity or its external group, blocks the auth method. `mfa_error`
+    /// returns the error for the ID of an entity whose logins could skip their MFA.
+    pub async fn enforce_dependencies(
+        &self,
+        migration: &Migration,
+        mounts: &[Mount],
+        mfa_error: impl Fn(&str) -> Option<Error>,
+    ) {
         let mut pending = Vec::new();
         for entity in &self.entities {
             let name = name_of("entity", entity);
             let policies = dependencies::on_policies(migration, strings(entity, "policies"));
             let groups = self.group_failure(migration, strings(entity, "group_ids"));
-            let mut blocker = dependencies::worst(policies.into_iter().chain(groups));
+            let mfa = mfa_error(text(entity, "id"));
+            let mut blocker = dependencies::worst(policies.into_iter().chain(groups).chain(mfa));
             // This run wrote the entity before it knew of the failure.
             if let Some(error) = &mut blocker {
                 error.is_rejection |= migration.has_written(&name);

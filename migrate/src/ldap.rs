@@ -34,7 +34,7 @@ fn defaults() -> Value {
 }
 
 /// Returns whether a configuration can find users.
-fn is_configured(config: &Fields) -> bool {
+pub(crate) fn is_configured(config: &Fields) -> bool {
     let names = ["userdn", "binddn", "discoverdn"];
     names.into_iter().any(|name| is_set(config, name))
 }

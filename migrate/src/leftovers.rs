@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::{
     compare::{Fields, is_set},
     error::{Error, Result},
+    mfa,
     migration::Migration,
     mounts::Mount,
     record::fingerprint,
@@ -14,7 +15,7 @@ use crate::{
 };
 
 /// The directories outside mounts whose objects are not copied, with the problem and the remedy.
-const UNSUPPORTED: [(&str, &str, &str); 12] = [
+const UNSUPPORTED: [(&str, &str, &str); 14] = [
     (
         "sys/namespaces/",
         "Tenure has no namespaces.",
@@ -24,11 +25,9 @@ const UNSUPPORTED: [(&str, &str, &str); 12] = [
     ("sys/policies/rgp/", SENTINEL.0, SENTINEL.1),
     ("sys/quotas/rate-limit/", QUOTAS.0, QUOTAS.1),
     ("sys/quotas/lease-count/", QUOTAS.0, QUOTAS.1),
-    (
-        "identity/mfa/login-enforcement/",
-        "Tenure has no MFA, so these logins need no second factor.",
-        "Use an OIDC provider that enforces MFA, and disable the other auth methods.",
-    ),
+    ("identity/mfa/method/duo/", OTHER_MFA.0, OTHER_MFA.1),
+    ("identity/mfa/method/okta/", OTHER_MFA.0, OTHER_MFA.1),
+    ("identity/mfa/method/pingid/", OTHER_MFA.0, OTHER_MFA.1),
     (
         "sys/storage/raft/snapshot-auto/config/",
         "Snapshot schedules are part of each Tenure node's configuration.",
@@ -68,6 +67,10 @@ const DELETED: &str =
 const SENTINEL: (&str, &str) = (
     "Tenure does not enforce Sentinel policies.",
     "Express the restrictions in ACL policies.",
+);
+const OTHER_MFA: (&str, &str) = (
+    "Tenure has no Duo, Okta or PingID methods.",
+    "Use a TOTP method, or an OIDC provider that enforces MFA.",
 );
 const QUOTAS: (&str, &str) = (
     "Quotas are not copied, because they could throttle the migration.",
@@ -216,6 +219,9 @@ pub(crate) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
                     .step(name, report_deleted_key(migration, name))
                     .await;
             }
+            // An enforcement that could not be read may have replaced this one.
+            _ if name.starts_with(mfa::ENFORCEMENTS) && migration.failure(mfa::CHECK).is_some() => {
+            }
             // An alias that was created again has a new name here, but the same copy.
             Some(paths) if has_mount && !in_use.contains(&paths.1) => {
                 candidates.push((name, entry, paths))
@@ -257,6 +263,15 @@ async fn handle_one(
     }
 
     if let Some(copy) = migration.target.read(target_path).await? {
+        if name.starts_with(mfa::METHODS) {
+            let remedy = format!(
+                "-prune deletes no MFA methods, because that destroys their enrollments. If it is \
+                 no longer needed, delete {target_path} in Tenure."
+            );
+            migration.differs(name, DELETED, &remedy);
+            return Ok(());
+        }
+
         if fingerprint(migration, name, &copy)? != entry.target {
             migration.differs(
                 name,

@@ -2,9 +2,9 @@
 //!
 //! Every object goes through the same steps: read it from both servers, decide whether it may be
 //! written (`decision`), write it, read it back, and record both sides' fingerprints (`state`).
-//! An object is withheld if one that restricts it has failed (`dependencies`). At the end, `access`
-//! compares the capabilities on both servers. A dry run first writes everything to a temporary
-//! server ([`Migrator::rehearse`]).
+//! An object is withheld if one that restricts it has failed (`dependencies`), or if its logins
+//! would lose their second factor (`mfa`). At the end, `access` compares the capabilities on both
+//! servers. A dry run first writes everything to a temporary server ([`Migrator::rehearse`]).
 
 #![forbid(unsafe_code)]
 
@@ -26,12 +26,14 @@ mod kv;
 mod kv_plan;
 mod ldap;
 mod leftovers;
+mod mfa;
 mod migration;
 mod migrator;
 mod mounts;
 mod policies;
 mod record;
 mod report;
+mod server;
 mod source;
 mod ssh;
 mod state;

@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     time::{Duration, Instant},
 };
 
@@ -35,6 +35,8 @@ pub struct Options {
     pub prune: bool,
     /// The paths to skip.
     pub exclude: Vec<String>,
+    /// Whether to copy logins even if they lose their second factor.
+    pub allow_missing_mfa: bool,
     /// The number of objects to copy at a time. It must not be 0.
     pub parallel: u16,
     /// Receives the progress. A line can contain control characters from the source.
@@ -54,6 +56,8 @@ pub(crate) struct Migration {
     pub rehearsal: Option<Box<Self>>,
     /// The failures that keep a mount's roles from being copied, by the mount's path.
     pub blocked_mounts: RefCell<HashMap<String, Error>>,
+    /// The objects that this run has taken out of use or, in a dry run, would.
+    pub withdrawn: RefCell<HashSet<String>>,
     summary: RefCell<Summary>,
     /// The objects that this run found on the source, with their outcomes.
     seen: RefCell<HashMap<String, (Kind, Option<Outcome>)>>,
@@ -72,6 +76,7 @@ impl Migration {
             is_rehearsal: false,
             rehearsal: None,
             blocked_mounts: RefCell::default(),
+            withdrawn: RefCell::default(),
             failures: RefCell::default(),
             summary: RefCell::default(),
             seen: RefCell::default(),
@@ -89,6 +94,11 @@ impl Migration {
         }
         summary.dry_run = self.options.dry_run;
         summary
+    }
+
+    /// Returns whether a fatal error has stopped the run.
+    pub fn is_stopped(&self) -> bool {
+        self.is_stopped.get()
     }
 
     /// Returns whether steps for this object are not run.
@@ -267,6 +277,13 @@ impl Migration {
     /// Reports a finding, unless its object is excluded.
     pub fn note(&self, level: Level, name: &str, problem: &str, remedy: &str) {
         if !self.skips(name) {
+            self.summary.borrow_mut().add(level, name, problem, remedy);
+        }
+    }
+
+    /// Reports a finding that `-exclude` must not hide.
+    pub fn note_even_if_excluded(&self, level: Level, name: &str, problem: &str, remedy: &str) {
+        if !self.is_stopped() {
             self.summary.borrow_mut().add(level, name, problem, remedy);
         }
     }

@@ -10,6 +10,7 @@ use crate::{
     clusters::Clusters,
     error::{Error, SetupError},
     identity, identity_tokens, leftovers,
+    mfa::LoginMfa,
     migration::{Migration, Options},
     mounts::{self, Mount},
     policies,
@@ -81,6 +82,7 @@ impl Migrator {
 
         let mut target = Target::read_only(server);
         target.allow_writes();
+        target.supports_mfa = true;
         // Unlike a new cluster, a development server has a mount.
         target
             .delete("sys/mounts/secret")
@@ -124,15 +126,32 @@ impl Migrator {
 }
 
 /// Copies everything, in dependency order: policies refer to mount accessors and identity IDs, and
-/// a role must not allow logins before its policies exist. Returns the source's mounts.
+/// a role must not allow logins before its policies and login enforcements exist. Returns the
+/// source's mounts.
 async fn copy_all(migration: &Migration) -> Option<Vec<Mount>> {
     let mounts = mounts::copy(migration).await?;
+    let mut mfa = LoginMfa::begin(migration, &mounts).await;
     let identities = identity::copy(migration, &mounts).await;
+    let unprotected = mfa.copy_enforcements().await;
     policies::copy(migration, &mounts).await;
-    identities.enforce_dependencies(migration, &mounts).await;
-    identity_tokens::copy(migration).await;
-    for mount in mounts.iter().filter(|mount| mount.is_ready) {
+
+    let mfa_error = |id: &str| unprotected.get(id).cloned().or_else(|| mfa.unknown());
+    identities
+        .enforce_dependencies(migration, &mounts, mfa_error)
+        .await;
+    mfa.withhold_mounts().await;
+
+    // Auth methods go first, so that no login stays suspended while secrets are copied.
+    let ready = || mounts.iter().filter(|mount| mount.is_ready);
+    for mount in ready().filter(|mount| mount.is_auth()) {
         backends::copy(migration, mount).await;
     }
+    mfa.finish().await;
+
+    identity_tokens::copy(migration).await;
+    for mount in ready().filter(|mount| !mount.is_auth()) {
+        backends::copy(migration, mount).await;
+    }
+
     Some(mounts)
 }

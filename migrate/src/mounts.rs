@@ -93,6 +93,17 @@ impl Mount {
         }
     }
 
+    /// Returns its type as a login enforcement matches it, for which `jwt` and `oidc` differ.
+    pub fn exact_type(&self) -> &str {
+        text(&self.entry, "type")
+    }
+
+    /// Returns whether the source matches its aliases in any case.
+    pub fn ignores_case(&self) -> bool {
+        let config = self.entry.get("config");
+        is_set(&self.entry, ALIAS_CASE) || config.is_some_and(|config| config[ALIAS_CASE] == true)
+    }
+
     pub fn is_auth(&self) -> bool {
         self.path.starts_with("auth/")
     }
@@ -102,6 +113,11 @@ impl Mount {
         let prefix = if self.is_auth() { "sys" } else { "sys/mounts" };
         format!("{prefix}/{}", self.path.trim_end_matches('/'))
     }
+}
+
+/// Returns whether Tenure has an auth method of this type with a login endpoint.
+pub(crate) fn is_login_type(name: &str) -> bool {
+    name == "oidc" || name != "token" && AUTH_METHODS.contains(&name)
 }
 
 /// Copies the mounts, and returns all of the source's. Returns `None` if they cannot be listed.

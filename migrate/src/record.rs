@@ -194,7 +194,10 @@ impl Record {
         let response = migration.target.write(&self.write_path, &body).await?;
         if self.read_path.is_none() {
             let created: Fields = response.data.ok_or_else(Error::malformed)?.parse()?;
-            self.read_path = Some(format!("{}/id/{}", self.write_path, text(&created, "id")));
+            self.read_path = Some(match text(&created, "method_id") {
+                "" => format!("{}/id/{}", self.write_path, text(&created, "id")),
+                id => format!("{}/{id}", self.write_path),
+            });
         }
         Ok(response.warnings)
     }

@@ -52,7 +52,8 @@ pub enum Level {
     Differs,
     /// The object, or a part of it, cannot be copied.
     NotCopied,
-    /// An entity, user or role has less access in Tenure, or its access cannot be compared.
+    /// An entity, user or role has less access in Tenure, its access cannot be compared, or its
+    /// MFA was waived.
     DifferentAccess,
     /// An entity, user or role has access in Tenure that it lacks on the source.
     MoreAccess,

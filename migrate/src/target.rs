@@ -14,6 +14,8 @@ use crate::{
 pub(crate) struct Target {
     http: Http,
     is_writable: bool,
+    /// Whether its cluster version allows login MFA.
+    pub supports_mfa: bool,
 }
 
 impl Target {
@@ -21,6 +23,7 @@ impl Target {
         Self {
             http: Http::new("Tenure", transport),
             is_writable: false,
+            supports_mfa: false,
         }
     }
 
@@ -41,6 +44,16 @@ impl Target {
     /// Returns the names under a path.
     pub async fn list(&self, path: &str) -> Result<Vec<String>> {
         self.http.list(path).await
+    }
+
+    /// Returns the details that the listing of a path has for each name.
+    pub async fn key_info(&self, path: &str) -> Result<Fields> {
+        let Some(data) = self.http.get(path, "?list=true").await? else {
+            return Ok(Fields::new());
+        };
+
+        let listing: Value = data.parse()?;
+        Ok(listing["key_info"].as_object().cloned().unwrap_or_default())
     }
 
     /// Returns the `entity` or `group` with a name or an alias. The request is a POST, but only

@@ -55,6 +55,7 @@ impl Record {
             migration.state.set(&self.name, entry)?;
         }
 
+        migration.withdrawn.borrow_mut().insert(self.name.clone());
         migration.differs(
             &self.name,
             problem,

@@ -60,14 +60,26 @@ def log_in(server: DevServer, user: str) -> str | None:
     return str(response["auth"]["client_token"]) if status == 200 else None
 
 
+def write_sso(source: DevServer) -> None:
+    source.call("POST", "sys/auth/sso", {"type": "jwt", "description": "Staff\n"})
+    pem = KEY.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
+    source.call("POST", "auth/sso/config", {"jwt_validation_pubkeys": [pem.decode()], "jwt_supported_algs": ["EdDSA"]})
+    role = {"role_type": "jwt", "user_claim": "email", "bound_audiences": ["tenure"], "groups_claim": "groups"}
+    source.call("POST", "auth/sso/role/staff", role)
+
+
 def sso_status(server: DevServer, email: str, groups: list[str]) -> int:
+    return sso_login(server, email, groups)[0]
+
+
+def sso_login(server: DevServer, email: str, groups: list[str]) -> tuple[int, Any]:
     def encode(part: bytes) -> bytes:
         return base64.urlsafe_b64encode(part).rstrip(b"=")
 
     claims = {"aud": "tenure", "email": email, "groups": groups, "nbf": 1, "iat": 1, "exp": 4_000_000_000}
     signed = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": "EdDSA"}, claims))
     token = (signed + b"." + encode(KEY.sign(signed))).decode()
-    return server.request("POST", "auth/sso/login", {"role": "staff", "jwt": token})[0]
+    return server.request("POST", "auth/sso/login", {"role": "staff", "jwt": token})
 
 
 def readable(server: DevServer, user: str, *paths: str) -> list[str]:
@@ -92,11 +104,7 @@ def predicted_run(migrate: Migrate, *flags: str, status: int = 0) -> Report:
 
 def check_same_behavior(migrate: Migrate, source: DevServer, target: DevServer, kind: str) -> None:
     source.call("POST", "sys/auth/userpass", {"type": "userpass"})
-    source.call("POST", "sys/auth/sso", {"type": "jwt", "description": "Staff\n"})
-    pem = KEY.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
-    source.call("POST", "auth/sso/config", {"jwt_validation_pubkeys": [pem.decode()], "jwt_supported_algs": ["EdDSA"]})
-    role = {"role_type": "jwt", "user_claim": "email", "bound_audiences": ["tenure"], "groups_claim": "groups"}
-    source.call("POST", "auth/sso/role/staff", role)
+    write_sso(source)
     options = {"allow_slashes_in_identity_templates": True} if kind == "openbao" else {}
     write_policy(source, "reviewer", rule("reviews/*") + rule("reviews/{{identity.entity.metadata.unit}}/*", "deny"), **options)
     write_policy(source, "home", rule("home/{{identity.entity.aliases." + accessor(source, "userpass") + ".name}}"))

@@ -39,7 +39,7 @@ class Migrate:
 
     def __init__(self, binary: str, home: Path, source: DevServer, token: str, target: DevServer) -> None:
         self.command = [binary, "migrate", "-format=json"]
-        self.secrets = (MARKER, ROLE_ID, token)
+        self.secrets: tuple[str, ...] = (MARKER, ROLE_ID, token)
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(home),
@@ -61,8 +61,8 @@ class Migrate:
     def run(self, *flags: str, status: int = 0) -> Report:
         return Report(json.loads(self.output(*flags, status=status).stdout))
 
-    def kill_after(self, writes: int) -> None:
-        """Runs through a proxy that stalls after this many secret versions, and then kills it."""
+    def kill_after(self, writes: int, prefix: str = "secret/data/") -> None:
+        """Runs through a proxy that stalls after this many writes under a prefix, and then kills it."""
         port = int(self.environment["TENURE_ADDR"].rsplit(":", 1)[1])
         stalled, passed = threading.Event(), []
 
@@ -73,7 +73,7 @@ class Migrate:
                         sender = select.select([self.request, server], [], [])[0][0]
                         if not (data := sender.recv(1 << 16)):
                             return
-                        if data.startswith(b"POST /v1/secret/data/"):
+                        if data.startswith(f"POST /v1/{prefix}".encode()):
                             passed.append(True)
                         if len(passed) > writes:
                             stalled.set()

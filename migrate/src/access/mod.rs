@@ -2,7 +2,8 @@
 //!
 //! Asking a server for capabilities takes a token, and creating one would write to the source. So
 //! both servers' policies, roles and identities are read again and evaluated here. Nothing that the
-//! copy has computed, such as its rewritten policies or its map of IDs, is used.
+//! copy has computed, such as its rewritten policies or its map of IDs, is used, except for the IDs
+//! of MFA methods.
 
 mod capabilities;
 mod paths;
@@ -15,7 +16,7 @@ use tenure_core::policy::NameRoute;
 use self::{
     capabilities::{Comparer, Difference},
     paths::IdPairs,
-    snapshot::{Server, Snapshot, Subject},
+    snapshot::{Snapshot, Subject},
 };
 use crate::{
     aliases::aliases,
@@ -23,9 +24,11 @@ use crate::{
     error::Result,
     id_map::uuids,
     identity::name_of,
+    mfa::method_ids,
     migration::Migration,
     mounts::Mount,
     report::{Kind, Level, Outcome},
+    server::Server,
 };
 
 /// Reports each difference in access. Objects that have failed are already in the report.
@@ -44,6 +47,10 @@ pub(crate) async fn compare(migration: &Migration, mounts: &[Mount]) {
     // In a dry run, only the rehearsal has the objects that would be written.
     let rehearsal = migration.rehearsal.as_deref().filter(|_| has_changes);
     let target = Server::Target(&rehearsal.unwrap_or(migration).target);
+    for (old, new) in method_ids(rehearsal.unwrap_or(migration)) {
+        ids.insert(&old, &new);
+    }
+
     let compare = async {
         let source = Snapshot::read(migration, Server::Source(&migration.source), mounts).await?;
         let target = Snapshot::read(migration, target, mounts).await?;

@@ -1,9 +1,6 @@
 //! Reads everything that determines access on one server, exactly as that server returns it.
 
-use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet, HashMap},
-};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde_json::Value;
 use tenure_core::policy::{self, Alias, Group, Identity, Policy};
@@ -17,16 +14,8 @@ use crate::{
     migration::Migration,
     mounts::{ALIAS_CASE, Mount},
     policies::{ACL, ALLOW_SLASHES, template_options},
-    source::Source,
-    target::Target,
+    server::Server,
 };
-
-/// One of the two servers.
-#[derive(Clone, Copy)]
-pub(super) enum Server<'a> {
-    Source(&'a Source),
-    Target(&'a Target),
-}
 
 /// An ACL policy of one server.
 pub(super) struct StoredPolicy {
@@ -73,57 +62,6 @@ pub(super) struct Snapshot {
 pub(super) struct Subject {
     pub policies: BTreeSet<String>,
     pub identity: Option<Identity>,
-}
-
-impl Server<'_> {
-    async fn read(self, path: &str) -> Result<Option<Fields>> {
-        let data = match self {
-            Self::Source(source) => source.read(path).await?,
-            Self::Target(target) => target.read(path).await?,
-        };
-        data.map(|data| data.parse()).transpose()
-    }
-
-    fn is_tenure(self) -> bool {
-        !matches!(self, Self::Source(source) if !source.is_tenure)
-    }
-
-    /// Reads the objects in a directory, by name. An excluded one may be unreadable.
-    async fn read_all(
-        self,
-        migration: &Migration,
-        directory: &str,
-    ) -> Result<HashMap<String, Fields>> {
-        let names = match self {
-            Self::Source(source) => source.list(directory).await,
-            Self::Target(target) => target.list(directory).await,
-        };
-        let names = match names {
-            Err(_) if migration.skips(directory) => Vec::new(),
-            names => names?,
-        };
-
-        let objects = RefCell::new(HashMap::new());
-        let failure = RefCell::new(None);
-        let read = async |name: &String| {
-            let path = format!("{directory}{name}");
-            if failure.borrow().is_some() {
-                return;
-            }
-            match self.read(&path).await {
-                Ok(fields) => objects
-                    .borrow_mut()
-                    .extend(fields.map(|fields| (name.clone(), fields))),
-                Err(_) if migration.skips(&path) => {}
-                Err(error) => *failure.borrow_mut() = Some(error),
-            }
-        };
-
-        migration
-            .for_each(&format!("Comparing {directory}"), &names, read)
-            .await;
-        failure.into_inner().map_or(Ok(objects.into_inner()), Err)
-    }
 }
 
 impl Snapshot {

@@ -29,6 +29,9 @@ The report lists what failed, what cannot be copied, what behaves differently an
 differs, each with a remedy. The exit code is 2 if anything failed, is in conflict, or has more
 access than on the source.
 
+TOTP methods and login enforcements are copied, and the report lists who must enroll again. Logins
+that would lose their second factor are withheld, even if -exclude skips their enforcement.
+
 A dry run rehearses the migration on a temporary server, which stores its encrypted data in TMPDIR.";
 
 /// Flags of `tenure migrate`.
@@ -67,14 +70,19 @@ struct CopyArgs {
     #[arg(long, value_name = "PATH", conflicts_with = "overwrite")]
     overwrite_path: Vec<String>,
 
-    /// Delete unchanged copies of objects that have since been deleted on the source, except mounts
-    /// and transit keys
+    /// Delete unchanged copies of objects that have since been deleted on the source, except
+    /// mounts, transit keys and MFA methods
     #[arg(long)]
     prune: bool,
 
     /// Skip this path and everything under it, as the report names it. Can be repeated
     #[arg(long, value_name = "PATH")]
     exclude: Vec<String>,
+
+    /// Copy logins even if their MFA enforcement cannot be read or copied. They then work without
+    /// that second factor
+    #[arg(long)]
+    allow_missing_mfa: bool,
 
     /// Number of objects to copy at a time, from 1 to 256
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=256))]
@@ -89,6 +97,7 @@ impl From<CopyArgs> for Options {
             overwrite_path: args.overwrite_path,
             prune: args.prune,
             exclude: args.exclude,
+            allow_missing_mfa: args.allow_missing_mfa,
             parallel: args.parallel,
             progress: |line| Console::new().error(&escape_controls(line)),
         }

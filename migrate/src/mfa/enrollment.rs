@@ -1,0 +1,123 @@
+//! Lists who must enroll in Tenure. No server reveals who is enrolled, so that is everyone covered.
+
+use std::collections::{BTreeSet, HashSet};
+
+use super::{
+    Enforcement, LoginMfa, METHOD_IDS, METHODS,
+    coverage::{Coverage, Login, logins},
+};
+use crate::{
+    compare::{Fields, is_set, strings, text},
+    identity::name_of,
+    mounts::Mount,
+};
+
+pub(super) fn report(mfa: &LoginMfa<'_>, enforcement: &Enforcement) {
+    let Some(method) = strings(&enforcement.copy, METHOD_IDS).next() else {
+        return;
+    };
+
+    let coverage = mfa.coverage(enforcement);
+    let members: HashSet<&str> = coverage
+        .members
+        .groups
+        .values()
+        .flat_map(|group| strings(group, "member_entity_ids"))
+        .chain(coverage.members.entities.iter().copied())
+        .collect();
+
+    for (id, entity) in &mfa.directory.entities {
+        let is_covered = members.contains(id.as_str())
+            || logins(entity, &coverage.mounts)
+                .iter()
+                .any(|login| login.mount.is_ready);
+
+        if is_covered && !is_set(entity, "disabled") {
+            report_entity(mfa, entity, method);
+        }
+    }
+
+    for path in paths_without_entities(mfa, &coverage) {
+        mfa.migration.not_copied(
+            &path,
+            "Its logins can need MFA, so users who have no entity yet must enroll too.",
+            "Have each one try to log in, and run admin-generate for the entity ID in the response.",
+        );
+    }
+}
+
+fn report_entity(mfa: &LoginMfa<'_>, entity: &Fields, method: &str) {
+    let migration = mfa.migration;
+    let Some(id) = migration.ids.borrow().get(text(entity, "id")) else {
+        return;
+    };
+
+    // An entity that a login created has a generated name, so its aliases identify the person.
+    let names: BTreeSet<String> = logins(entity, &mfa.mounts).iter().map(login_name).collect();
+    let person = if names.is_empty() {
+        "this entity".to_owned()
+    } else {
+        Vec::from_iter(names).join(" and ")
+    };
+
+    let arguments = if migration.options.dry_run {
+        "method_id=METHOD entity_id=ID".to_owned()
+    } else {
+        format!("method_id={method} entity_id={id}")
+    };
+
+    migration.not_copied(
+        &name_of("entity", entity),
+        &format!("TOTP secrets cannot be read, so {person} must enroll again."),
+        &format!("Unless that is done, run `tenure write {METHODS}admin-generate {arguments}`."),
+    );
+}
+
+fn login_name(login: &Login<'_>) -> String {
+    let name = match login.mount.backend.as_str() {
+        // The alias's name is a role ID, which is a credential.
+        "approle" => "an AppRole",
+        _ => text(login.alias, "name"),
+    };
+
+    format!("{name} ({})", login.mount.path)
+}
+
+/// Returns the auth methods that can have covered users without an entity, and the known such users.
+fn paths_without_entities(mfa: &LoginMfa<'_>, coverage: &Coverage<'_>) -> Vec<String> {
+    let by_group = coverage.group_logins.iter().map(|login| login.mount);
+    let mounts = coverage.mounts.iter().copied().chain(by_group);
+
+    mounts
+        .filter(|mount| mount.is_ready)
+        .flat_map(|mount| match mount.backend.as_str() {
+            "userpass" => users_without_entities(mfa, mount),
+            _ => vec![mount.path.clone()],
+        })
+        .collect()
+}
+
+fn users_without_entities(mfa: &LoginMfa<'_>, mount: &Mount) -> Vec<String> {
+    let migration = mfa.migration;
+    let known: HashSet<String> = mfa
+        .directory
+        .entities
+        .iter()
+        .filter(|(id, _)| migration.ids.borrow().get(id).is_some())
+        .flat_map(|(_, entity)| logins(entity, &[mount]))
+        .map(|login| text(login.alias, "name").to_lowercase())
+        .collect();
+
+    let directory = format!("{}users/", mount.path);
+    let mut users = Vec::new();
+    migration.visit_seen(|path, _, _| {
+        if path
+            .strip_prefix(&directory)
+            .is_some_and(|name| !known.contains(name))
+        {
+            users.push(path.to_owned());
+        }
+    });
+
+    users
+}

@@ -1,0 +1,169 @@
+//! Copies TOTP methods. A copy is updated in place and never deleted, which keeps its enrollments.
+
+use serde_json::Value;
+use tenure_core::cluster_version::RAISE_COMMAND;
+
+use super::{METHODS, hold};
+use crate::{
+    compare::{Fields, is_set, select, text},
+    error::Result,
+    leftovers::optional,
+    migration::Migration,
+    record::Record,
+    report::{Kind, Outcome},
+};
+
+/// The start of the names of the state's entries for method IDs. Their `target` is the new ID.
+const ID_ENTRY: &str = "MFA method ";
+const ATTEMPTS: &str = "max_validation_attempts";
+const DEFAULT_ATTEMPTS: u64 = 5;
+const SETTINGS: [&str; 8] = [
+    "algorithm",
+    "digits",
+    "issuer",
+    "key_size",
+    ATTEMPTS,
+    "period",
+    "qr_size",
+    "skew",
+];
+
+pub(super) async fn copy(migration: &Migration) {
+    // Enforcements and policies keep referring to a copy even if this run skips it.
+    for (old_id, new_id) in method_ids(migration) {
+        migration.ids.borrow_mut().insert(&old_id, Some(&new_id));
+    }
+
+    // Earlier copies go first, because a new method may have taken the name of one.
+    let mut ids = list(migration).await;
+    ids.sort_by_key(|id| !migration.ids.borrow().contains(id));
+
+    for id in ids {
+        let path = format!("{METHODS}{id}");
+        migration
+            .copy(Kind::Settings, &path, copy_one(migration, &path, &id))
+            .await;
+    }
+}
+
+/// Returns the ID of each copied method on the source and in Tenure.
+pub(crate) fn method_ids(migration: &Migration) -> impl Iterator<Item = (String, String)> {
+    let entries = migration.state.under(ID_ENTRY).into_iter();
+    entries.map(|(name, entry)| (name.trim_start_matches(ID_ENTRY).to_owned(), entry.target))
+}
+
+async fn list(migration: &Migration) -> Vec<String> {
+    // If an enforcement needs a method that cannot be listed, its logins are withheld.
+    let list = async { optional(migration, METHODS, migration.source.list(METHODS).await) };
+
+    migration.step(METHODS, list).await.unwrap_or_default()
+}
+
+/// Reports that an MFA object is skipped, because Tenure's cluster version is too low.
+pub(super) fn skip_for_version(migration: &Migration, path: &str) -> Outcome {
+    migration.not_copied(
+        path,
+        "Login MFA requires cluster version 7.",
+        &format!("Upgrade every node, run `{RAISE_COMMAND}`, and run the migration again."),
+    );
+    Outcome::Skipped
+}
+
+/// Returns the ID of Tenure's method with this name.
+pub(super) async fn find(migration: &Migration, name: &str) -> Result<Option<String>> {
+    let methods = migration.target.key_info(METHODS).await?;
+    let found = methods
+        .into_iter()
+        .find(|(_, method)| method["name"] == name);
+
+    Ok(found.map(|(id, _)| id))
+}
+
+/// Returns the ID of a method's earlier copy, or else of the method with its name.
+async fn find_copy(migration: &Migration, old_id: &str, name: &str) -> Result<Option<String>> {
+    let known = migration.ids.borrow().get(old_id);
+    if let Some(id) = known
+        && migration
+            .target
+            .read(&format!("{METHODS}{id}"))
+            .await?
+            .is_some()
+    {
+        return Ok(Some(id));
+    }
+
+    find(migration, name).await
+}
+
+async fn copy_one(migration: &Migration, path: &str, old_id: &str) -> Result<Outcome> {
+    if !migration.target.supports_mfa {
+        return Ok(skip_for_version(migration, path));
+    }
+
+    let fields = adapt(
+        migration,
+        path,
+        old_id,
+        migration.source.fields(path).await?,
+    );
+    let name = text(&fields, "method_name");
+    if name == hold::NAME {
+        return Ok(hold::skip_reserved(migration, path));
+    }
+
+    let found = find_copy(migration, old_id, name).await?;
+    let read_path = found.map(|id| format!("{METHODS}{id}"));
+    let collection = METHODS.trim_end_matches('/');
+    let mut record = Record {
+        write_path: read_path.as_deref().unwrap_or(collection).to_owned(),
+        read_path,
+        normalize: |fields| {
+            let name: Value = fields.remove("name").unwrap_or_default();
+            fields.insert("method_name".into(), name);
+        },
+        ..Record::at(path, fields)
+    };
+    let (outcome, id) = record.copy(migration).await?;
+
+    // In a dry run, the old ID stands in for the one that Tenure would assign.
+    let new_id = id.as_deref().or(outcome.is_write().then_some(old_id));
+    migration.ids.borrow_mut().insert(old_id, new_id);
+
+    let id_entry = format!("{ID_ENTRY}{old_id}");
+    match id {
+        Some(id) => migration.remember(&id_entry, "", &id, None)?,
+        None => migration.state.set(&id_entry, None)?,
+    }
+
+    Ok(outcome)
+}
+
+/// Returns the fields with which one of the source's methods is written.
+fn adapt(migration: &Migration, path: &str, id: &str, method: Fields) -> Fields {
+    if is_set(&method, "enable_self_enrollment") {
+        migration.differs(
+            path,
+            "enable_self_enrollment is turned off, because Tenure enrolls nobody during a login.",
+            "Enroll each user with admin-generate.",
+        );
+    }
+
+    // A name makes the write idempotent, and identifies the copy without the state file.
+    let name = match text(&method, "name") {
+        "" => format!("migrated-{id}"),
+        name => name.to_owned(),
+    };
+    migration.differs(
+        path,
+        &format!("The method has another ID in Tenure, where its name is {name}."),
+        "Have clients that send the old ID in X-Vault-MFA send the name.",
+    );
+
+    let mut fields = select(method, &SETTINGS);
+    fields.insert("method_name".into(), name.into());
+    if !is_set(&fields, ATTEMPTS) {
+        fields.insert(ATTEMPTS.into(), DEFAULT_ATTEMPTS.into());
+    }
+
+    fields
+}

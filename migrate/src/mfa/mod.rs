@@ -1,0 +1,281 @@
+//! Copies login MFA, and withholds the logins that would lose their second factor.
+//!
+//! The outcome of a write does not decide what is withheld. Each login that an enforcement covers on
+//! the source (`coverage`) is matched against Tenure's enforcement of that name, using Tenure's
+//! aliases and groups (`view`). So failures, exclusions and changes in Tenure are all handled alike.
+
+mod coverage;
+mod directory;
+mod enforcements;
+mod enrollment;
+mod hold;
+mod methods;
+mod view;
+
+use std::collections::{BTreeSet, HashMap};
+
+pub(crate) use self::methods::method_ids;
+use self::{coverage::Coverage, directory::Directory, view::TargetView};
+use crate::{
+    compare::{Fields, is_set, text},
+    dependencies,
+    error::{Error, Result},
+    migration::Migration,
+    mounts::Mount,
+    report::Level,
+    server::Server,
+};
+
+pub(crate) const ENFORCEMENTS: &str = "identity/mfa/login-enforcement/";
+pub(crate) const METHODS: &str = "identity/mfa/method/totp/";
+/// The name of the step that fails if it is unknown which logins need MFA.
+pub(crate) const CHECK: &str = "The check of login MFA";
+
+const METHOD_IDS: &str = "mfa_method_ids";
+const ACCESSORS: &str = "auth_method_accessors";
+const TYPES: &str = "auth_method_types";
+const GROUP_IDS: &str = "identity_group_ids";
+const ENTITY_IDS: &str = "identity_entity_ids";
+
+const REMEDY: &str = "Copy the enforcement with its groups, entities and aliases, or write one with \
+    that name and a TOTP method to Tenure, and run the migration again. To allow these logins \
+    without a second factor, use -allow-missing-mfa.";
+
+/// One of the source's login enforcements.
+struct Enforcement {
+    path: String,
+    fields: Fields,
+    /// Tenure's enforcement of that name or, in a dry run, the planned one. Empty if there is none.
+    copy: Fields,
+}
+
+/// The MFA stages of one run. Call its methods in the order of their definitions.
+pub(crate) struct LoginMfa<'a> {
+    migration: &'a Migration,
+    /// The source's auth methods that have logins.
+    mounts: Vec<&'a Mount>,
+    enforcements: Vec<Enforcement>,
+    /// The source's entities and groups.
+    directory: Directory,
+    /// The error for every login, if it is unknown which ones need MFA.
+    unknown: Option<Error>,
+    /// The paths of the auth methods that are withheld because a login would skip its enforcement.
+    withheld: BTreeSet<&'a str>,
+}
+
+impl<'a> LoginMfa<'a> {
+    /// Reads the enforcements, suspends the logins whose coverage will change, and copies the methods.
+    pub async fn begin(migration: &'a Migration, mounts: &'a [Mount]) -> Self {
+        let has_logins = |mount: &&Mount| mount.is_auth() && mount.backend != "token";
+        let mut this = Self {
+            migration,
+            mounts: mounts.iter().filter(has_logins).collect(),
+            enforcements: Vec::new(),
+            directory: Directory::default(),
+            unknown: None,
+            withheld: BTreeSet::new(),
+        };
+
+        if let Err((subject, error)) = this.read_source().await {
+            this.fail_closed(subject, error).await;
+        }
+
+        hold::begin(&this).await;
+        methods::copy(migration).await;
+        this
+    }
+
+    /// Copies the enforcements. Returns the entities to disable, by their IDs on the source.
+    pub async fn copy_enforcements(&mut self) -> HashMap<String, Error> {
+        let view = self.read_target().await;
+
+        if let Some(view) = &view {
+            let mut all = std::mem::take(&mut self.enforcements);
+            for enforcement in &mut all {
+                enforcement.copy = enforcements::copy(self, view, enforcement).await;
+            }
+            self.enforcements = all;
+        }
+
+        view.map(|view| self.unprotected_entities(&view))
+            .unwrap_or_default()
+    }
+
+    /// Returns the error for every login, if it is unknown which ones need MFA.
+    pub fn unknown(&self) -> Option<Error> {
+        self.unknown.clone()
+    }
+
+    /// Withholds each auth method in which a covered login would still work without its enforcement.
+    pub async fn withhold_mounts(&mut self) {
+        let migration = self.migration;
+        if migration.is_rehearsal {
+            return;
+        }
+
+        if let Some(view) = self.read_target().await {
+            for enforcement in &self.enforcements {
+                let exposed = view.exposed_mounts(&self.coverage(enforcement), &enforcement.copy);
+
+                for mount in &self.mounts {
+                    if exposed.contains(&mount.path)
+                        && let Some(error) = self.report_gap(enforcement, &mount.path)
+                    {
+                        dependencies::block_mount(migration, mount, Some(error));
+                        self.withheld.insert(&mount.path);
+                    }
+                }
+            }
+        }
+
+        for mount in &self.mounts {
+            dependencies::block_mount(migration, mount, self.unknown());
+        }
+    }
+
+    /// Resumes the suspended logins, and lists who must enroll. The roles must have been copied.
+    pub async fn finish(self) {
+        hold::finish(&self).await;
+
+        for enforcement in &self.enforcements {
+            enrollment::report(&self, enforcement);
+        }
+    }
+
+    /// Reads the source regardless of `-exclude`, which waives nothing. An error names its subject.
+    async fn read_source(&mut self) -> std::result::Result<(), (&'static str, Error)> {
+        let migration = self.migration;
+        if migration.is_stopped() {
+            return Ok(());
+        }
+
+        self.enforcements = read_enforcements(migration)
+            .await
+            .map_err(|error| ("the source's identity/mfa/login-enforcement/", error))?;
+        if self.enforcements.is_empty() {
+            return Ok(());
+        }
+
+        match Directory::read(migration, Server::Source(&migration.source)).await {
+            Ok(directory) => self.directory = directory,
+            Err(error) if self.targets_identities() => {
+                self.enforcements.clear();
+                return Err(("the source's entities and groups", error));
+            }
+            // Only the list of people who must enroll is incomplete.
+            Err(_) => {}
+        }
+
+        Ok(())
+    }
+
+    /// Returns Tenure's current state, or `None` if it is unreadable or nothing depends on it.
+    async fn read_target(&mut self) -> Option<TargetView<'a>> {
+        if self.enforcements.is_empty() || self.migration.is_stopped() {
+            return None;
+        }
+
+        match TargetView::read(self).await {
+            Ok(view) => Some(view),
+            Err(error) => {
+                self.enforcements.clear();
+                self.fail_closed("Tenure's auth methods, entities and groups", error)
+                    .await;
+                None
+            }
+        }
+    }
+
+    fn targets_identities(&self) -> bool {
+        self.enforcements.iter().any(|enforcement| {
+            is_set(&enforcement.fields, GROUP_IDS) || is_set(&enforcement.fields, ENTITY_IDS)
+        })
+    }
+
+    fn coverage(&self, enforcement: &Enforcement) -> Coverage<'_> {
+        Coverage::new(&enforcement.fields, &self.mounts, &self.directory)
+    }
+
+    fn unprotected_entities(&self, view: &TargetView<'_>) -> HashMap<String, Error> {
+        let mut blockers = HashMap::new();
+
+        for enforcement in &self.enforcements {
+            let coverage = self.coverage(enforcement);
+            for login in view.unmatched_entities(&coverage, &enforcement.copy) {
+                if let Some(error) = self.report_gap(enforcement, &login.mount.path) {
+                    blockers.insert(text(login.owner, "id").to_owned(), error);
+                }
+            }
+        }
+
+        blockers
+    }
+
+    /// Reports that logins to a mount lack an enforcement. Returns their error, unless it is waived.
+    fn report_gap(&self, enforcement: &Enforcement, mount: &str) -> Option<Error> {
+        let migration = self.migration;
+        let path = &enforcement.path;
+
+        // A rehearsal validates every object.
+        if migration.options.allow_missing_mfa || migration.is_rehearsal {
+            migration.note_even_if_excluded(
+                Level::DifferentAccess,
+                path,
+                &format!("Logins to {mount} that it covers on the source skip it in Tenure."),
+                "Write an enforcement with this name and a TOTP method that covers them.",
+            );
+            return None;
+        }
+
+        let problem =
+            format!("Logins to {mount} that it covers would skip it in Tenure, and are withheld.");
+        migration.note_even_if_excluded(Level::Failed, path, &problem, REMEDY);
+
+        Some(Error::rejection(
+            format!("It is withheld, because a login could skip the MFA of {path}."),
+            REMEDY,
+        ))
+    }
+
+    /// Reports that `subject` is unreadable, and withholds every new login unless that is waived.
+    async fn fail_closed(&mut self, subject: &str, error: Error) {
+        let migration = self.migration;
+        let problem = format!(
+            "It is unknown which logins need MFA, because {subject} cannot be read. {}",
+            error.problem
+        );
+
+        if migration.options.allow_missing_mfa && !error.is_fatal {
+            let remedy = "Compare the login enforcements of both servers by hand.";
+            migration.note(Level::DifferentAccess, CHECK, &problem, remedy);
+            return;
+        }
+
+        let remedy = "Give the token read and list access under identity/, or fix the server, and \
+            run the migration again. To copy the logins regardless, use -allow-missing-mfa.";
+        let failure = Error {
+            is_fatal: error.is_fatal,
+            ..Error::new(problem, remedy)
+        };
+        migration.step::<()>(CHECK, async { Err(failure) }).await;
+
+        // This is not a rejection, so that an outage of the source withdraws no earlier copy.
+        let problem = "It is withheld, because it is unknown whether its logins need MFA.";
+        self.unknown = (!migration.is_rehearsal).then(|| Error::new(problem, remedy));
+    }
+}
+
+async fn read_enforcements(migration: &Migration) -> Result<Vec<Enforcement>> {
+    let mut enforcements = Vec::new();
+
+    for name in migration.source.list(ENFORCEMENTS).await? {
+        let path = format!("{ENFORCEMENTS}{name}");
+        enforcements.push(Enforcement {
+            fields: migration.source.fields(&path).await?,
+            copy: Fields::new(),
+            path,
+        });
+    }
+
+    Ok(enforcements)
+}
