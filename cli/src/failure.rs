@@ -1,6 +1,6 @@
 //! Command failures: the error message and the exit code.
 
-use tenure_client::{Error, ErrorKind};
+use tenure_client::{Error, ErrorKind, MfaRequirement};
 
 use crate::hint;
 
@@ -25,22 +25,28 @@ pub(crate) mod code {
 pub(crate) struct Failure {
     code: u8,
     message: Option<String>,
+    mfa_requirement: Option<MfaRequirement>,
 }
 
 impl Failure {
     /// Creates a local failure, such as an invalid flag, file or environment variable.
     pub(crate) fn local(message: impl Into<String>) -> Self {
         Self {
-            code: code::LOCAL,
             message: Some(message.into()),
+            ..Self::quiet(code::LOCAL)
         }
     }
 
     /// Creates the failure for a request that found nothing.
     pub(crate) fn not_found(message: impl Into<String>) -> Self {
+        Self::rejected(message)
+    }
+
+    /// Creates the failure for a request that the server declined without returning an error.
+    pub(crate) fn rejected(message: impl Into<String>) -> Self {
         Self {
-            code: code::REJECTED,
             message: Some(message.into()),
+            ..Self::quiet(code::REJECTED)
         }
     }
 
@@ -49,6 +55,7 @@ impl Failure {
         Self {
             code,
             message: None,
+            mfa_requirement: None,
         }
     }
 
@@ -58,8 +65,12 @@ impl Failure {
             ErrorKind::Server => code::REJECTED,
             _ => code::LOCAL,
         };
-        let message = Some(format!("Error {action}: {error}"));
-        Self { code, message }.with_hint(error)
+        let failure = Self {
+            code,
+            message: Some(format!("Error {action}: {error}")),
+            mfa_requirement: error.mfa_requirement().cloned(),
+        };
+        failure.with_hint(error)
     }
 
     /// Like [`Self::call`], and names the request's path. Anything after `=` is omitted because it
@@ -87,6 +98,11 @@ impl Failure {
             message.push_str(note);
         }
         self
+    }
+
+    /// Returns the second factor with which a failed login can still be completed.
+    pub(crate) fn mfa_requirement(&self) -> Option<&MfaRequirement> {
+        self.mfa_requirement.as_ref()
     }
 
     pub(crate) fn code(&self) -> u8 {

@@ -85,6 +85,7 @@ Environment (the TENURE_ form takes precedence; an empty variable counts as unse
   TENURE_TLS_SERVER_NAME, VAULT_TLS_SERVER_NAME  Same as -tls-server-name
   TENURE_FORMAT, VAULT_FORMAT                    Same as -format
   TENURE_WRAP_TTL, VAULT_WRAP_TTL                Same as -wrap-ttl
+  TENURE_MFA, VAULT_MFA                          Same as -mfa
   TENURE_NAMESPACE, VAULT_NAMESPACE              Must be root, if set. BAO_NAMESPACE counts too
 
 If neither token variable is set, the token is read from ~/.tenure-token, which `tenure login`

@@ -3,7 +3,8 @@
 use tenure_proto::{Rpc, v1};
 
 use crate::retry::Idempotency;
-use crate::{call::Client, error::Error, lockout::has_lockout, secret::Secret, wire::encode};
+use crate::wire::{encode, mfa_code};
+use crate::{call::Client, error::Error, lockout::has_lockout, secret::Secret};
 
 /// The result of a successful login.
 #[derive(Clone, Debug)]
@@ -108,6 +109,35 @@ impl Client {
             .await
     }
 
+    /// Returns a copy of the client that also sends this one-time code, so that a login with a
+    /// second factor takes one call. `method` is the ID or name of the MFA method. A code works
+    /// once, so use the copy for one login. A session rejects it.
+    pub fn with_mfa_code(&self, method: &str, code: &Secret) -> Result<Client, Error> {
+        let mut client = self.clone();
+        client.settings.mfa_codes.push(mfa_code(method, code)?);
+        Ok(client)
+    }
+
+    /// Completes a login that failed with an [MFA requirement](Error::mfa_requirement).
+    ///
+    /// `codes` pairs the ID or name of each MFA method with its one-time code. After the reason
+    /// `MFA_DENIED`, the same `request_id` can be used with other codes.
+    pub async fn validate_mfa(
+        &self,
+        request_id: &Secret,
+        codes: &[(&str, Secret)],
+    ) -> Result<Login, Error> {
+        let request = v1::ValidateMfaRequest {
+            mfa_request_id: request_id.expose().to_owned(),
+            codes: codes
+                .iter()
+                .map(|(method, code)| ((*method).to_owned(), code.expose().to_owned()))
+                .collect(),
+        };
+        self.log_in(request, |response| (response.auth, response.warnings))
+            .await
+    }
+
     /// Like [`Self::log_in`], but a session's auth method sends rejected credentials only once.
     async fn log_in_unless_rejected<R: Rpc>(
         &self,
@@ -134,7 +164,9 @@ impl Client {
         let (auth, warnings) = split(unauthenticated.invoke(Idempotency::Once, request).await?);
         let mut auth = auth.ok_or_else(|| Error::protocol("the server's response has no token"))?;
         auth.warnings.extend(warnings);
-        let client = self.with_token(Secret::new(auth.client_token.as_str()))?;
+
+        let mut client = self.with_token(Secret::new(auth.client_token.as_str()))?;
+        client.settings.mfa_codes.clear();
         Ok(Login { client, auth })
     }
 }

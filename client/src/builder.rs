@@ -193,6 +193,7 @@ impl Builder {
                 request_id: self.record_request_ids.then(Arc::default),
                 wrapping: None,
                 rejected_logins: None,
+                mfa_codes: Vec::new(),
                 builder: Arc::new(self),
             },
         ))

@@ -12,11 +12,11 @@ use std::{
 };
 
 use prost::bytes::Bytes;
-use tenure_proto::Rpc;
+use tenure_proto::{MFA_HEADER, Rpc};
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{
     Response, Status,
-    metadata::{MetadataMap, MetadataValue},
+    metadata::{AsciiMetadataValue, MetadataMap, MetadataValue},
     transport::Channel,
 };
 
@@ -62,6 +62,8 @@ pub(crate) struct Settings {
     pub(crate) wrapping: Option<Arc<Wrapping>>,
     /// The logins that the server rejected, if this is the client of a session's auth method.
     pub(crate) rejected_logins: Option<Arc<RejectedLogins>>,
+    /// The `x-vault-mfa` values to send with each call.
+    pub(crate) mfa_codes: Vec<AsciiMetadataValue>,
     /// The builder that the client came from, without its token.
     pub(crate) builder: Arc<Builder>,
 }
@@ -433,6 +435,9 @@ impl Client {
         }
         if let Some(wrapping) = &self.settings.wrapping {
             wrapping.add_metadata(request.metadata_mut());
+        }
+        for code in &self.settings.mfa_codes {
+            request.metadata_mut().append(MFA_HEADER, code.clone());
         }
         Ok(request)
     }

@@ -3,9 +3,11 @@
 
 use std::{collections::BTreeMap, error::Error as StdError, fmt, time::Duration};
 
+use tenure_proto::MFA_REQUIREMENT;
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
 use tonic_types::StatusExt;
 
+use crate::mfa::MfaRequirement;
 use crate::retry::{Idempotency, may_retry};
 
 /// The domain of Tenure's error details.
@@ -65,6 +67,7 @@ struct ErrorInner {
     address: Option<String>,
     request_id: Option<String>,
     is_untrusted_certificate: bool,
+    mfa_requirement: Option<MfaRequirement>,
 }
 
 impl Error {
@@ -81,6 +84,12 @@ impl Error {
     /// Returns the server's stable error reason, such as `SEALED`.
     pub fn reason(&self) -> Option<&str> {
         self.0.reason.as_deref()
+    }
+
+    /// Returns the second factor that a login needs, if it failed with `MFA_REQUIRED`. Complete the
+    /// login with [`Client::validate_mfa`](crate::Client::validate_mfa).
+    pub fn mfa_requirement(&self) -> Option<&MfaRequirement> {
+        self.0.mfa_requirement.as_ref()
     }
 
     /// Returns whether the events that a watch requested have been deleted. If so, start a new kv
@@ -252,6 +261,7 @@ impl Error {
             address: None,
             request_id: None,
             is_untrusted_certificate: false,
+            mfa_requirement: None,
         }))
     }
 
@@ -301,6 +311,10 @@ impl Error {
             .iter()
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
+
+        // `Debug` prints the metadata, and the requirement's request ID is a secret.
+        let requirement = error.0.metadata.remove(MFA_REQUIREMENT);
+        error.0.mfa_requirement = requirement.as_deref().and_then(MfaRequirement::parse);
 
         error
     }

@@ -56,3 +56,18 @@ pub(crate) fn authorization(token: &Secret) -> Result<MetadataValue<Ascii>, Erro
     value.set_sensitive(true);
     Ok(value)
 }
+
+/// Returns the `x-vault-mfa` value for a one-time code. It is marked sensitive, like a token.
+pub(crate) fn mfa_code(method: &str, code: &Secret) -> Result<MetadataValue<Ascii>, Error> {
+    let invalid =
+        || Error::config("the MFA method or code is empty or contains invalid characters");
+    let is_valid = |part: &str| !part.is_empty() && !part.contains([':', ',']);
+    if !is_valid(method) || !is_valid(code.expose()) {
+        return Err(invalid());
+    }
+
+    let text = Zeroizing::new(format!("{method}:{}", code.expose()));
+    let mut value = MetadataValue::try_from(text.as_str()).map_err(|_| invalid())?;
+    value.set_sensitive(true);
+    Ok(value)
+}

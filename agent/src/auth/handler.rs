@@ -209,7 +209,7 @@ impl AuthHandler {
             if has_lockout && error.reason() == Some("WRONG_CREDENTIALS") {
                 rejected.insert(hash, is_first_login);
             }
-            error.to_string()
+            describe_login_error(&error)
         };
 
         if let Some(ttl) = self.method.wrap_ttl {
@@ -427,6 +427,20 @@ impl Token {
         };
         Self::new(session, info.renewable)
     }
+}
+
+/// Returns the message for a failed login.
+fn describe_login_error(error: &Error) -> String {
+    let Some(requirement) = error.mfa_requirement() else {
+        return error.to_string();
+    };
+
+    let enforcements = Vec::from_iter(requirement.constraints.keys().map(String::as_str));
+    format!(
+        "the login needs a second factor (MFA_REQUIRED), which an automatic login cannot supply; \
+         use an existing token, or credentials that these login enforcements do not cover: {}",
+        enforcements.join(", ")
+    )
 }
 
 /// Logs a renewal event that needs no action.

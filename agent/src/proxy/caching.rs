@@ -2,7 +2,7 @@
 //! whether a revocation took effect. Nothing here calls the cluster.
 
 use ::http::HeaderValue;
-use tenure_client::{APPLIED_HEADER, Relayed, Secret};
+use tenure_client::{APPLIED_HEADER, MFA_HEADER, Relayed, Secret};
 use tenure_edge::listen::{APPLIED_KEY, Protocol};
 use tonic::Code;
 use tonic_types::StatusExt;
@@ -19,6 +19,10 @@ impl Proxy {
         let body = exchange.plan.cache_body.as_ref()?;
         let headers = exchange.request.headers();
         if headers.contains_key(WRAP_TTL) {
+            return None;
+        }
+        // A cached token would be served for the password alone, or for a replayed code.
+        if headers.contains_key(MFA_HEADER) {
             return None;
         }
 

@@ -126,6 +126,7 @@ mod tests {
             "auth/token/renew-self",
             "auth/token/lookup-self",
             "sys/leases/renew",
+            "sys/mfa/validate",
             "sys/wrapping/unwrap",
         ] {
             assert!(!is_cacheable(path), "{path}");

@@ -63,6 +63,16 @@ impl Reply {
     }
 
     fn into_body(self) -> Result<Value, String> {
+        // Such a response is a success with an empty token, which must not be rendered.
+        if lookup(&self.body, &["auth", "mfa_requirement", "mfa_request_id"])
+            .as_str()
+            .is_some()
+        {
+            return Err(
+                "the login needs a second factor, which a template cannot supply".to_owned(),
+            );
+        }
+
         match self.status {
             status if status.is_success() => Ok(self.body),
             StatusCode::NOT_FOUND => Err("no secret exists at this path".to_owned()),
@@ -300,6 +310,22 @@ mod tests {
                 .body(body.into())
                 .unwrap()
         }
+    }
+
+    #[test]
+    fn a_login_that_needs_a_second_factor_is_an_error() {
+        let result = |body: &str| {
+            let body = json::parse_response(body.as_bytes()).unwrap();
+            Reply {
+                status: StatusCode::OK,
+                body,
+            }
+            .into_body()
+        };
+
+        let pending = r#"{"auth":{"client_token":"","mfa_requirement":{"mfa_request_id":"a"}}}"#;
+        assert!(result(pending).unwrap_err().contains("second factor"));
+        assert!(result(r#"{"auth":{"client_token":"t","mfa_requirement":null}}"#).is_ok());
     }
 
     #[tokio::test]

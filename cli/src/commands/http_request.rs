@@ -35,6 +35,7 @@ pub(super) async fn translate(
         Command::Write(args) => {
             HttpRequest::new(Operation::Write, args.path.trim_start_matches('/'))
                 .with_body(args.body().await?)
+                .with_mfa_codes(args.mfa_codes(context.env)?)
         }
         Command::Patch(args) => {
             HttpRequest::new(Operation::Patch, args.path.trim_start_matches('/'))

@@ -17,6 +17,7 @@ mod lease;
 mod list;
 mod login;
 mod man;
+mod mfa;
 mod migrate;
 mod mounts;
 mod operator;
@@ -78,6 +79,9 @@ pub(crate) enum Command {
         disable_help_subcommand = true
     )]
     Auth(auth::AuthCommand),
+    /// Enroll users in a second factor for logins
+    #[command(subcommand, arg_required_else_help = true)]
+    Mfa(mfa::MfaCommand),
     /// Print the CLI's current settings
     #[command(subcommand, arg_required_else_help = true)]
     Print(print::PrintCommand),
@@ -190,6 +194,7 @@ fn dispatch(
         Command::Token(command) => interruptible(token::run(command, context)),
         Command::Login(args) => interruptible(login::run(*args, context)),
         Command::Auth(command) => interruptible(auth::run(command, context)),
+        Command::Mfa(command) => interruptible(mfa::run(command, context)),
         Command::Print(command) => print::run(&command, context),
         Command::Lease(command) => interruptible(lease::run(command, context)),
         Command::Policy(command) => interruptible(policy::run(command, context)),

@@ -3,11 +3,18 @@
 use std::time::Duration;
 
 use clap::Args;
-use tenure_client::proto::{Auth, ReadResponse, WrapInfo, WriteRequest, WriteResponse};
+use tenure_client::{
+    Secret,
+    proto::{Auth, ReadResponse, WrapInfo, WriteRequest, WriteResponse},
+};
 
-use super::common::{CommonArgs, Context, new_request_id};
+use super::{
+    common::{CommonArgs, Context, new_request_id},
+    mfa::{self, MfaArgs},
+};
 use crate::{
     data_input,
+    env::Env,
     failure::{Failure, code},
     output::{OutputArgs, auth_report, data_report, granted_report, leased_report, wrapped_report},
 };
@@ -28,6 +35,9 @@ pub(crate) struct WriteArgs {
     force: bool,
 
     #[command(flatten)]
+    mfa: MfaArgs,
+
+    #[command(flatten)]
     common: CommonArgs,
 }
 
@@ -40,6 +50,15 @@ impl WriteArgs {
             ));
         }
         data_input::object(&data_input::fields(&self.data).await?)
+    }
+
+    /// Returns the MFA methods and codes to send. Only a path under `auth/` can be a login.
+    pub(super) fn mfa_codes(&self, env: &Env) -> Result<Vec<(String, Secret)>, Failure> {
+        if self.path.trim_start_matches('/').starts_with("auth/") {
+            self.mfa.codes(env)
+        } else {
+            Ok(Vec::new())
+        }
     }
 }
 
@@ -56,6 +75,8 @@ pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Resul
     }
 
     let client = context.client(&args.common)?;
+    let client = mfa::with_codes(client, &args.mfa_codes(context.env)?)?;
+
     let path = args.path.trim_start_matches('/');
     // Built-in paths accept request IDs only through their own gRPC services.
     let is_builtin = ["sys/", "auth/token/"]
@@ -72,7 +93,18 @@ pub(crate) async fn run(mut args: WriteArgs, context: &mut Context<'_>) -> Resul
             },
         })
         .await
-        .map_err(|error| Failure::call("writing", &error))?;
+        .map_err(|error| Failure::call("writing", &error));
+
+    let written = match written {
+        Ok(written) => written,
+        Err(failure) => {
+            let output = Some(&args.common.output);
+            WriteResponse {
+                auth: Some(args.mfa.complete(failure, &client, output, context).await?),
+                ..WriteResponse::default()
+            }
+        }
+    };
 
     print_write_result(
         written,

@@ -6,7 +6,9 @@ mod envelope;
 mod exact_json;
 mod lease;
 mod lines;
+mod mfa;
 mod policy;
+mod qr_code;
 mod quota;
 mod raw;
 mod role;
@@ -30,6 +32,7 @@ pub(crate) use self::{
     exact_json::{ExactJson, Fields},
     lease::{granted_report, lease_count_report, lease_report, leases_report},
     lines::{LineArgs, show_line},
+    mfa::{enrollment_report, requirement_report},
     policy::{capabilities_report, explained_report, names_report, policy_report},
     quota::{lease_quotas_report, quota_config_report, rate_limits_report},
     role::{role_report, tokens_report, tree_report},

@@ -73,6 +73,14 @@ impl Client {
     /// Fails if the first login does. Later logins are retried until they succeed, but a secret ID
     /// or password that the server rejected is never sent again.
     pub async fn session(&self, method: AuthMethod) -> Result<Session, Error> {
+        // Resending a used code would lock the user out.
+        if !self.settings.mfa_codes.is_empty() {
+            return Err(Error::config(
+                "a session cannot reuse an MFA code; supply a new one for each login with \
+                 AuthMethod::custom",
+            ));
+        }
+
         let mut client = self.without_token();
         client.settings.rejected_logins = Some(Arc::default());
         let issues_tokens = method.issues_tokens();

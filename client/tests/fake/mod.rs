@@ -28,6 +28,10 @@ use tonic_types::{ErrorDetails, StatusExt};
 pub const ROOT: &str = "hvs.fake-root-canary";
 /// The login credentials that the fake server accepts.
 pub const CREDENTIALS: &str = r#"{"password":"canary = 1"}"#;
+/// The ID of the pending login that `ValidateMfa` completes.
+pub const MFA_REQUEST_ID: &str = "mfa-request-canary";
+/// The one-time code that `ValidateMfa` accepts for the method `phone`.
+pub const MFA_CODE: &str = "123456";
 /// The key share that unseals the fake server.
 pub const SHARE: [u8; 33] = [7; 33];
 
@@ -69,6 +73,8 @@ pub enum Step {
 pub struct State {
     /// The last login request, and whether it carried a token.
     pub last_login: Option<(v1::LoginRequest, bool)>,
+    /// The `x-vault-mfa` values of the last login.
+    pub last_mfa_codes: Vec<String>,
     /// The scripted messages of the next watches, one list per watch.
     pub watches: VecDeque<Vec<Result<v1::WatchResponse, Status>>>,
     /// The start revision of each watch.
@@ -628,6 +634,12 @@ impl v1::auth_service_server::AuthService for Fake {
         request: Request<v1::LoginRequest>,
     ) -> Result<Response<v1::LoginResponse>, Status> {
         self.begin_call("login").await?;
+        let codes = request.metadata().get_all("x-vault-mfa");
+        self.state().last_mfa_codes = codes
+            .iter()
+            .map(|code| code.to_str().unwrap().to_owned())
+            .collect();
+
         let has_token = request.metadata().contains_key("authorization");
         let request = request.into_inner();
         let mut state = self.state();
@@ -654,6 +666,23 @@ impl v1::auth_service_server::AuthService for Fake {
         Ok(Response::new(v1::LoginResponse {
             auth,
             warnings: vec!["be careful".into()],
+        }))
+    }
+
+    async fn validate_mfa(
+        &self,
+        request: Request<v1::ValidateMfaRequest>,
+    ) -> RpcResult<v1::ValidateMfaRequest> {
+        self.begin_call("validate_mfa").await?;
+        let request = request.into_inner();
+        let code = request.codes.get("phone").map(String::as_str);
+        if request.mfa_request_id != MFA_REQUEST_ID || code != Some(MFA_CODE) {
+            return Err(error_status(Code::PermissionDenied, "MFA_DENIED", None));
+        }
+
+        Ok(Response::new(v1::ValidateMfaResponse {
+            auth: Some(auth(&root_token())),
+            warnings: Vec::new(),
         }))
     }
 

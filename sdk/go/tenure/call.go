@@ -19,7 +19,7 @@ import (
 )
 
 // neverEmpty matches the methods whose response always has content.
-var neverEmpty = regexp.MustCompile(`^/tenure\.v1\.\w+/((Login|Lookup|Renew)\w*|CreateToken|` +
+var neverEmpty = regexp.MustCompile(`^/tenure\.v1\.\w+/((Login|Lookup|Renew)\w*|CreateToken|ValidateMfa|` +
 	`GetSecret(Metadata)?|(Issue\w+|GetStatic)Credential|Encrypt|RewrapCiphertext|Sign|Generate(Hmac|DataKey)|Batch\w+)$`)
 
 // call is a unary call, and whether it can be resent.

@@ -16,6 +16,7 @@ var (
 	ErrPermissionDenied = errors.New("tenure: permission denied")
 	ErrInvalidToken     = errors.New("tenure: the token is missing, expired or revoked")
 	ErrWrongCredentials = errors.New("tenure: the login credentials were rejected")
+	ErrMFARequired      = errors.New("tenure: the login needs a second factor")
 	ErrCASMismatch      = errors.New("tenure: the check-and-set version is not the current version")
 	ErrCompacted        = errors.New("tenure: the changes that the watch needs have been deleted")
 	ErrRateLimited      = errors.New("tenure: a rate limit was exceeded")
@@ -43,6 +44,8 @@ type Error struct {
 	RequestID string
 	// RetryAfter is the time to wait after a rate limit.
 	RetryAfter time.Duration
+	// MFARequirement is set if the error matches [ErrMFARequired].
+	MFARequirement *MFARequirement
 
 	cause     error
 	untrusted bool
@@ -77,6 +80,8 @@ func (e *Error) Is(target error) bool {
 		return e.Reason == "INVALID_TOKEN"
 	case ErrWrongCredentials:
 		return e.Reason == "WRONG_CREDENTIALS"
+	case ErrMFARequired:
+		return e.MFARequirement != nil
 	case ErrCASMismatch:
 		return e.Reason == "CAS_MISMATCH"
 	case ErrCompacted:
@@ -137,6 +142,7 @@ func fromStatus(err error, address string) *Error {
 			e.RetryAfter = detail.RetryDelay.AsDuration()
 		}
 	}
+	e.extractMFARequirement()
 	switch e.Code {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.PermissionDenied,
 		codes.FailedPrecondition, codes.Aborted, codes.OutOfRange, codes.Unimplemented, codes.Unauthenticated:

@@ -31,7 +31,7 @@ func TestAgainstAServer(t *testing.T) {
 	root := startServer(t, binary)
 	for name, test := range map[string]func(*testing.T, *Client){
 		"kv": testKV, "watch": testWatch, "transit": testTransit, "logins": testLogins, "leases": testLeases, "tls": testTLS,
-		"identity tokens": testIdentityTokens, "wrapping": testWrapping,
+		"identity tokens": testIdentityTokens, "wrapping": testWrapping, "mfa": testMFA,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, root) })
 	}

@@ -39,6 +39,10 @@ type AuthServiceClient interface {
 	// Logs in with the client certificate of the TLS connection. Behaves like Login on
 	// `<mount>/login`.
 	LoginCert(ctx context.Context, in *LoginCertRequest, opts ...grpc.CallOption) (*LoginCertResponse, error)
+	// Completes a login that failed with MFA_REQUIRED, and returns its token. Requires no token. After
+	// MFA_DENIED, it can be called again with the same `mfa_request_id`. Behaves like a write to
+	// `sys/mfa/validate`.
+	ValidateMfa(ctx context.Context, in *ValidateMfaRequest, opts ...grpc.CallOption) (*ValidateMfaResponse, error)
 	// Lists the users who are locked after too many failed logins. Results are paginated and
 	// unsorted, and any node serves them. Names of nonexistent users are also locked, but are not
 	// listed. Requires `read` on `sys/locked-users`.
@@ -128,6 +132,15 @@ func (c *authServiceClient) LoginCert(ctx context.Context, in *LoginCertRequest,
 	return out, nil
 }
 
+func (c *authServiceClient) ValidateMfa(ctx context.Context, in *ValidateMfaRequest, opts ...grpc.CallOption) (*ValidateMfaResponse, error) {
+	out := new(ValidateMfaResponse)
+	err := c.cc.Invoke(ctx, "/tenure.v1.AuthService/ValidateMfa", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *authServiceClient) ListLockedUsers(ctx context.Context, in *ListLockedUsersRequest, opts ...grpc.CallOption) (*ListLockedUsersResponse, error) {
 	out := new(ListLockedUsersResponse)
 	err := c.cc.Invoke(ctx, "/tenure.v1.AuthService/ListLockedUsers", in, out, opts...)
@@ -172,6 +185,10 @@ type AuthServiceServer interface {
 	// Logs in with the client certificate of the TLS connection. Behaves like Login on
 	// `<mount>/login`.
 	LoginCert(context.Context, *LoginCertRequest) (*LoginCertResponse, error)
+	// Completes a login that failed with MFA_REQUIRED, and returns its token. Requires no token. After
+	// MFA_DENIED, it can be called again with the same `mfa_request_id`. Behaves like a write to
+	// `sys/mfa/validate`.
+	ValidateMfa(context.Context, *ValidateMfaRequest) (*ValidateMfaResponse, error)
 	// Lists the users who are locked after too many failed logins. Results are paginated and
 	// unsorted, and any node serves them. Names of nonexistent users are also locked, but are not
 	// listed. Requires `read` on `sys/locked-users`.
@@ -209,6 +226,9 @@ func (UnimplementedAuthServiceServer) LoginJwt(context.Context, *LoginJwtRequest
 }
 func (UnimplementedAuthServiceServer) LoginCert(context.Context, *LoginCertRequest) (*LoginCertResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method LoginCert not implemented")
+}
+func (UnimplementedAuthServiceServer) ValidateMfa(context.Context, *ValidateMfaRequest) (*ValidateMfaResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ValidateMfa not implemented")
 }
 func (UnimplementedAuthServiceServer) ListLockedUsers(context.Context, *ListLockedUsersRequest) (*ListLockedUsersResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ListLockedUsers not implemented")
@@ -373,6 +393,24 @@ func _AuthService_LoginCert_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AuthService_ValidateMfa_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ValidateMfaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AuthServiceServer).ValidateMfa(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/tenure.v1.AuthService/ValidateMfa",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AuthServiceServer).ValidateMfa(ctx, req.(*ValidateMfaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AuthService_ListLockedUsers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListLockedUsersRequest)
 	if err := dec(in); err != nil {
@@ -444,6 +482,10 @@ var _AuthService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "LoginCert",
 			Handler:    _AuthService_LoginCert_Handler,
+		},
+		{
+			MethodName: "ValidateMfa",
+			Handler:    _AuthService_ValidateMfa_Handler,
 		},
 		{
 			MethodName: "ListLockedUsers",

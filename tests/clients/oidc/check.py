@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from launcher import ROOT_TOKEN, DevServer, dev_server
+from second_factor import code, on_terminal
 
 GUIDE = Path(__file__).resolve().parents[3] / "docs/auth/oidc.md"
 CLIENT_SECRET = "a secret: with+symbols&%"
@@ -138,6 +139,23 @@ def check_device_login(server: DevServer) -> None:
     assert output and json.loads(output)["auth"]["metadata"] == {"role": "remote"}, errors
 
 
+def check_second_factor(server: DevServer) -> None:
+    """The code is typed after the browser's part of the login, or passed with -mfa."""
+    entity = log_in()["auth"]["entity_id"]
+    method = server.call("POST", "identity/mfa/method/totp", {"issuer": "Example"})["data"]["method_id"]
+    url = succeed(f"tenure mfa enroll -entity={entity} -field=url {method}")
+    enforcement = "identity/mfa/login-enforcement/sso"
+    server.call("POST", enforcement, {"mfa_method_ids": [method], "auth_method_types": ["oidc"]})
+
+    command = "env LOGIN_USER=ann tenure login -no-store -method=oidc -path=sso port=0"
+    status, screen = on_terminal(command, ("MFA code for", code(url)))
+    assert status == 0 and "ann@example.com" in screen, screen
+    assert "Return to your terminal" in final_page()
+
+    assert log_in(f"-mfa={method}:{code(url, 1)}")["auth"]["entity_id"] == entity
+    server.call("DELETE", enforcement)
+
+
 def check_machine_login(issuer: str) -> None:
     """Logs in with a JWT access token from the client credentials grant."""
     credentials = base64.b64encode(f"tenure:{urllib.parse.quote(CLIENT_SECRET)}".encode()).decode()
@@ -201,6 +219,8 @@ def main() -> None:
             assert log_in("-wrap-ttl=1m")["wrap_info"]["creation_path"] == "auth/sso/oidc/callback"
             check_machine_login(issuer)
             print("ok: refusals, wrapping and a JWT login", flush=True)
+            check_second_factor(server)
+            print("ok: a second factor", flush=True)
             check_device_login(server)
             print("ok: the device flow", flush=True)
         with provider(int(issuer.rpartition(":")[2])):

@@ -4,6 +4,7 @@ mod auth;
 mod cache;
 mod grpc_web;
 mod inject;
+mod mfa;
 mod page;
 mod renewal;
 mod template;

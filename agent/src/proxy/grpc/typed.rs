@@ -150,9 +150,10 @@ mod tests {
             let plan = plan(&mut request).unwrap();
             let (is_login, is_issue) = (name.starts_with("Login"), name.starts_with("Issue"));
             let is_write = name.ends_with("Secret") && !name.starts_with("Get");
+            let issues_token = is_login || name == "ValidateMfa";
             assert_eq!(plan.is_login, is_login, "{name}");
             assert_eq!(plan.cache_body.is_some(), is_login || is_issue, "{name}");
-            assert_eq!(plan.repeatable, !is_login && !is_write, "{name}");
+            assert_eq!(plan.repeatable, !issues_token && !is_write, "{name}");
         }
     }
 

@@ -45,6 +45,10 @@ pub(super) fn render(
     if let Some(ttl) = wrap_ttl {
         command.push_str(&format!(" -H \"X-Vault-Wrap-TTL: {}s\"", ttl.as_secs()));
     }
+    for (method, code) in &request.mfa_codes {
+        let header = format!("X-Vault-MFA: {method}:{}", code.expose());
+        command.push_str(&format!(" -H {}", quote(&header)));
+    }
     if let Some(body) = &request.body {
         command.push_str(&format!(" -d {}", quote(body)));
     }

@@ -1,6 +1,7 @@
 //! A request to the Vault-compatible HTTP API.
 
 use serde_json::Value;
+use tenure_client::Secret;
 
 /// The operation of a request, which determines its HTTP method and its policy capabilities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub(crate) struct HttpRequest {
     pub(super) body: Option<String>,
     /// Whether the body requires `sudo`, even if the path does not.
     pub(super) requires_sudo: bool,
+    /// The MFA methods and codes of a login.
+    pub(super) mfa_codes: Vec<(String, Secret)>,
 }
 
 impl HttpRequest {
@@ -33,6 +36,7 @@ impl HttpRequest {
             query: Vec::new(),
             body: None,
             requires_sudo: false,
+            mfa_codes: Vec::new(),
         }
     }
 
@@ -56,6 +60,11 @@ impl HttpRequest {
 
     pub(crate) fn with_query(mut self, query: impl IntoIterator<Item = (String, String)>) -> Self {
         self.query.extend(query);
+        self
+    }
+
+    pub(crate) fn with_mfa_codes(mut self, codes: Vec<(String, Secret)>) -> Self {
+        self.mfa_codes = codes;
         self
     }
 

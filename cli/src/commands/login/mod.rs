@@ -13,7 +13,10 @@ use tenure_client::{
 };
 
 pub(super) use self::method::Method;
-use super::common::{CommonArgs, Context};
+use super::{
+    common::{CommonArgs, Context},
+    mfa::{self, MfaArgs},
+};
 use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},
@@ -23,7 +26,7 @@ use crate::{
 
 /// Help text.
 pub(super) const HELP: &str = "Run `tenure auth help TYPE` for the parameters of a method. The CLI prompts for a \
-     missing token or password. Other users of this machine can see command arguments, so \
+     missing token, password or MFA code. Other users of this machine can see command arguments, so \
      read secrets from standard input or a file: password=- or password=@file.";
 
 /// Flags of `tenure login`.
@@ -54,11 +57,19 @@ pub(crate) struct LoginArgs {
     token_only: bool,
 
     #[command(flatten)]
+    mfa: MfaArgs,
+
+    #[command(flatten)]
     common: CommonArgs,
 }
 
 pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    let (auth, request_id) = log_in(&args, context).await?;
+    let mut output = args.common.output.clone();
+    if args.token_only {
+        output.field = Some("token".to_owned());
+    }
+
+    let (auth, request_id) = log_in(&args, Some(&output), context).await?;
     let stored = if args.no_store || args.token_only {
         None
     } else {
@@ -67,10 +78,8 @@ pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8
     if args.no_print {
         return Ok(code::OK);
     }
-    let mut output = args.common.output;
-    if args.token_only {
-        output.field = Some("token".to_owned());
-    } else {
+
+    if !args.token_only {
         print_status(stored.as_deref(), &output, context)?;
     }
     let report = auth_report(auth, request_id);
@@ -93,18 +102,21 @@ pub(super) async fn token(
         no_store: false,
         no_print: true,
         token_only: false,
+        mfa: MfaArgs::default(),
         common: CommonArgs {
             connection: connection.clone(),
             ..CommonArgs::default()
         },
     };
-    let (auth, _) = log_in(&args, context).await?;
+    let (auth, _) = log_in(&args, None, context).await?;
     Ok(Secret::new(auth.client_token))
 }
 
-/// Returns the token and the ID of the request that issued or verified it.
+/// Returns the token and the ID of the request that issued or verified it. An MFA requirement that
+/// cannot be prompted for is printed with `output`, if any.
 async fn log_in(
     args: &LoginArgs,
+    output: Option<&OutputArgs>,
     context: &mut Context<'_>,
 ) -> Result<(Auth, Option<String>), Failure> {
     let method = Method::find(&args.method).ok_or_else(|| {
@@ -149,24 +161,39 @@ async fn log_in(
                 client: &context.anonymous_client(&args.common)?,
                 login_client: &login_client(args, context)?,
             };
-            let auth = login.run(&args.words, context.console).await?;
-            return Ok((auth, login.login_client.last_request_id()));
+            let result = login.run(&args.words, context.console).await;
+            return finish(result, login.login_client, args, output, context).await;
         }
         Method::Aws => aws::signed_request(&args.words).await?,
     };
 
     let client = login_client(args, context)?;
     let path = format!("{mount}/{}", credentials.path);
-    let login = client
-        .login(&path, &credentials.data)
-        .await
-        .map_err(failed)?;
-    Ok((login.auth, client.last_request_id()))
+    let login = client.login(&path, &credentials.data).await;
+    let result = login.map(|login| login.auth).map_err(failed);
+    finish(result, &client, args, output, context).await
+}
+
+/// Supplies the second factor if the login's `result` requires one.
+async fn finish(
+    result: Result<Auth, Failure>,
+    client: &Client,
+    args: &LoginArgs,
+    output: Option<&OutputArgs>,
+    context: &mut Context<'_>,
+) -> Result<(Auth, Option<String>), Failure> {
+    let auth = match result {
+        Ok(auth) => auth,
+        Err(failure) => args.mfa.complete(failure, client, output, context).await?,
+    };
+    Ok((auth, client.last_request_id()))
 }
 
 /// Returns the client for the request that issues the token.
 fn login_client(args: &LoginArgs, context: &mut Context<'_>) -> Result<Client, Failure> {
     let client = context.anonymous_client(&args.common)?;
+    let client = mfa::with_codes(client, &args.mfa.codes(context.env)?)?;
+
     // Wrap only if the token is not stored: a stored token must be directly usable.
     if args.no_store || args.token_only {
         context.with_requested_wrapping(client, &args.common)

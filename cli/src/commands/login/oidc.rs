@@ -154,6 +154,10 @@ impl OidcLogin<'_> {
                 StatusCode::OK,
                 "You are logged in. You can close this window.",
             ),
+            Err(failure) if failure.mfa_requirement().is_some() => (
+                StatusCode::OK,
+                "The login needs a second factor. Return to your terminal to continue.",
+            ),
             Err(failure) => (StatusCode::FORBIDDEN, failure.message().unwrap_or_default()),
         };
         callback.respond(status, message).await;

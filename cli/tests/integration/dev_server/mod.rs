@@ -4,6 +4,7 @@ mod apply;
 mod dry_run;
 mod exposure;
 mod files;
+mod mfa;
 mod migrate;
 mod run;
 mod scripting;

@@ -17,6 +17,7 @@ from ._auth import (
     TokenFile,
     TokenInfo,
     Userpass,
+    ValidateMfa,
 )
 from ._client import Client
 from ._credentials import AwsCredential, DatabaseCredential, IdentityToken, Lease
@@ -30,6 +31,7 @@ from ._errors import (
     FailedPreconditionError,
     InvalidArgumentError,
     InvalidTokenError,
+    MfaRequiredError,
     NotFoundError,
     PermissionDeniedError,
     ResourceExhaustedError,
@@ -40,6 +42,7 @@ from ._errors import (
 from ._handle import Handle
 from ._identity_token import identity_token_credentials
 from ._kv import Kv, KvMetadata, KvSecret, KvVersion
+from ._mfa import MfaMethod, MfaRequirement
 from ._pki import Certificate, Pki, SignedCertificate
 from ._responses import ListResponse, RawBody, Response, WrapInfo
 from ._secret import Secret
@@ -83,6 +86,9 @@ __all__ = [
     "Ldap",
     "Lease",
     "ListResponse",
+    "MfaMethod",
+    "MfaRequiredError",
+    "MfaRequirement",
     "NotFoundError",
     "PermissionDeniedError",
     "Pki",
@@ -101,6 +107,7 @@ __all__ = [
     "UnavailableError",
     "UntrustedServerError",
     "Userpass",
+    "ValidateMfa",
     "WrapInfo",
     "__version__",
     "identity_token_credentials",

@@ -198,6 +198,25 @@ class GitHub:
 
 
 @dataclass(frozen=True)
+class ValidateMfa:
+    """Completes a login that raised `MfaRequiredError`. Pass it to `Client.login`.
+
+    The keys of `codes` are IDs or names of MFA methods. After the reason `MFA_DENIED`, the same
+    `request_id` can be used with other codes.
+    """
+
+    request_id: str | Secret = field(repr=False)
+    codes: Mapping[str, str | Secret] = field(repr=False)
+
+    def login(self, client: Client) -> TokenInfo:
+        request = auth_pb2.ValidateMfaRequest(
+            mfa_request_id=Secret(self.request_id).expose(),
+            codes={method: Secret(code).expose() for method, code in self.codes.items()},
+        )
+        return TokenInfo.from_auth(client.call(request, auth_pb2.ValidateMfaResponse).auth)
+
+
+@dataclass(frozen=True)
 class Token:
     """Uses an existing token. A session renews it, but cannot replace it."""
 

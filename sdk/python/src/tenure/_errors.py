@@ -11,6 +11,10 @@ from google.protobuf.message import DecodeError
 from google.rpc import error_details_pb2, status_pb2
 from grpc import StatusCode
 
+from ._mfa import MfaRequirement, parse_requirement
+
+# The error metadata that holds a login's MFA requirement as JSON.
+_MFA_REQUIREMENT = "mfa_requirement"
 # Codes that the server uses only before it has changed anything.
 _CODES_WITHOUT_EFFECT = {
     StatusCode.INVALID_ARGUMENT,
@@ -118,6 +122,12 @@ class PermissionDeniedError(TenureError):
     """The token's policies do not allow the call."""
 
 
+class MfaRequiredError(PermissionDeniedError):
+    """The credentials are valid, but the login needs a second factor. See `ValidateMfa`."""
+
+    requirement: MfaRequirement
+
+
 class NotFoundError(TenureError):
     """The secret, lease or mount does not exist."""
 
@@ -197,11 +207,11 @@ def from_rpc_error(failure: grpc.RpcError, address: str) -> TenureError:
     is_unreachable = code == StatusCode.UNAVAILABLE and not info.reason
     if is_unreachable and (found := _VERIFICATION_FAILURE.search(failure.details() or "")):
         return _untrusted(found, address)
-    kind = _BY_REASON.get(info.reason) or _BY_CODE.get(code, TenureError)
-    error = kind(failure.details() or code.name, code)
+    error = _create_error(failure.details() or code.name, code, info)
     error.address = address
     error.reason = info.reason or None
-    error.metadata = dict(info.metadata)
+    # A requirement has a secret request ID, and applications log the metadata.
+    error.metadata = {key: value for key, value in info.metadata.items() if key != _MFA_REQUIREMENT}
     if "applied" in info.metadata:
         error.maybe_applied = info.metadata["applied"] != "no"
     if isinstance(request_id := trailers.get("x-request-id"), str):
@@ -209,6 +219,17 @@ def from_rpc_error(failure: grpc.RpcError, address: str) -> TenureError:
     if retry.HasField("retry_delay"):
         error.retry_after = retry.retry_delay.ToTimedelta().total_seconds()
     return error
+
+
+def _create_error(message: str, code: StatusCode, info: error_details_pb2.ErrorInfo) -> TenureError:
+    """Creates an error of the most specific class."""
+    if requirement := parse_requirement(info.metadata.get(_MFA_REQUIREMENT, "")):
+        error = MfaRequiredError(message, code)
+        error.requirement = requirement
+        return error
+
+    kind = _BY_REASON.get(info.reason) or _BY_CODE.get(code, TenureError)
+    return kind(message, code)
 
 
 def _untrusted(found: re.Match[str], address: str) -> UntrustedServerError:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import logging
 import math
 import threading
@@ -19,6 +20,7 @@ from ._errors import (
     ConfigError,
     DeadlineExceededError,
     InvalidTokenError,
+    MfaRequiredError,
     NotFoundError,
     TenureError,
     as_invalid_token,
@@ -195,6 +197,8 @@ class LoginWorker(Worker):
         # Without an auth method there is nothing to wait for, so the server reports the error.
         if login.lifetime.is_valid() or not self.can_log_in:
             return login
+        if isinstance(error, MfaRequiredError):
+            raise copy.copy(error)
         if error is not None and not error.is_transient:
             raise as_invalid_token(error) from error.__cause__
         return None

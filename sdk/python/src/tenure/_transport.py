@@ -50,7 +50,7 @@ _SYSTEM = ("sys/", "auth/")
 # The methods whose response always has content.
 _NEVER_EMPTY = re.compile(
     r"(Login|Lookup|Renew)\w*|CreateToken|GetSecret(Metadata)?|Encrypt|Sign|Batch\w+"
-    r"|(Issue\w+|GetStatic)Credential|RewrapCiphertext|Generate(Hmac|DataKey)"
+    r"|(Issue\w+|GetStatic)Credential|RewrapCiphertext|Generate(Hmac|DataKey)|ValidateMfa"
 )
 
 
