@@ -12,6 +12,8 @@ pub struct Error {
     problems: Vec<String>,
     /// The HTTP status, if the cluster rejected a request.
     pub(crate) status: Option<u16>,
+    /// Whether the response with that status had an error message.
+    pub(crate) has_server_message: bool,
     pub(crate) is_transient: bool,
 }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use tenure_backends::{MountKind, identity::DEFAULT_KEY};
 
 use super::{
+    mfa,
     schema::{IDENTITY, Kind, Type},
     system,
     value::quote,
@@ -48,6 +49,18 @@ impl Address {
 
     pub fn group(name: &str) -> Self {
         Self::new(&system::GROUP, "", name)
+    }
+
+    pub fn mfa_method(name: &str) -> Self {
+        Self::new(&mfa::METHOD, "", name)
+    }
+
+    pub fn mfa_enforcement(name: &str) -> Self {
+        Self::new(&mfa::ENFORCEMENT, "", name)
+    }
+
+    pub fn is_mfa(&self) -> bool {
+        matches!(self.kind(), Kind::MfaMethod | Kind::MfaEnforcement)
     }
 
     pub fn kind(&self) -> Kind {
@@ -124,6 +137,8 @@ impl fmt::Display for Address {
                 write!(f, "entity {name} alias {}", quote(&mount.name))
             }
             Kind::GroupAlias => write!(f, "group {name} alias"),
+            Kind::MfaMethod => write!(f, "mfa_method {name}"),
+            Kind::MfaEnforcement => write!(f, "mfa_enforcement {name}"),
             Kind::Secret => write!(f, "secret {}", quote(&self.path())),
             Kind::Issuer | Kind::Header | Kind::Plain => {
                 write!(f, "resource {}", quote(&self.path()))
@@ -156,6 +171,7 @@ pub(crate) fn auth_method(address: &Address) -> Option<&str> {
 /// Returns whether objects of this type can decide who has which policies, or what those allow.
 pub(crate) fn affects_access(address: &Address) -> bool {
     auth_method(address).is_some()
+        || address.is_mfa()
         || matches!(
             address.kind(),
             Kind::Policy | Kind::Entity | Kind::Group | Kind::GroupAlias

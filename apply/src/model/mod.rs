@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod audit_record;
 pub(crate) mod issuer;
+pub(crate) mod mfa;
 pub(crate) mod names;
 pub(crate) mod object;
 pub(crate) mod reference;

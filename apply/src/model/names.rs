@@ -1,13 +1,13 @@
 //! Translates between the names in files and the accessors and IDs of one cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
 use tenure_backends::MountKind;
 
 use super::{
     address::{Address, join},
-    issuer,
+    issuer, mfa,
     schema::Kind,
     system::{MEMBER_ENTITIES, MEMBER_GROUPS},
     value::{strings, text},
@@ -50,6 +50,8 @@ pub(crate) struct Names {
     by_id: BTreeMap<String, Address>,
     /// For each AppRole mount, the roles of those role IDs that are known.
     pub roles: BTreeMap<String, BTreeMap<String, String>>,
+    /// The accessors and IDs in login enforcements whose objects were deleted.
+    pub stale: BTreeSet<String>,
 }
 
 impl Names {
@@ -57,12 +59,25 @@ impl Names {
     pub fn insert(&mut self, address: &Address, id: &str) {
         let is_named = matches!(
             address.kind(),
-            Kind::Mount(MountKind::Auth) | Kind::Entity | Kind::Group | Kind::Issuer
+            Kind::Mount(MountKind::Auth)
+                | Kind::Entity
+                | Kind::Group
+                | Kind::Issuer
+                | Kind::MfaMethod
         );
         if is_named && !id.is_empty() {
             self.by_key.insert(address.key(), id.to_owned());
             self.by_id.insert(id.to_owned(), address.clone());
         }
+    }
+
+    /// Records the ID of an entity that was merged into the one at `address`.
+    pub fn insert_merged(&mut self, address: &Address, id: &str) {
+        self.by_id.insert(id.to_owned(), address.clone());
+    }
+
+    pub fn has_id(&self, id: &str) -> bool {
+        self.by_id.contains_key(id)
     }
 
     pub fn id(&self, address: &Address) -> Result<&str, String> {
@@ -121,6 +136,10 @@ impl Names {
             }
         }
 
+        if address.kind() == Kind::MfaEnforcement {
+            self.add_enforcement_names(data);
+        }
+
         for (field, parent) in address.r#type.resource.references {
             if let (Some(value), issuer::PARENT) = (data.get_mut(*field), *parent) {
                 for_each_string(value, &mut |id| *id = self.name(id).to_owned());
@@ -133,6 +152,46 @@ impl Names {
         for value in data.values_mut() {
             for_each_string(value, &mut |text| self.name_templates(text));
         }
+    }
+
+    /// Adds the lists of names to an enforcement. Stale targets match no login, so they are left
+    /// out, unless the enforcement would have no target.
+    fn add_enforcement_names(&self, data: &mut Map<String, Value>) {
+        let has_live_target = mfa::TARGET_LISTS
+            .iter()
+            .map(|list| list.api_field)
+            .chain([mfa::AUTH_TYPES])
+            .filter_map(|field| data.get(field))
+            .flat_map(strings)
+            .any(|id| !self.stale.contains(id));
+
+        for list in mfa::ID_LISTS {
+            let ids = data.get(list.api_field).into_iter().flat_map(strings);
+            let entries: BTreeSet<String> = ids
+                .filter(|id| !has_live_target || !self.stale.contains(*id))
+                .map(|id| match self.by_id.get(id) {
+                    Some(address) => address.name.clone(),
+                    None => mfa::entry_for_id(id),
+                })
+                .collect();
+
+            data.insert(list.field.to_owned(), Value::from_iter(entries));
+        }
+    }
+
+    /// Sets every list of IDs in an enforcement's request, because an omitted list keeps its value.
+    fn insert_enforcement_ids(&self, body: &mut Map<String, Value>) -> Result<(), String> {
+        for list in mfa::ID_LISTS {
+            let entries = body.remove(list.field).unwrap_or_default();
+            let ids = strings(&entries).map(|entry| {
+                self.id(&(list.to_address)(entry))
+                    .or_else(|problem| mfa::id_in_entry(entry).ok_or(problem))
+            });
+
+            body.insert(list.api_field.to_owned(), ids.collect::<Result<_, _>>()?);
+        }
+
+        Ok(())
     }
 
     /// Replaces the accessors and IDs in template variables with names.
@@ -159,6 +218,10 @@ impl Names {
                 let ids = strings(&names).map(|name| self.id(&member(name)));
                 body.insert(id_field.to_owned(), ids.collect::<Result<_, _>>()?);
             }
+        }
+
+        if address.kind() == Kind::MfaEnforcement {
+            self.insert_enforcement_ids(body)?;
         }
 
         if address.kind() == Kind::GroupAlias {

@@ -8,7 +8,7 @@ use tenure_core::hcl::Item;
 
 use super::{
     address::{Address, join},
-    issuer,
+    issuer, mfa,
     names::{auth_mount, named_in_templates, role_of_alias},
     reference::{REFERENCE_FORMS, Reference},
     schema::{Kind, Mounts},
@@ -68,6 +68,9 @@ impl Object {
         }
         if object.address.kind() == Kind::Issuer {
             issuer::normalize(&mut object);
+        }
+        if object.address.is_mfa() {
+            mfa::normalize(&mut object);
         }
 
         object.check().map_err(|problem| object.error(&problem))?;
@@ -269,6 +272,12 @@ impl Object {
         };
         for (field, to_address) in lists {
             all.extend(names(values, field).map(|name| (*field, to_address(name))));
+        }
+
+        if address.kind() == Kind::MfaEnforcement {
+            for (field, named) in mfa::named_objects(values) {
+                all.push((field, named));
+            }
         }
 
         let signer = issuer::signer(self).map(|path| (issuer::GENERATE, path.to_owned()));

@@ -36,6 +36,9 @@ pub(crate) enum Kind {
     Group,
     EntityAlias,
     GroupAlias,
+    /// A TOTP method for login MFA.
+    MfaMethod,
+    MfaEnforcement,
     /// A kv secret, which is created but never read.
     Secret,
     /// A PKI issuer.
@@ -203,6 +206,9 @@ impl Mounts {
         match address {
             None if backend.name == "kv" => {
                 Err("is not configuration; use a secret block for a kv secret".to_owned())
+            }
+            None if mount == IDENTITY && rest.starts_with("mfa/") => {
+                Err("is not a resource; use an mfa_method or mfa_enforcement block".to_owned())
             }
             None if mount == IDENTITY => Err(not_one_of(Type::all_for(backend).collect())
                 + "; entities and groups have their own block types"),

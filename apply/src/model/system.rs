@@ -23,21 +23,22 @@ use tenure_core::{
 
 use super::{
     address::Address,
+    mfa,
     names::with_sample_ids,
     schema::{self, Kind, Type, backend_name},
     value::{Values, names, text},
 };
 
-const fn field(name: &'static str, kind: FieldKind) -> Field {
+pub(super) const fn field(name: &'static str, kind: FieldKind) -> Field {
     Field::new(name, kind, "")
 }
 
 /// A list of case-insensitive names.
-const fn name_list(name: &'static str) -> Field {
+pub(super) const fn name_list(name: &'static str) -> Field {
     field(name, StringList).compared_as(Comparison::PolicyName)
 }
 
-fn new_type(kind: Kind, resource: Resource, fields: &[&[Field]]) -> Type {
+pub(super) fn new_type(kind: Kind, resource: Resource, fields: &[&[Field]]) -> Type {
     Type {
         kind,
         resource,
@@ -295,6 +296,7 @@ pub(crate) fn check(address: &Address, values: &Values) -> Result<(), String> {
                 .and_then(|policy| policy.check_restrictions_apply())
                 .map_err(|error| format!("policy: {error}"))
         }
+        (Kind::MfaEnforcement, _) => mfa::check_enforcement(&address.name, values),
         (Kind::Group, _) => {
             let has_members =
                 [MEMBER_ENTITIES, MEMBER_GROUPS].map(|name| values.contains_key(name));

@@ -10,10 +10,10 @@ use crate::{
     error::Error,
     model::{
         address::Address,
-        issuer,
+        issuer, mfa,
         object::Objects,
         schema::{Kind, Mounts},
-        value::{Values, text},
+        value::{Values, names, text},
     },
     reading::snapshot::Snapshot,
 };
@@ -39,6 +39,7 @@ pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, e
             {
                 Some("generate: signed_by: is not in a pki mount".to_owned())
             }
+            Kind::MfaEnforcement => new_id_entry(key, &object.values, snapshot),
             Kind::EntityAlias | Kind::GroupAlias => {
                 let other = aliases.insert(alias_key(address, &object.values), address);
                 other.map(|other| format!("name: is also that of {other}"))
@@ -57,6 +58,18 @@ pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, e
             errors.add(object.error(&problem));
         }
     }
+}
+
+/// Returns the problem if an enforcement adds an accessor or ID. A file can only keep those.
+fn new_id_entry(key: &str, values: &Values, snapshot: &Snapshot) -> Option<String> {
+    let stored = snapshot.objects.get(key);
+    let (field, entry) = mfa::id_entries(values).find(|(field, entry)| {
+        stored.is_none_or(|stored| names(&stored.values, field).all(|old| old != *entry))
+    })?;
+
+    Some(format!(
+        "{field}: {entry} cannot be added by ID; replace it with a name, or remove it"
+    ))
 }
 
 /// Rejects the declared mounts whose paths overlap that of a mount among `all`.

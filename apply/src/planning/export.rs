@@ -1,4 +1,5 @@
-//! Writes a cluster's configuration as HCL. It contains no secret, role ID, accessor or generated ID.
+//! Writes a cluster's configuration as HCL. It contains no secret or role ID, and an accessor or a
+//! generated ID only for an object without a name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +15,13 @@ use crate::{
     error::{Error, Result, is_invisible, printable},
     model::{
         address::{Address, join},
+        mfa,
         object::Objects,
         reference::Reference,
         schema::{self, Kind},
         stored::Stored,
         system::{ALIAS_CASE, MEMBER_ENTITIES, ignores_alias_case_by_default},
-        value::{self, format_field, is_empty, names, quote, text},
+        value::{self, format_field, is_empty, names, quote, strings, text},
     },
     reading::{api::Api, cluster::Cluster, snapshot::Snapshot},
 };
@@ -44,8 +46,13 @@ pub async fn export(cluster: &dyn Cluster) -> Result<Export> {
     let mut snapshot = Snapshot::read_mounts(api).await?;
     snapshot.read_objects(api, &Objects::new()).await?;
     snapshot.require_complete("an export")?;
+    let mfa_failure = snapshot.read_mfa(api, &Objects::new()).await?;
     let has_audit_devices = !is_empty(&api.get("sys/audit").await.unwrap_or_default());
+
     let mut export = from_snapshot(&snapshot)?;
+    export
+        .warnings
+        .extend(mfa_failure.map(|reason| format!("left out login MFA: {reason}")));
     if has_audit_devices {
         let warning =
             "left out the audit devices, which belong in each node's server configuration";
@@ -59,7 +66,9 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
     let mut export = Export::default();
     let all = || snapshot.objects.values();
     let members: BTreeSet<_> = all()
-        .flat_map(|stored| names(&stored.values, MEMBER_ENTITIES))
+        .flat_map(|stored| {
+            names(&stored.values, MEMBER_ENTITIES).chain(names(&stored.values, mfa::ENTITIES.field))
+        })
         .collect();
 
     let mut aliases: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -102,6 +111,10 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
             }
         };
 
+        if address.is_mfa() {
+            export.warnings.extend(mfa_warnings(stored, snapshot));
+        }
+
         if !is_implicit {
             let mut block = format!("{address} {{\n");
             write_fields(stored, "  ", &rehearser, &mut block, &mut export);
@@ -143,10 +156,36 @@ fn from_snapshot(snapshot: &Snapshot) -> Result<Export> {
     Ok(export)
 }
 
+/// Describes the parts of a method or an enforcement that another cluster would not get.
+fn mfa_warnings(stored: &Stored, snapshot: &Snapshot) -> Vec<String> {
+    let address = &stored.address;
+    if address.kind() == Kind::MfaMethod {
+        return vec![format!("left out the enrolled secrets of {address}")];
+    }
+
+    let mut warnings = Vec::new();
+    for list in mfa::ID_LISTS {
+        for id in strings(&stored.data[list.api_field]).filter(|id| !snapshot.names.has_id(id)) {
+            let entry = mfa::entry_for_id(id);
+            let warning = if names(&stored.values, list.field).any(|kept| kept == entry) {
+                format!(
+                    "{address} has {entry}, which is deleted or has no usable name; replace it before you apply the files to another cluster"
+                )
+            } else {
+                format!("left out the deleted target {id} of {address}")
+            };
+            warnings.push(printable(&warning));
+        }
+    }
+
+    warnings
+}
+
 fn file_name(address: &Address) -> String {
     let name = match address.kind() {
         Kind::Policy => "policies".to_owned(),
         Kind::Entity | Kind::Group => "identity".to_owned(),
+        Kind::MfaMethod | Kind::MfaEnforcement => "mfa".to_owned(),
         _ if address.mount == schema::IDENTITY => "identity".to_owned(),
         _ if address.path().starts_with("auth/token/") => "auth-token".to_owned(),
         _ if address.mount.is_empty() || address.mount.starts_with("sys/") => "system".to_owned(),

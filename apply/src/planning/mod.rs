@@ -7,6 +7,7 @@ mod conflicts;
 pub(crate) mod diff;
 pub(crate) mod export;
 mod issuer_ttl;
+mod mfa_edges;
 mod normalize;
 pub(crate) mod options;
 mod order;

@@ -43,9 +43,9 @@ pub(crate) fn stage(address: &Address) -> u8 {
         Kind::Issuer if address.name == issuer::DEFAULT => 3,
         Kind::Issuer => 4,
         Kind::Plain if is_setting => 5,
-        Kind::Plain | Kind::Secret | Kind::Entity => 6,
+        Kind::Plain | Kind::Secret | Kind::Entity | Kind::MfaMethod => 6,
         Kind::Group => 7,
-        Kind::EntityAlias | Kind::GroupAlias => 8,
+        Kind::EntityAlias | Kind::GroupAlias | Kind::MfaEnforcement => 8,
     }
 }
 

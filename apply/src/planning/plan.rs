@@ -61,6 +61,7 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     let mut snapshot = Snapshot::read_mounts(api).await?;
     let (objects, mounts) = config.bind_all(&snapshot.mounts)?;
     snapshot.read_objects(api, &objects).await?;
+    let mfa_failure = snapshot.read_mfa(api, &objects).await?;
 
     let token = match api.get("auth/token/lookup-self").await {
         Err(error) if error.status == Some(403) && !options.prune => None,
@@ -71,6 +72,9 @@ pub async fn plan(config: &Config, cluster: &dyn Cluster, options: &Options) -> 
     }
 
     let mut plan = Plan::new(objects, mounts, snapshot, token.as_ref(), options)?;
+    plan.warnings
+        .extend(mfa_failure.map(|reason| format!("login MFA is not compared or pruned: {reason}")));
+
     if !plan.is_empty() {
         let status = api.get("sys/cluster-version").await.unwrap_or_default();
         plan.check_cluster_version(status["cluster_version"].as_u64().unwrap_or(u64::MAX))?;
@@ -322,6 +326,12 @@ impl Plan {
                 .map(|field| (field.name, field.min_cluster_version))
                 .chain(backend.map(|backend| ("type", backend.min_cluster_version)))
                 .chain(is_identity.then_some(("resource", ClusterVersion::V5)))
+                .chain(
+                    object
+                        .address
+                        .is_mfa()
+                        .then_some(("login MFA", ClusterVersion::V7)),
+                )
                 .chain(system::gated_policy_feature(
                     &object.address,
                     &object.values,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde_json::{Map, Value, json};
-use tenure_backends::{Rehearsal, Rehearsed};
+use tenure_backends::{Rehearsal, Rehearsed, identity};
 use tenure_core::types::UnixMillis;
 use zeroize::Zeroizing;
 
@@ -143,8 +143,24 @@ impl Rehearser {
         }
     }
 
+    /// Only validates the write, because a method is read by its generated ID.
+    fn check_mfa_method(&self, name: &str, mut body: Map<String, Value>) -> Rehearsed {
+        let path = "mfa/method/totp";
+        body.insert("method_name".to_owned(), name.into());
+        let body = Value::from(body).to_string();
+
+        match self.0.run(&identity::BACKEND, &[(path, &body)], path) {
+            Rehearsed::Read(_) => Rehearsed::Unknown,
+            other => other,
+        }
+    }
+
     /// Creates an object in a new mount, and reads it.
     pub fn create(&self, address: &Address, mut body: Map<String, Value>) -> Rehearsed {
+        if address.kind() == Kind::MfaMethod {
+            return self.check_mfa_method(&address.name, body);
+        }
+
         let Some(backend) = address.r#type.backend else {
             return Rehearsed::Unknown;
         };

@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    access::{Direction, Engine, Role, directions},
+    access::{Direction, Engine, MfaStep, Role, directions, mfa_steps},
     conflicts,
     diff::Change,
+    mfa_edges,
     order::{self, Dependencies},
 };
 use crate::{
@@ -31,16 +32,25 @@ const STEPS_PER_OBJECT: usize = 10;
 enum Phase {
     /// The caller may need these for the other changes.
     CallersGains,
+    /// A user is deleted before the entity or group that requires its second factor.
+    RemovedLogins,
     Losses,
     Mixed,
+    /// A second factor is required before anyone gains access.
+    StricterMfa,
     /// Gains, and the writes that do not affect access.
     Writes,
+    /// An enforcement drops a target once the groups that replace it have their members.
+    ShiftedMfa,
+    /// A member leaves an enforced group once its next enforcement applies.
+    MovedMembers,
     /// Nobody uses a login before the denials of its entity and groups are in place.
     NewLogins,
     /// A rate limit could slow down the other changes.
     Quotas,
     Deletions,
     MountDeletions,
+    LooserMfa,
     CallersLosses,
 }
 
@@ -59,10 +69,16 @@ pub(crate) fn sort(
         return Ok(None);
     }
 
-    let directions = directions(&Engine::new(snapshot, changes), callers);
+    let engine = Engine::new(snapshot, changes);
+    let directions = directions(&engine, callers);
+    let mfa_steps = mfa_steps(&engine);
+
     let mut phases = Vec::new();
-    for (change, direction) in changes.iter_mut().zip(directions) {
-        let phase = phase(change, direction, callers);
+    for ((change, direction), mfa_step) in changes.iter_mut().zip(directions).zip(&mfa_steps) {
+        let phase = match mfa_step {
+            Some(step) if !direction.caller_loses => mfa_phase(*step),
+            _ => phase(change, direction, callers),
+        };
         change.has_deferred_gain = phase == Phase::CallersLosses && direction.caller_gains;
         if phase == Phase::CallersLosses && change.address.kind() == Kind::Group {
             // Its members may be deleted first.
@@ -72,7 +88,8 @@ pub(crate) fn sort(
     }
 
     let engine = Engine::new(snapshot, changes);
-    let edges = edges(changes, dependencies);
+    let mut edges = edges(changes, dependencies);
+    mfa_edges::add(changes, &mfa_steps, &mut edges);
     let mut order = by_phase(changes, &phases, &edges)?;
 
     let last = order
@@ -113,7 +130,15 @@ pub(crate) fn sort(
 
     let warning = "during these writes, someone has access that neither the old nor the new configuration \
                    grants; to avoid that, apply the losses in a separate change first";
-    Ok((is_safe == Some(false)).then(|| warning.to_owned()))
+    let has_mfa = mfa_steps.iter().any(Option::is_some)
+        || snapshot.objects.values().any(|one| one.address.is_mfa());
+    let advice = if has_mfa {
+        ", including any new MFA targets and members of enforced groups"
+    } else {
+        ""
+    };
+
+    Ok((is_safe == Some(false)).then(|| format!("{warning}{advice}")))
 }
 
 fn phase(change: &Change, direction: Direction, callers: &BTreeSet<String>) -> Phase {
@@ -133,6 +158,17 @@ fn phase(change: &Change, direction: Direction, callers: &BTreeSet<String>) -> P
         }
         _ if order::is_quota(address) => Phase::Quotas,
         _ => Phase::Writes,
+    }
+}
+
+fn mfa_phase(step: MfaStep) -> Phase {
+    match step {
+        MfaStep::RemovesClients => Phase::RemovedLogins,
+        MfaStep::Tightens => Phase::StricterMfa,
+        MfaStep::Shifts => Phase::ShiftedMfa,
+        MfaStep::MovesMember => Phase::MovedMembers,
+        MfaStep::AdmitsClients => Phase::NewLogins,
+        MfaStep::Loosens => Phase::LooserMfa,
     }
 }
 
@@ -158,9 +194,9 @@ fn edges(changes: &[Change], dependencies: &Dependencies<'_>) -> Edges {
     for (index, change) in changes.iter().enumerate() {
         let address = &change.address;
         for other in needs(&keys[index]).filter_map(|(_, address)| find(address)) {
-            // Only the existence of a role, an entity or a group matters.
+            // Only the existence of a role, an entity, a group or an enforcement's object matters.
             if changes[other].before.is_none()
-                || Role::for_address(&changes[other].address).is_none()
+                || (Role::for_address(&changes[other].address).is_none() && !address.is_mfa())
             {
                 edges[index].insert(other);
             }

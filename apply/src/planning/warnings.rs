@@ -26,6 +26,9 @@ const TRANSPORT_FIELDS: [&str; 6] = [
     "sts_endpoint",
 ];
 
+/// The fields of an MFA method that apply only to later enrollments.
+const ENROLLMENT_FIELDS: [&str; 4] = ["period", "algorithm", "digits", "key_size"];
+
 /// Returns a warning if an unchanged object has another credential than the file names.
 pub(crate) fn for_rotation(object: &Object, stored: &Stored) -> Option<String> {
     let address = &object.address;
@@ -87,7 +90,14 @@ pub(crate) fn for_changes(
             (_, None) if is_mount => {
                 Some("its contents are deleted, and its leases and tokens revoked")
             }
+            (_, None) if address.kind() == Kind::MfaMethod => {
+                Some("all its enrolled secrets are destroyed")
+            }
             (_, None) => None,
+            _ if address.kind() == Kind::MfaMethod => change
+                .changed_fields()
+                .any(|field| ENROLLMENT_FIELDS.contains(&field.name))
+                .then_some("enrolled secrets keep their period, algorithm, digits and key size"),
             _ if is_mount && change.changed_fields().any(|field| field.name == "options") => {
                 Some("the upgrade to kv version 2 changes the paths that clients and policies use")
             }

@@ -58,6 +58,7 @@ impl Api<'_> {
                     message => format!("failed to {verb} {path} (HTTP {status}): {message}"),
                 });
                 error.status = Some(status);
+                error.has_server_message = !message.is_empty();
                 error.is_transient = matches!(status, 412 | 429 | 500..);
                 Err(error)
             }

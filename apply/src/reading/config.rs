@@ -99,7 +99,9 @@ fn invalid(block: &Block, problem: impl std::fmt::Display) -> Error {
 fn label(block: &Block) -> Result<&str> {
     let label = block.label.trim_matches('/');
     Path::parse_logical(label).map_err(|error| invalid(block, error))?;
-    if label.trim() == label {
+
+    // The server accepts such a name for an enforcement, and an export must not leave one out.
+    if label.trim() == label || block.keyword == "mfa_enforcement" {
         Ok(label)
     } else {
         Err(invalid(block, "must not start or end with white space"))
@@ -118,6 +120,8 @@ fn read_block(mut block: Block) -> Result<Vec<Object>> {
         },
         "entity" => Address::entity(name),
         "group" => Address::group(name),
+        "mfa_method" => Address::mfa_method(name),
+        "mfa_enforcement" => Address::mfa_enforcement(name),
         _ => mount_address(&block)?,
     };
 

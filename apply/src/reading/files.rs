@@ -19,8 +19,16 @@ use crate::{
 };
 
 /// The types of top-level blocks.
-const KEYWORDS: [&str; 7] = [
-    "secrets", "auth", "policy", "entity", "group", "resource", "secret",
+const KEYWORDS: [&str; 9] = [
+    "secrets",
+    "auth",
+    "policy",
+    "entity",
+    "group",
+    "mfa_method",
+    "mfa_enforcement",
+    "resource",
+    "secret",
 ];
 
 /// A block with one label.

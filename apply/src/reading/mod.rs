@@ -5,6 +5,7 @@ pub(crate) mod audit_files;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod files;
+mod mfa;
 pub(crate) mod role_ids;
 pub(crate) mod secrets;
 pub(crate) mod snapshot;

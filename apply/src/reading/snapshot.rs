@@ -12,6 +12,7 @@ use tenure_core::{
 use super::{
     api::{Api, concurrently, key_info},
     cluster::{BoxFuture, Method},
+    mfa::read_methods,
     tokens::ExistingTokens,
 };
 use crate::{
@@ -123,7 +124,7 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    /// Reads everything but the mounts. Access to the `declared` objects is required.
+    /// Reads everything but the mounts and MFA. Access to the `declared` objects is required.
     pub async fn read_objects(&mut self, api: Api<'_>, declared: &Objects) -> Result<()> {
         let mut addresses = self.list_all(api, declared).await?;
         let mut invalid = Vec::new();
@@ -232,7 +233,7 @@ impl Snapshot {
         Ok(by_key)
     }
 
-    fn add_all(&mut self, found: Vec<(Address, Value)>) {
+    pub(super) fn add_all(&mut self, found: Vec<(Address, Value)>) {
         for (address, data) in &found {
             self.names.insert(address, id(address, data));
         }
@@ -314,6 +315,7 @@ async fn fetch(api: Api<'_>, address: &Address, mounts: &Mounts) -> Result<Optio
             };
             Ok(api.get(table).await?.get(format!("{name}/")).cloned())
         }
+        Kind::MfaMethod => Ok(read_methods(api).await?.remove(name)),
         Kind::Secret => match mounts.0.get(mount).map(|backend| backend.version) {
             None => Ok(None),
             Some(Some(2)) => {

@@ -10,7 +10,7 @@ use crate::{
     error::{Error, Result, printable},
     model::{
         address::join,
-        issuer,
+        issuer, mfa,
         names::Names,
         schema::Kind,
         stored::Stored,
@@ -250,7 +250,7 @@ impl Writer<'_> {
 
         let has_id = matches!(
             address.kind(),
-            Kind::Mount(_) | Kind::Entity | Kind::Group | Kind::Issuer
+            Kind::Mount(_) | Kind::Entity | Kind::Group | Kind::Issuer | Kind::MfaMethod
         );
         if current.is_none()
             && has_id
@@ -276,6 +276,16 @@ impl Writer<'_> {
                 let path = alias_path(address.kind(), current.map(|alias| alias.id.as_str()));
                 self.post(&path, body.into()).await
             }
+            Kind::MfaMethod => match current {
+                Some(current) => {
+                    self.post(&join(mfa::METHODS_PATH, &current.id), body.into())
+                        .await
+                }
+                None => {
+                    body.insert("method_name".to_owned(), json!(address.name));
+                    self.post(mfa::METHODS_PATH, body.into()).await
+                }
+            },
             Kind::Issuer => {
                 let id = match current {
                     Some(current) => current.id.clone(),
@@ -365,6 +375,7 @@ impl Writer<'_> {
         }
         let path = match address.kind() {
             Kind::EntityAlias | Kind::GroupAlias => alias_path(address.kind(), Some(&stored.id)),
+            Kind::MfaMethod => join(mfa::METHODS_PATH, &stored.id),
             _ => address.path(),
         };
         let reply = self.api.send(Method::Delete, &path, String::new()).await?;

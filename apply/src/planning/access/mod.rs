@@ -14,6 +14,7 @@ mod engine;
 mod engines;
 mod exercised;
 mod existing;
+mod mfa;
 mod principals;
 mod query;
 mod report;
@@ -32,6 +33,7 @@ pub use self::query::{Access, AccessReview};
 pub(crate) use self::{
     direction::{Direction, directions},
     engine::Engine,
+    mfa::{MfaStep, mfa_steps},
     principals::Role,
     report::Report,
     restrictions::{Attachment, Membership, RestrictionFinder},

@@ -8,7 +8,7 @@ use tenure_core::{
 };
 
 use super::{
-    Effect, bindings, compare::Comparison, engine::Engine, engines, unify::placeholders,
+    Effect, bindings, compare::Comparison, engine::Engine, engines, mfa, unify::placeholders,
     world::World,
 };
 use crate::model::address::affects_access;
@@ -122,7 +122,9 @@ impl Engine<'_> {
                     .insert(Line::new(binding.effect, &binding.text));
             }
         }
-        for (label, line) in self.changes.iter().filter_map(engines::changed) {
+
+        let engine_lines = self.changes.iter().filter_map(engines::changed);
+        for (label, line) in engine_lines.chain(mfa::changed(self)) {
             lines.entry(label).or_default().insert(line);
         }
 
@@ -180,6 +182,11 @@ impl Engine<'_> {
             Comparison::new(self, vec![&self.before, &self.after, &world], &absent).run();
         for lines in lines.values_mut() {
             lines.retain(|line| line.effect != Effect::Loss);
+        }
+
+        let applied = changes().filter(|one| one.1).map(|one| one.0);
+        for (label, line) in mfa::excess(self, &world, applied) {
+            lines.entry(label).or_default().insert(line);
         }
 
         self.group(lines)

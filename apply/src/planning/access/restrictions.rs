@@ -16,6 +16,7 @@ use super::{
     DEFAULT, Effect,
     compare::{Comparison, has_built_in},
     engine::{Engine, Resolved},
+    mfa,
     principals::{Principals, Role, is_user},
     token::Token,
     world::World,
@@ -75,7 +76,9 @@ impl Membership {
         let is_unknown = comparison_gap(engine).is_some();
         Self {
             grants: is_unknown || effects.contains(&Effect::Loss),
-            restricts: is_unknown || effects.iter().any(|effect| *effect != Effect::Loss),
+            restricts: is_unknown
+                || effects.iter().any(|effect| *effect != Effect::Loss)
+                || mfa::is_weakened(&before, &after),
         }
     }
 }

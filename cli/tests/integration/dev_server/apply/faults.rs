@@ -81,7 +81,7 @@ async fn run(
     tenure_apply::apply(&plan, &cluster, options, &mut |_| {}).await
 }
 
-fn options(server: &DevServer) -> Options {
+pub(super) fn options(server: &DevServer) -> Options {
     Options {
         prune: true,
         sources: SecretSources {

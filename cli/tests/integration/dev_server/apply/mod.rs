@@ -4,6 +4,7 @@ mod access;
 mod empty_answers;
 mod errors;
 mod faults;
+mod mfa;
 mod order;
 mod property;
 mod prune;
