@@ -131,6 +131,7 @@ const SECRET_MESSAGES: &[&str] = &[
     ".tenure.v1.LoginGithubRequest",
     ".tenure.v1.LoginAwsRequest",
     ".tenure.v1.LoginJwtRequest",
+    ".tenure.v1.ValidateMfaRequest",
 ];
 const INTERNAL_FILES: &[&str] = &[
     "tenure/internal/v1/backup.proto",
@@ -189,7 +190,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 fn is_typed(service: &str, method: &str) -> bool {
     match service {
         "KvService" | "TransitService" | "CredentialService" => true,
-        "AuthService" => method.starts_with("Login") && method != "Login",
+        "AuthService" => {
+            method == "ValidateMfa" || method.starts_with("Login") && method != "Login"
+        }
         _ => false,
     }
 }

@@ -19,6 +19,7 @@ use crate::{
         kubernetes::selector::Selector,
     },
     fields::{Field, FieldKind},
+    mfa::MfaCodes,
     name_template,
     password_policy::Policy,
     secrets::{
@@ -261,4 +262,12 @@ pub fn is_valid_selector(text: &str) -> bool {
 /// Returns whether a string is valid metadata for an AppRole secret ID.
 pub fn is_valid_secret_id_metadata(text: &str) -> bool {
     secret_id::parse_metadata(text, "role").is_ok()
+}
+
+/// Parses an `X-Vault-MFA` header and an `mfa_payload`, and returns each one's code for a method.
+pub fn mfa_codes(bytes: &[u8], method: &str) -> [Option<String>; 2] {
+    let header = MfaCodes::from_headers(&[bytes.to_vec().into()]);
+    let payload = MfaCodes::from_payload(&String::from_utf8_lossy(bytes));
+
+    [header, payload].map(|codes| Some(codes.ok()?.find(method, "").ok()??.expose().clone()))
 }

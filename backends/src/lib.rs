@@ -31,6 +31,7 @@ pub use dispatch::{
         credential_revocation, credential_ttls, renew_credential, revoke_local_credentials,
     },
     locked_users::{LockedUser, ManageLockedUsers, locked_users, unlock_user},
+    login::{LoginOutcome, MfaRejection},
     names::find_name,
     periodic::{periodic_mounts, run_periodic},
     rehearsal::{Rehearsal, Rehearsed},
@@ -55,6 +56,7 @@ pub use framework::{
     hooks::{CredentialRevocation, DuePasswords},
     https_server, intent, ldap,
     lockout::lock,
+    mfa::MfaValidation,
     names::CaseInsensitive,
     parameters::ParameterReader,
     postgres_url,
@@ -64,7 +66,7 @@ pub use framework::{
     values::Values,
 };
 use framework::{
-    aws_unsupported, errors, expiring, join, name_template, records, request, secret_bytes, values,
-    watch,
+    aws_unsupported, errors, expiring, join, mfa, name_template, records, request, secret_bytes,
+    values, watch,
 };
 pub use registry::{ALL, check_cluster_version, check_mount, has_case_insensitive_aliases};

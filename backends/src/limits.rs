@@ -36,6 +36,29 @@ pub const TOTP_NAME_BYTES_MAX: usize = 512;
 /// Maximum width and height of a TOTP key's QR code.
 pub const TOTP_QR_PIXELS_MAX: u32 = 2_048;
 
+/// Maximum number of MFA methods.
+pub const MFA_METHODS_MAX: usize = 100;
+/// Maximum length of the name of an MFA method or a login enforcement.
+pub const MFA_NAME_BYTES_MAX: usize = 128;
+/// Minimum length of an entity's MFA secret. A shorter one could be computed from a few codes.
+pub const MFA_KEY_BYTES_MIN: usize = 10;
+/// Maximum length of an entity's MFA secret.
+pub const MFA_KEY_BYTES_MAX: usize = 128;
+/// Maximum number of login enforcements.
+pub const MFA_ENFORCEMENTS_MAX: usize = 500;
+/// Maximum number of methods in one login enforcement.
+pub const MFA_ENFORCEMENT_METHODS_MAX: usize = 16;
+/// Maximum number of targets in all login enforcements together, which share one row.
+pub const MFA_TARGETS_MAX: usize = 20_000;
+/// Maximum size of the constraints that a login returns. gRPC carries them in headers.
+pub const MFA_CONSTRAINTS_BYTES_MAX: usize = 4 << 10;
+/// How long a login waits for its second factor.
+pub const MFA_PENDING_MS: u64 = 5 * 60 * 1_000;
+/// How many of an entity's latest logins can wait for a second factor.
+pub const MFA_PENDING_PER_ENTITY_MAX: usize = 64;
+/// The longest lock after wrong codes, unless the method's period is longer.
+pub const MFA_LOCK_SECONDS_MAX: u64 = 60 * 60;
+
 /// Maximum number of random characters that a username template can generate.
 pub const TEMPLATE_RANDOM_CHARS_MAX: usize = 512;
 /// Maximum number of UUIDs that a username template can generate.

@@ -29,6 +29,7 @@ pub static ALL: &[&Backend] = &[
     &secrets::pki::BACKEND,
     &secrets::ssh::BACKEND,
     &identity::BACKEND,
+    &identity::mfa::VALIDATION,
     &password_policy::BACKEND,
     &plugin_reload::BACKEND,
     &auth::aws::BACKEND,

@@ -22,7 +22,7 @@ use tenure_core::{
 };
 
 use crate::{
-    Backend, FailedLogins, Login, Page, Reply, Target, Verb,
+    Backend, FailedLogins, LoginOutcome, Page, Reply, Target, Verb,
     aws::{AwsCall, AwsOutcome},
     database::DatabaseOutcome,
     external_call::{
@@ -427,24 +427,27 @@ impl TestCluster {
 
     /// Logs in and returns the new token.
     pub fn log_in(&mut self, path: &str, data: Value) -> Result<CreatedToken, RequestError> {
+        self.log_in_with_mfa(path, data, &[])?
+            .map_err(|rejection| rejection.error)
+    }
+
+    /// Logs in with these values of `X-Vault-MFA`.
+    pub fn log_in_with_mfa(
+        &mut self,
+        path: &str,
+        data: Value,
+        headers: &[Bytes],
+    ) -> Result<LoginOutcome, RequestError> {
         let data = data.to_string();
+
         self.execute(|context, random, calls| {
             let target = Target::find_unauthenticated(context, path, Verb::Write, data.as_bytes())
                 .ok_or(TokenError::InvalidToken)?;
-            let mut run = target.run_unauthenticated(context, random, calls)?;
-            let Login {
-                alias,
-                token_params: terms,
-                renewal,
-            } = run.reply.login.take().unwrap();
+            let (run, outcome) = target.run_login(context, path, headers, random, calls)?;
 
-            let mount = target.mount().unwrap();
-            let created = token::login(context, mount, path, &alias, terms, renewal, random)
-                .map_err(|error| target.login_error(error))?;
-            run.txn.append(created.txn);
             Ok(Plan {
                 txn: run.txn,
-                response: created.response,
+                response: outcome.unwrap(),
             })
         })
     }

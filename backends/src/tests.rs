@@ -12,7 +12,7 @@ mod spellings;
 use std::collections::BTreeSet;
 
 use tenure_core::{
-    mount::{self, ManageMounts, PASSWORD_POLICIES, PLUGIN_RELOAD, TOOLS},
+    mount::{self, LOGIN_MFA, ManageMounts, PASSWORD_POLICIES, PLUGIN_RELOAD, TOOLS},
     policy::Operation,
     random::Random,
     request_error::RequestError,
@@ -46,6 +46,7 @@ fn cluster_with(backend: &'static Backend) -> (TestCluster, String) {
         _ if backend.name == "password-policy" => return (cluster, PASSWORD_POLICIES.to_owned()),
         _ if backend.name == "tools" => return (cluster, TOOLS.to_owned()),
         _ if backend.name == "plugin-reload" => return (cluster, PLUGIN_RELOAD.to_owned()),
+        _ if backend.name == "login-mfa" => return (cluster, LOGIN_MFA.to_owned()),
         _ if backend.built_in => return (cluster, backend.name.to_owned()),
         MountKind::Secrets => "m/n".to_owned(),
         MountKind::Auth => "auth/m".to_owned(),
@@ -191,7 +192,8 @@ fn tables_are_well_formed() {
                     "{name} {path}: this verb always needs a token"
                 );
                 assert!(
-                    backend.kind == MountKind::Auth || ["identity", "pki", "ssh"].contains(&name),
+                    backend.kind == MountKind::Auth
+                        || ["identity", "login-mfa", "pki", "ssh"].contains(&name),
                     "{name} {path}: only logins and public keys need no token"
                 );
             }

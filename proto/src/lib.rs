@@ -16,6 +16,12 @@ pub const CLUSTER_VERSION: u32 = 7;
 /// Error metadata key: only the caller's own leases were searched.
 pub const ONLY_OWN_LEASES_SEARCHED: &str = "among_own";
 
+/// Error metadata key: the second factors that a login needs, as a JSON object.
+pub const MFA_REQUIREMENT: &str = "mfa_requirement";
+
+/// The request header that carries a login's one-time codes, as `<method ID or name>:<code>`.
+pub const MFA_HEADER: &str = "x-vault-mfa";
+
 /// A request message, with its RPC method and response type.
 pub trait Rpc: prost::Message + Default + Clone + 'static {
     /// The method path, such as `/tenure.v1.TokenService/CreateToken`.

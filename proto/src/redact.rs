@@ -123,11 +123,12 @@ redacted_debug! {
     LoginGithubRequest: (token) (mount);
     LoginAwsRequest: (headers) (mount, role, url, body);
     LoginJwtRequest: (jwt) (mount, role);
+    ValidateMfaRequest: (mfa_request_id, codes) ();
 }
 
 redacted_debug! {
     internal;
-    ForwardRequest: (body, token, raw_parameters, audited_headers) (
+    ForwardRequest: (body, token, raw_parameters, audited_headers, mfa_headers) (
         format, method, remote_address, timeout_ms, trace_id, all_pages, open_rekey, open_generate_root,
         wrap
     );

@@ -544,3 +544,29 @@ def write_version_7(r: Recorder) -> None:
     r.expect_revoked_token(batch)
     r.read("auth/token/lookup-self", orphan)
     r.expect_valid_lease(r.lease("jobs/later", r.token(path="create/people", entity_alias="leaver", type="batch")))
+
+    write_login_mfa(r)
+
+
+def write_login_mfa(r: Recorder) -> None:
+    methods = "identity/mfa/method/totp"
+    method = r.write(methods, {"method_name": "app", "issuer": "example", "period": "24h"})["data"]["method_id"]
+    r.read(f"{methods}/{method}")
+
+    for user, has_used_code in (("enrolled", False), ("validated", True)):
+        login = f"auth/userpass/login/{user}"
+        password = {"password": "second-factor"}
+        r.write(f"auth/userpass/users/{user}", password)
+        entity = r.write(login, password)["auth"]["entity_id"]
+
+        secret = r.write(f"{methods}/admin-generate", {"method_id": method, "entity_id": entity})
+        r.write(f"totp/keys/{user}", {"url": secret["data"]["url"]})
+        code = r.node.call("GET", f"totp/code/{user}")["data"]["code"]
+        r.store(f"identity/mfa/login-enforcement/{user}", {"mfa_method_ids": method, "identity_entity_ids": entity})
+
+        request = r.write(login, password)["auth"]["mfa_requirement"]["mfa_request_id"]
+        if has_used_code:
+            r.write("sys/mfa/validate", {"mfa_request_id": request, "mfa_payload": {method: [code]}})
+
+        r.expect("POST", login, password, response={"auth": {"client_token": ""}})
+        r.expect("POST", login, password, headers={"X-Vault-MFA": f"app:{code}"}, status=403 if has_used_code else 200)

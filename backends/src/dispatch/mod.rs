@@ -5,6 +5,7 @@
 pub(crate) mod audit;
 pub(crate) mod credentials;
 pub(crate) mod locked_users;
+pub(crate) mod login;
 pub(crate) mod names;
 pub(crate) mod periodic;
 pub(crate) mod rehearsal;

@@ -1,12 +1,12 @@
 //! Periodic backend tasks, which the active node runs on each mount without a caller.
 
 use tenure_core::{
-    mount::{SharedMount, mount_for_path},
+    mount::identity_mount,
     random::Random,
     request_error::RequestError,
     state::{MountRecord, Txn},
     token::Context,
-    types::{MountId, Path},
+    types::MountId,
 };
 
 use super::route::Planned;
@@ -17,25 +17,19 @@ use crate::framework::{
     values::Body,
 };
 
-/// Returns the mounts whose backend has a periodic task.
+/// Returns the mounts whose backend has a periodic task. `identity` is the only built-in one.
 ///
 /// # Errors
 /// Fails if the state cannot be read.
 pub fn periodic_mounts(context: Context<'_>) -> Result<Vec<MountId>, RequestError> {
     let mounts = context.cache.mounts.singleton(context.view)?;
-    let identity = identity_mount(context)?;
+    let identity = identity_mount(context.view)?;
     let mounts = mounts
         .iter()
         .flat_map(|mounts| mounts.iter())
-        .chain(identity.as_deref())
+        .chain([&identity])
         .filter(|mount| periodic_handler(mount).is_some());
     Ok(mounts.map(|mount| mount.id).collect())
-}
-
-/// Returns the only built-in mount with a periodic task. The mount table does not list it.
-fn identity_mount(context: Context<'_>) -> Result<Option<SharedMount>, RequestError> {
-    let path = Path::parse("identity").map_err(|error| RequestError::argument("path", error))?;
-    Ok(mount_for_path(context, &path)?)
 }
 
 fn periodic_handler(mount: &MountRecord) -> Option<EndpointHandler> {
@@ -56,11 +50,11 @@ pub fn run_periodic(
     calls: &ExternalCalls,
 ) -> Result<Planned, RequestError> {
     let mounts = context.cache.mounts.singleton(context.view)?;
-    let identity = identity_mount(context)?;
+    let identity = identity_mount(context.view)?;
     let mut mounts = mounts
         .iter()
         .flat_map(|mounts| mounts.iter())
-        .chain(identity.as_deref());
+        .chain([&identity]);
     let mount = mounts.find(|found| found.id == mount);
     let (Some(mount), Some(run)) = (mount, mount.and_then(periodic_handler)) else {
         return Ok(Planned {

@@ -18,6 +18,7 @@ use super::{
     errors::{NO_SUCH_PATH, NOT_FOUND, UNSUPPORTED},
     fields::{Field, FieldKind},
     hooks::CredentialHooks,
+    mfa::MfaValidation,
     names::CaseInsensitive,
     pattern::{self, Capture},
     request::{Request, Scope},
@@ -377,8 +378,11 @@ pub struct Reply {
     pub accessor: String,
     /// The HTTP status of a partially failed write. `data` describes the failures.
     pub partial_status: Option<u16>,
-    /// The authenticated user, for whom a token is created in the same transaction.
+    /// The authenticated user. Unless a second factor is missing, a token is created in the same
+    /// transaction.
     pub login: Option<Login>,
+    /// The codes with which to complete an earlier login.
+    pub mfa_validation: Option<MfaValidation>,
     /// The response of a read or write that is not JSON. `data` is then empty.
     pub raw: Option<RawBody>,
 }

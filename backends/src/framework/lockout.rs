@@ -19,6 +19,7 @@ use tenure_core::{
 use super::{
     external_call::ExternalCalls,
     failed_logins::{FailedLogins, Failures, LockoutRules, LoginAttempt},
+    mfa::is_second_factor_error,
     records::{self, Record},
     request::Request,
 };
@@ -120,6 +121,9 @@ impl ExternalCalls {
             Some(reason) if reason == TokenError::WrongCredentials.reason() => {
                 let is_now_locked = self.failed_logins.record_failure(&attempt, now);
                 return (is_now_locked && attempt.exists).then_some(attempt);
+            }
+            Some(reason) if is_second_factor_error(reason) => {
+                self.failed_logins.forget(attempt.hash)
             }
             Some(_) => {}
         }

@@ -24,6 +24,7 @@ pub mod intent;
 pub(crate) mod join;
 pub mod ldap;
 pub(crate) mod lockout;
+pub(crate) mod mfa;
 pub(crate) mod name_template;
 pub(crate) mod names;
 pub(crate) mod parameters;

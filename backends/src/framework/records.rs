@@ -128,6 +128,13 @@ impl Scope<'_> {
         decode(&row.value).map(Some)
     }
 
+    /// Returns the revision that created the named record.
+    pub(crate) fn create_revision<R: Record>(&self, name: &str) -> Result<Option<u64>, ReadError> {
+        let key = self.key::<R>(name.into());
+        let stored = self.context.view.get_stored::<BackendRows>(&key)?;
+        Ok(stored.map(|stored| stored.create_revision))
+    }
+
     /// Returns whether the named record exists, without decrypting it.
     ///
     /// # Errors

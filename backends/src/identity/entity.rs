@@ -12,8 +12,10 @@ use tenure_core::{
 
 use super::{
     NAMESPACE_ID, alias,
-    fields::{self, ALIASES_TO_KEEP, Criterion, DISABLED, FROM_ENTITIES, METADATA, TO_ENTITY},
-    ids_or_null, list_by, list_with_details, meta_json,
+    fields::{
+        self, ALIASES_TO_KEEP, Criterion, DISABLED, FORCE, FROM_ENTITIES, METADATA, TO_ENTITY,
+    },
+    ids_or_null, list_by, list_with_details, meta_json, mfa,
 };
 use crate::{
     backend::Reply,
@@ -84,6 +86,7 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     if let Some(entity) = find(request, &Criterion::from_path(request))? {
         let plan = identity::delete(request.context, &entity.id)?;
         request.txn.append(plan.txn);
+        mfa::delete_entity(request, entity.id)?;
     }
     Ok(Reply::default())
 }
@@ -94,6 +97,9 @@ pub(super) fn merge(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let keep: Vec<AliasId> = fields::ids(request, &ALIASES_TO_KEEP)?.unwrap_or_default();
     let plan = identity::merge(request.context, target, &sources, &keep, request.random)?;
     request.txn.append(plan.txn);
+
+    let is_forced = request.boolean(&FORCE)?.unwrap_or(false);
+    mfa::merge_entities(request, target, &sources, is_forced)?;
     Ok(Reply::default())
 }
 

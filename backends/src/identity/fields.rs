@@ -81,11 +81,11 @@ pub(super) const ALIASES_TO_KEEP: Field = Field::new(
     "For each auth method at which several of the entities have an alias, the ID of the one to \
      keep.",
 );
-const FORCE: Field = Field::new(
+pub(super) const FORCE: Field = Field::new(
     "force",
     FieldKind::Bool,
-    "Has no effect. In Vault it resolves conflicts between MFA secrets, which entities here do \
-     not have.",
+    "Merge even if several of the entities have a secret for one MFA method. The target keeps its \
+     own secret, or else gets that of the first source.",
 );
 pub(super) const GROUP_TYPE: Field = Field::new(
     "type",

@@ -1,12 +1,13 @@
 //! The identity backend: endpoints for entities, which own tokens, for groups of entities, and for
 //! aliases, which are their names in auth methods. Their logic is in `core`. `oidc` issues identity
-//! tokens.
+//! tokens, and `mfa` adds a second factor to logins.
 
 mod alias;
 mod entity;
 mod fields;
 mod group;
 mod group_alias;
+pub(crate) mod mfa;
 pub(crate) mod oidc;
 
 #[cfg(test)]
@@ -37,15 +38,15 @@ pub static BACKEND: Backend = Backend::new(
     MountKind::Secrets,
     "Manages entities, the identities that own tokens, and groups of entities. A login \
      creates an entity unless an alias already maps the user to one. It also issues \
-     identity tokens. This backend is always mounted.",
-    joined!(Endpoint, &[ENDPOINTS, oidc::ENDPOINTS]),
+     identity tokens and configures login MFA. This backend is always mounted.",
+    joined!(Endpoint, &[ENDPOINTS, mfa::ENDPOINTS, oidc::ENDPOINTS]),
 )
 .with_names(NAMES)
 .with_configuration(Configuration {
     resources: oidc::RESOURCES,
     excluded: &["*"],
 })
-.with_periodic(oidc::rotate_due)
+.with_periodic(run_periodic)
 .built_in();
 
 const ENDPOINTS: &[Endpoint] = &[
@@ -270,6 +271,26 @@ const ENDPOINTS: &[Endpoint] = &[
         )
     },
 ];
+
+/// Deletes expired logins, and then rotates the signing keys that are due.
+fn run_periodic(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    /// The page token while logins are deleted. No key has this name.
+    const LOGINS_PAGE: &str = "/";
+
+    if matches!(request.page.after, "" | LOGINS_PAGE) {
+        request.delete_expired::<mfa::PendingLogin>()?;
+        if !request.txn.is_empty() {
+            return Ok(Reply {
+                next_page: LOGINS_PAGE.to_owned(),
+                ..Reply::default()
+            });
+        }
+
+        request.page.after = "";
+    }
+
+    oidc::rotate_due(request)
+}
 
 /// The value of `namespace_id` in responses.
 const NAMESPACE_ID: &str = "root";

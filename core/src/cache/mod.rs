@@ -24,7 +24,7 @@ use sized_lru::SizedLru;
 use crate::{
     identity::ResolvedEntity,
     policy::AclCache,
-    state::{AuditedHeaders, Entities, Groups, LeaseQuotas, Mounts},
+    state::{AuditedHeaders, Entities, Groups, LeaseQuotas, MfaEnforcements, Mounts},
     types::{
         EntityId,
         limits::{ENTITY_CACHE_BYTES_MAX, GROUP_CACHE_BYTES_MAX, MEMBERSHIP_CACHE_BYTES_MAX},
@@ -52,6 +52,8 @@ pub struct Cache {
     pub(crate) lease_quotas: SingletonCache<LeaseQuotas>,
     /// Request headers to include in audit records.
     pub audited_headers: SingletonCache<AuditedHeaders>,
+    /// The MFA login enforcements.
+    pub mfa_enforcements: SingletonCache<MfaEnforcements>,
     /// Parsed private keys.
     pub private_keys: PrivateKeyCache,
 }
@@ -82,6 +84,7 @@ impl Default for Cache {
             groups: RowCache::new(GROUP_CACHE_BYTES_MAX),
             memberships: DerivedCache::new(MEMBERSHIP_CACHE_BYTES_MAX),
             lease_quotas: SingletonCache::default(),
+            mfa_enforcements: SingletonCache::default(),
             private_keys: PrivateKeyCache::default(),
             audited_headers: SingletonCache::default(),
         }

@@ -16,6 +16,7 @@
 
 mod alias;
 pub(crate) mod alias_case;
+mod enforcement;
 mod entity;
 mod external;
 mod group;
@@ -31,6 +32,7 @@ mod tests;
 
 pub use alias::{AliasChange, auth_mount, delete_alias, find_alias, write_alias};
 pub(crate) use alias::{find_or_create, log_in, renew_login};
+pub use enforcement::{MfaConstraints, mfa_constraints};
 pub use entity::{EntityChange, WrittenEntity, delete, write};
 pub use group::{GroupChange, GroupLookup, WrittenGroup, delete_group, find_group, write_group};
 pub use group_alias::{GroupAliasChange, delete_group_alias, write_group_alias};

@@ -22,14 +22,17 @@ pub const PASSWORD_POLICIES: &str = "sys/policies/password";
 pub const TOOLS: &str = "sys/tools";
 /// The mount for Vault's plugin reload. Mount listings show it as part of `sys`.
 pub const PLUGIN_RELOAD: &str = "sys/plugins/reload";
+/// The mount that completes logins with a second factor. Mount listings show it as part of `sys`.
+pub const LOGIN_MFA: &str = "sys/mfa";
 /// The built-in mount paths. The first one that is a prefix of a request path wins.
-pub(super) const BUILT_IN: [&str; 7] = [
+pub(super) const BUILT_IN: [&str; 8] = [
     TOKENS,
     CUBBYHOLE,
     IDENTITY,
     PASSWORD_POLICIES,
     TOOLS,
     PLUGIN_RELOAD,
+    LOGIN_MFA,
     SYSTEM,
 ];
 
@@ -38,7 +41,7 @@ const TOKENS: &str = "auth/token";
 const TOKEN_BACKEND: &str = "token";
 
 /// The mounts inside `sys`, which mount listings omit.
-pub(super) const INSIDE_SYSTEM: [&str; 3] = [PASSWORD_POLICIES, TOOLS, PLUGIN_RELOAD];
+pub(super) const INSIDE_SYSTEM: [&str; 4] = [PASSWORD_POLICIES, TOOLS, PLUGIN_RELOAD, LOGIN_MFA];
 
 /// Returns whether the token or system services, rather than a backend, serve this mount.
 pub(super) fn is_served_by_system(mount: &MountRecord) -> bool {
@@ -54,6 +57,7 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
         PASSWORD_POLICIES => ("password-policy", "password generation policies"),
         TOOLS => ("tools", "hashing and random bytes"),
         PLUGIN_RELOAD => ("plugin-reload", "plugin reloading"),
+        LOGIN_MFA => ("login-mfa", "login MFA validation"),
         SYSTEM => ("system", "system endpoints"),
         _ => (TOKEN_BACKEND, "token-based credentials"),
     };
@@ -90,6 +94,14 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
 /// Fails if storage cannot be read.
 pub fn token_mount(view: &View<'_>) -> Result<MountRecord, ReadError> {
     built_in(view, TOKENS)
+}
+
+/// Returns the mount `identity`.
+///
+/// # Errors
+/// Fails if storage cannot be read.
+pub fn identity_mount(view: &View<'_>) -> Result<MountRecord, ReadError> {
+    built_in(view, IDENTITY)
 }
 
 /// Returns whether an auth method's accessor has the form of that of `auth/token`. Those of all

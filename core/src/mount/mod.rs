@@ -17,7 +17,9 @@ mod table;
 pub use action::{ManageMounts, UseSecrets};
 pub use attributes::AttributesChange;
 pub(crate) use built_in::is_token_accessor;
-pub use built_in::{PASSWORD_POLICIES, PLUGIN_RELOAD, TOOLS, built_in_id, token_mount};
+pub use built_in::{
+    LOGIN_MFA, PASSWORD_POLICIES, PLUGIN_RELOAD, TOOLS, built_in_id, identity_mount, token_mount,
+};
 pub use change::{
     LockoutChange, MountChange, NewMount, finish_unmounts, mount, remount, tune, unmount,
     waits_for_credentials,

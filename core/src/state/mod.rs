@@ -68,6 +68,7 @@
 //! | 94 | [`GroupMembers`] | group ID, member | same as the membership |
 //! | 95 | [`EntityTombstones`] | entity ID | the max TTL of a batch token |
 //! | 96 | [`OrphansByCreator`] | entity ID, token hash | same as its token |
+//! | 97 | [`MfaEnforcements`] | fixed | while there is an enforcement |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
@@ -100,6 +101,7 @@ mod lease_quota_creations;
 mod lease_quota_removals;
 mod lease_quotas;
 mod membership;
+mod mfa_enforcements;
 mod mount;
 mod orphan_by_creator;
 mod policy;
@@ -167,6 +169,7 @@ pub use lease_quota_creations::LeaseQuotaCreations;
 pub use lease_quota_removals::{LeaseQuotaRemovalRecord, LeaseQuotaRemovals, QuotaScan};
 pub use lease_quotas::{LeaseQuotaRecord, LeaseQuotas, LeaseQuotasRecord};
 pub use membership::{GroupMembers, Member, MembershipCounts, Memberships};
+pub use mfa_enforcements::{MfaEnforcement, MfaEnforcements};
 pub use mount::{AuditNonHmacKeys, MountAttributes, MountRecord, Mounts, UserLockout};
 pub use orphan_by_creator::OrphansByCreator;
 pub use policy::{Policies, PolicyRecord, TemplateOptions};

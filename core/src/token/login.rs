@@ -7,15 +7,16 @@ use super::{
     Context, CreatedToken, Permit, Plan, Renew, RequestedTtls, TokenError, TokenPrecondition,
     TokenType, TtlConfig,
     create::{check_assignable, initial_ttl, plan_token, resolve_token_type},
+    entry::{is_revoked_by_entity, is_revoked_by_path},
     lookup::resolve,
     source_path,
     ttl::min_ttl,
 };
 use crate::{
-    identity,
+    identity::{self, MfaConstraints, ResolvedEntity},
     random::Random,
-    state::{LoginRecord, MountRecord, TokenRecord, Txn},
-    types::{Accessor, Cidrs, DisplayName, Meta, PolicySet, Secret, Ttl, TtlRequest},
+    state::{LoginRecord, MountRecord, ReadError, TokenRecord, Txn},
+    types::{Accessor, Cidrs, DisplayName, EntityId, Meta, PolicySet, Secret, Ttl, TtlRequest},
 };
 
 /// The settings for a login's token. Unset values and zero durations fall back to the mount's and
@@ -79,15 +80,156 @@ impl Default for TokenParams {
     }
 }
 
-/// Issues an orphan token for the user that the auth method at `mount` identified as `alias`,
-/// through a request to `path`. The token belongs to the alias's entity, which is created if
-/// necessary. `renewal` is passed back to the auth method when the token is renewed.
-///
-/// # Errors
-/// Fails if the entity is disabled or the client's address is outside the bound CIDRs. These are
-/// checked first, so that no other error reveals that the credentials were correct. Also fails if
-/// the settings are invalid or the state cannot be read.
-pub fn login(
+/// A user whom an auth method has verified, and who is allowed to log in.
+pub struct AdmittedLogin<'a> {
+    context: Context<'a>,
+    mount: &'a MountRecord,
+    path: &'a str,
+    alias: &'a str,
+    entity: ResolvedEntity,
+}
+
+impl<'a> AdmittedLogin<'a> {
+    /// Admits the user that the auth method at `mount` identified as `alias`, through a request to
+    /// `path`. The plan creates the alias's entity if necessary, and updates its external groups.
+    ///
+    /// # Errors
+    /// Fails if the entity is disabled or the client's address is outside the bound CIDRs, with an
+    /// error that does not reveal that the credentials were correct.
+    pub fn new(
+        context: Context<'a>,
+        mount: &'a MountRecord,
+        path: &'a str,
+        alias: &'a str,
+        params: &TokenParams,
+        random: &mut dyn Random,
+    ) -> Result<Plan<Self>, TokenError> {
+        let mut txn = Txn::default();
+        let entity = identity::log_in(context, &mut txn, mount, alias, params, random)?;
+        let address_allowed =
+            params.login_from_any_address || params.bound_cidrs.allows(context.remote);
+        if entity.record().disabled || !address_allowed {
+            return Err(TokenError::WrongCredentials);
+        }
+
+        let response = Self {
+            context,
+            mount,
+            path,
+            alias,
+            entity,
+        };
+        Ok(Plan { txn, response })
+    }
+
+    /// Returns whether a token would have been revoked by now, had the login issued it at
+    /// `revision`.
+    ///
+    /// # Errors
+    /// Fails if storage cannot be read.
+    pub fn is_revoked_since(&self, revision: u64) -> Result<bool, ReadError> {
+        let context = self.context;
+        let source = source_path::for_login(context, self.path, self.alias)?;
+        let hashes = context.view.barrier().name_chain(source.split('/'));
+
+        Ok(
+            is_revoked_by_entity(context, Some(self.entity_id()), revision)
+                || is_revoked_by_path(context, (&source, &hashes), revision)?,
+        )
+    }
+
+    /// Returns the ID of the user's entity.
+    pub fn entity_id(&self) -> EntityId {
+        self.entity.record().id
+    }
+
+    /// Returns the second factors that the caller must verify before [`Self::issue`].
+    ///
+    /// # Errors
+    /// Fails if storage cannot be read.
+    pub fn mfa_constraints(&self) -> Result<MfaConstraints, ReadError> {
+        identity::mfa_constraints(self.context, self.mount, Some(&self.entity))
+    }
+
+    /// Issues an orphan token that belongs to the user's entity. `renewal` is passed back to the
+    /// auth method when the token is renewed.
+    ///
+    /// # Errors
+    /// Fails if the settings are invalid or the state cannot be read.
+    pub fn issue(
+        self,
+        params: TokenParams,
+        renewal: Vec<u8>,
+        random: &mut dyn Random,
+    ) -> Result<Plan<CreatedToken>, TokenError> {
+        let Self {
+            context,
+            mount,
+            path,
+            alias,
+            entity,
+        } = self;
+
+        let kind = resolve_token_type(params.token_type, mount.token_type);
+        let is_service = kind == TokenType::Service;
+        if params.num_uses.is_some() && !is_service {
+            return Err(TokenError::argument(
+                "num_uses",
+                "batch tokens cannot have a use limit",
+            ));
+        }
+
+        let policies = effective_policies(&params)?;
+        let requested = RequestedTtls {
+            ttl: TtlRequest::new(params.ttl),
+            explicit_max: TtlRequest::new(params.explicit_max_ttl),
+            period: TtlRequest::new(params.period),
+            root: false,
+        };
+        let bounds = ttl_bounds(context, mount, params.max_ttl);
+        let lifetime = initial_ttl(&bounds, kind, requested, context.now);
+
+        let record = TokenRecord {
+            accessor: is_service.then(|| Accessor::issue(random)),
+            ancestors: Vec::new(),
+            policies,
+            path: source_path::for_login(context, path, alias)?,
+            display_name: DisplayName::for_login(mount.path.as_str(), &params.display_name),
+            meta: params.meta,
+            uses_left: params.num_uses,
+            created: context.now,
+            expiry: lifetime.expiry,
+            creation_ttl: lifetime.ttl,
+            explicit_max_ttl: requested.explicit_max.requested().filter(|_| is_service),
+            period: requested.period.requested().filter(|_| is_service),
+            renewable: params.renewable && is_service,
+            last_renewal: None,
+            last_increment: None,
+            role: None,
+            bound_cidrs: params.bound_cidrs,
+            entity: Some(entity.record().id),
+            creators: Vec::new(),
+            login: is_service.then(|| LoginRecord {
+                mount: mount.id,
+                alias: alias.to_owned(),
+                renewal: Secret::new(renewal),
+            }),
+        };
+
+        plan_token(
+            context,
+            None,
+            record,
+            Some(entity),
+            lifetime.warnings,
+            random,
+        )
+    }
+}
+
+/// Admits a user and issues the token, without a second factor.
+#[cfg(test)]
+pub(crate) fn login(
     context: Context<'_>,
     mount: &MountRecord,
     path: &str,
@@ -96,68 +238,10 @@ pub fn login(
     renewal: Vec<u8>,
     random: &mut dyn Random,
 ) -> Result<Plan<CreatedToken>, TokenError> {
-    let mut txn = Txn::default();
-    let entity = identity::log_in(context, &mut txn, mount, alias, &params, random)?;
-    let address_allowed =
-        params.login_from_any_address || params.bound_cidrs.allows(context.remote);
-    if entity.record().disabled || !address_allowed {
-        return Err(TokenError::WrongCredentials);
-    }
+    let admitted = AdmittedLogin::new(context, mount, path, alias, &params, random)?;
+    let issued = admitted.response.issue(params, renewal, random)?;
 
-    let kind = resolve_token_type(params.token_type, mount.token_type);
-    let is_service = kind == TokenType::Service;
-    if params.num_uses.is_some() && !is_service {
-        return Err(TokenError::argument(
-            "num_uses",
-            "batch tokens cannot have a use limit",
-        ));
-    }
-
-    let policies = effective_policies(&params)?;
-    let requested = RequestedTtls {
-        ttl: TtlRequest::new(params.ttl),
-        explicit_max: TtlRequest::new(params.explicit_max_ttl),
-        period: TtlRequest::new(params.period),
-        root: false,
-    };
-    let bounds = ttl_bounds(context, mount, params.max_ttl);
-    let lifetime = initial_ttl(&bounds, kind, requested, context.now);
-
-    let record = TokenRecord {
-        accessor: is_service.then(|| Accessor::issue(random)),
-        ancestors: Vec::new(),
-        policies,
-        path: source_path::for_login(context, path, alias)?,
-        display_name: DisplayName::for_login(mount.path.as_str(), &params.display_name),
-        meta: params.meta,
-        uses_left: params.num_uses,
-        created: context.now,
-        expiry: lifetime.expiry,
-        creation_ttl: lifetime.ttl,
-        explicit_max_ttl: requested.explicit_max.requested().filter(|_| is_service),
-        period: requested.period.requested().filter(|_| is_service),
-        renewable: params.renewable && is_service,
-        last_renewal: None,
-        last_increment: None,
-        role: None,
-        bound_cidrs: params.bound_cidrs,
-        entity: Some(entity.record().id),
-        creators: Vec::new(),
-        login: is_service.then(|| LoginRecord {
-            mount: mount.id,
-            alias: alias.to_owned(),
-            renewal: Secret::new(renewal),
-        }),
-    };
-
-    let issued = plan_token(
-        context,
-        None,
-        record,
-        Some(entity),
-        lifetime.warnings,
-        random,
-    )?;
+    let mut txn = admitted.txn;
     txn.append(issued.txn);
     Ok(Plan { txn, ..issued })
 }

@@ -60,7 +60,9 @@ pub(crate) use entry::{TokenHandle, find, find_by_hash};
 pub use error::{ErrorKind, MissingPrivilege, TokenError, TokenPrecondition};
 pub use expire::{ExpiredCounts, due, expire, next_due, trim_time_index};
 pub use list::{TokenFilter, TokenPage, list, scan};
-pub use login::{TokenParams, login, login_to_renew};
+#[cfg(test)]
+pub(crate) use login::login;
+pub use login::{AdmittedLogin, TokenParams, login_to_renew};
 pub(crate) use lookup::lookup_target;
 pub use lookup::{TokenInfo, lookup};
 pub use path_revocation::{PathCursor, PathProgress, clean_up_path, queue_old_path_tombstones};

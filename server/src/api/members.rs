@@ -250,6 +250,7 @@ fn forwarded_context(request: &mut ForwardRequest) -> Result<Context, Status> {
 
     let chain = std::mem::take(&mut request.client_certificates);
     context.client_certificates = (!chain.is_empty()).then(|| chain.into());
+    context.mfa_headers = std::mem::take(&mut request.mfa_headers);
     context.expected_mount = request.expected_mount.take().map(Into::into);
     if let Some(wrap) = request.wrap.take() {
         let ttl = Ttl::from_seconds(wrap.ttl_seconds);

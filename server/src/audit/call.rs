@@ -259,10 +259,11 @@ fn audited_headers(received: &HeaderMap, context: token::Context<'_>) -> Vec<Aud
     let audited = audited.iter().flat_map(|audited| audited.iter());
     let headers = audited.flat_map(|(name, hashed)| {
         let values = received.get_all(name.as_str()).iter();
-        values.map(|value| AuditedHeader {
+        values.map(move |value| AuditedHeader {
             name: name.clone(),
             value: String::from_utf8_lossy(value.as_bytes()).into_owned(),
-            hashed: *hashed,
+            // A one-time code is still valid if the login fails for another reason.
+            hashed: *hashed || name == tenure_proto::MFA_HEADER,
         })
     });
     headers.collect()

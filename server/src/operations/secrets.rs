@@ -1,13 +1,13 @@
 //! `SecretsService` calls on logical paths. The mounted backend defines each path's fields and
 //! behaviour.
 
-use tenure_backends::{Login, Page, Planned as Run, RawBody, Reply, Target, Verb};
+use tenure_backends::{Page, Planned as Run, RawBody, Reply, Target, Verb};
 use tenure_core::{
     mount::UseSecrets,
-    token::{self, Permit, TokenError, allowed, authorize_with},
+    token::{self, Permit, allowed, authorize_with},
     types::{Path, limits::PAGE_ROWS_MAX},
 };
-use tenure_proto::v1;
+use tenure_proto::{MFA_REQUIREMENT, v1};
 
 use super::{
     convert::{duration, page_rows, timestamp},
@@ -321,46 +321,30 @@ fn run_unauthenticated(
     target: &Target<'_>,
     path: &str,
 ) -> Result<(Run, Option<v1::Auth>), Error> {
-    let mut run =
-        target.run_unauthenticated(scope.context, &mut SystemRandom, scope.external_results)?;
+    let calls = scope.external_results;
+    let (run, outcome) = target.run_login(
+        scope.context,
+        path,
+        scope.mfa_headers,
+        &mut SystemRandom,
+        calls,
+    )?;
 
-    let login = run.reply.login.take();
-    let mut new_token = None;
-    if let Some(Login {
-        alias,
-        token_params,
-        renewal,
-    }) = login
-    {
-        let mount = target.mount().ok_or(TokenError::InvalidToken)?;
-        let issued = token::login(
-            scope.context,
-            mount,
-            path,
-            &alias,
-            token_params,
-            renewal,
-            &mut SystemRandom,
-        );
-        if matches!(issued, Err(TokenError::WrongCredentials)) {
-            // Only log the cause. Returning it would confirm that the credentials were correct.
-            tracing::info!(
-                accessor = mount.accessor,
-                "login with valid credentials denied: the client address is not allowed, or \
-                 the entity is disabled"
-            );
+    match outcome {
+        None => Ok((run, None)),
+        Some(Ok(token)) => {
+            let auth = v1::Auth {
+                client_token: token.id.expose().to_owned(),
+                warnings: token.warnings,
+                ..auth(&token.info)
+            };
+            Ok((run, Some(auth)))
         }
-
-        let issued = issued.map_err(|error| target.login_error(error))?;
-        run.txn.append(issued.txn);
-        new_token = Some(v1::Auth {
-            client_token: issued.response.id.expose().to_owned(),
-            warnings: issued.response.warnings,
-            ..auth(&issued.response.info)
-        });
+        Some(Err(rejection)) => Err(Error {
+            metadata: rejection.requirement.map(|json| (MFA_REQUIREMENT, json)),
+            ..rejection.error.into()
+        }),
     }
-
-    Ok((run, new_token))
 }
 
 /// Implements a call that returns a page of names.

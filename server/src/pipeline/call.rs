@@ -3,6 +3,7 @@
 //! a node-local effect: work on this node after the commit, such as sealing. A plan must read state
 //! only through its permit: the proof of authorization, which carries the state that was checked.
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tenure_backends::external_call::ExternalCalls;
 use tenure_core::{
@@ -275,6 +276,8 @@ pub struct UnauthenticatedScope<'a> {
     pub context: token::Context<'a>,
     /// The token that the client presented, if any. It has not been validated.
     pub token: Option<&'a TokenId>,
+    /// The values of the `X-Vault-MFA` headers.
+    pub mfa_headers: &'a [Bytes],
     /// The results of external calls so far.
     pub external_results: &'a ExternalCalls,
 }

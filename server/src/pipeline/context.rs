@@ -19,6 +19,7 @@ use crate::{
 /// A client sets this header to "false" to fail immediately when there is no active node, or to
 /// "election" to wait only while this node has a quorum.
 static WAIT_FOR_READY: HeaderName = HeaderName::from_static("x-tenure-wait-for-ready");
+static MFA: HeaderName = HeaderName::from_static(tenure_proto::MFA_HEADER);
 static TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
 
 /// Everything that a request carries besides its message.
@@ -33,6 +34,8 @@ pub struct Context {
     address: Option<IpAddr>,
     /// The certificates from the client's TLS handshake, even if a standby forwarded the request.
     pub client_certificates: Option<Arc<[Bytes]>>,
+    /// The values of the `X-Vault-MFA` headers, which only a login reads.
+    pub mfa_headers: Vec<Bytes>,
     /// The request ID, as it appears in logs.
     pub trace_id: String,
     /// Whether a standby forwarded the request. It is never forwarded a second time.
@@ -93,6 +96,7 @@ impl Context {
             address: address.map(|address| address.ip().to_canonical()),
             client_certificates: connection
                 .and_then(|connection| connection.client_certificates.clone()),
+            mfa_headers: mfa_headers(request.metadata()),
             trace_id,
             forwarded: false,
             options,
@@ -107,7 +111,7 @@ impl Context {
     }
 
     /// Builds the context of a request that a standby forwarded. The caller sets `wrap`,
-    /// `expected_mount` and `client_certificates` afterwards.
+    /// `expected_mount`, `mfa_headers` and `client_certificates` afterwards.
     ///
     /// # Errors
     /// The token is malformed.
@@ -133,6 +137,7 @@ impl Context {
             address: parse_client_ip(&remote),
             remote,
             client_certificates: None,
+            mfa_headers: Vec::new(),
             trace_id,
             forwarded: true,
             options,
@@ -157,6 +162,7 @@ impl Context {
             remote: self.remote.clone(),
             address: self.address,
             client_certificates: None,
+            mfa_headers: Vec::new(),
             trace_id: self.trace_id.clone(),
             forwarded: false,
             unauthenticated_access: self.unauthenticated_access,
@@ -239,6 +245,14 @@ fn waits_for_active(metadata: &MetadataMap) -> WaitForActive {
         Some(b"election") => WaitForActive::DuringElection,
         _ => WaitForActive::Always,
     }
+}
+
+fn mfa_headers(metadata: &MetadataMap) -> Vec<Bytes> {
+    let values = metadata.as_ref().get_all(&MFA).iter();
+    values
+        .filter(|value| !value.is_empty())
+        .map(|value| Bytes::copy_from_slice(value.as_bytes()))
+        .collect()
 }
 
 /// Reads the token from `x-vault-token` or `authorization: Bearer …`. Other schemes are ignored.

@@ -63,7 +63,7 @@ impl Decision {
 pub(super) struct Commit {
     pub reads: ViewReadSet,
     pub txn: Txn,
-    /// The result, which is an error only if the call spends a use.
+    /// The result, which is an error only if the call spends a use or is a login with MFA.
     pub response: Result<CallResponse, Error>,
     /// Whether the transaction spends a use of the caller's token.
     pub spends_use: bool,
@@ -120,7 +120,17 @@ impl Pipeline {
         if let Some(planned) =
             self.plan_unauthenticated(call, context, token_context, external_results)
         {
-            return Ok(to_decision(view, planned));
+            let txn = external_results.take_failure_writes();
+
+            return Ok(match to_decision(view, planned) {
+                Decision::Respond(Err(error)) if !txn.is_empty() => Decision::Commit(Commit {
+                    reads: view.take_reads(),
+                    txn,
+                    response: Err(error),
+                    spends_use: false,
+                }),
+                decision => decision,
+            });
         }
 
         let caller = match token::identify(token_context, context.token()?) {
@@ -155,6 +165,7 @@ impl Pipeline {
         let planned = call.plan_unauthenticated(&UnauthenticatedScope {
             context: token_context,
             token: context.token().ok(),
+            mfa_headers: &context.mfa_headers,
             external_results,
         })?;
 

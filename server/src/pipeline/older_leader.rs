@@ -70,6 +70,7 @@ impl Pipeline {
         let unauthenticated = UnauthenticatedScope {
             context: token_context,
             token: context.token().ok(),
+            mfa_headers: &context.mfa_headers,
             external_results: &external_results,
         };
         if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {

@@ -19,7 +19,7 @@ use crate::{TestResult, create_token, run, start, token_request};
 /// Methods that would change the node or the cluster itself.
 const SKIPPED_METHODS: [&str; 4] = ["Seal", "StepDown", "RemovePeer", "TuneTokens"];
 /// Methods that need no token, or no policy.
-const UNRESTRICTED_METHODS: [&str; 13] = [
+const UNRESTRICTED_METHODS: [&str; 14] = [
     "GetSealStatus",
     "Init",
     "Unseal",
@@ -32,6 +32,7 @@ const UNRESTRICTED_METHODS: [&str; 13] = [
     "LoginAws",
     "LoginJwt",
     "LoginCert",
+    "ValidateMfa",
     "GetOpenApiDocument",
 ];
 

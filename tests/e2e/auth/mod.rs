@@ -6,4 +6,5 @@ pub mod github;
 mod groups;
 pub mod jwt;
 pub mod kubernetes;
+mod mfa;
 mod userpass;

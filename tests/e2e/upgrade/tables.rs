@@ -33,7 +33,7 @@ fn all_tables() -> Vec<DecodeTable> {
         EventFloor BatchLeases RestoreMarks RowCounts RateLimits LeaseQuotas LeaseQuotaCreations
         LeaseQuotaRemovals RunVersions BackendRows Entities EntityKeys AuditedHeaders Credentials
         CredentialQueue SecretEvents KvDeletions Groups GroupKeys Memberships MembershipCounts
-        GroupMembers SelfInits RecoverableRootKeys EntityTombstones OrphansByCreator
+        GroupMembers SelfInits RecoverableRootKeys EntityTombstones OrphansByCreator MfaEnforcements
     )
 }
 

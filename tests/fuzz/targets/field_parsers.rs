@@ -61,7 +61,7 @@ fn generator(bytes: &[u8]) {
 }
 
 /// Transit backups, SSH keys, `otpauth` URLs and join tokens can be read after being written. No
-/// ciphertext has key version 0.
+/// ciphertext has key version 0, and no MFA code is empty.
 fn key_text(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
 
@@ -71,6 +71,7 @@ fn key_text(bytes: &[u8]) {
     assert_idempotent(&text, rewrite_join_token);
 
     assert_ne!(fuzz::transit_key_version(&text), Some(0));
+    assert!(!fuzz::mfa_codes(bytes, "app").contains(&Some(String::new())));
 }
 
 /// No username changes the structure of a DN or a filter, and a URL survives formatting.

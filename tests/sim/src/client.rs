@@ -201,7 +201,7 @@ impl Client {
                 world.trace_bytes(response);
                 world.trace(format_args!("{call} {span}: ok"));
             }
-            Err(Failure { reason, effect }) => {
+            Err(Failure { reason, effect, .. }) => {
                 world.count("result", &format!("{reason}, {effect:?}"));
                 world.trace(format_args!("{call} {span}: {reason}, {effect:?}"));
             }

@@ -28,13 +28,19 @@ pub struct Failure {
     /// The server's reason, or one that starts with a lowercase letter if there is none.
     pub reason: String,
     pub effect: Effect,
+    /// The JSON that comes with the reason `MFA_REQUIRED`.
+    pub mfa_requirement: Option<String>,
 }
 
 impl Failure {
     /// Creates a failure that the server did not report.
     pub fn local(reason: &str, effect: Effect) -> Self {
         let reason = reason.to_owned();
-        Self { reason, effect }
+        Self {
+            reason,
+            effect,
+            mfa_requirement: None,
+        }
     }
 
     pub fn gave_up() -> Self {
@@ -94,7 +100,11 @@ impl Target {
             Some("no") => Effect::NotApplied,
             _ => Effect::Unknown,
         };
-        Failure { reason, effect }
+        Failure {
+            reason,
+            effect,
+            mfa_requirement: info.metadata.get(tenure_proto::MFA_REQUIREMENT).cloned(),
+        }
     }
 
     /// Returns whether the method can fail for this reason. If the reason is a statement about the
@@ -109,6 +119,8 @@ impl Target {
             }
             ("Unseal", "FENCED") => world().counted("fault", "region lost") > 0,
             ("PutSecret", "CAS_MISMATCH")
+            | ("Login", "MFA_REQUIRED")
+            | ("ValidateMfa", "MFA_DENIED" | "MFA_LOCKED")
             | ("LookupToken", "TOKEN_NOT_FOUND")
             | ("LookupLease" | "RenewLease" | "RevokeLease", "LEASE_NOT_FOUND")
             | ("Watch", "COMPACTED" | "SLOW_CONSUMER")
@@ -131,6 +143,7 @@ impl Target {
         matches!(
             (self.method, reason),
             ("LoginAppRole", "WRONG_CREDENTIALS")
+                | ("ValidateMfa", "INVALID_MFA_REQUEST")
                 | ("Unseal" | "UpdateRekey", "WRONG_SHARES" | "INVALID_SHARE")
                 | ("UpdateRekey" | "VerifyRekey", "WRONG_NONCE")
         )

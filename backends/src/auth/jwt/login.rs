@@ -152,7 +152,7 @@ pub(super) fn authorize(
             display_name: user.clone(),
             meta: metadata.clone(),
             alias_meta: metadata,
-            group_aliases: Some(groups),
+            group_aliases: (!groups.is_empty() || !role.groups_claim.is_empty()).then_some(groups),
             ..role.token.to_params()?
         },
         alias: user,

@@ -110,6 +110,8 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
         return Err(TokenError::WrongCredentials.into());
     }
 
+    names::check_mfa_coverage(request, &config, &username, account, &alias.name)?;
+
     Ok(Reply {
         login: Some(login(request, &config, &username, alias.name, account)?),
         ..Reply::default()

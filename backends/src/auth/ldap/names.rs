@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 
 use tenure_core::{
-    identity::{self, EntityLookup},
+    identity::{self, EntityLookup, ResolvedEntity},
     request_error::RequestError,
 };
 use unicode_normalization::UnicodeNormalization;
 
 use super::{config::Config, mapping::User};
 use crate::{
-    errors::external_rejection,
+    errors::{LOGIN_DENIED, external_rejection},
     ldap::{LdapAccount, LdapEntry, dn},
     request::Request,
 };
@@ -68,6 +68,57 @@ pub(super) fn alias(
         return Err(external_rejection(problem));
     };
     Ok(Alias { name, is_disabled })
+}
+
+/// Fails if another of the account's names belongs to an entity that needs a second factor which the
+/// login as `alias` would not need.
+pub(super) fn check_mfa_coverage(
+    request: &Request<'_>,
+    config: &Config,
+    username: &str,
+    account: &LdapAccount,
+    alias: &str,
+) -> Result<(), RequestError> {
+    let context = request.context;
+    if context
+        .cache
+        .mfa_enforcements
+        .singleton(context.view)?
+        .is_none()
+    {
+        return Ok(());
+    }
+
+    let constraints = |name: &str| {
+        let record = identity::find(context, EntityLookup::Alias(&request.mount.accessor, name))?;
+        let entity = record
+            .map(|record| ResolvedEntity::new(context, record))
+            .transpose()?;
+        identity::mfa_constraints(context, request.mount, entity.as_ref())
+    };
+
+    let usernames = [&account.usernames[..], &account.ambiguous_usernames[..]].concat();
+    let mut others: BTreeSet<_> = alias_names(config, username, &account.user, &usernames)
+        .into_iter()
+        .flat_map(|name| [lockout_name(&name), name])
+        .collect();
+    others.remove(alias);
+
+    let own = constraints(alias)?;
+    for other in others {
+        if constraints(&other)?
+            .keys()
+            .any(|name| !own.contains_key(name))
+        {
+            request.log_failure(format!(
+                "LDAP login failed: the alias {alias:?} would avoid a login enforcement of the \
+                 same account's alias {other:?}; merge their entities, or rename the alias"
+            ));
+            return Err(LOGIN_DENIED);
+        }
+    }
+
+    Ok(())
 }
 
 /// Returns the names that the account's alias can have, in order of preference.

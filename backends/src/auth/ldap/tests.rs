@@ -1,5 +1,7 @@
 //! Tests of the LDAP auth method with a mock directory. `tests/ldap` uses real ones.
 
+mod mfa;
+
 use std::{cell::RefCell, rc::Rc};
 
 use tenure_core::{

@@ -16,8 +16,13 @@ use std::{
 
 pub use tenure_core::outbound::HttpsRequest;
 use tenure_core::{
-    barrier::NameHash, cache::PrivateKeyCache, dedupe::PendingRequest, request_error::RequestError,
-    state::IssueAttempt, token::ErrorKind, types::Secret,
+    barrier::NameHash,
+    cache::PrivateKeyCache,
+    dedupe::PendingRequest,
+    request_error::RequestError,
+    state::{IssueAttempt, Txn},
+    token::ErrorKind,
+    types::Secret,
 };
 use zeroize::Zeroizing;
 
@@ -220,6 +225,8 @@ pub struct ExternalCalls {
     pub(crate) log_warnings: RefCell<Vec<String>>,
     /// The warning to log if the last plan fails.
     pub(crate) failure_warning: RefCell<Option<String>>,
+    /// The writes to commit if the last plan fails.
+    pub(crate) failure_writes: RefCell<Txn>,
     /// What the executor of the calls keeps until the request ends.
     pub guard: Option<Arc<dyn Any + Send + Sync>>,
     /// The hash of the user name whose lockout the request clears.
@@ -244,6 +251,7 @@ impl ExternalCalls {
         *self.follow_up.get_mut() = None;
         self.log_warnings.get_mut().clear();
         *self.failure_warning.get_mut() = None;
+        *self.failure_writes.get_mut() = Txn::default();
         let value = plan(self);
         match self.pending.get_mut().take() {
             Some(call) => Planning::Suspended(call),
@@ -306,6 +314,12 @@ impl ExternalCalls {
     /// Removes and returns the warnings that the last plan left for the server's log.
     pub fn take_log_warnings(&self) -> Vec<String> {
         self.log_warnings.take()
+    }
+
+    /// Removes and returns the writes that must be committed before the caller learns that the last
+    /// plan has failed, such as the count of wrong MFA codes. Only a login has any.
+    pub fn take_failure_writes(&self) -> Txn {
+        self.failure_writes.take()
     }
 
     /// Removes and returns the cause of the last plan's failure, for the server's log.

@@ -1,11 +1,11 @@
 //! Generates and validates TOTP codes (RFC 6238), using cluster time.
 
-use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
+use aws_lc_rs::hmac;
 use serde_json::json;
 use tenure_core::{
     request_error::RequestError,
     state::{BackendRows, ReadError, Table},
-    types::Ttl,
+    types::{Secret, Ttl, UnixMillis},
 };
 
 use super::key::{self, Key, SKEW_MAX};
@@ -54,6 +54,27 @@ pub(super) fn code(key: &Key, time_step: u64) -> Result<String, RequestError> {
     Ok(format!("{:0digits$}", number % 10_u64.pow(key.digits)))
 }
 
+impl Key {
+    /// Returns the time steps within the key's skew whose code is `submitted`, in ascending order.
+    /// Two time steps may have the same code.
+    pub fn matching_time_steps(
+        &self,
+        submitted: &Secret<String>,
+        now: UnixMillis,
+    ) -> Result<Vec<u64>, RequestError> {
+        let current = now.as_seconds() / self.period_s.max(1);
+
+        let mut matching = Vec::new();
+        for time_step in current.saturating_sub(self.skew)..=current.saturating_add(self.skew) {
+            if Secret::new(code(self, time_step)?) == *submitted {
+                matching.push(time_step);
+            }
+        }
+
+        Ok(matching)
+    }
+}
+
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let key = require_key(request)?;
     let now = request.context.now.as_seconds();
@@ -77,16 +98,7 @@ pub(super) fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError>
     })?;
 
     let current_step = request.context.now.as_seconds() / key.period_s.max(1);
-    let first_step = current_step.saturating_sub(key.skew);
-    // Two time steps may have the same code.
-    let mut matching = Vec::new();
-    for time_step in first_step..=current_step.saturating_add(key.skew) {
-        let code = code(&key, time_step)?;
-        if verify_slices_are_equal(code.as_bytes(), submitted.expose().as_bytes()).is_ok() {
-            matching.push(time_step);
-        }
-    }
-
+    let matching = key.matching_time_steps(&submitted, request.context.now)?;
     if matching
         .iter()
         .any(|time_step| key.used_time_steps.contains(time_step))

@@ -3,8 +3,9 @@
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use data_encoding::BASE32_NOPAD;
-use serde_json::json;
+use serde_json::{Value, json};
 use tenure_core::{
+    random::Random,
     request_error::RequestError,
     types::{Secret, Ttl},
 };
@@ -27,7 +28,7 @@ pub(super) const SKEW_MAX: u64 = 1;
 
 record! {
     /// A stored TOTP key.
-    pub(super) struct Key {
+    pub(crate) struct Key {
         /// Name of the key's issuer. Required when `generate` is true.
         #[prost(string, tag = 2)]
         pub issuer: String = Text;
@@ -94,6 +95,26 @@ impl Key {
         Zeroizing::new(BASE32_NOPAD.encode(self.secret.expose()))
     }
 
+    /// Replaces the secret with a random one of this size.
+    pub fn generate_secret(&mut self, bytes: usize, random: &mut dyn Random) {
+        self.secret = SecretBytes::new(vec![0; bytes]);
+        random.fill(self.secret.expose_mut());
+    }
+
+    /// Returns the key's `url`, and its QR code as `barcode` unless `pixels` is 0.
+    pub fn export(&self, pixels: u32) -> Result<Value, RequestError> {
+        let link = url::write(self);
+        let mut data = json!({ "url": *link });
+
+        if pixels > 0 {
+            let qr_code = qr::render_png(&link, pixels)
+                .map_err(|problem| RequestError::argument(Self::FIELD.qr_size.name, problem))?;
+            data["barcode"] = STANDARD.encode(&*qr_code).into();
+        }
+
+        Ok(data)
+    }
+
     /// Returns whether both keys produce the same codes. The digit count is ignored, because an
     /// 8-digit code ends in the 6-digit one.
     fn has_same_codes(&self, other: &Self) -> bool {
@@ -103,7 +124,7 @@ impl Key {
     }
 
     /// Validates the key's settings.
-    fn check(&self) -> Result<(), RequestError> {
+    pub fn check(&self) -> Result<(), RequestError> {
         let fields = Self::FIELD;
         let (field, problem) = match self {
             _ if self.digits != 6 && self.digits != 8 => (fields.digits, "must be 6 or 8"),
@@ -245,19 +266,10 @@ fn generate(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, RequestEr
     let pixels =
         pixels.ok_or_else(|| invalid_size(format!("must be at most {TOTP_QR_PIXELS_MAX}")))?;
 
-    let mut secret = vec![0; bytes];
-    request.random.fill(&mut secret);
-    key.secret = SecretBytes::new(secret);
+    key.generate_secret(bytes, request.random);
     if !request.value_or_default::<bool>(&Key::FIELD.exported)? {
         return Ok(Reply::default());
     }
 
-    let link = url::write(key);
-    let mut data = json!({ "url": *link });
-    if pixels > 0 {
-        let qr_code = qr::render_png(&link, pixels).map_err(invalid_size)?;
-        data["barcode"] = STANDARD.encode(&*qr_code).into();
-    }
-
-    Ok(Reply::json(data.to_string()))
+    Ok(Reply::json(key.export(pixels)?.to_string()))
 }

@@ -11,6 +11,7 @@ mod url;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::key::Key;
 use crate::{
     backend::{Backend, Endpoint, MountKind, Verb},
     declare::Declared,

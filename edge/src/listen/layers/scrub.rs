@@ -26,7 +26,7 @@ const NAMES: [&str; 6] = [
     "x-request-id",
 ];
 /// Headers that hold secrets. They are marked sensitive, so that `Debug` output hides them.
-const SECRET: [&str; 2] = ["authorization", "x-vault-token"];
+const SECRET: [&str; 3] = ["authorization", "x-vault-mfa", "x-vault-token"];
 
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct ScrubHeaders;

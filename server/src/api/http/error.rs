@@ -10,6 +10,7 @@ use tonic_types::{ErrorInfo, StatusExt};
 use super::{
     error_messages::{INVALID_TOKEN, vault_message},
     reply::Reply,
+    token::mfa_requirement_reply,
 };
 use crate::error::MOUNT;
 
@@ -99,11 +100,18 @@ pub fn needs_redirect(error: &Status) -> bool {
     reason_of(error.get_details_error_info().as_ref()) == Reason::NotPassedOn
 }
 
-/// Converts an error to a reply with the body `{"errors": [...]}`.
+/// Converts an error to a reply with the body `{"errors": [...]}`. As in Vault, a login that waits
+/// for its second factor is a 200 instead.
 pub fn error_reply(error: &Status, pattern: &str) -> Reply {
     let info = error.get_details_error_info();
     let reason = reason_of(info.as_ref());
     let metadata = |name| info.as_ref().and_then(|info| info.metadata.get(name));
+    if let Some(requirement) = metadata(tenure_proto::MFA_REQUIREMENT) {
+        let mut reply = mfa_requirement_reply(requirement, error.message());
+        reply.add_rate_limits(error.metadata());
+        return reply;
+    }
+
     let searched_only_own_leases = metadata(tenure_proto::ONLY_OWN_LEASES_SEARCHED).is_some();
     let mount = metadata(MOUNT).map_or("", String::as_str);
     let text = vault_message(reason, pattern, mount, error.message());

@@ -81,6 +81,25 @@ pub(super) fn login_reply(mut issued: v1::Auth, warnings: Vec<String>) -> Reply 
     auth_reply(Some(issued))
 }
 
+/// Returns the reply to a login that waits for its second factor. `requirement` is a JSON object.
+pub(super) fn mfa_requirement_reply(requirement: &str, warning: &str) -> Reply {
+    let value = json!({
+        "client_token": "",
+        "accessor": "",
+        "policies": null,
+        "metadata": null,
+        "lease_duration": 0,
+        "renewable": false,
+        "entity_id": "",
+        "token_type": "default",
+        "orphan": false,
+        "mfa_requirement": requirement.parse::<serde_json::Value>().unwrap_or_default(),
+        "num_uses": 0,
+    });
+
+    Reply::auth(value, vec![warning.to_owned()])
+}
+
 /// Returns the reply for a token that was issued or renewed.
 fn auth_reply(auth: Option<v1::Auth>) -> Reply {
     let auth = auth.unwrap_or_default();

@@ -32,7 +32,9 @@ fn typed_calls_match_generic_calls() {
         macro_rules! methods {
             ($($request:ty,)*) => { BTreeSet::from([$(<$request as Rpc>::METHOD),*]) };
         }
-        let covered: BTreeSet<_> = table.iter().map(|case| case.method).collect();
+        let mut covered: BTreeSet<_> = table.iter().map(|case| case.method).collect();
+        // This call cannot be repeated. `auth::mfa` sends both of its forms.
+        covered.insert(v1::ValidateMfaRequest::METHOD);
         assert_eq!(covered, tenure_proto::typed_requests!(methods));
 
         let app = root.child(request!(CreateTokenRequest {

@@ -43,6 +43,7 @@ pub async fn start(load: &'static Load) {
     let role = role_request("", role);
     tokio::join!(load.client.insist(&tune), load.client.insist(&role));
     load.every(Workload::Logins, 300..=1_500, use_up_secret_id);
+    super::mfa::start(load).await;
 }
 
 async fn use_up_secret_id(load: &Load) -> Option<()> {

@@ -9,6 +9,7 @@ mod follow;
 mod kv;
 mod leases;
 mod logins;
+mod mfa;
 mod own_access;
 mod quota;
 pub mod restore;
@@ -60,7 +61,7 @@ pub enum Workload {
     Sessions,
     /// Leases that are granted, renewed and revoked.
     Leases,
-    /// Logins with use-limited secret IDs.
+    /// Logins with use-limited secret IDs, and with a second factor.
     Logins,
     /// Entities whose tokens create children while they are revoked.
     Entities,

@@ -4,6 +4,7 @@ mod azure;
 mod device;
 mod gsuite;
 mod keys;
+mod mfa;
 mod oidc;
 mod roles;
 

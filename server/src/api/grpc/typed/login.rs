@@ -1,6 +1,7 @@
 //! The typed logins of `AuthService`.
 
-use serde_json::json;
+use serde_json::{Value, json};
+use tenure_core::mount::LOGIN_MFA;
 use tenure_proto::v1;
 
 use super::{GenericCall, TypedCall, json::RequestData, kv::Version};
@@ -56,4 +57,35 @@ logins! {
             .optional_bytes("iam_request_url", call.url.as_bytes())
             .optional_bytes("iam_request_body", call.body.as_bytes())
             .bytes("iam_request_headers", json!(call.headers).to_string().as_bytes());
+}
+
+impl TypedCall for v1::ValidateMfaRequest {
+    fn mount(&self) -> &str {
+        LOGIN_MFA
+    }
+
+    fn translate(&self, _: Version) -> Result<GenericCall, Error> {
+        let payload = self
+            .codes
+            .iter()
+            .map(|(method, code)| (method, json!([code])));
+        let data = RequestData::default()
+            .optional("mfa_request_id", self.mfa_request_id.as_str())
+            .with("mfa_payload", Value::from_iter(payload));
+
+        let write = v1::WriteRequest {
+            path: format!("{LOGIN_MFA}/validate"),
+            data: data.encode(),
+            request_id: String::new(),
+        };
+        Ok(GenericCall {
+            call: Box::new(write),
+            mount: None,
+        })
+    }
+
+    fn respond(&self, response: CallResponse, _: Version) -> Result<Self::Answer, Error> {
+        let v1::WriteResponse { auth, warnings, .. } = response.into_message()?;
+        Ok(v1::ValidateMfaResponse { auth, warnings })
+    }
 }

@@ -1,0 +1,222 @@
+//! The second factors that one login needs: their description for the client, and the check of its
+//! codes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value, json};
+use tenure_core::{
+    identity::MfaConstraints,
+    request_error::RequestError,
+    state::{MfaEnforcements, ReadError, Table},
+    types::EntityId,
+};
+
+use super::{
+    enrollment::{Enrollment, Verdict},
+    method::{Method, TOTP},
+};
+use crate::{
+    limits::MFA_CONSTRAINTS_BYTES_MAX,
+    mfa::{MFA_DENIED, MFA_LOCKED, MFA_NOT_ENROLLED, MFA_REQUIRED, MfaCodes},
+    request::{Request, Scope},
+};
+
+/// A login's constraints, with their methods and the entity's secrets.
+pub(crate) struct Challenge<'a> {
+    entity: String,
+    constraints: &'a MfaConstraints,
+    /// By the ID of their method.
+    factors: BTreeMap<&'a str, Factor>,
+}
+
+struct Factor {
+    method: Method,
+    enrollment: Option<Enrollment>,
+    /// `None` unless the entity is enrolled and has sent a code.
+    verdict: Option<Verdict>,
+}
+
+impl<'a> Challenge<'a> {
+    /// Reads the records from the identity mount.
+    pub fn load(
+        scope: &Scope<'_>,
+        entity: EntityId,
+        constraints: &'a MfaConstraints,
+    ) -> Result<Self, RequestError> {
+        let entity = entity.to_string();
+        let ids: BTreeSet<_> = constraints.values().flatten().collect();
+
+        let mut factors = BTreeMap::new();
+        for id in ids {
+            let table = MfaEnforcements::NAME;
+            let factor = Factor {
+                method: scope.get(id)?.ok_or(ReadError::Malformed { table })?,
+                enrollment: scope.get((id, &entity))?,
+                verdict: None,
+            };
+            factors.insert(id.as_str(), factor);
+        }
+
+        Ok(Self {
+            entity,
+            constraints,
+            factors,
+        })
+    }
+
+    fn factors_of(&self, ids: &BTreeSet<String>) -> impl Iterator<Item = (&str, &Factor)> {
+        let factors = self.factors.iter().map(|(id, factor)| (*id, factor));
+        factors.filter(|(id, _)| ids.contains(*id))
+    }
+
+    /// Returns the error for a login without codes.
+    pub fn required_error(&self, is_wrapped: bool) -> RequestError {
+        let mut next_step = self.missing_enrollment().unwrap_or_else(|| {
+            "send a one-time code to sys/mfa/validate, or log in with the X-Vault-MFA header"
+                .to_owned()
+        });
+
+        if is_wrapped {
+            next_step.push_str("; to get a wrapped token, request wrapping again with the code");
+        }
+
+        MFA_REQUIRED.with_message(format!(
+            "the login is subject to MFA validation: {next_step}"
+        ))
+    }
+
+    /// Describes the first enforcement for which the entity has no secret.
+    fn missing_enrollment(&self) -> Option<String> {
+        let (name, _) = self.constraints.iter().find(|(_, ids)| {
+            self.factors_of(ids)
+                .all(|(_, factor)| factor.enrollment.is_none())
+        })?;
+
+        Some(format!(
+            "entity {} is not enrolled in an MFA method of the login enforcement {name:?}; ask \
+             an administrator to enroll it",
+            self.entity
+        ))
+    }
+
+    /// Returns the `mfa_requirement` of a login response. If the constraints are too large, those
+    /// that repeat another one's methods are left out first.
+    pub fn requirement(&self, request_id: &str) -> Value {
+        let mut seen = BTreeSet::new();
+        let (distinct, repeated): (Vec<_>, Vec<_>) = self
+            .constraints
+            .iter()
+            .partition(|(_, ids)| seen.insert(*ids));
+
+        let mut constraints = Map::new();
+        let mut bytes = 0;
+        for (name, ids) in distinct.into_iter().chain(repeated) {
+            let methods = self.factors_of(ids).map(|(id, factor)| factor.describe(id));
+            let constraint = json!({ "any": Value::from_iter(methods) });
+
+            bytes += name.len() + constraint.to_string().len();
+            if bytes > MFA_CONSTRAINTS_BYTES_MAX {
+                break;
+            }
+            constraints.insert(name.clone(), constraint);
+        }
+
+        json!({ "mfa_request_id": request_id, "mfa_constraints": constraints })
+    }
+
+    /// Checks the codes, and returns the denial unless they satisfy every constraint. The request's
+    /// writes must be committed in both cases: they count wrong codes, and spend the codes of a
+    /// success.
+    pub fn verify(
+        mut self,
+        request: &mut Request<'_>,
+        codes: &MfaCodes,
+    ) -> Result<Option<RequestError>, RequestError> {
+        if let Some(problem) = self.missing_enrollment() {
+            return Ok(Some(MFA_NOT_ENROLLED.with_message(problem)));
+        }
+
+        for (id, factor) in &mut self.factors {
+            if let Some(code) = codes.find(id, &factor.method.name)?
+                && let Some(enrollment) = &mut factor.enrollment
+            {
+                factor.verdict =
+                    Some(enrollment.check(&factor.method, code, request.context.now)?);
+            }
+        }
+
+        let denial = self
+            .constraints
+            .iter()
+            .find_map(|(name, ids)| self.denial(name, ids));
+
+        for (id, factor) in &mut self.factors {
+            let (Some(enrollment), Some(verdict)) = (&mut factor.enrollment, factor.verdict) else {
+                continue;
+            };
+
+            match verdict {
+                Verdict::Accepted { time_step } if denial.is_none() => enrollment.spend(time_step),
+                // The unchanged record is written too. Otherwise, a right guess would be confirmed
+                // without waiting for the wrong ones before it to be counted.
+                Verdict::Accepted { .. } => {}
+                Verdict::Wrong => request.log_failure(format!(
+                    "entity {} sent a wrong MFA code; if correct codes fail, check `tenure status` \
+                     for the problem cluster_time_off",
+                    self.entity
+                )),
+                Verdict::Used | Verdict::Locked { .. } => continue,
+            }
+
+            request.put((id, &self.entity), enrollment)?;
+        }
+
+        Ok(denial)
+    }
+
+    /// Returns why an enforcement is not satisfied, or `None` if it is.
+    fn denial(&self, name: &str, ids: &BTreeSet<String>) -> Option<RequestError> {
+        let methods = Vec::from_iter(ids.iter().map(String::as_str)).join(" or ");
+        let mut error = MFA_DENIED;
+        let mut problem = format!("no code was sent for the method {methods}");
+
+        for verdict in self
+            .factors_of(ids)
+            .filter_map(|(_, factor)| factor.verdict)
+        {
+            (error, problem) = match verdict {
+                Verdict::Accepted { .. } => return None,
+                Verdict::Wrong => (MFA_DENIED, "the code is wrong".to_owned()),
+                Verdict::Used => (
+                    MFA_DENIED,
+                    "code already used; wait for the next one".to_owned(),
+                ),
+                Verdict::Locked { seconds_left } => (
+                    MFA_LOCKED,
+                    format!("too many wrong codes; try again in {seconds_left} seconds"),
+                ),
+            };
+        }
+
+        // The audit record of a failed login has no other field that identifies the user.
+        Some(error.with_message(format!(
+            "MFA validation failed: {problem} (enforcement {name:?}, entity {})",
+            self.entity
+        )))
+    }
+}
+
+impl Factor {
+    fn describe(&self, id: &str) -> Value {
+        let mut method = json!({ "type": TOTP, "id": id, "uses_passcode": true });
+
+        if !self.method.name.is_empty() {
+            method["name"] = self.method.name.as_str().into();
+        }
+        if self.enrollment.is_none() {
+            method["not_enrolled"] = true.into();
+        }
+
+        method
+    }
+}

@@ -1,0 +1,101 @@
+//! Login MFA. A method holds TOTP settings, an enrollment holds one entity's secret for a method,
+//! and a login enforcement selects the logins that need a code. `dispatch::login` applies them.
+
+mod challenge;
+mod enforcement;
+mod enrollment;
+mod method;
+mod pending;
+
+#[cfg(test)]
+mod tests;
+
+use tenure_core::{
+    cluster_version,
+    request_error::RequestError,
+    types::{ClusterVersion, Secret},
+};
+
+pub(super) use self::enrollment::{delete_entity, merge_entities};
+pub(crate) use self::{challenge::Challenge, pending::PendingLogin};
+use crate::{
+    backend::{Backend, Endpoint, EndpointAuth, MountKind, Reply, Verb},
+    fields::{Field, FieldKind},
+    join::joined,
+    limits::MFA_NAME_BYTES_MAX,
+    mfa::{MfaCodes, MfaValidation},
+    request::Request,
+    resource::Configuration,
+};
+
+/// The endpoints under `identity/`.
+pub(super) const ENDPOINTS: &[Endpoint] = joined!(
+    Endpoint,
+    &[
+        method::ENDPOINTS,
+        enrollment::ENDPOINTS,
+        enforcement::ENDPOINTS
+    ]
+);
+
+const REQUEST_ID: Field = Field::new(
+    "mfa_request_id",
+    FieldKind::Text,
+    "The ID from the login's `mfa_requirement`.",
+)
+.required()
+.secret();
+const PAYLOAD: Field = Field::new(
+    "mfa_payload",
+    FieldKind::Object,
+    "For the ID or name of each MFA method, a list with one code.",
+)
+.required()
+.secret();
+
+/// The backend of `sys/mfa`.
+pub(crate) static VALIDATION: Backend = Backend::new(
+    "login-mfa",
+    MountKind::Secrets,
+    "Completes logins that need a second factor. This backend is always mounted at sys/mfa.",
+    &[Endpoint {
+        fields: &[REQUEST_ID, PAYLOAD],
+        caller: EndpointAuth::Unauthenticated,
+        ..Endpoint::new(
+            Verb::Write,
+            "validate",
+            validate,
+            "Check the one-time codes for a login, and return its token.",
+        )
+    }],
+)
+.with_configuration(Configuration::excluding(&["*"]))
+.built_in();
+
+fn validate(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let validation = MfaValidation {
+        request_id: Secret::new(request.text(&REQUEST_ID)?.unwrap_or_default()),
+        codes: MfaCodes::from_payload(request.object(&PAYLOAD)?.unwrap_or_default())?,
+    };
+
+    Ok(Reply {
+        mfa_validation: Some(validation),
+        ..Reply::default()
+    })
+}
+
+/// Checks that no node can become active and ignore the enforcements.
+fn require_version(request: &Request<'_>) -> Result<(), RequestError> {
+    cluster_version::require(request.context.view, ClusterVersion::V7, "login MFA")?;
+    Ok(())
+}
+
+/// Checks the name of a method or an enforcement, which prompts and errors show.
+fn check_name(field: &str, name: &str) -> Result<(), RequestError> {
+    if name.len() > MFA_NAME_BYTES_MAX || name.contains(char::is_control) {
+        let problem =
+            format!("must be at most {MFA_NAME_BYTES_MAX} bytes, without control characters");
+        return Err(RequestError::argument(field, problem));
+    }
+    Ok(())
+}
