@@ -125,6 +125,7 @@ async fn copy_alias(
     let mut record = Record {
         write_path: path.clone().unwrap_or(directory),
         read_path: path,
+        blocker: migration.mfa_blocker.borrow().clone(),
         ..Record::at(name, fields)
     };
     let (outcome, new_id) = record.copy(migration).await?;

@@ -324,7 +324,7 @@ async fn copy_owner(migration: &Migration, owner: &str, object: &Fields, blocker
 
     let copy = async {
         let mut record = owner_record(migration, owner, object).await?;
-        record.blocker = blocker;
+        record.blocker = blocker.or_else(|| migration.mfa_blocker.borrow().clone());
         let (result, id) = match record.copy(migration).await {
             Ok((outcome, id)) => (Ok(outcome), id),
             // A disabled entity needs its aliases, so that its logins are denied.

@@ -219,9 +219,8 @@ pub(crate) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
                     .step(name, report_deleted_key(migration, name))
                     .await;
             }
-            // An enforcement that could not be read may have replaced this one.
-            _ if name.starts_with(mfa::ENFORCEMENTS) && migration.failure(mfa::CHECK).is_some() => {
-            }
+            // Deleting an enforcement, group, entity or alias could remove a login's MFA.
+            _ if name.starts_with("identity/") && migration.mfa_blocker.borrow().is_some() => {}
             // An alias that was created again has a new name here, but the same copy.
             Some(paths) if has_mount && !in_use.contains(&paths.1) => {
                 candidates.push((name, entry, paths))
@@ -232,7 +231,7 @@ pub(crate) async fn handle_deleted(migration: &Migration, mounts: &[Mount]) {
 
     let check = async |(name, entry, paths): &(&String, &Entry, &(String, String))| {
         migration
-            .step(name, handle_one(migration, name, entry, paths))
+            .step(name, handle_one(migration, mounts, name, entry, paths))
             .await;
     };
     migration
@@ -253,6 +252,7 @@ async fn report_deleted_key(migration: &Migration, path: &str) -> Result<()> {
 
 async fn handle_one(
     migration: &Migration,
+    mounts: &[Mount],
     name: &str,
     entry: &Entry,
     (source_path, target_path): &(String, String),
@@ -269,6 +269,15 @@ async fn handle_one(
                  no longer needed, delete {target_path} in Tenure."
             );
             migration.differs(name, DELETED, &remedy);
+            return Ok(());
+        }
+
+        if name.starts_with(mfa::ENFORCEMENTS)
+            && mfa::covers_retained_mount(migration, mounts, &copy.parse()?).await?
+        {
+            let remedy = "-prune keeps it, because it covers logins to an auth method that only \
+                Tenure has. If they no longer need MFA, delete it in Tenure.";
+            migration.differs(name, DELETED, remedy);
             return Ok(());
         }
 

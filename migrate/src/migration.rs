@@ -56,6 +56,9 @@ pub(crate) struct Migration {
     pub rehearsal: Option<Box<Self>>,
     /// The failures that keep a mount's roles from being copied, by the mount's path.
     pub blocked_mounts: RefCell<HashMap<String, Error>>,
+    /// The failure that keeps identities and login roles from being changed, because a login could
+    /// lose its MFA. It is never a rejection, so it withdraws no earlier copy.
+    pub mfa_blocker: RefCell<Option<Error>>,
     /// The objects that this run has taken out of use or, in a dry run, would.
     pub withdrawn: RefCell<HashSet<String>>,
     summary: RefCell<Summary>,
@@ -76,6 +79,7 @@ impl Migration {
             is_rehearsal: false,
             rehearsal: None,
             blocked_mounts: RefCell::default(),
+            mfa_blocker: RefCell::default(),
             withdrawn: RefCell::default(),
             failures: RefCell::default(),
             summary: RefCell::default(),

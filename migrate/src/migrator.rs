@@ -135,7 +135,7 @@ async fn copy_all(migration: &Migration) -> Option<Vec<Mount>> {
     let unprotected = mfa.copy_enforcements().await;
     policies::copy(migration, &mounts).await;
 
-    let mfa_error = |id: &str| unprotected.get(id).cloned().or_else(|| mfa.unknown());
+    let mfa_error = |id: &str| unprotected.get(id).cloned();
     identities
         .enforce_dependencies(migration, &mounts, mfa_error)
         .await;

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from unittest.mock import patch
 from urllib.parse import parse_qs, urlparse
 
 from access import accessor, predicted_run, sso_login, write_entity, write_policy, write_sso
@@ -19,6 +20,7 @@ from main import data, same, stage
 METHODS = "identity/mfa/method/totp"
 ENFORCEMENTS = "identity/mfa/login-enforcement"
 HOLD = "tenure-migrate-hold"
+DENY_MFA = 'path "identity/mfa/*" { capabilities = ["deny"] }'
 MACHINE_ROLE_ID = "role-id-of-the-machine"
 # The groups that the identity provider reports for each user.
 USERS = {"ann": [], "bob": [], "cat": [], "dan": ["contractors"], "free": []}
@@ -101,7 +103,7 @@ def write_mfa(source: DevServer) -> None:
 def check_incomplete_runs(migrate: Migrate, source: DevServer, target: DevServer) -> None:
     nobody = dict.fromkeys(EXPECTED, "denied")
 
-    write_policy(source, "read-only", READ_ONLY + 'path "identity/mfa/*" { capabilities = ["deny"] }')
+    write_policy(source, "read-only", READ_ONLY + DENY_MFA)
     report = migrate.run("-exclude=identity", "-exclude=auth/userpass", status=2)
     same(report.paths("failed", "unknown which logins"), {"The check of login MFA"})
     same(logins(target), nobody)
@@ -142,6 +144,10 @@ def check_reruns(migrate: Migrate, source: DevServer, target: DevServer, home: P
     migrate.kill_after(writes=1, prefix="identity/group/")
     assert all(HOLD in found for found in logins(target).values())
 
+    write_policy(source, "read-only", READ_ONLY + DENY_MFA)
+    same(migrate.run(status=2).paths("failed", "stay suspended"), {f"{ENFORCEMENTS}/{HOLD}"})
+    write_policy(source, "read-only", READ_ONLY)
+
     migrate.run("-overwrite", "-prune")
     same((logins(target), methods(target)), (EXPECTED, before))
     same(data(target, f"{METHODS}/{before['phone']}")["issuer"], "New")
@@ -151,6 +157,27 @@ def check_reruns(migrate: Migrate, source: DevServer, target: DevServer, home: P
     request_id = sso_login(target, "ann", [])[1]["auth"]["mfa_requirement"]["mfa_request_id"]
     validation = {"mfa_request_id": request_id, "mfa_payload": {"phone": [code]}}
     same(outcome(*target.request("POST", "sys/mfa/validate", validation)), "token")
+
+
+def check_blocked_updates(migrate: Migrate, source: DevServer, target: DevServer) -> None:
+    source.call("POST", "identity/entity/name/free", {"metadata": {"desk": "4"}})
+    assign_teams(source, red="cat")
+    changed = {"identity/entity/name/free", "identity/group/name/red"}
+
+    write_policy(source, "read-only", READ_ONLY + DENY_MFA)
+    same(migrate.run(status=2).paths("failed", "It is withheld"), changed)
+    same(logins(target), EXPECTED)
+    write_policy(source, "read-only", READ_ONLY)
+
+    everything = 'path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }\n'
+    write_policy(target, "no-hold", everything + f'path "{ENFORCEMENTS}/{HOLD}" {{ capabilities = ["read"] }}')
+    token = target.call("POST", "auth/token/create", {"policies": ["no-hold"]})["auth"]["client_token"]
+    with patch.dict(migrate.environment, TENURE_TOKEN=token):
+        same(migrate.run(status=2).paths("failed", "could not be suspended"), changed)
+    same(logins(target), EXPECTED)
+
+    assign_teams(source, red="bob")
+    migrate.run()
 
 
 def check_withholding(migrate: Migrate, source: DevServer, target: DevServer) -> None:
@@ -191,6 +218,31 @@ def check_deletions(migrate: Migrate, source: DevServer, target: DevServer) -> N
     same(set(covered), {accessor(target, "approle"), accessor(target, "userpass")})
 
 
+def check_retention(migrate: Migrate, source: DevServer, target: DevServer) -> None:
+    # The interruption comes after ann has left her group, and before she is a direct target.
+    source.call("DELETE", "identity/entity/name/ann")
+    migrate.kill_after(writes=0, prefix=f"{ENFORCEMENTS}/staff")
+    same(predicted_run(migrate).paths("differs", id_of(target, "entity", "ann")), {f"{ENFORCEMENTS}/staff"})
+    same((migrate.run().total("updated"), logins(target)["ann"]), (0, "staff"))
+
+    # The source accepts only mounted types.
+    for method in ("userpass", "kubernetes"):
+        source.call("POST", f"sys/auth/spare-{method}", {"type": method})
+    enforce(source, "types", ["phone"], auth_method_types=["userpass", "kubernetes"])
+    migrate.run()
+    enforce(source, "types", ["phone"], auth_method_types=["kubernetes"])
+    assert "auth/spare-kubernetes/" not in migrate.run().paths("differs", "suspended")
+
+    deleted = {f"{ENFORCEMENTS}/passwords", f"{ENFORCEMENTS}/types"}
+    for path in deleted:
+        source.call("DELETE", path)
+    assert deleted <= migrate.run("-prune").paths("differs", "deleted on the source")
+
+    password = {"password": "set in Tenure"}
+    target.call("POST", "auth/userpass/users/newcomer/password", password)
+    same(outcome(*target.request("POST", "auth/userpass/login/newcomer", password)), "passwords,types")
+
+
 def main(binary: str, kind: str, source_binary: str) -> None:
     with contextlib.ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-migrate-")))
@@ -211,10 +263,14 @@ def main(binary: str, kind: str, source_binary: str) -> None:
             check_copy(migrate, source, target)
         with stage("reruns and an interruption keep enforcements and enrollments"):
             check_reruns(migrate, source, target, home)
+        with stage("unreadable enforcements and a failed suspension change no identity"):
+            check_blocked_updates(migrate, source, target)
         with stage("enforcements that cannot be copied"):
             check_withholding(migrate, source, target)
         with stage("deletions on the source"):
             check_deletions(migrate, source, target)
+        with stage("entities and auth methods that only Tenure has keep their MFA"):
+            check_retention(migrate, source, target)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use super::{
     ACCESSORS, ENTITY_IDS, Enforcement, GROUP_IDS, LoginMfa, METHOD_IDS, TYPES, coverage::Coverage,
-    hold, methods, view::TargetView,
+    hold, methods, retention, view::TargetView,
 };
 use crate::{
     compare::{Fields, is_set, strings, text},
@@ -87,6 +87,8 @@ impl Translator<'_> {
             fields.insert(list.into(), ids.into_iter().collect());
         }
 
+        self.keep_dropped_members(&mut fields);
+
         if [TYPES, ACCESSORS, GROUP_IDS, ENTITY_IDS]
             .iter()
             .any(|list| is_set(&fields, list))
@@ -138,8 +140,7 @@ impl Translator<'_> {
 
     /// `by_type` is the copy with only its types as targets.
     fn accessors(&self, by_type: &Fields) -> BTreeSet<String> {
-        let originals = self.mfa.mounts.iter().map(|mount| &mount.accessor);
-        let mut accessors = self.retained(ACCESSORS, originals, &self.view.mounts);
+        let mut accessors = self.retained_mounts(by_type);
 
         for mount in &self.coverage.mounts {
             let is_named =
@@ -158,12 +159,34 @@ impl Translator<'_> {
         accessors
     }
 
+    /// Returns the covered auth methods that only Tenure has, unless their type still covers them.
+    fn retained_mounts(&self, by_type: &Fields) -> BTreeSet<String> {
+        let uncovered =
+            self.view.mounts.values().filter(|mount| {
+                mount.is_covered_by(&self.current) && !mount.is_covered_by(by_type)
+            });
+        let targets =
+            strings(&self.current, ACCESSORS).chain(uncovered.map(|mount| mount.accessor.as_str()));
+        let originals = self.mfa.mounts.iter().map(|mount| &mount.accessor);
+
+        self.retained(targets, originals, &self.view.mounts)
+    }
+
+    /// Adds the entities that left a covered group, and that only Tenure has, as direct targets.
+    fn keep_dropped_members(&self, fields: &mut Fields) {
+        let mut ids = retention::dropped_members(self.mfa, self.view, self.enforcement, fields);
+        self.report_retained(&ids);
+
+        ids.extend(strings(fields, ENTITY_IDS).map(str::to_owned));
+        fields.insert(ENTITY_IDS.into(), ids.into_iter().collect());
+    }
+
     fn groups(&self) -> BTreeSet<String> {
         let originals = &self.mfa.directory.groups;
         let copies = &self.view.directory.groups;
         let named = strings(&self.enforcement.fields, GROUP_IDS).filter_map(|id| originals.get(id));
 
-        let mut ids = self.retained(GROUP_IDS, originals.keys(), copies);
+        let mut ids = self.retained(strings(&self.current, GROUP_IDS), originals.keys(), copies);
         ids.extend(named.filter_map(|group| self.copy_id("group", group, copies)));
         ids
     }
@@ -174,7 +197,7 @@ impl Translator<'_> {
         let named = self.mfa.directory.named_entities(&self.enforcement.fields);
         let named = named.into_iter().filter_map(|id| originals.get(id));
 
-        let mut ids = self.retained(ENTITY_IDS, originals.keys(), copies);
+        let mut ids = self.retained(strings(&self.current, ENTITY_IDS), originals.keys(), copies);
         ids.extend(named.filter_map(|entity| self.copy_id("entity", entity, copies)));
 
         // Memberships of external groups cannot be copied.
@@ -195,15 +218,15 @@ impl Translator<'_> {
         ids
     }
 
-    /// Returns the current targets in a list that exist only in Tenure. Deleting a mount on the source
+    /// Returns and reports the targets that exist only in Tenure. Deleting a mount on the source
     /// must not remove the second factor from its copy.
     fn retained<'i, T>(
         &self,
-        list: &str,
+        targets: impl Iterator<Item = &'i str>,
         originals: impl Iterator<Item = &'i String>,
         existing: &HashMap<String, T>,
     ) -> BTreeSet<String> {
-        let mut ids: BTreeSet<String> = strings(&self.current, list)
+        let mut ids: BTreeSet<String> = targets
             .filter(|id| existing.contains_key(*id))
             .map(str::to_owned)
             .collect();
@@ -212,6 +235,7 @@ impl Translator<'_> {
             ids.remove(&copy);
         }
 
+        self.report_retained(&ids);
         ids
     }
 
@@ -231,6 +255,16 @@ impl Translator<'_> {
         }
 
         id
+    }
+
+    fn report_retained(&self, ids: &BTreeSet<String>) {
+        for id in ids {
+            self.mfa.migration.differs(
+                &self.enforcement.path,
+                &format!("It still covers {id}, which exists only in Tenure."),
+                "If that target no longer needs MFA, remove it from the enforcement in Tenure.",
+            );
+        }
     }
 
     fn report_added(&self, entity: &Fields) {

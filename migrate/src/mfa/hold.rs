@@ -9,7 +9,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{ACCESSORS, LoginMfa, METHOD_IDS, METHODS, REMEDY, methods};
+use super::{
+    ACCESSORS, LoginMfa, METHOD_IDS, METHODS, REMEDY, coverage::matches_mount, methods,
+    view::TargetView,
+};
 use crate::{
     compare::{is_set, strings},
     error::{Error, Result},
@@ -27,7 +30,8 @@ pub(super) const PATH: &str = "identity/mfa/login-enforcement/tenure-migrate-hol
 const STEP: &str = "The suspension of logins";
 
 /// Suspends the existing auth methods whose covered logins have changed since the last run.
-pub(super) async fn begin(mfa: &LoginMfa<'_>) {
+/// A failure blocks the updates that the suspension would span.
+pub(super) async fn begin(mfa: &mut LoginMfa<'_>, view: &TargetView<'_>) {
     let migration = mfa.migration;
     let is_waived = migration.options.allow_missing_mfa && migration.skips(PATH);
     if is_waived || !is_available(migration) {
@@ -38,13 +42,16 @@ pub(super) async fn begin(mfa: &LoginMfa<'_>) {
     for (mount, fingerprint) in fingerprints(mfa) {
         let last = migration.state.get(&entry_name(mount));
 
-        if fingerprint.is_some()
+        // An entity that was deleted on the source may have had the mount's last covered login.
+        if (fingerprint.is_some() || mfa.targets_identities())
             && fingerprint != last.map(|last| last.source)
             && !migration.has_written(&mount.path)
+            && !stays_covered(mfa, view, mount)
             && let Some(accessor) = managed_accessor(migration, mount)
         {
             accessors.insert(accessor);
-            migration.differs(
+            migration.note_even_if_excluded(
+                Level::Differs,
                 &mount.path,
                 "Its logins are suspended during this run, while their MFA is updated.",
                 "If the run is interrupted, run it again to resume them.",
@@ -52,19 +59,50 @@ pub(super) async fn begin(mfa: &LoginMfa<'_>) {
         }
     }
 
-    if !accessors.is_empty() {
-        let extend = async {
-            accessors.extend(read(migration).await?);
-            write(migration, &accessors).await
-        };
-        migration.step(STEP, extend).await;
+    if accessors.is_empty() {
+        return;
     }
+
+    let extend = async {
+        accessors.extend(read(migration).await?);
+        write(migration, &accessors).await
+    };
+    if migration.step(STEP, extend).await.is_some() {
+        mfa.is_holding = !migration.options.dry_run;
+    } else {
+        mfa.enforcements.clear();
+        *migration.mfa_blocker.borrow_mut() = Some(Error::new(
+            "It is withheld, because logins could not be suspended while their MFA is updated.",
+            "Fix the failure of the suspension, and run the migration again.",
+        ));
+    }
+}
+
+/// Returns whether a mount has enforcements, and each covers the whole mount on both servers.
+fn stays_covered(mfa: &LoginMfa<'_>, view: &TargetView<'_>, mount: &Mount) -> bool {
+    let mut relevant = mfa
+        .enforcements
+        .iter()
+        .filter(|one| mfa.coverage(one).describe(mount).is_some())
+        .peekable();
+
+    relevant.peek().is_some()
+        && relevant.all(|one| {
+            matches_mount(&one.fields, &mount.accessor, mount.exact_type())
+                && view
+                    .mount(mount)
+                    .is_some_and(|copy| copy.is_covered_by(&one.copy))
+        })
 }
 
 /// Resumes all auth methods, except the withheld ones in which a login would still work.
 pub(super) async fn finish(mfa: &LoginMfa<'_>) {
     let migration = mfa.migration;
-    if mfa.unknown.is_some() || migration.is_stopped() {
+    if migration.is_stopped() {
+        return;
+    }
+    if migration.mfa_blocker.borrow().is_some() {
+        report_remaining(mfa).await;
         return;
     }
 
@@ -194,6 +232,20 @@ async fn has_logins(migration: &Migration, mount: &Mount) -> Result<bool> {
     Ok(names
         .iter()
         .any(|name| is_in_use(&format!("{directory}{name}"))))
+}
+
+/// Reports a hold, from this run or an earlier one, that cannot be released safely.
+async fn report_remaining(mfa: &LoginMfa<'_>) {
+    let migration = mfa.migration;
+
+    if mfa.is_holding || read(migration).await.is_ok_and(|held| !held.is_empty()) {
+        migration.note_even_if_excluded(
+            Level::Failed,
+            PATH,
+            "All logins to its auth methods stay suspended, because their MFA was not verified.",
+            "Fix the other failures, and run the migration again to resume the logins.",
+        );
+    }
 }
 
 fn report_open(migration: &Migration, mount: &Mount, is_held: bool) {

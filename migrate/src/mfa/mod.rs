@@ -10,12 +10,13 @@ mod enforcements;
 mod enrollment;
 mod hold;
 mod methods;
+mod retention;
 mod view;
 
 use std::collections::{BTreeSet, HashMap};
 
-pub(crate) use self::methods::method_ids;
 use self::{coverage::Coverage, directory::Directory, view::TargetView};
+pub(crate) use self::{methods::method_ids, retention::covers_retained_mount};
 use crate::{
     compare::{Fields, is_set, text},
     dependencies,
@@ -29,7 +30,7 @@ use crate::{
 pub(crate) const ENFORCEMENTS: &str = "identity/mfa/login-enforcement/";
 pub(crate) const METHODS: &str = "identity/mfa/method/totp/";
 /// The name of the step that fails if it is unknown which logins need MFA.
-pub(crate) const CHECK: &str = "The check of login MFA";
+const CHECK: &str = "The check of login MFA";
 
 const METHOD_IDS: &str = "mfa_method_ids";
 const ACCESSORS: &str = "auth_method_accessors";
@@ -57,8 +58,8 @@ pub(crate) struct LoginMfa<'a> {
     enforcements: Vec<Enforcement>,
     /// The source's entities and groups.
     directory: Directory,
-    /// The error for every login, if it is unknown which ones need MFA.
-    unknown: Option<Error>,
+    /// Whether this run has suspended logins.
+    is_holding: bool,
     /// The paths of the auth methods that are withheld because a login would skip its enforcement.
     withheld: BTreeSet<&'a str>,
 }
@@ -72,7 +73,7 @@ impl<'a> LoginMfa<'a> {
             mounts: mounts.iter().filter(has_logins).collect(),
             enforcements: Vec::new(),
             directory: Directory::default(),
-            unknown: None,
+            is_holding: false,
             withheld: BTreeSet::new(),
         };
 
@@ -80,7 +81,13 @@ impl<'a> LoginMfa<'a> {
             this.fail_closed(subject, error).await;
         }
 
-        hold::begin(&this).await;
+        if let Some(view) = this.read_target().await {
+            match this.read_copies(&view).await {
+                Ok(()) => hold::begin(&mut this, &view).await,
+                Err(error) => this.fail_closed("Tenure's login enforcements", error).await,
+            }
+        }
+
         methods::copy(migration).await;
         this
     }
@@ -93,17 +100,15 @@ impl<'a> LoginMfa<'a> {
             let mut all = std::mem::take(&mut self.enforcements);
             for enforcement in &mut all {
                 enforcement.copy = enforcements::copy(self, view, enforcement).await;
+
+                let settle = async { retention::settle_members(self, view, enforcement) };
+                self.migration.step(CHECK, settle).await;
             }
             self.enforcements = all;
         }
 
         view.map(|view| self.unprotected_entities(&view))
             .unwrap_or_default()
-    }
-
-    /// Returns the error for every login, if it is unknown which ones need MFA.
-    pub fn unknown(&self) -> Option<Error> {
-        self.unknown.clone()
     }
 
     /// Withholds each auth method in which a covered login would still work without its enforcement.
@@ -129,7 +134,7 @@ impl<'a> LoginMfa<'a> {
         }
 
         for mount in &self.mounts {
-            dependencies::block_mount(migration, mount, self.unknown());
+            dependencies::block_mount(migration, mount, migration.mfa_blocker.borrow().clone());
         }
     }
 
@@ -159,7 +164,6 @@ impl<'a> LoginMfa<'a> {
         match Directory::read(migration, Server::Source(&migration.source)).await {
             Ok(directory) => self.directory = directory,
             Err(error) if self.targets_identities() => {
-                self.enforcements.clear();
                 return Err(("the source's entities and groups", error));
             }
             // Only the list of people who must enroll is incomplete.
@@ -178,12 +182,35 @@ impl<'a> LoginMfa<'a> {
         match TargetView::read(self).await {
             Ok(view) => Some(view),
             Err(error) => {
-                self.enforcements.clear();
                 self.fail_closed("Tenure's auth methods, entities and groups", error)
                     .await;
                 None
             }
         }
+    }
+
+    /// Reads Tenure's enforcements, and records their members, before this run changes either.
+    async fn read_copies(&mut self, view: &TargetView<'_>) -> Result<()> {
+        let migration = self.migration;
+        if !migration.target.supports_mfa {
+            return Ok(());
+        }
+
+        let server = Server::Target(&migration.target);
+        let names = migration.target.list(ENFORCEMENTS).await?;
+        let paths: BTreeSet<String> = names
+            .iter()
+            .map(|name| format!("{ENFORCEMENTS}{name}"))
+            .collect();
+
+        for enforcement in &mut self.enforcements {
+            if paths.contains(&enforcement.path) {
+                enforcement.copy = server.read(&enforcement.path).await?.unwrap_or_default();
+                retention::record_members(migration, view, enforcement)?;
+            }
+        }
+
+        Ok(())
     }
 
     fn targets_identities(&self) -> bool {
@@ -239,6 +266,8 @@ impl<'a> LoginMfa<'a> {
 
     /// Reports that `subject` is unreadable, and withholds every new login unless that is waived.
     async fn fail_closed(&mut self, subject: &str, error: Error) {
+        self.enforcements.clear();
+
         let migration = self.migration;
         let problem = format!(
             "It is unknown which logins need MFA, because {subject} cannot be read. {}",
@@ -259,16 +288,21 @@ impl<'a> LoginMfa<'a> {
         };
         migration.step::<()>(CHECK, async { Err(failure) }).await;
 
-        // This is not a rejection, so that an outage of the source withdraws no earlier copy.
         let problem = "It is withheld, because it is unknown whether its logins need MFA.";
-        self.unknown = (!migration.is_rehearsal).then(|| Error::new(problem, remedy));
+        *migration.mfa_blocker.borrow_mut() =
+            (!migration.is_rehearsal).then(|| Error::new(problem, remedy));
     }
 }
 
 async fn read_enforcements(migration: &Migration) -> Result<Vec<Enforcement>> {
-    let mut enforcements = Vec::new();
+    let names = match migration.source.list(ENFORCEMENTS).await {
+        // The source has no MFA API.
+        Err(error) if matches!(error.status, Some(405 | 501)) => Vec::new(),
+        names => names?,
+    };
 
-    for name in migration.source.list(ENFORCEMENTS).await? {
+    let mut enforcements = Vec::new();
+    for name in names {
         let path = format!("{ENFORCEMENTS}{name}");
         enforcements.push(Enforcement {
             fields: migration.source.fields(&path).await?,

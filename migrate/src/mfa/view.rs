@@ -246,7 +246,7 @@ fn all_owners(directory: &Directory) -> impl Iterator<Item = (&'static str, &Str
     .flat_map(|(kind, owners)| owners.iter().map(move |(id, owner)| (kind, id, owner)))
 }
 
-async fn read_mounts(server: Server<'_>) -> Result<HashMap<String, TargetMount>> {
+pub(super) async fn read_mounts(server: Server<'_>) -> Result<HashMap<String, TargetMount>> {
     let table = server
         .read("sys/auth")
         .await?
