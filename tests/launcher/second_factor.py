@@ -12,10 +12,13 @@ from launcher import TIMEOUT_SECONDS, check
 
 
 def code(url: str, steps_ahead: int = 0) -> str:
-    """Returns oathtool's code for an enrollment URL with the default settings."""
-    [secret] = parse_qs(urlparse(url).query)["secret"]
-    now = int(time.time()) + 30 * steps_ahead
-    return subprocess.check_output(["oathtool", "--totp", "-b", f"--now=@{now}", secret], text=True).strip()
+    """Returns oathtool's code for an enrollment URL with the default algorithm and digits."""
+    query = parse_qs(urlparse(url).query)
+    period = int(query["period"][0])
+    now = int(time.time()) + period * steps_ahead
+
+    flags = [f"--time-step-size={period}s", f"--now=@{now}"]
+    return subprocess.check_output(["oathtool", "--totp", "-b", *flags, *query["secret"]], text=True).strip()
 
 
 def on_terminal(command: str, *dialogue: tuple[str, str]) -> tuple[int, str]:

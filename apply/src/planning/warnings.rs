@@ -59,6 +59,11 @@ pub(crate) fn for_changes(
         .map(|change| change.address.key())
         .collect();
 
+    let has_mfa = snapshot
+        .objects
+        .values()
+        .any(|stored| stored.address.kind() == Kind::MfaMethod);
+
     let mut warnings = Vec::new();
     for change in changes {
         let address = &change.address;
@@ -92,6 +97,9 @@ pub(crate) fn for_changes(
             }
             (_, None) if address.kind() == Kind::MfaMethod => {
                 Some("all its enrolled secrets are destroyed")
+            }
+            (_, None) if has_mfa && address.kind() == Kind::Entity => {
+                Some("any MFA secrets that it has are destroyed")
             }
             (_, None) => None,
             _ if address.kind() == Kind::MfaMethod => change

@@ -140,11 +140,17 @@ impl LoginPlan<'_> {
         let mut constraints = admission.response.mfa_constraints()?;
 
         // Changes to an existing entity also affect its other tokens, so they wait for the code.
-        if !admission.txn.is_empty() {
+        if !admission.txn.is_empty()
+            && context
+                .cache
+                .mfa_enforcements
+                .singleton(context.view)?
+                .is_some()
+        {
             match identity::read(context, &entity)? {
                 // An administrator needs the entity to enroll the user.
                 None => self.txn.append(std::mem::take(&mut admission.txn)),
-                // A role that reports no groups must not be a way out of an enforced group.
+                // A role that reports no groups needs a code to take the entity out of an enforced one.
                 Some(stored) if params.group_aliases.is_none() => {
                     let stored = ResolvedEntity::new(context, stored)?;
                     constraints.extend(identity::mfa_constraints(context, mount, Some(&stored))?);

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Valid writes, as mount type, path and body, for the endpoints that reject an empty object. `CERT`
-/// is a CA certificate. Each write can rely on those before it.
+/// is a CA certificate, and `METHOD` the ID of an MFA method. Each write can rely on those before it.
 const EXAMPLES: &[(&str, &str, &str)] = &[
     (
         "auth/aws",
@@ -60,6 +60,11 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
         "database",
         "roles/a",
         r#"{"db_name":"a","creation_statements":"CREATE ROLE \"{{name}}\""}"#,
+    ),
+    (
+        "identity",
+        "mfa/login-enforcement/a",
+        r#"{"mfa_method_ids":METHOD,"auth_method_types":"ldap"}"#,
     ),
     ("identity", "oidc/key/a", r#"{"algorithm":"ES256"}"#),
     ("identity", "oidc/role/a", r#"{"key":"a"}"#),
@@ -154,11 +159,19 @@ pub(super) fn for_each_example(mut check: impl FnMut(&mut Example<'_>, Value)) {
     let certificate = root.unwrap()["certificate"].to_string();
     for backend in ALL {
         let (mut cluster, mount_path) = cluster_with(backend);
+        let method = cluster.write("identity/mfa/method/totp", json!({"issuer": "a"}));
+        let method = method.unwrap()["method_id"].to_string();
+
         let mut writes = Vec::new();
         for (_, path, body) in EXAMPLES.iter().filter(|row| row.0 == mount_type(backend)) {
             let segments: Vec<_> = path.split('/').collect();
             let (endpoint, _) = backend.endpoint(Verb::Write, &segments).unwrap();
-            let body = serde_json::from_str(&body.replace("CERT", &certificate)).unwrap();
+            let body = serde_json::from_str(
+                &body
+                    .replace("METHOD", &method)
+                    .replace("CERT", &certificate),
+            )
+            .unwrap();
             writes.push((endpoint, format!("{mount_path}/{path}"), body));
         }
         for endpoint in backend.endpoints {

@@ -55,7 +55,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as home, dev_server(binary, Path(home)) as server:
         os.environ.update(HOME=home, VAULT_ADDR=server.address, BAO_ADDR=server.address)
         server.call("POST", "sys/auth/userpass", {"type": "userpass"})
-        method = server.call("POST", TOTP, {"issuer": "Example"})["data"]["method_id"]
+        method = server.call("POST", TOTP, {"issuer": "Example", "period": "1h"})["data"]["method_id"]
 
         for cli in clis:
             check_cli(server, cli, method)

@@ -56,7 +56,8 @@ impl Fixture {
     /// Returns the codes of the current and the next time step.
     fn codes(&self) -> TestResult<[String; 2]> {
         let mut oathtool = tenure_tests::command("oathtool");
-        let output = oathtool.args(["--totp", "--window=1", "-b"]).arg(&self.secret).output()?;
+        let output =
+            oathtool.args(["--totp", "-s1h", "--window=1", "-b"]).arg(&self.secret).output()?;
 
         let printed = String::from_utf8_lossy(&output.stdout);
         let (current, next) = printed.trim().split_once('\n').ok_or("oathtool failed")?;
@@ -77,7 +78,7 @@ async fn post(http: &mut Http, path: &str, data: Value) -> TestResult<HttpRespon
 }
 
 async fn enforce(root: &mut Http, auth_type: &str) -> TestResult {
-    let method = json!({"issuer": "Example", "method_name": "phone"});
+    let method = json!({"issuer": "Example", "method_name": "phone", "period": "1h"});
     let id = post(root, "identity/mfa/method/totp", method).await?.text("/data/method_id")?;
 
     let enforcement = json!({"mfa_method_ids": [id], "auth_method_types": [auth_type]});

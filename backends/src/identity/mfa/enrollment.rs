@@ -243,6 +243,12 @@ fn generate(
             "Entity already has a secret for MFA method {:?}; to replace it, call admin-destroy first",
             method.name
         );
+
+        // The caller would not see a wrapped warning, and would take it for a new secret.
+        if request.context.wrap_ttl.is_some() {
+            return Err(RequestError::invalid(warning));
+        }
+
         return Ok(Reply {
             warnings: vec![warning],
             ..Reply::default()

@@ -69,7 +69,8 @@ pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8
         output.field = Some("token".to_owned());
     }
 
-    let (auth, request_id) = log_in(&args, Some(&output), context).await?;
+    let requirement_output = (!args.no_print).then_some(&output);
+    let (auth, request_id) = log_in(&args, requirement_output, context).await?;
     let stored = if args.no_store || args.token_only {
         None
     } else {

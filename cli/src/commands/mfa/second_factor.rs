@@ -35,12 +35,18 @@ pub(crate) struct MfaArgs {
 impl MfaArgs {
     /// Returns the methods and their codes, from the flags or else the environment.
     pub(crate) fn codes(&self, env: &Env) -> Result<Vec<(String, Secret)>, Failure> {
-        let mut lists = self.mfa_codes.clone();
-        if lists.is_empty() {
-            lists.extend(env.setting("MFA").map(Secret::new));
+        if self.mfa_codes.is_empty()
+            && let Some(list) = env.setting("MFA").map(Secret::new)
+        {
+            // A shell that is set up for Vault's push notifications names a method without a code.
+            let entries = list.expose().split(',').filter(|entry| entry.contains(':'));
+            return entries.map(parse_code).collect();
         }
 
-        let entries = lists.iter().flat_map(|list| list.expose().split(','));
+        let entries = self
+            .mfa_codes
+            .iter()
+            .flat_map(|list| list.expose().split(','));
         entries.map(parse_code).collect()
     }
 
@@ -118,7 +124,9 @@ fn print_requirement(
         .as_ref()
         .is_some_and(|name| !report.fields.contains_key(name))
     {
-        context.console.error(&report.table);
+        context
+            .console
+            .error("To print the request ID, use -field=mfa_request_id.");
         return Ok(());
     }
 

@@ -33,7 +33,7 @@ def admin(command: str) -> str:
 def setUpModule() -> None:
     admin("tenure auth enable userpass")
     for name in ("phone", "tablet"):
-        create = f"tenure write -field=method_id identity/mfa/method/totp issuer=Example method_name={name}"
+        create = f"tenure write -field=method_id identity/mfa/method/totp issuer=Example period=1h method_name={name}"
         METHOD_IDS[name] = admin(create)
 
     policy = 'path "identity/mfa/method/totp/generate" { capabilities = ["update"] }'

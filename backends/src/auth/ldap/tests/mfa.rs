@@ -26,7 +26,8 @@ fn an_entity_with_tokens_joins_a_group_only_after_its_code() {
 }
 
 fn join_enforced_group(has_token: bool) {
-    let (mut cluster, directory) = setup(json!({}));
+    let (mut cluster, directory) = setup(json!({"token_bound_cidrs": "10.0.0.0/8"}));
+    cluster.remote = "10.0.0.1".parse().ok();
     let accessor = cluster.rows::<Mounts>()[0].value[0].accessor.clone();
     let group = cluster
         .write("identity/group", json!({"type": "external"}))
@@ -68,6 +69,13 @@ fn join_enforced_group(has_token: bool) {
     assert_eq!(is_member(&mut cluster), !has_token);
 
     validation["mfa_payload"] = json!({"app": [cluster.read("phone/code/k").unwrap()["code"]]});
+    cluster.remote = "192.0.2.1".parse().ok();
+    assert_eq!(
+        reason(cluster.log_in("sys/mfa/validate", validation.clone())),
+        "INVALID_MFA_REQUEST"
+    );
+
+    cluster.remote = "10.0.0.2".parse().ok();
     cluster.log_in("sys/mfa/validate", validation).unwrap();
     assert!(is_member(&mut cluster));
     assert_eq!(directory.borrow().calls.len(), 1);

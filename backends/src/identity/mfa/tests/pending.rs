@@ -80,9 +80,8 @@ fn revoke_ann(f: &mut Fixture) {
 
 #[test]
 fn a_change_between_the_requests_ends_the_login() {
-    let changes: [fn(&mut Fixture); 9] = [
+    let changes: [fn(&mut Fixture); 7] = [
         |f| f.cluster.advance_seconds(MFA_PENDING_MS / 1_000),
-        |f| f.cluster.remote = "192.0.2.1".parse().ok(),
         |f| f.cluster.delete("auth/staff/role/ann").unwrap(),
         |f| f.cluster.delete(&format!("{ENFORCEMENTS}/staff")).unwrap(),
         |f| {
@@ -97,12 +96,6 @@ fn a_change_between_the_requests_ends_the_login() {
                 json!({"name": "ann", "mount_accessor": f.accessor, "canonical_id": other["id"]});
             f.write("identity/entity-alias", alias);
             f.enroll("ann", "app");
-        },
-        |f| {
-            drop(f.write(
-                "auth/staff/role/ann",
-                json!({"token_bound_cidrs": "192.0.2.0/24"}),
-            ))
         },
         revoke_ann,
     ];
