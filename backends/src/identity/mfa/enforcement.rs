@@ -30,7 +30,8 @@ const METHOD_IDS: Field = Field::new(
     FieldKind::StringList,
     "IDs of MFA methods. A code of any one of them satisfies the enforcement.",
 )
-.restricts();
+.restricts()
+.grants();
 const ACCESSORS: Field = targets(
     "auth_method_accessors",
     "Accessors of the auth methods whose logins need a code.",
