@@ -20,7 +20,7 @@ const HELP: &str = "Exits 0 if the answer is complete, 2 if it is incomplete, an
      included with list and sudo on auth/token/accessors.";
 
 /// The exit code of an incomplete answer.
-pub(super) const INCOMPLETE: u8 = 2;
+const INCOMPLETE: u8 = 2;
 
 /// The subcommands of `tenure access`.
 #[derive(Subcommand, Debug)]
@@ -129,11 +129,20 @@ async fn review(command: ReviewCommand, context: &mut Context<'_>) -> Result<u8,
         context.env,
         context.console,
     )?;
-    Ok(if review.incomplete.is_empty() {
-        code::OK
-    } else {
-        INCOMPLETE
-    })
+    Ok(exit_code(review.incomplete.is_empty(), context))
+}
+
+/// Returns the exit code of a report. Standard output may be redirected, so a failure is also
+/// explained on standard error.
+pub(super) fn exit_code(is_complete: bool, context: &mut Context<'_>) -> u8 {
+    if is_complete {
+        return code::OK;
+    }
+
+    context
+        .console
+        .error("The report is incomplete, for the reasons that it lists.");
+    INCOMPLETE
 }
 
 fn table(review: &AccessReview, is_what: bool) -> String {

@@ -11,7 +11,7 @@ use tenure_apply::{AuditFiles, AuditTime, Coverage, Error, Grants, ResolvedSubje
 use tenure_core::types::UnixMillis;
 
 use super::{
-    access::INCOMPLETE,
+    access::exit_code,
     failure,
     session::{Session, SessionArgs},
     usage_tables,
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     commands::common::Context,
     duration,
-    failure::{Failure, code},
+    failure::Failure,
     output::{OutputArgs, Report, json_error},
     secret_input::Source,
 };
@@ -240,5 +240,5 @@ fn show(
         context.env,
         context.console,
     )?;
-    Ok(if is_complete { code::OK } else { INCOMPLETE })
+    Ok(exit_code(is_complete, context))
 }
