@@ -10,7 +10,8 @@ use crate::api::request_fields::{DevServer, ROOT};
 use crate::{TestResult, run};
 
 /// Valid writes, as path and body. In a path, `NAME` is a new name for each write, and a leading `!`
-/// means that there is nothing to read back. In a body, `CERT` is a CA certificate.
+/// means that there is nothing to read back. In a body, `CERT` is a CA certificate, and `METHOD` is
+/// the ID of an MFA method.
 const WRITES: &[(&str, &str)] = &[
     ("auth/token/roles/NAME", "{}"),
     ("!auth/token/create", "{}"),
@@ -45,6 +46,10 @@ const WRITES: &[(&str, &str)] = &[
     ),
     ("database/roles/NAME", r#"{"db_name":"d","creation_statements":"CREATE ROLE \"{{name}}\""}"#),
     ("identity/entity/name/NAME", "{}"),
+    (
+        "identity/mfa/login-enforcement/NAME",
+        r#"{"mfa_method_ids":METHOD,"auth_method_types":"ldap"}"#,
+    ),
     ("identity/oidc/key/NAME", r#"{"algorithm":"ES256"}"#),
     ("pki/issuer/default", "{}"),
     ("pki/roles/NAME", "{}"),
@@ -214,6 +219,9 @@ fn no_restriction_is_lost_in_parsing() {
     run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;
         let certificate = prepare(&mut server).await?.to_string();
+        let method = server.expect(200, "POST", "identity/mfa/method/totp", json!({"issuer": "a"}));
+        let method = method.await?["data"]["method_id"].to_string();
+
         let specification = "sys/internal/specs/openapi";
         let document = (server.expect(200, "GET", specification, Value::Null)).await?;
         let restrictions = Restriction::all_in(&document);
@@ -224,7 +232,7 @@ fn no_restriction_is_lost_in_parsing() {
         let mut writer = Writer { server, count: 0 };
         let mut faults = Vec::new();
         for (path, base) in WRITES {
-            let base = base.replace("CERT", &certificate);
+            let base = base.replace("METHOD", &method).replace("CERT", &certificate);
             let base: Value = serde_json::from_str(&base)?;
             // Otherwise every value would be rejected, whatever its field does with it.
             for _protocol in 0..2 {
