@@ -337,7 +337,7 @@ async fn copy_owner(migration: &Migration, owner: &str, object: &Fields, blocker
             Err(error) => return Err(error),
         };
 
-        // In a dry run, the old ID stands in for the one that Tenure would assign.
+        // In a dry run, the source ID is a placeholder for the ID that Tenure would assign.
         let is_planned = !matches!(result, Ok(Outcome::Skipped))
             && migration
                 .rehearsal

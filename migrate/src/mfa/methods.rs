@@ -125,7 +125,7 @@ async fn copy_one(migration: &Migration, path: &str, old_id: &str) -> Result<Out
     };
     let (outcome, id) = record.copy(migration).await?;
 
-    // In a dry run, the old ID stands in for the one that Tenure would assign.
+    // In a dry run, the source ID is a placeholder for the ID that Tenure would assign.
     let new_id = id.as_deref().or(outcome.is_write().then_some(old_id));
     migration.ids.borrow_mut().insert(old_id, new_id);
 
