@@ -38,6 +38,12 @@ class Release:
 
 RELEASES = [
     Release(
+        version="0.5.0",
+        commit="251fe6f3",
+        cluster_version=7,
+        gated_request=None,
+    ),
+    Release(
         version="0.4.0",
         commit="cc2f196d",
         cluster_version=6,
