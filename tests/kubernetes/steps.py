@@ -177,10 +177,10 @@ class Scenario:
         self._update_clients_cas()
 
     def lost_quorum(self) -> None:
-        """Recover from the loss of two volumes, with the commands in docs/operations/kubernetes.md."""
+        """Recover from the loss of two volumes, with the commands in docs/operations/kubernetes-recovery.md."""
         received = self.load.mark()
         self.load.verify(pod="tenure-0")
-        page = (CHART.parents[2] / "docs/operations/kubernetes.md").read_text()
+        page = (CHART.parents[2] / "docs/operations/kubernetes-recovery.md").read_text()
         headings = ("Set a volume aside", "Recover from a lost quorum")
         sections = "\n".join(page.split(f"## {heading}\n")[1].split("\n## ")[0] for heading in headings)
         script = "".join(re.findall(r"^```bash\n(.*?)^```", sections, re.M | re.S))

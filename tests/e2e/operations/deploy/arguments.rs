@@ -1,11 +1,11 @@
-//! Checks the arguments and environment variables in the manifests and in the Kubernetes guide
+//! Checks the arguments and environment variables in the manifests and in the Kubernetes guides
 //! against the CLI's definition and help.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::checks::Findings;
-use super::files::{GUIDE, Pod};
+use super::files::{Files, GUIDE, Pod, RECOVERY_GUIDE};
 use crate::TestResult;
 
 /// The variables that the server reads, without their prefix.
@@ -63,8 +63,17 @@ pub fn check_environment(pod: &Pod, findings: &mut Findings) {
     }
 }
 
-/// Checks that every `tenure` command in the Kubernetes guide parses.
-pub fn check_guide_commands(manual: &str, findings: &mut Findings) {
+/// Checks that every `tenure` command in the Kubernetes guides parses.
+pub fn check_guide_commands(files: &Files, findings: &mut Findings) -> TestResult {
+    for (page, minimum) in [(GUIDE, 6), (RECOVERY_GUIDE, 5)] {
+        let count = check_page_commands(page, files.get(page)?, findings);
+        findings.expect(count >= minimum, || format!("{page} has {count} commands"));
+    }
+    Ok(())
+}
+
+/// Checks the `tenure` commands in a page's code blocks, and returns their number.
+fn check_page_commands(page: &str, manual: &str, findings: &mut Findings) -> usize {
     let mut in_code_block = false;
     let mut count = 0;
     for line in manual.replace("\\\n", " ").lines() {
@@ -87,8 +96,8 @@ pub fn check_guide_commands(manual: &str, findings: &mut Findings) {
             rest.take_while(|word| !["|", "<", ">", "#", "&&", ";"].contains(word)).collect();
         count += 1;
         if let Err(error) = parse_command_line(&command) {
-            findings.0.push(format!("{GUIDE}: {error}"));
+            findings.0.push(format!("{page}: {error}"));
         }
     }
-    findings.expect(count > 5, || format!("{GUIDE} has {count} commands"));
+    count
 }

@@ -14,7 +14,7 @@ use tenure_server::ha::health::{SERVICE_LIVE, SERVICE_READY};
 use tenure_server::limits;
 
 use super::arguments::{SERVER_VARIABLES, check_environment, check_guide_commands, config_path};
-use super::files::{Files, GUIDE, Manifests, NAMESPACE, Pod, array_at, number_at, string_at};
+use super::files::{Files, Manifests, NAMESPACE, Pod, array_at, number_at, string_at};
 use super::image;
 use super::network;
 use super::template;
@@ -68,7 +68,7 @@ fn check_all(files: &Files, findings: &mut Findings) -> TestResult {
     }
     check_services(&manifests, &ports, findings)?;
     check_probes(&manifests, findings)?;
-    check_guide_commands(files.get(GUIDE)?, findings);
+    check_guide_commands(files, findings)?;
     Ok(())
 }
 

@@ -15,6 +15,9 @@ pub const NAMESPACE: &str = "prod";
 /// The Kubernetes guide, whose commands the tests check.
 pub const GUIDE: &str = "docs/operations/kubernetes.md";
 
+/// The Kubernetes recovery guide, whose commands the tests also check.
+pub const RECOVERY_GUIDE: &str = "docs/operations/kubernetes-recovery.md";
+
 /// Returns the repository's root directory.
 pub fn repository() -> PathBuf {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -26,7 +29,7 @@ pub fn repository() -> PathBuf {
 pub struct Files(BTreeMap<String, String>);
 
 impl Files {
-    /// Reads the files in `deploy/`, the others that the image build uses, and the guide.
+    /// Reads the files in `deploy/`, the others that the image build uses, and the guides.
     pub fn read() -> TestResult<Self> {
         let mut files = BTreeMap::new();
         for dir in ["deploy", "deploy/kubernetes"] {
@@ -38,7 +41,7 @@ impl Files {
                 }
             }
         }
-        for name in [".dockerignore", ".ci/setup", GUIDE] {
+        for name in [".dockerignore", ".ci/setup", GUIDE, RECOVERY_GUIDE] {
             let read = fs::read_to_string(repository().join(name))?;
             files.insert(name.to_owned(), read);
         }

@@ -1,6 +1,6 @@
 //! Mistakes that the checks must detect. Each is injected into the real files.
 
-use super::files::GUIDE;
+use super::files::{GUIDE, RECOVERY_GUIDE};
 
 const CONFIG: &str = "deploy/kubernetes/config.yaml";
 const STATEFUL_SET: &str = "deploy/kubernetes/statefulset.yaml";
@@ -83,5 +83,6 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (".dockerignore", "target\n", "target\nraft\n", "leaves out raft"),
     (GUIDE, "operator unseal", "operator unsael", "unsael"),
     (GUIDE, "remove-peer ", "remove-peer -name=", "remove-peer"),
+    (RECOVERY_GUIDE, "operator unseal", "operator unsael", "unsael"),
     (".ci/setup", "|| need libclang-dev", "|| need cmake", "packages of the image"),
 ];
