@@ -12,10 +12,14 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tenure_proto::v1::{self, remove_peer_request::Peer};
+use tenure_testing::time_limit;
 use tokio::{io::AsyncWriteExt, process::Command, time::timeout};
 use tonic::Code;
 
-use crate::fake::{CREDENTIALS, Fake, ROOT, RunningFake, SHARE, Step, error_status};
+use crate::{
+    closed_port::ClosedPort,
+    fake::{CREDENTIALS, Fake, ROOT, RunningFake, SHARE, Step, error_status},
+};
 
 /// The timeout for each command.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -64,7 +68,7 @@ impl Setup {
     }
 
     async fn run(&self, args: &[&str]) -> Output {
-        timeout(TIMEOUT, self.command(args).output())
+        timeout(time_limit(TIMEOUT), self.command(args).output())
             .await
             .unwrap()
             .unwrap()
@@ -76,7 +80,7 @@ impl Setup {
         // The command may fail before it reads its input.
         let _ = stdin.write_all(input.as_bytes()).await;
         drop(stdin);
-        timeout(TIMEOUT, child.wait_with_output())
+        timeout(time_limit(TIMEOUT), child.wait_with_output())
             .await
             .unwrap()
             .unwrap()
@@ -430,9 +434,8 @@ async fn exit_codes_distinguish_usage_connection_and_server_errors() {
     )));
     assert_eq!(exit_code(&setup.run(&["token", "create"]).await), 2);
 
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let unreachable = format!("http://{}", free.local_addr().unwrap());
-    drop(free);
+    let closed = ClosedPort::reserve();
+    let unreachable = format!("http://{}", closed.address());
     setup.set_env("TENURE_ADDR", &unreachable);
     let output = setup.run(&["token", "lookup"]).await;
     assert_eq!(exit_code(&output), 1);
@@ -751,10 +754,8 @@ async fn login_sends_kubernetes_and_github_credentials() {
     setup.run(&["login", "-method=github"]).await;
     let (sent, _) = setup.fake().state().last_login.clone().unwrap();
     assert_eq!(sent.data, br#"{"token":"other"}"#);
-    // The test does not run in a pod, so there is no service account token.
     for invalid in [
         &["login", "-method=kubernetes", "jwt=canary"][..],
-        &["login", "-method=kubernetes", "role=shop"],
         &["login", "-method=github", "canary"],
     ] {
         let output = setup.run(invalid).await;
@@ -766,6 +767,23 @@ async fn login_sends_kubernetes_and_github_credentials() {
     }
     let output = setup.run(&["auth", "help", "kubernetes"]).await;
     assert!(stdout_text(&output).starts_with("Usage: tenure login -method=kubernetes"));
+}
+
+/// In a pod, the command would read the pod's own service account token.
+#[tokio::test]
+#[ignore = "system: other programs"]
+async fn kubernetes_login_without_a_jwt_fails_outside_a_pod() {
+    let mut setup = Setup::new().await;
+    setup.env.remove("TENURE_TOKEN");
+
+    let output = setup
+        .run(&["login", "-method=kubernetes", "role=shop"])
+        .await;
+    let stderr = stderr_text(&output);
+    assert!(
+        exit_code(&output) == 1 && !stderr.contains("canary"),
+        "{stderr}"
+    );
 }
 
 #[tokio::test]
@@ -884,13 +902,8 @@ async fn errors_without_a_quorum_include_a_hint() {
 #[tokio::test]
 async fn several_addresses_are_tried_in_turn() {
     let setup = Setup::new().await;
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let both = format!(
-        "http://{},{}",
-        free.local_addr().unwrap(),
-        setup.server.url()
-    );
-    drop(free);
+    let closed = ClosedPort::reserve();
+    let both = format!("http://{},{}", closed.address(), setup.server.url());
     let output = setup.run(&["token", "create", "-address", &both]).await;
     assert_eq!(exit_code(&output), 0, "{}", stderr_text(&output));
 }
@@ -902,7 +915,7 @@ async fn closed_stdout_exits_silently() {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
         let child = setup.command(args).stdout(writer).spawn().unwrap();
-        let output = timeout(TIMEOUT, child.wait_with_output())
+        let output = timeout(time_limit(TIMEOUT), child.wait_with_output())
             .await
             .unwrap()
             .unwrap();
@@ -914,10 +927,10 @@ async fn closed_stdout_exits_silently() {
 #[tokio::test]
 async fn ctrl_c_exits_with_130() {
     let setup = Setup::new().await;
-    setup.fake().push(Step::Delay(TIMEOUT));
+    setup.fake().push(Step::Delay(time_limit(TIMEOUT)));
     let child = setup.command(&["token", "lookup"]).spawn().unwrap();
     let pid = rustix::process::Pid::from_raw(child.id().unwrap() as i32).unwrap();
-    timeout(TIMEOUT, async {
+    timeout(time_limit(TIMEOUT), async {
         while setup.fake().calls().is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -925,7 +938,7 @@ async fn ctrl_c_exits_with_130() {
     .await
     .unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
-    let output = timeout(TIMEOUT, child.wait_with_output())
+    let output = timeout(time_limit(TIMEOUT), child.wait_with_output())
         .await
         .unwrap()
         .unwrap();
@@ -1071,7 +1084,9 @@ fn watch_response(revision: u64, event: Option<v1::LeaseEvent>) -> v1::WatchResp
     }
 }
 
+/// The command fails unless its watch opens within five seconds.
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn watch_prints_events_and_explains_compaction() {
     let setup = Setup::new().await;
     let granted = v1::LeaseEvent {
@@ -1127,7 +1142,8 @@ async fn watch_prints_events_and_explains_compaction() {
         assert_eq!(exit_code(&setup.run(&args).await), 1, "{args:?}");
     }
     let mut unreachable = Setup::new().await;
-    unreachable.set_env("TENURE_ADDR", "http://127.0.0.1:1");
+    let closed = ClosedPort::reserve();
+    unreachable.set_env("TENURE_ADDR", &format!("http://{}", closed.address()));
     for args in [["lease", "watch", "a"], ["lease", "keep-alive", "a"]] {
         let output = unreachable.run(&args).await;
         assert_eq!(exit_code(&output), 1, "{}", stderr_text(&output));

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod binary;
+mod closed_port;
 mod dev_server;
 #[path = "../../../client/tests/fake/mod.rs"]
 mod fake;

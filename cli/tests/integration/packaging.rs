@@ -1,8 +1,13 @@
 //! Tests the files that packages install: completion scripts and man pages.
 
-use std::{fs, process::Command};
+use std::{env, fs, process::Command};
 
 fn stdout(command: &mut Command) -> String {
+    // Bash would run the user's `BASH_ENV`, and warn about a locale that is not installed.
+    command
+        .env_clear()
+        .env("PATH", env::var_os("PATH").unwrap());
+
     let output = command.output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && stderr.is_empty(), "{stderr}");

@@ -82,6 +82,7 @@ operator step-down
 operator seal"#;
 
 #[test]
+#[ignore = "system: other programs"]
 fn printed_curl_commands_succeed() {
     let server = DevServer::start();
     server.run(&format!("{SETUP}\n{GRANT}"));

@@ -1,13 +1,32 @@
 //! Secrets that a user sends in the wrong field.
 
+use std::{fs, path::Path};
+
+use aws_lc_rs::{rand::SystemRandom, signature::Ed25519KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+
 use crate::dev_server::DevServer;
+
+/// Writes `ca.pem` and `key.pem`. As in OpenSSL's format, one line holds the whole key.
+fn write_ca(directory: &Path) {
+    let der = Ed25519KeyPair::generate_pkcs8v1(&SystemRandom::new()).unwrap();
+    let key = KeyPair::try_from(der.as_ref()).unwrap();
+
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let certificate = params.self_signed(&key).unwrap();
+
+    fs::write(directory.join("ca.pem"), certificate.pem()).unwrap();
+    fs::write(directory.join("key.pem"), key.serialize_pem()).unwrap();
+}
 
 #[test]
 fn misplaced_secrets_stay_out_of_the_audit_log_and_exports() {
     let server = DevServer::start();
+    write_ca(server.home.path());
+
     let output = server.run(
         "tenure audit enable file file_path=$PWD/audit.log
-         openssl req -x509 -newkey ed25519 -nodes -subj /CN=ca -keyout key.pem -out ca.pem
          cat ca.pem key.pem >both.pem
          tenure auth enable ldap; tenure secrets enable ssh; tenure secrets enable pki
          tenure write auth/ldap/config certificate=@both.pem url=ldaps://directory.test binddn=@key.pem bindpass=p

@@ -8,7 +8,7 @@ const SETUP: &str = r#"
 ln -s /proc/self/fd/0 stdin
 ln -s /proc/self/fd/1 stdout
 mkfifo fifo
-printf '#!/bin/sh\nexec timeout -s KILL 60 tenure operator raft snapshot "$@"\n' >snapshot
+printf '#!/bin/sh\nexec timeout -s KILL $LIMIT tenure operator raft snapshot "$@"\n' >snapshot
 chmod +x snapshot
 
 # The snapshot must exceed a pipe's buffer and an upload chunk.
@@ -34,7 +34,7 @@ fn a_stream_receives_the_snapshot_and_nothing_else() {
         "TENURE_FORMAT=json ./snapshot save - >out 2>&1",
         "./snapshot save /proc/self/fd/7 7>out",
         "(exec >out; sh -c './snapshot save /proc/$$/fd/1; true')",
-        "timeout 60 cat fifo >out & ./snapshot save fifo; wait",
+        "timeout $LIMIT cat fifo >out & ./snapshot save fifo; wait",
         "bash -c './snapshot save >(cat)' | cat >out",
         "./snapshot save stdout >>out",
         "{ dd oflag=nonblock count=0; ./snapshot save -; } | dd bs=64 of=out",
@@ -92,10 +92,6 @@ fn a_snapshot_that_cannot_be_written_is_an_error() {
         ("./snapshot save - >>good", "not empty"),
         ("./snapshot save .", "Is a directory"),
         ("./snapshot save missing/", "no file name"),
-        (
-            "script -qec './snapshot save -' log >&2",
-            "it is a terminal",
-        ),
     ] {
         server.assert_fails(save, 1, message);
     }
@@ -115,7 +111,7 @@ fn a_snapshot_is_inspected_and_restored_from_a_stream() {
         "cat good | ./snapshot $verb -",
         "cat good | ./snapshot $verb stdin",
         "dd if=good bs=64 | { dd iflag=nonblock count=0; ./snapshot $verb stdin; }",
-        "timeout 60 cp good fifo & ./snapshot $verb fifo",
+        "timeout $LIMIT cp good fifo & ./snapshot $verb fifo",
         "bash -c './snapshot $verb <(cat good)'",
         "(echo header; cat good) >framed; (read line; ./snapshot $verb -) <framed",
     ] {
@@ -154,10 +150,6 @@ fn invalid_input_restores_nothing() {
         ("head -c -1 good | ./snapshot $verb -", "truncated"),
         ("cat good good | ./snapshot $verb -", "data follows the end"),
         ("TENURE_FORMAT=xml ./snapshot $verb good", "invalid format"),
-        (
-            "script -qec './snapshot $verb -' log >&2",
-            "it is a terminal",
-        ),
     ] {
         for verb in ["inspect", "restore"] {
             server.assert_fails(&format!("export verb={verb}; {command}"), 1, message);
@@ -173,6 +165,20 @@ fn invalid_input_restores_nothing() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
+fn a_snapshot_is_not_written_to_or_read_from_a_terminal() {
+    let server = start();
+    server.run("tenure kv put secret/app k=changed");
+
+    for verb in ["save", "inspect", "restore"] {
+        let command = format!("script -qec './snapshot {verb} -' log >&2");
+        server.assert_fails(&command, 1, "it is a terminal");
+    }
+
+    assert_eq!(server.run("tenure kv get -field=k secret/app"), "changed");
+}
+
+#[test]
 fn ctrl_c_interrupts_a_stalled_pipe() {
     let server = start();
 
@@ -180,7 +186,11 @@ fn ctrl_c_interrupts_a_stalled_pipe() {
     for (verb, redirection) in [("save", "<"), ("inspect", ">"), ("restore", ">")] {
         let script =
             format!("./snapshot {verb} fifo & exec 7{redirection}fifo; kill -INT $!; wait $!");
-        server.assert_fails(&format!("timeout 90 sh -c '{script}'"), 130, "");
+        server.assert_fails(
+            &format!("timeout $((LIMIT + 30)) sh -c '{script}'"),
+            130,
+            "",
+        );
     }
 }
 

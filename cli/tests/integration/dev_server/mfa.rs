@@ -3,6 +3,7 @@
 use super::DevServer;
 
 #[test]
+#[ignore = "system: other programs"]
 fn users_enroll_and_log_in_with_a_second_factor() {
     let cli = env!("CARGO_MANIFEST_DIR");
     DevServer::start().run(&format!(

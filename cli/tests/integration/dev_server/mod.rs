@@ -15,16 +15,18 @@ use std::{
     io::{BufRead, BufReader},
     path::Path,
     process::{Child, Command, Output, Stdio},
+    time::Duration,
 };
 
 use tempfile::TempDir;
+use tenure_testing::time_limit;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_tenure");
 const ROOT_TOKEN: &str = "dev-root-canary";
 
 const JOB_HELPERS: &str = r#"
 wait_for() {
-  for _ in $(seq 600); do "$@" >/dev/null 2>&1 && return; sleep 0.1; done
+  for _ in $(seq $POLLS); do "$@" >/dev/null 2>&1 && return; sleep 0.1; done
   echo "timed out waiting for: $*" >&2; return 1
 }
 trap 'jobs -p >jobs; kill $(cat jobs) 2>/dev/null || true' EXIT
@@ -87,14 +89,18 @@ impl DevServer {
         server
     }
 
-    /// Runs a shell script that has the binary in its `PATH` and the root token.
+    /// Runs a shell script that has the binary in its `PATH` and the root token. `$LIMIT` is the
+    /// time limit of one step in seconds, and `$POLLS` is the same limit in tenths of a second.
     fn shell(&self, script: &str) -> Output {
         let bin = Path::new(BINARY).parent().unwrap().display();
-        Command::new("sh")
-            .args(["-ec", script])
+        let limit = time_limit(Duration::from_secs(60)).as_secs();
+
+        sh().args(["-ec", script])
             .current_dir(self.home.path())
             .env_clear()
             .env("PATH", format!("{bin}:{}", std::env::var("PATH").unwrap()))
+            .env("LIMIT", limit.to_string())
+            .env("POLLS", (limit * 10).to_string())
             .env("HOME", self.home.path())
             .env("TENURE_ADDR", &self.address)
             .env("TENURE_TOKEN", ROOT_TOKEN)
@@ -132,6 +138,22 @@ impl DevServer {
              tenure token create -policy=only -no-default-policy -field=token",
         )
     }
+}
+
+/// Returns a command that starts `sh` with the default action for SIGHUP. Under `nohup`, scripts
+/// would otherwise inherit an ignored signal, which a shell cannot trap.
+fn sh() -> Command {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = mask.map_or(0, |mask| u128::from_str_radix(mask.trim(), 16).unwrap());
+
+    if ignored & (1 << (libc::SIGHUP - 1)) == 0 {
+        return Command::new("sh");
+    }
+
+    let mut command = Command::new("env");
+    command.args(["--default-signal=HUP", "sh"]);
+    command
 }
 
 impl Drop for DevServer {

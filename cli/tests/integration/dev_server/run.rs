@@ -78,7 +78,7 @@ fn only_its_own_token_is_revoked_and_no_credential_is_inherited() {
     let server = DevServer::start();
     server.run(APPROLE);
     let run = "tenure run -log-level=trace -env A=secret/app#password";
-    let program = r#"-- sh -c 'env | cut -d= -f1 | grep -E "^(A|ID|TENURE_.*|VAULT_.*)$" | sort | xargs' 2>>log"#;
+    let program = r#"-- sh -c 'env | cut -d= -f1 | grep -E "^(A|ID|TENURE_.*|VAULT_.*)$" | sort | paste -sd" " -' 2>>log"#;
     for login in [
         format!("VAULT_TOKEN=other {run}"),
         format!("TENURE_ROLE_ID=app TENURE_SECRET_ID=$(cat secret-id) {run}"),
@@ -120,7 +120,7 @@ fn signals_are_forwarded_and_the_exit_code_is_the_programs() {
            kill $!; wait $! || echo $?
            nohup $run sh -c 'kill -HUP $$ $PPID; echo survived'
            $run sh -c 'trap "touch orphaned; exit" TERM; kill -KILL $PPID
-             for _ in $(seq 600); do sleep 0.1; done' || wait_for test -e orphaned"#,
+             for _ in $(seq $POLLS); do sleep 0.1; done' || wait_for test -e orphaned"#,
     );
     assert_eq!(printed, "42\n137\n7\nsurvived\n");
 }
@@ -152,7 +152,7 @@ fn a_restart_and_an_exit_wait_for_the_whole_process_group() {
     let printed = server.run_with_jobs(
         r#"tenure kv put secret/app k=one >/dev/null
            echo 'trap "sleep 1; echo stop $A >>seen; exit" TERM; echo start $A >>seen
-             for _ in $(seq 600); do sleep 0.1; done' >server
+             for _ in $(seq $POLLS); do sleep 0.1; done' >server
            tenure run -restart -splay=1s -env A=secret/app#k -- sh -c 'sh server; echo done' &
            wait_for grep one seen
            tenure kv put secret/app k=two >/dev/null; wait_for grep two seen
@@ -217,6 +217,7 @@ fn only_a_terminating_signal_cancels_a_restart() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_token_that_nothing_depends_on_expires_silently() {
     let server = DevServer::start();
     server.run(APPROLE);
@@ -247,6 +248,7 @@ fn a_token_that_the_program_gets_is_renewed_but_not_replaced() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_given_token_is_renewed_even_after_its_period_is_lowered() {
     let server = DevServer::start();
     server.run(APPROLE);
@@ -269,7 +271,7 @@ fn a_reload_signal_that_kills_the_program_also_ends_its_workers() {
     let server = DevServer::start();
     server.run_with_jobs(
         r#"tenure kv put secret/app k=v >/dev/null
-           echo 'trap "touch ended; exit" USR1; touch ready; for _ in $(seq 600); do sleep 0.1; done' >worker
+           echo 'trap "touch ended; exit" USR1; touch ready; for _ in $(seq $POLLS); do sleep 0.1; done' >worker
            tenure run -env A=secret/app#k -- sh -c 'sh worker; true' &
            wait_for test -e ready; kill -USR1 $!; wait_for test -e ended"#,
     );
@@ -300,6 +302,7 @@ fn a_hidden_variable_does_not_count_as_inherited() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_pending_request_does_not_delay_the_revocation_of_the_token() {
     let server = DevServer::start();
     server.run(APPROLE);
@@ -327,6 +330,7 @@ connection = listener.accept(); pathlib.Path("connected").touch(); time.sleep(12
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn the_program_gets_the_terminal() {
     let script = concat!(
         env!("CARGO_MANIFEST_DIR"),

@@ -23,6 +23,7 @@ revoke() { tenure token revoke - <token >/dev/null; }
 "#;
 
 #[test]
+#[ignore = "system: other programs"]
 fn proxied_requests_wait_for_the_agents_next_login() {
     let server = DevServer::start();
     server.run(APPROLE);
@@ -43,6 +44,7 @@ fn proxied_requests_wait_for_the_agents_next_login() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn an_agent_with_a_spent_secret_id_does_not_lock_out_its_role() {
     let server = DevServer::start();
     server.run(APPROLE);
@@ -62,6 +64,7 @@ fn an_agent_with_a_spent_secret_id_does_not_lock_out_its_role() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn an_agent_retries_rejected_credentials_at_its_start_and_on_sighup() {
     let server = DevServer::start();
     server.run(APPROLE);

@@ -55,6 +55,8 @@ status() { "$@" >/dev/null 2>>errors && echo 0 || echo $?; }
 
 /// Runs a script after [`SETUP`], and returns the words that it printed.
 fn run_with_sshd(script: &str) -> String {
+    tenure_testing::require_system_tier("other programs");
+
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();
     let server = DevServer::start();
@@ -64,6 +66,7 @@ fn run_with_sshd(script: &str) -> String {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn sshd_enforces_what_the_role_signs() {
     let output = run_with_sshd(
         r#"
@@ -99,6 +102,7 @@ connect -no-exec -field=signed_key "$me@target" | cut -d' ' -f1
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_signal_stops_ssh_and_deletes_the_certificate() {
     let output = run_with_sshd(
         r#"
@@ -118,6 +122,7 @@ ls temp
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn sshd_accepts_every_type_of_imported_ca_and_issued_key() {
     let output = run_with_sshd(
         r#"
@@ -155,6 +160,7 @@ grep -o 'has a passphrase' errors
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn apply_creates_a_ca_once_and_never_replaces_it() {
     let server = DevServer::start();
     server.run(

@@ -281,7 +281,7 @@ fn a_login_lasts_for_one_command_and_every_write_is_authorized_and_audited() {
     server.apply("", deployer);
     server.run("tenure audit enable file file_path=$PWD/audit.log");
     let apply = "TENURE_TOKEN= tenure apply -login-method=userpass -login=username=ci \
-                 -login=password=@secrets/password -wait=1m team";
+                 -login=password=@secrets/password -wait=${LIMIT}s team";
     server.write("team/a.hcl", "policy \"team-a\" { policy = \"# a\" }");
     assert_contains(
         &server.run(apply),

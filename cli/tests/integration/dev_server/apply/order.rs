@@ -1,14 +1,14 @@
 //! The order of writes, and what a failure in between leaves behind.
 
 use super::{APPLY, assert_contains};
-use crate::dev_server::DevServer;
+use crate::{closed_port::ClosedPort, dev_server::DevServer};
 
 /// A write that fails, because its database is down.
 const FAILING: &str = r#"
 secrets "database" {}
 resource "database/config/down" {
   plugin_name = "postgresql-database-plugin"  username = "u"  password = { file = "password" }
-  connection_url = "postgresql://{{username}}:{{password}}@127.0.0.1:1/a"
+  connection_url = "postgresql://{{username}}:{{password}}@ADDRESS/a"
 }"#;
 
 pub(super) fn policy(name: &str, rules: &str) -> String {
@@ -74,10 +74,13 @@ fn a_failure_reports_the_access_that_no_order_avoids() {
     let user = r#"auth "userpass" {}
         resource "auth/userpass/users/temp" { password = { file = "password" }  token_policies = "p" }"#;
     server.apply("", &(policy("p", "dev=read") + user));
+    let database = ClosedPort::reserve();
+    let failing = FAILING.replace("ADDRESS", &database.address().to_string());
+
     // Mounts are deleted last.
     let flags = "-prune -delete=auth/userpass";
     assert_contains(
-        &server.plan(flags, &(policy("p", "prod=read") + FAILING)),
+        &server.plan(flags, &(policy("p", "prod=read") + &failing)),
         &["neither the old nor the new"],
     );
     server.assert_fails(

@@ -164,10 +164,14 @@ fn a_write_that_replaces_the_object_sends_its_secret_again() {
 #[test]
 fn a_google_key_is_a_reference_next_to_provider_config() {
     let server = DevServer::start();
-    server.run(
-        r#"mkdir secrets; key=$(openssl genrsa 2048 | sed 's/$/\\n/' | tr -d '\n')
-           printf '{"type":"service_account","client_email":"a@b.test","private_key":"%s"}' "$key" >secrets/key"#,
-    );
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).unwrap();
+    let account = serde_json::json!({
+        "type": "service_account",
+        "client_email": "a@b.test",
+        "private_key": key.serialize_pem(),
+    });
+    server.write("secrets/key", &account.to_string());
+
     let config = |members: &str, fields: &str| {
         format!(
             "auth \"jwt\" {{}}\n\

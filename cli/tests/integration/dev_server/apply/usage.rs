@@ -36,7 +36,7 @@ tenure read auth/userpass/users/Ann
 tenure kv list secret/app
 tenure kv put secret/app/new a=b
 tenure write -f auth/approle/role/web/secret-id
-wrapped() { tenure token create "$1" -wrap-ttl=1m -field=wrapping_token | tenure unwrap -field=token -; }
+wrapped() { tenure token create "$1" -wrap-ttl=1h -field=wrapping_token | tenure unwrap -field=token -; }
 TENURE_TOKEN=$(tenure token create -field=token) tenure kv get secret/app/child
 TENURE_TOKEN=$(wrapped -orphan) tenure kv get secret/app/orphan
 TENURE_TOKEN=$(wrapped -type=batch) tenure kv get secret/app/batch
