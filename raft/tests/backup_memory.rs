@@ -73,6 +73,7 @@ async fn fill(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "system: heavy load"]
 async fn a_backup_of_128_mib_takes_at_most_16_mib_of_memory() {
     if let Some(dir) = dir_to_fill() {
         return fill(Path::new(&dir)).await;

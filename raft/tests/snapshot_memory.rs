@@ -55,6 +55,7 @@ fn over_the_wire(chunk: SnapshotChunk) -> SnapshotChunk {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "system: heavy load"]
 async fn a_snapshot_of_256_mib_takes_at_most_16_mib_of_memory() {
     if let Some(dir) = dir_to_fill() {
         return fill(Path::new(&dir)).await;

@@ -10,6 +10,8 @@ pub mod config;
 pub mod effects;
 pub mod error;
 pub mod expiration;
+#[cfg(test)]
+mod frozen_clock;
 pub mod ha;
 pub mod instance;
 pub mod limits;

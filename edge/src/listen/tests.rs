@@ -22,6 +22,7 @@ use tonic_types::StatusExt;
 use tower::Service;
 
 use tenure_admission::SlotLimits;
+use tenure_testing::time_limit;
 
 use super::*;
 use crate::config::{LogConfig, LogFormat, LogLevel, TlsFiles};
@@ -233,7 +234,7 @@ async fn call(
 }
 
 async fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + time_limit(TIMEOUT);
     while !condition() {
         assert!(
             tokio::time::Instant::now() < deadline,
@@ -260,7 +261,7 @@ fn assert_rejected(status: &Status, code: Code, reason: &str, applied: &str) {
 /// Asserts that the server closes the connection.
 async fn assert_closed(mut stream: TcpStream) {
     let mut bytes = Vec::new();
-    let read = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes)).await;
+    let read = tokio::time::timeout(time_limit(TIMEOUT), stream.read_to_end(&mut bytes)).await;
     assert!(read.is_ok(), "the connection is still open");
 }
 
@@ -350,12 +351,14 @@ async fn silent_and_slow_clients_are_disconnected() {
     .await;
     let dir = tempfile::tempdir().unwrap();
     let (files, _) = certificate(dir.path());
-    let server = serve(ListenerTls::Files(files), limits).await;
+    let server = serve(ListenerTls::Files(files.clone()), limits).await;
     assert_closed(TcpStream::connect(server.address).await.unwrap()).await;
     wait_until("a timeout", || {
         server.has_metric("tenure_tls_errors_total{listener=\"client\",reason=\"timeout\"} 1")
     })
     .await;
+    // With the short timeout, a stalled client would count as silent.
+    let server = serve(ListenerTls::Files(files), EdgeLimits::default()).await;
     let mut garbage = TcpStream::connect(server.address).await.unwrap();
     garbage.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     assert_closed(garbage).await;
@@ -371,11 +374,14 @@ async fn http1(address: SocketAddr, bytes: &[u8]) -> String {
     stream.write_all(bytes).await.unwrap();
     let mut response = Vec::new();
     let read = stream.read_to_end(&mut response);
-    let _ = tokio::time::timeout(TIMEOUT, read).await.unwrap();
+    let _ = tokio::time::timeout(time_limit(TIMEOUT), read)
+        .await
+        .unwrap();
     String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn http1_clients_get_json_errors_and_are_limited() {
     let limits = EdgeLimits {
         connection_idle_max: Duration::from_millis(300),
@@ -415,6 +421,7 @@ async fn http1_clients_get_json_errors_and_are_limited() {
 }
 
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn idle_and_old_connections_are_closed() {
     let idle = EdgeLimits {
         connection_idle_max: Duration::from_millis(100),
@@ -514,7 +521,7 @@ async fn partial_bodies_share_a_budget_and_small_calls_succeed() {
     // At most `fit` calls are admitted, and the rest are rejected.
     let fit = SlotLimits::with_total(BODIES_BYTES).per_client / SENT;
     for _ in 0..calls - fit {
-        let response = tokio::time::timeout(TIMEOUT, stalled.join_next()).await;
+        let response = tokio::time::timeout(time_limit(TIMEOUT), stalled.join_next()).await;
         let response = response.expect("a rejection").unwrap().unwrap();
         let status = Status::from_header_map(response.headers()).unwrap();
         assert_rejected(&status, Code::ResourceExhausted, "OVERLOADED", "no");
@@ -558,6 +565,7 @@ async fn open_streams_are_limited_and_released() {
 }
 
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn deadlines_abort_calls() {
     let limits = EdgeLimits {
         request_duration_max: Duration::from_millis(50),
@@ -613,7 +621,7 @@ async fn panic_fails_only_its_own_call() {
 #[tokio::test]
 async fn shutdown_drains_in_flight_calls() {
     let server = serve_plaintext(EdgeLimits {
-        drain_max: TIMEOUT,
+        drain_max: time_limit(TIMEOUT),
         ..EdgeLimits::default()
     })
     .await;
@@ -623,7 +631,7 @@ async fn shutdown_drains_in_flight_calls() {
     })
     .await;
     server.stop.cancel();
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + time_limit(TIMEOUT);
     while TcpStream::connect(server.address).await.is_ok() {
         assert!(
             tokio::time::Instant::now() < deadline,
@@ -634,7 +642,7 @@ async fn shutdown_drains_in_flight_calls() {
     assert!(!server.done.is_finished());
     server.test_service.release.notify_one();
     busy.await.unwrap().unwrap();
-    let drained = tokio::time::timeout(TIMEOUT, server.done)
+    let drained = tokio::time::timeout(time_limit(TIMEOUT), server.done)
         .await
         .unwrap()
         .unwrap();
@@ -654,7 +662,7 @@ async fn shutdown_closes_calls_after_the_drain_timeout() {
     })
     .await;
     server.stop.cancel();
-    let drained = tokio::time::timeout(TIMEOUT, server.done)
+    let drained = tokio::time::timeout(time_limit(TIMEOUT), server.done)
         .await
         .unwrap()
         .unwrap();
@@ -760,7 +768,7 @@ async fn certificates_are_replaced_when_the_files_change() {
     files.reload_interval = Duration::from_millis(20);
     let server = serve(ListenerTls::Files(files), EdgeLimits::default()).await;
     let (_, second) = certificate(dir.path());
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + time_limit(TIMEOUT);
     while call_tls(server.address, &second).await.is_err() {
         assert!(
             tokio::time::Instant::now() < deadline,
@@ -853,7 +861,7 @@ async fn no_metadata_value_reaches_the_log_at_trace() {
     }
     server.stop.cancel();
     server.done.await.unwrap();
-    handle.flush();
+    handle.flush_completely();
     let text = String::from_utf8(captured.0.lock().unwrap().clone()).unwrap();
     assert!(
         text.contains("request done") && text.contains("TLS IS OFF"),
@@ -898,7 +906,10 @@ async fn health_listener_serves_only_health_checks() {
         .unwrap_err();
     assert_rejected(&error, Code::ResourceExhausted, "MESSAGE_TOO_LARGE", "no");
     stop.cancel();
-    tokio::time::timeout(TIMEOUT, done).await.unwrap().unwrap();
+    tokio::time::timeout(time_limit(TIMEOUT), done)
+        .await
+        .unwrap()
+        .unwrap();
 }
 
 #[tokio::test]
@@ -926,12 +937,15 @@ async fn metrics_are_served_over_http() {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut text = String::new();
-        tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut text))
+        tokio::time::timeout(time_limit(TIMEOUT), stream.read_to_string(&mut text))
             .await
             .unwrap()
             .unwrap();
         assert!(text.contains(expected), "{text}");
     }
     stop.cancel();
-    tokio::time::timeout(TIMEOUT, done).await.unwrap().unwrap();
+    tokio::time::timeout(time_limit(TIMEOUT), done)
+        .await
+        .unwrap()
+        .unwrap();
 }

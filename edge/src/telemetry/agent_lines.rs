@@ -107,6 +107,7 @@ mod tests {
     use std::io;
     use std::sync::{Arc, Mutex};
 
+    use super::super::logs::tests::lock_tracing;
     use super::super::{LogTarget, Metrics, start_logs};
     use crate::config::{LogConfig, LogFormat, LogLevel};
 
@@ -126,6 +127,7 @@ mod tests {
 
     #[test]
     fn lines_match_the_vault_agent_format() {
+        let _tracing = lock_tracing();
         let captured = Captured::default();
         let config = LogConfig {
             level: LogLevel::Debug,
@@ -139,7 +141,7 @@ mod tests {
             tracing::debug!(target: "tenure_agent::cache", count = 2, error = "not\nnow", "left");
             tracing::error!(target: "tenure_agent::auth::handler", "two\nlines");
         });
-        handle.flush();
+        handle.flush_completely();
         let text = String::from_utf8(captured.0.lock().unwrap().clone()).unwrap();
         let lines: Vec<_> = text
             .lines()

@@ -303,8 +303,36 @@ fn install_panic_hook() {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
+    use std::sync::MutexGuard;
+
     use super::*;
+
+    /// Serializes the tests that create a subscriber, because `tracing` caches the maximum level
+    /// and each callsite's interest for the whole process.
+    pub(crate) fn lock_tracing() -> MutexGuard<'static, ()> {
+        static TRACING: Mutex<()> = Mutex::new(());
+        TRACING.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    impl LogHandle {
+        /// Like [`Self::flush`], but outlasts a stalled writer thread unless the run is strict.
+        pub(crate) fn flush_completely(&self) {
+            let timeout = Duration::from_millis(LOG_FLUSH_MS_MAX);
+            let deadline = Instant::now() + tenure_testing::time_limit(timeout);
+
+            loop {
+                let started = Instant::now();
+                self.flush();
+                let written = self.queue.written.load(Ordering::Acquire);
+                if written >= self.queue.queued.load(Ordering::Acquire) {
+                    return;
+                }
+                assert!(started.elapsed() >= timeout, "the flush returned early");
+                assert!(Instant::now() < deadline, "the log was not written in time");
+            }
+        }
+    }
 
     /// A writer that blocks until it is released, and records what was written.
     struct BlockedWriter(Receiver<()>, Arc<Mutex<Vec<u8>>>);
@@ -323,6 +351,7 @@ mod tests {
 
     #[test]
     fn blocked_output_drops_lines_without_blocking_callers() {
+        let _tracing = lock_tracing();
         let metrics = Metrics::new();
         let (release, receiver) = mpsc::channel();
         let seen = Arc::new(Mutex::new(Vec::new()));
@@ -351,7 +380,7 @@ mod tests {
                 .contains("tenure_log_lines_dropped_total")
         );
         drop(release);
-        handle.flush();
+        handle.flush_completely();
         let text = String::from_utf8(seen.lock().unwrap().clone()).unwrap();
         let first: serde_json::Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
         assert_eq!(first["level"], "DEBUG");
@@ -360,6 +389,7 @@ mod tests {
 
     #[test]
     fn level_changes_at_runtime_and_dependencies_stay_quiet() {
+        let _tracing = lock_tracing();
         let metrics = Metrics::new();
         let (release, receiver) = mpsc::channel();
         drop(release);
@@ -378,7 +408,7 @@ mod tests {
             handle.set_level(LogLevel::Error);
             tracing::warn!(target: "tenure_x", "four");
         });
-        handle.flush();
+        handle.flush_completely();
         let text = String::from_utf8(seen.lock().unwrap().clone()).unwrap();
         assert!(text.contains("two"), "{text}");
         for absent in ["one", "three", "four"] {
@@ -387,6 +417,7 @@ mod tests {
     }
     #[test]
     fn repeated_messages_are_logged_once_with_a_count() {
+        let _tracing = lock_tracing();
         for format in [LogFormat::Json, LogFormat::Standard] {
             let metrics = Metrics::new();
             let (release, receiver) = mpsc::channel();
@@ -405,7 +436,7 @@ mod tests {
                 }
                 handle.flush();
             });
-            handle.flush();
+            handle.flush_completely();
             let text = String::from_utf8(seen.lock().unwrap().clone()).unwrap();
             let lines = |part: &str| text.lines().filter(|line| line.contains(part)).count();
             assert_eq!(lines("asked for"), 1_000);

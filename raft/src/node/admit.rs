@@ -332,6 +332,7 @@ fn joining_member(request: &wire::JoinRequest, public_key: Bytes) -> Result<Memb
 mod tests {
     use std::time::Duration;
 
+    use tenure_testing::time_limit;
     use tonic::Code;
 
     use super::*;
@@ -366,7 +367,7 @@ mod tests {
         let node = node.await.unwrap();
         node.bootstrap().await.unwrap();
         node.set_unsealed(true).await;
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + time_limit(TIMEOUT);
         while node.activate().await.is_err() {
             assert!(Instant::now() < deadline, "not active in time");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -400,8 +401,8 @@ mod tests {
     async fn non_voters_need_the_cluster_version() {
         let dir = tempfile::tempdir().unwrap();
         let node = single_node(dir.path()).await;
-        let deadline = Instant::now() + TIMEOUT;
-        let minted = node.mint_join_token(TIMEOUT, deadline).await;
+        let deadline = Instant::now() + time_limit(TIMEOUT);
+        let minted = node.mint_join_token(time_limit(TIMEOUT), deadline).await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         let request = wire::JoinRequest {
             format: Role::NonVoter.join_format(),
@@ -430,7 +431,7 @@ mod tests {
         assert_eq!(join(request.clone()).await.unwrap().node_id, 2);
         assert!(node.status().unwrap().members[1].is_non_voter());
         // The node starts over under the same name. Until the old entry is gone, the name is ambiguous.
-        let minted = node.mint_join_token(TIMEOUT, deadline).await;
+        let minted = node.mint_join_token(time_limit(TIMEOUT), deadline).await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         let again = wire::JoinRequest {
             proof: Some(Proof::JoinToken(Bytes::copy_from_slice(secret.as_slice()))),
@@ -454,7 +455,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node = single_node(dir.path()).await;
         let minted = node
-            .mint_join_token(TIMEOUT, Instant::now() + TIMEOUT)
+            .mint_join_token(time_limit(TIMEOUT), Instant::now() + time_limit(TIMEOUT))
             .await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         let secret = secret.as_slice();
@@ -476,11 +477,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node = single_node(dir.path()).await;
         let raised = node
-            .raise_cluster_version(Default::default(), Instant::now() + TIMEOUT)
+            .raise_cluster_version(Default::default(), Instant::now() + time_limit(TIMEOUT))
             .await;
         assert_eq!(raised.unwrap().previous, 1);
         let minted = node
-            .mint_join_token(TIMEOUT, Instant::now() + TIMEOUT)
+            .mint_join_token(time_limit(TIMEOUT), Instant::now() + time_limit(TIMEOUT))
             .await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         let result = join(&node, "old", "a", secret.as_slice()).await;
@@ -494,12 +495,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let node = single_node(dir.path()).await;
         let minted = node
-            .mint_join_token(TIMEOUT, Instant::now() + TIMEOUT)
+            .mint_join_token(time_limit(TIMEOUT), Instant::now() + time_limit(TIMEOUT))
             .await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         assert_eq!(join(&node, "old", "a", secret.as_slice()).await, Ok(2));
         let raised = node
-            .raise_cluster_version(Default::default(), Instant::now() + TIMEOUT)
+            .raise_cluster_version(Default::default(), Instant::now() + time_limit(TIMEOUT))
             .await;
         let error = raised.unwrap_err().to_string();
         assert!(error.contains("old is unreachable"), "{error}");

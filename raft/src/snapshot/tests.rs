@@ -255,7 +255,8 @@ async fn uninstalled_snapshot_is_deleted() {
     let path = received.path().to_owned();
     assert!(path.starts_with(to.path().join(INCOMING_DIR)));
     drop(received);
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
+    let deadline =
+        std::time::Instant::now() + tenure_testing::time_limit(std::time::Duration::from_secs(20));
     while path.exists() {
         assert!(
             std::time::Instant::now() < deadline,

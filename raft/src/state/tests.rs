@@ -148,7 +148,7 @@ fn copy_tree(from: &Path, to: &Path) {
 }
 
 async fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + tenure_testing::time_limit(Duration::from_secs(20));
     while !condition() {
         assert!(Instant::now() < deadline, "{what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -559,7 +559,7 @@ async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
         let files = db.live_files().unwrap();
         in_memory.iter().sum::<u64>() + files.iter().map(|file| file.num_entries).sum::<u64>()
     };
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + tenure_testing::time_limit(Duration::from_secs(30));
     // RocksDB starts the flush at a later write, and the last compaction when a later view is
     // dropped.
     for index in 3.. {

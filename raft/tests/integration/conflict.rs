@@ -17,6 +17,7 @@ use tenure_raft::{
     tls::PeerTlsOptions,
     txn::{Op, ReadSet, Txn},
 };
+use tenure_testing::time_limit;
 use tokio::time::Instant;
 
 const ROUNDS: usize = 100;
@@ -43,7 +44,7 @@ async fn active_node(dir: &Path) -> Node {
     let node = node.await.expect("a node");
     node.bootstrap().await.expect("bootstrap");
     node.set_unsealed(true).await;
-    let deadline = Clock::now() + TIMEOUT;
+    let deadline = Clock::now() + time_limit(TIMEOUT);
     while node.activate().await.is_err() {
         assert!(Clock::now() < deadline, "not active in time");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -52,7 +53,7 @@ async fn active_node(dir: &Path) -> Node {
 }
 
 async fn wait_until(description: &str, condition: impl Fn() -> bool) {
-    let deadline = Clock::now() + TIMEOUT;
+    let deadline = Clock::now() + time_limit(TIMEOUT);
     while !condition() {
         assert!(
             Clock::now() < deadline,
@@ -86,7 +87,7 @@ async fn write(node: Node, key: Bytes) -> Result<u64, SubmitError> {
         }],
         ..Txn::default()
     };
-    node.submit(txn, Instant::now() + TIMEOUT).await
+    node.submit(txn, Instant::now() + time_limit(TIMEOUT)).await
 }
 
 /// A conflict must be reported only once the conflicting write is applied. Otherwise the retry
@@ -118,6 +119,7 @@ async fn conflict_is_reported_after_the_change_is_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "system: heavy load"]
 async fn large_entries_are_purged_by_size() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = active_node(dir.path()).await;
@@ -133,7 +135,7 @@ async fn large_entries_are_purged_by_size() {
             ops: vec![put.clone()],
             ..Txn::default()
         };
-        node.submit(txn, Instant::now() + TIMEOUT)
+        node.submit(txn, Instant::now() + time_limit(TIMEOUT))
             .await
             .expect("a write");
     }
@@ -148,6 +150,7 @@ async fn large_entries_are_purged_by_size() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "system: heavy load"]
 async fn a_quiet_node_frees_the_obsolete_files_of_its_snapshot() {
     const LIVE_MIB: u64 = 24;
     let dir = tempfile::tempdir().expect("a directory");
@@ -164,7 +167,7 @@ async fn a_quiet_node_frees_the_obsolete_files_of_its_snapshot() {
                 }],
                 ..Txn::default()
             };
-            let written = node.submit(txn, Instant::now() + TIMEOUT).await;
+            let written = node.submit(txn, Instant::now() + time_limit(TIMEOUT)).await;
             written.expect("a write");
         }
         let applied = node.view().expect("a view").applied_index();

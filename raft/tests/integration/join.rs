@@ -93,6 +93,7 @@ async fn start(dir: &Path, name: &str, gate: impl JoinGate) -> (Node, String) {
 }
 
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn an_outdated_challenge_is_fetched_again_once() {
     for (outdated_challenges, expected) in [(1, "shares do not match"), (2, "current key shares")] {
         let dir = tempfile::tempdir().unwrap();

@@ -121,6 +121,7 @@ pub fn dir_to_fill() -> Option<String> {
 /// Reruns this test in a child process to fill `dir`, so that this process stays small.
 pub fn fill_in_child_process(dir: &Path) {
     let status = process::Command::new(env::current_exe().expect("this test"))
+        .arg("--include-ignored")
         .env(FILL_DIR, dir)
         .status()
         .expect("the filling process");

@@ -329,6 +329,7 @@ mod tests {
     use std::{collections::BTreeMap, fs, path::Path};
 
     use super::*;
+    use crate::frozen_clock::FrozenClock;
 
     fn device(file: &Path) -> Device {
         let options = BTreeMap::from([("file_path".into(), file.display().to_string())]);
@@ -340,6 +341,7 @@ mod tests {
 
     #[tokio::test]
     async fn acknowledged_records_are_in_the_file() {
+        let _frozen = FrozenClock::start();
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.log");
         let device = device(&path);
@@ -356,6 +358,7 @@ mod tests {
 
     #[tokio::test]
     async fn unawaited_record_is_written_unless_request_was_rejected() {
+        let _frozen = FrozenClock::start();
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.log");
         let device = device(&path);
@@ -366,6 +369,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "system: real time"]
     async fn replacement_inherits_problem_until_it_opens() {
         let dir = tempfile::tempdir().unwrap();
         let pipe = dir.path().join("pipe");
@@ -385,13 +389,15 @@ mod tests {
 
     #[tokio::test]
     async fn failed_device_recovers_without_requests() {
+        let frozen = FrozenClock::start();
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("later/a.log");
         let device = device(&path);
         assert!(!device.can_open().await);
         assert!(device.problem().is_some());
+        drop(frozen);
         fs::create_dir(dir.path().join("later")).unwrap();
-        let deadline = Instant::now() + Duration::from_secs(30);
+        let deadline = Instant::now() + tenure_testing::time_limit(Duration::from_secs(30));
         while device.problem().is_some() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -369,6 +369,7 @@ mod tests {
     use std::{collections::BTreeMap, fs, path::PathBuf, process::Command, time::Instant};
 
     use super::*;
+    use crate::frozen_clock::FrozenClock;
 
     fn config(files: &[(&str, PathBuf)]) -> AuditConfig {
         let device = |(name, file): &(&str, PathBuf)| {
@@ -383,6 +384,7 @@ mod tests {
 
     #[tokio::test]
     async fn working_device_is_kept_if_replacement_fails_to_open() {
+        let _frozen = FrozenClock::start();
         let dir = tempfile::tempdir().unwrap();
         let (good, bad) = (dir.path().join("a.log"), dir.path().join("none/a.log"));
         let audit = Audit::default();
@@ -401,6 +403,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "system: real time"]
     async fn write_does_not_wait_for_slow_device() {
         let dir = tempfile::tempdir().unwrap();
         let (pipe, file) = (dir.path().join("pipe"), dir.path().join("a.log"));

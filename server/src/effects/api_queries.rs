@@ -137,7 +137,8 @@ mod tests {
                 stream.write_all(response.as_bytes()).await.unwrap();
             }
         });
-        let result = send(&queries, Instant::now() + Duration::from_secs(60)).await;
+        let deadline = Instant::now() + tenure_testing::time_limit(Duration::from_secs(60));
+        let result = send(&queries, deadline).await;
         let times = times.lock().unwrap().clone();
         (result.map(|responses| responses[0].status), times)
     }

@@ -339,6 +339,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "system: real time"]
     async fn verifying_shares_does_not_block_other_submissions() {
         let dir = tempfile::tempdir().unwrap();
         let sealer = joining_node(dir.path()).await;

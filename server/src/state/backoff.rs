@@ -52,7 +52,7 @@ mod tests {
         assert_eq!(bounds, [0, 0, 2, 4, 64, 512, 1_000, 1_000, 1_000]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn no_wait_passes_the_deadline() {
         let deadline = Instant::now() + Duration::from_millis(3);
         let mut backoff = ConflictRetries::default();

@@ -180,6 +180,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_an_earlier_expiry_or_a_revocation_wakes_the_manager() {
+        let long = tenure_testing::time_limit(LONG);
         let wakeup = Arc::new(ExpirationWakeup::default());
         let sleeper = spawn_waiter(&wakeup, 100, Duration::from_millis(50));
         tokio::task::yield_now().await;
@@ -187,14 +188,14 @@ mod tests {
         assert!(!sleeper.await.unwrap());
 
         assert_eq!(wakeup.take(), Some((at(100), 3)));
-        let sleeper = spawn_waiter(&wakeup, 100, LONG);
+        let sleeper = spawn_waiter(&wakeup, 100, long);
         tokio::task::yield_now().await;
         wakeup.expiry_written(at(99), 3);
         assert!(sleeper.await.unwrap());
         // The row was written before the wait began.
-        assert!(spawn_waiter(&wakeup, 100, LONG).await.unwrap());
+        assert!(spawn_waiter(&wakeup, 100, long).await.unwrap());
 
-        let sleeper = spawn_waiter(&wakeup, 50, LONG);
+        let sleeper = spawn_waiter(&wakeup, 50, long);
         tokio::task::yield_now().await;
         wakeup.revocations_changed(1);
         assert!(sleeper.await.unwrap());

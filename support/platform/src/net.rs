@@ -268,11 +268,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[ignore = "system: other programs"]
     async fn the_ipv6_wildcard_accepts_ipv4_whatever_the_default() {
-        // The kernel may lack IPv6.
-        let Ok(socket) = TcpSocket::new_v6() else {
-            return;
-        };
+        let socket = TcpSocket::new_v6().expect("this test needs a kernel with IPv6");
         rustix::net::sockopt::set_ipv6_v6only(&socket, true).unwrap();
         let listener = listen_on(socket, "[::]:0".parse().unwrap()).unwrap();
         let port = listener.local_addr().unwrap().port();

@@ -112,7 +112,7 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         };
-        let timeout = std::time::Duration::from_secs(20);
+        let timeout = tenure_testing::time_limit(std::time::Duration::from_secs(20));
         tokio::time::timeout(timeout, charged).await.unwrap();
         let rejected = stream(&budget).collect().await.unwrap_err();
         assert_eq!(rejected.code(), Code::ResourceExhausted);

@@ -169,6 +169,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "system: real time"]
     async fn stalled_and_slow_bodies_time_out() {
         let receive = receive();
         let client = ClientNetwork::default();

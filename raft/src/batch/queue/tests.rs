@@ -1,4 +1,5 @@
-//! Tests of what the queue accepts, and of when it releases a batch.
+//! Tests of what the queue accepts, and of when it releases a batch. The clock is paused,
+//! because the queue rejects writes behind a batch that has waited too long.
 
 use bytes::Bytes;
 
@@ -65,8 +66,8 @@ fn conflict(result: Result<Outcome, Rejection>) -> Option<crate::resolver::Confl
     }
 }
 
-#[test]
-fn writes_to_one_key_share_an_entry_unless_planned_at_the_same_time() {
+#[tokio::test(start_paused = true)]
+async fn writes_to_one_key_share_an_entry_unless_planned_at_the_same_time() {
     let mut queue = Queue::new(0, APPLIED);
     let (earlier_view, stale) = (queue.uncommitted().unwrap(), increment(&queue, COUNTER));
     for _ in 0..64 {
@@ -82,8 +83,8 @@ fn writes_to_one_key_share_an_entry_unless_planned_at_the_same_time() {
 }
 
 /// Raft rejects entries while its lease has lapsed, and may accept the next one.
-#[test]
-fn a_batch_is_proposed_only_after_the_entries_it_read_are_applied() {
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_proposed_only_after_the_entries_it_read_are_applied() {
     let mut queue = Queue::new(0, APPLIED);
     push_increment(&mut queue, COUNTER);
     assert_eq!(release(&mut queue), Some(1));
@@ -107,8 +108,8 @@ fn a_batch_is_proposed_only_after_the_entries_it_read_are_applied() {
     assert_eq!(SubmitError::from(rejection), SubmitError::NotActive);
 }
 
-#[test]
-fn a_hidden_write_holds_back_only_the_transactions_that_read_it() {
+#[tokio::test(start_paused = true)]
+async fn a_hidden_write_holds_back_only_the_transactions_that_read_it() {
     for is_range_delete in [false, true] {
         let mut queue = Queue::new(0, APPLIED);
         let mut hidden = increment(&queue, COUNTER);
@@ -130,8 +131,8 @@ fn a_hidden_write_holds_back_only_the_transactions_that_read_it() {
     }
 }
 
-#[test]
-fn a_cancelled_write_is_kept_if_others_may_have_read_it() {
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_write_is_kept_if_others_may_have_read_it() {
     let mut queue = Queue::new(0, APPLIED);
     for (key, visibility) in [
         (COUNTER, Visibility::Immediate),
@@ -151,8 +152,8 @@ fn a_cancelled_write_is_kept_if_others_may_have_read_it() {
     assert_eq!(abandoned.collect::<Vec<_>>(), [false, true]);
 }
 
-#[test]
-fn a_small_batch_waits_briefly_behind_a_larger_entry() {
+#[tokio::test(start_paused = true)]
+async fn a_small_batch_waits_briefly_behind_a_larger_entry() {
     let mut queue = Queue::new(0, APPLIED);
     let start = Instant::now();
     let push_blind = |queue: &mut Queue| {
@@ -176,8 +177,8 @@ fn a_small_batch_waits_briefly_behind_a_larger_entry() {
     assert!(matches!(queue.next_step(start), Step::Propose(_)));
 }
 
-#[test]
-fn batches_and_the_queue_are_bounded() {
+#[tokio::test(start_paused = true)]
+async fn batches_and_the_queue_are_bounded() {
     let mut queue = Queue::new(0, APPLIED);
     for _ in 0..BACKLOG_TRANSACTIONS_MAX {
         push_increment(&mut queue, COUNTER);
@@ -226,8 +227,8 @@ fn fill(queue: &mut Queue, lane: Lane, now: Instant) -> usize {
     }
 }
 
-#[test]
-fn each_lane_has_its_own_limit_on_bytes_until_they_are_applied() {
+#[tokio::test(start_paused = true)]
+async fn each_lane_has_its_own_limit_on_bytes_until_they_are_applied() {
     let (mut queue, now) = (Queue::new(0, APPLIED), Instant::now());
     assert!(!queue.is_congested(now));
     assert_eq!(fill(&mut queue, Lane::Ordinary, now), BACKLOG_BYTES_MAX);
@@ -242,8 +243,8 @@ fn each_lane_has_its_own_limit_on_bytes_until_they_are_applied() {
     assert_eq!(fill(&mut queue, Lane::Revocation, now), 0);
 }
 
-#[test]
-fn throttling_limits_only_the_number_of_ordinary_writes() {
+#[tokio::test(start_paused = true)]
+async fn throttling_limits_only_the_number_of_ordinary_writes() {
     let mut queue = Queue::new(0, APPLIED);
     queue.is_throttled = true;
     let accepted = |queue: &mut Queue, lane| {
@@ -261,8 +262,8 @@ fn throttling_limits_only_the_number_of_ordinary_writes() {
     assert!(accepted(&mut queue, Lane::Ordinary) > 0);
 }
 
-#[test]
-fn a_burst_is_accepted_only_as_far_as_a_slow_disk_commits_it_in_time() {
+#[tokio::test(start_paused = true)]
+async fn a_burst_is_accepted_only_as_far_as_a_slow_disk_commits_it_in_time() {
     let mut queue = Queue::new(0, APPLIED);
     push(&mut queue, blind_write(Lane::Ordinary, 16)).unwrap();
     let entry_time = BACKLOG_AGE_MAX / 4;
@@ -278,8 +279,8 @@ fn a_burst_is_accepted_only_as_far_as_a_slow_disk_commits_it_in_time() {
     push(&mut queue, blind_write(Lane::Revocation, 16)).unwrap();
 }
 
-#[test]
-fn an_old_batch_holds_back_only_ordinary_writes() {
+#[tokio::test(start_paused = true)]
+async fn an_old_batch_holds_back_only_ordinary_writes() {
     let mut queue = Queue::new(0, APPLIED);
     push_increment(&mut queue, COUNTER);
     let later = Instant::now() + BACKLOG_AGE_MAX;
@@ -290,8 +291,8 @@ fn an_old_batch_holds_back_only_ordinary_writes() {
 }
 
 /// However long the batches wait, the entry before a renewal is stamped before the old expiry time.
-#[test]
-fn no_renewal_follows_an_entry_that_is_stamped_past_the_expiry() {
+#[tokio::test(start_paused = true)]
+async fn no_renewal_follows_an_entry_that_is_stamped_past_the_expiry() {
     const EXPIRY_MS: u64 = 5_000;
     let (mut queue, now) = (Queue::new(0, APPLIED), Instant::now());
     let mut push_at = |proposal, time_ms| queue.push(proposal, oneshot::channel().0, now, time_ms);

@@ -107,7 +107,8 @@ async fn stalled_backup_releases_its_guard() {
     let (guard, released) = tokio::sync::oneshot::channel::<()>();
     let (idle, view) = (Duration::from_millis(50), state.view().unwrap());
     let frames = backup::save_with_idle_timeout(idle, view, CLUSTER, guard);
-    let waited = tokio::time::timeout(Duration::from_secs(20), released);
+    let limit = tenure_testing::time_limit(Duration::from_secs(20));
+    let waited = tokio::time::timeout(limit, released);
     assert!(waited.await.is_ok(), "the guard was not released");
     let remaining: Vec<_> = frames.collect().await;
     assert!(remaining.last().is_some_and(Result::is_err));

@@ -19,6 +19,7 @@ use tenure_raft::{
     tls::fingerprint,
     types::{Member, Vote},
 };
+use tenure_testing::time_limit;
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},
@@ -26,7 +27,8 @@ use tokio::{
 use tonic::Code;
 
 use crate::peers::support::{
-    CLUSTER, TIMEOUT, TestNode, members, trust_each_other, wait_until, with_timeout,
+    CLUSTER, TIMEOUT, TestNode, members, slow_down_clock, trust_each_other, wait_until,
+    with_timeout,
 };
 
 fn vote_for(node_id: u64) -> internal::VoteRequest {
@@ -106,6 +108,7 @@ async fn call_all(mut client: RaftServiceClient<PeerChannel>) -> Vec<(&'static s
 
 #[tokio::test]
 async fn members_can_call_each_other() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     trust_each_other(&[&a, &b]);
     let mut client = a.peers.raft_client(2).unwrap();
@@ -127,6 +130,7 @@ async fn members_can_call_each_other() {
 
 #[tokio::test]
 async fn non_member_can_call_only_the_join_service() {
+    slow_down_clock();
     let (non_member, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     non_member
@@ -176,6 +180,7 @@ async fn non_member_can_call_only_the_join_service() {
 
 #[tokio::test]
 async fn new_member_is_trusted_on_its_existing_connection() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     a.peers.set_initial_members(&members(&[&a, &b]));
     b.peers.set_initial_members(&members(&[&b]));
@@ -193,6 +198,7 @@ async fn new_member_is_trusted_on_its_existing_connection() {
 
 #[tokio::test]
 async fn removed_member_is_rejected_and_its_streams_close() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
@@ -232,6 +238,7 @@ async fn removed_member_is_rejected_and_its_streams_close() {
 
 #[tokio::test]
 async fn a_caller_without_a_certificate_fails_the_handshake() {
+    slow_down_clock();
     let b = TestNode::start(2).await;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
@@ -294,6 +301,7 @@ impl rustls::client::danger::ServerCertVerifier for AcceptAnyServer {
 
 #[tokio::test]
 async fn client_rejects_a_peer_with_the_wrong_key() {
+    slow_down_clock();
     let (a, b, c) = (
         TestNode::start(1).await,
         TestNode::start(2).await,
@@ -347,6 +355,7 @@ async fn client_rejects_a_peer_with_the_wrong_key() {
 
 #[tokio::test]
 async fn another_cluster_is_rejected() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
@@ -366,6 +375,7 @@ async fn another_cluster_is_rejected() {
 
 #[tokio::test]
 async fn votes_are_rejected_after_restart_and_for_other_nodes() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
@@ -394,6 +404,7 @@ async fn votes_are_rejected_after_restart_and_for_other_nodes() {
 
 #[tokio::test]
 async fn undelivered_pre_vote_is_an_error() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     // An address with no listener.
@@ -406,7 +417,7 @@ async fn undelivered_pre_vote_is_an_error() {
     drop(closed);
     trust_each_other(&[&a, &b]);
     let mut factory = NetworkFactory::new(a.peers.clone());
-    let option = RPCOption::new(Duration::from_secs(2));
+    let option = RPCOption::new(time_limit(Duration::from_secs(2)));
     let vote = VoteRequest::new(Vote::new(1, 1), None);
     let mut unreachable = factory.new_client(9, &gone).await;
     assert!(
@@ -431,6 +442,7 @@ async fn undelivered_pre_vote_is_an_error() {
 
 #[tokio::test]
 async fn old_membership_does_not_lock_out_the_leader() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     trust_each_other(&[&a, &b]);
     // A joining node replays memberships that do not include it yet. It must ignore them and keep
@@ -444,6 +456,7 @@ async fn old_membership_does_not_lock_out_the_leader() {
 
 #[tokio::test]
 async fn stale_member_learns_of_new_member_from_a_peer() {
+    slow_down_clock();
     let (new, stale, known) = (
         TestNode::start(1).await,
         TestNode::start(2).await,
@@ -477,6 +490,7 @@ async fn stale_member_learns_of_new_member_from_a_peer() {
 
 #[tokio::test]
 async fn member_disconnect_is_reported() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     trust_each_other(&[&a, &b]);
     let mut disconnects = b.peers.disconnects();
@@ -485,7 +499,7 @@ async fn member_disconnect_is_reported() {
     drop(client);
     // Removing `b` from `a`'s membership makes `a` close its connection to `b`.
     a.peers.set_initial_members(&members(&[&a]));
-    let gone = tokio::time::timeout(TIMEOUT, disconnects.recv()).await;
+    let gone = tokio::time::timeout(time_limit(TIMEOUT), disconnects.recv()).await;
     assert_eq!(gone.unwrap().unwrap(), 1);
     a.stop().await;
     b.stop().await;

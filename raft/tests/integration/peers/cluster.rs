@@ -61,6 +61,7 @@ async fn write(raft: &RaftHandle, command: Command) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "system: elections"]
 async fn a_cluster_replicates_sends_a_snapshot_and_transfers_leadership() {
     let nodes = [
         TestNode::start(1).await,

@@ -30,17 +30,50 @@ use tenure_raft::{
     tls::PeerTlsOptions,
     types::{Member, NodeId, Vote},
 };
-use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle, time::timeout};
+use tenure_testing::{is_strict, time_limit};
+use tokio::{
+    net::TcpListener,
+    sync::{mpsc, oneshot},
+    task::{JoinHandle, spawn_blocking},
+    time::timeout,
+};
 use tonic::{Status, service::Routes};
 
 pub const CLUSTER: [u8; 16] = [42; 16];
 /// Timeout for anything that should happen promptly.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Runs the clock of a single-threaded runtime at a quarter of real time, and stops it while
+/// the thread is stalled. Otherwise a busy machine would trigger the peer port's timeouts, such as
+/// one second to connect. A strict run keeps real time.
+pub fn slow_down_clock() {
+    const STEP: Duration = Duration::from_millis(2);
+
+    if is_strict() {
+        return;
+    }
+
+    tokio::time::pause();
+    let (tick, mut ticks) = mpsc::channel(1);
+    // Tokio does not advance a paused clock by itself while a blocking task runs. This one exits
+    // when the runtime drops the receiver.
+    drop(spawn_blocking(move || {
+        while tick.blocking_send(()).is_ok() {
+            std::thread::sleep(4 * STEP);
+        }
+    }));
+    tokio::spawn(async move {
+        while ticks.recv().await.is_some() {
+            tokio::time::advance(STEP).await;
+        }
+    });
+}
+
 pub async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match timeout(TIMEOUT, future).await {
+    let limit = time_limit(TIMEOUT);
+    match timeout(limit, future).await {
         Ok(value) => value,
-        Err(_) => panic!("{what}: did not happen within {TIMEOUT:?}"),
+        Err(_) => panic!("{what}: did not happen within {limit:?}"),
     }
 }
 

@@ -19,10 +19,13 @@ use tenure_raft::{
     tls::{OperatorCertificate, PeerTlsOptions},
     types::{Member, TypeConfig, Vote},
 };
+use tenure_testing::time_limit;
 use tokio::{io::AsyncReadExt, net::TcpListener, net::TcpStream};
 use tonic::Code;
 
-use crate::peers::support::{TIMEOUT, TestNode, members, trust_each_other, with_timeout};
+use crate::peers::support::{
+    TIMEOUT, TestNode, members, slow_down_clock, trust_each_other, with_timeout,
+};
 
 fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
     AppendEntriesRequest {
@@ -34,7 +37,7 @@ fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
 }
 
 fn option() -> RPCOption {
-    RPCOption::new(TIMEOUT)
+    RPCOption::new(time_limit(TIMEOUT))
 }
 
 /// A stream whose drop is observable through the `Arc`'s count.
@@ -53,6 +56,7 @@ impl<S: Stream + Unpin> Stream for DropTracked<S> {
 
 #[tokio::test]
 async fn append_stream_yields_one_response_per_request() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
@@ -73,6 +77,7 @@ async fn append_stream_yields_one_response_per_request() {
 
 #[tokio::test]
 async fn heartbeats_share_a_stream_until_the_disk_stalls() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
@@ -99,6 +104,7 @@ async fn heartbeats_share_a_stream_until_the_disk_stalls() {
 }
 
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn idle_append_stream_stays_open_and_drops_its_input() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
@@ -126,6 +132,7 @@ async fn idle_append_stream_stays_open_and_drops_its_input() {
 
 #[tokio::test]
 async fn unresponsive_peer_times_out() {
+    slow_down_clock();
     let a = TestNode::start(1).await;
     // A listener that never responds.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -145,6 +152,7 @@ async fn unresponsive_peer_times_out() {
 
 #[tokio::test]
 async fn dead_peer_is_unreachable_before_the_deadline() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
@@ -176,6 +184,7 @@ async fn dead_peer_is_unreachable_before_the_deadline() {
 
 #[tokio::test]
 async fn gaps_and_other_nodes_votes_are_rejected() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
@@ -222,6 +231,7 @@ async fn gaps_and_other_nodes_votes_are_rejected() {
 
 #[tokio::test]
 async fn idle_handshakes_do_not_block_members() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     trust_each_other(&[&a, &b]);
     let mut idle = Vec::new();
@@ -240,6 +250,7 @@ async fn idle_handshakes_do_not_block_members() {
 
 #[tokio::test]
 async fn server_stops_with_open_streams() {
+    slow_down_clock();
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
@@ -276,6 +287,7 @@ fn generate_ca() -> (String, rcgen::Issuer<'static, rcgen::KeyPair>) {
 
 #[tokio::test]
 async fn configured_ca_is_required_in_addition_to_the_pinned_key() {
+    slow_down_clock();
     let (ca_pem, ca) = generate_ca();
     let (_, other_ca) = generate_ca();
     let signed_by = |issuer: &rcgen::Issuer<'_, rcgen::KeyPair>| PeerTlsOptions {

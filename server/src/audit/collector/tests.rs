@@ -18,7 +18,7 @@ fn socket_sink(address: CollectorAddress) -> CollectorSink {
         tls: None,
         syslog: None,
         message_bytes_max: None,
-        timeout: Duration::from_secs(2),
+        timeout: tenure_testing::time_limit(Duration::from_secs(2)),
     };
 
     CollectorSink::new(&CollectorConfig::Socket(config), "")
@@ -75,6 +75,7 @@ fn close_with_unread_records_is_a_loss() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn stalled_write_times_out_and_is_not_continued() {
     let (listener, mut sink, _stream) = connected();
 

@@ -145,7 +145,7 @@ const THROTTLED: &str = "<R><Error><Code>Throttling</Code></Error></R>";
 const FAILED: &str = "<R><Error><Code>ServiceFailure</Code></Error></R>";
 
 fn deadline() -> Instant {
-    Instant::now() + Duration::from_secs(60)
+    Instant::now() + tenure_testing::time_limit(Duration::from_secs(60))
 }
 
 /// Starts a server that returns these responses in turn, and then repeats the last one.

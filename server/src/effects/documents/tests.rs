@@ -150,7 +150,11 @@ async fn a_response_of_another_kind_does_not_replace_the_copy() {
     let cache = DocumentCache::default();
     for _ in 0..3 {
         let document = cache
-            .get(&call, refresh, Instant::now() + 60 * SECOND)
+            .get(
+                &call,
+                refresh,
+                Instant::now() + tenure_testing::time_limit(60 * SECOND),
+            )
             .await;
         assert_eq!(document.unwrap().body.as_slice(), b"1");
     }

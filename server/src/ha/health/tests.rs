@@ -4,11 +4,13 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
+use tenure_testing::time_limit;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tonic_types::StatusExt;
 
 use super::*;
+use crate::frozen_clock::FrozenClock;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -69,6 +71,7 @@ async fn check(health: &HealthService, service: &str) -> Result<ServingStatus, S
 
 #[tokio::test]
 async fn each_service_reports_its_own_status() {
+    let _frozen = FrozenClock::start();
     let disk = mock_probe();
     let Setup {
         health,
@@ -128,6 +131,7 @@ async fn each_service_reports_its_own_status() {
 
 #[tokio::test]
 async fn failing_disk_is_reported_and_probes_are_cached() {
+    let frozen = FrozenClock::start();
     let disk = mock_probe();
     let Setup { health, .. } = setup(disk.clone());
     for _ in 0..100 {
@@ -140,8 +144,9 @@ async fn failing_disk_is_reported_and_probes_are_cached() {
         disk.calls.load(Ordering::SeqCst) <= 10,
         "probe results must be cached"
     );
+    drop(frozen);
     *disk.result.lock().unwrap() = Err("input/output error".into());
-    let deadline = Instant::now() + TEST_TIMEOUT;
+    let deadline = Instant::now() + time_limit(TEST_TIMEOUT);
     while check(&health, SERVICE_LIVE).await.unwrap() != ServingStatus::NotServing {
         assert!(Instant::now() < deadline, "disk failure was never reported");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -149,6 +154,7 @@ async fn failing_disk_is_reported_and_probes_are_cached() {
 }
 
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn hung_disk_is_reported_in_time_and_probed_once() {
     let (release, wait): (Sender<()>, _) = channel();
     let disk = Arc::new(HangingProbe(Mutex::new(wait), AtomicUsize::new(0)));
@@ -172,7 +178,7 @@ async fn hung_disk_is_reported_in_time_and_probed_once() {
     assert!(started.elapsed() < Duration::from_millis(DISK_PROBE_MS_MAX));
     assert_eq!(disk.1.load(Ordering::SeqCst), 1);
     drop(release);
-    let deadline = Instant::now() + TEST_TIMEOUT;
+    let deadline = Instant::now() + time_limit(TEST_TIMEOUT);
     while check(&health, SERVICE_LIVE).await.unwrap() != ServingStatus::Serving {
         assert!(
             Instant::now() < deadline,
@@ -193,7 +199,7 @@ async fn open_watch(
 }
 
 async fn next(stream: &mut <HealthService as Health>::WatchStream) -> Option<ServingStatus> {
-    let next = tokio::time::timeout(TEST_TIMEOUT, stream.next())
+    let next = tokio::time::timeout(time_limit(TEST_TIMEOUT), stream.next())
         .await
         .expect("timed out waiting for a health update");
     next.map(|item| item.unwrap().status())
@@ -201,6 +207,7 @@ async fn next(stream: &mut <HealthService as Health>::WatchStream) -> Option<Ser
 
 #[tokio::test]
 async fn watches_follow_changes_and_close_on_shutdown() {
+    let frozen = FrozenClock::start();
     let disk = mock_probe();
     let Setup {
         health,
@@ -221,6 +228,7 @@ async fn watches_follow_changes_and_close_on_shutdown() {
         active: false,
     });
     assert_eq!(next(&mut ready).await, Some(ServingStatus::Serving));
+    drop(frozen);
     *disk.result.lock().unwrap() = Err("gone".into());
     assert_eq!(next(&mut live).await, Some(ServingStatus::NotServing));
     stop.cancel();
@@ -248,7 +256,7 @@ async fn excess_watch_is_rejected_and_evicts_none() {
         assert!(more.is_err(), "a watch was closed: {more:?}");
     }
     drop(streams);
-    let deadline = Instant::now() + TEST_TIMEOUT;
+    let deadline = Instant::now() + time_limit(TEST_TIMEOUT);
     while health.watches.in_use() > 0 {
         assert!(Instant::now() < deadline, "a watch slot was never released");
         tokio::time::sleep(Duration::from_millis(5)).await;

@@ -259,8 +259,9 @@ mod tests {
     use super::*;
     use crate::{config::KeySource, effects::mock_server::mock_server};
 
+    /// Returns a provider that does not read this process's environment.
     fn provider(url: String) -> AwsKms {
-        AwsKms::new(AwsKmsSeal {
+        let mut provider = AwsKms::new(AwsKmsSeal {
             region: Some("eu-west-1".to_owned()),
             key_id: "alias/tenure".to_owned(),
             endpoint: Some(url),
@@ -269,7 +270,11 @@ mod tests {
                 KeySource::Inline(Secret::new("S".to_owned())),
                 None,
             )),
-        })
+        });
+        provider.credential_chain = CredentialChain::new(|name| {
+            (name == "AWS_EC2_METADATA_DISABLED").then(|| "true".to_owned())
+        });
+        provider
     }
 
     #[tokio::test]

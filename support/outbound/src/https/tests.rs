@@ -4,6 +4,7 @@ use std::{future::ready, io};
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::{ServerConfig, crypto::aws_lc_rs::default_provider, pki_types::PrivateKeyDer};
+use tenure_testing::time_limit;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -58,7 +59,13 @@ fn get(url: &str) -> HttpsRequest {
 
 async fn send(address: &str, delivery: Delivery) -> Result<StatusAndBody, SendError> {
     let outgoing = get(&format!("http://{address}/"));
-    request(&outgoing, EgressPolicy::AllowHttp, delivery, TIME_LIMIT).await
+    request(
+        &outgoing,
+        EgressPolicy::AllowHttp,
+        delivery,
+        time_limit(TIME_LIMIT),
+    )
+    .await
 }
 
 #[tokio::test]
@@ -122,7 +129,7 @@ async fn a_refused_connection_sent_nothing() {
         &plain,
         EgressPolicy::HttpsOnly,
         Delivery::Repeatable,
-        TIME_LIMIT,
+        time_limit(TIME_LIMIT),
     )
     .await;
     assert!(result.unwrap_err().problem.contains("https://"));
@@ -151,6 +158,7 @@ async fn redirects_are_not_followed_and_responses_are_bounded() {
 /// request's timeout.
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn silent_addresses_do_not_hide_a_working_one() {
     use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -183,7 +191,7 @@ async fn silent_addresses_do_not_hide_a_working_one() {
     let url = format!("http://service.test:{port}/");
     let client = HttpClient::with_connector(&HttpUrl::parse(&url).unwrap(), connector);
     let response = client
-        .request(&get(&url), Delivery::AtMostOnce, TIME_LIMIT)
+        .request(&get(&url), Delivery::AtMostOnce, time_limit(TIME_LIMIT))
         .await;
     assert_eq!(response.unwrap().0, 200);
 }
@@ -205,7 +213,7 @@ async fn send_through(address: &str, url: &str, tls: Option<ClientConfig>) -> u1
     };
     let client = HttpClient::with_connector(&parsed, connector);
     let response = client
-        .request(&get(url), Delivery::AtMostOnce, TIME_LIMIT)
+        .request(&get(url), Delivery::AtMostOnce, time_limit(TIME_LIMIT))
         .await;
     response.unwrap().0
 }

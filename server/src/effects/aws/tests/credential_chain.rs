@@ -1,6 +1,7 @@
 //! Tests how the node finds its own AWS credentials and region.
 
 use super::{credential_chain, mock_server};
+use crate::frozen_clock::FrozenClock;
 
 const CREDENTIALS_RESPONSE: &str = r#"{"Code":"Success","AccessKeyId":"A","SecretAccessKey":"S","Token":"T","Expiration":"2999-01-01T00:00:00Z"}"#;
 
@@ -52,6 +53,7 @@ async fn environment_takes_precedence_over_files() {
 
 #[tokio::test]
 async fn container_web_identity_and_imds_credentials_are_resolved() {
+    let _frozen = FrozenClock::start();
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("token");
     std::fs::write(&file, "jwt\n").unwrap();
@@ -105,6 +107,7 @@ async fn container_web_identity_and_imds_credentials_are_resolved() {
 
 #[tokio::test]
 async fn profiles_yield_the_same_identity_as_in_the_aws_tools_or_an_error() {
+    let _frozen = FrozenClock::start();
     let dir = tempfile::tempdir().unwrap();
     let (config, token) = (dir.path().join("config"), dir.path().join("token"));
     std::fs::write(&token, "jwt").unwrap();
@@ -153,6 +156,7 @@ async fn profiles_yield_the_same_identity_as_in_the_aws_tools_or_an_error() {
 
 #[tokio::test]
 async fn the_login_region_auto_is_resolved() {
+    let _frozen = FrozenClock::start();
     let (url, _) = mock_server(|request| {
         if request.contains("/placement/region") {
             "ap-south-1"
