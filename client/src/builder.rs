@@ -134,8 +134,9 @@ impl Builder {
         self
     }
 
-    /// Sets how long a read waits for one node before it tries another. The default is 3 seconds.
-    /// The last attempt of a nonzero retry window waits until the deadline.
+    /// Sets how long a read, or the opening of a stream, first waits for one node before it tries
+    /// another. The default is 3 seconds. The limit grows by 50% after each timeout, and a read's
+    /// last attempt waits until the deadline.
     #[must_use]
     pub fn read_attempt(mut self, attempt: Duration) -> Self {
         self.read_attempt = attempt;

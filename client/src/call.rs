@@ -26,7 +26,7 @@ use crate::{
     limits::{DEADLINE_MS, REDIAL_AGE_MS_MIN, RESENDS_MAX},
     lockout::RejectedLogins,
     node::Node,
-    retry::{Idempotency, Round, backoff, is_node_unavailable, may_retry},
+    retry::{AttemptLimit, Idempotency, Round, backoff, is_node_unavailable, may_retry},
     secret::Secret,
     session::TokenSource,
     wire::{authorization, decode, encode, unary},
@@ -201,6 +201,7 @@ impl Client {
         let mut attempt = 0;
         let mut resends = 0;
         let mut round = Round::default();
+        let mut attempt_limit = self.attempt_limit();
         let mut last_failure: Option<Error> = None;
         // Request IDs are scoped to a token, so all attempts that may be applied must send the same
         // one.
@@ -223,14 +224,10 @@ impl Client {
             }
 
             // Abandoning a slow read helps only if another attempt can follow.
-            let is_last_attempt = scope == Scope::Cluster
-                && !window.is_zero()
-                && (attempt + 1) % count == 0
-                && start.elapsed().saturating_add(self.settings.read_attempt) >= window;
+            let is_last_attempt = (attempt + 1) % count == 0
+                && start.elapsed().saturating_add(attempt_limit.get()) >= window;
             let attempt_timeout = match idempotency {
-                Idempotency::Repeatable if !is_last_attempt => {
-                    remaining.min(self.settings.read_attempt)
-                }
+                Idempotency::Repeatable if !is_last_attempt => remaining.min(attempt_limit.get()),
                 _ => remaining,
             };
 
@@ -279,6 +276,7 @@ impl Client {
                 .record(&error, count)
                 .map_err(|untrusted| untrusted.after(Some(&error)))?;
 
+            attempt_limit.record(&error);
             attempt += 1;
             // Try the next address immediately, and back off only after a full round.
             if attempt % count == 0 {
@@ -325,6 +323,11 @@ impl Client {
         self.settings.deadline
     }
 
+    /// Returns the limit of a call's first attempt.
+    pub(crate) fn attempt_limit(&self) -> AttemptLimit {
+        AttemptLimit::new(self.settings.read_attempt)
+    }
+
     /// Moves to the next address if `error` occurred at the preferred one. The check ensures that
     /// several tasks that fail on the same node advance the index only once, instead of rotating
     /// back to that node.
@@ -365,7 +368,11 @@ impl Client {
 
     /// Opens a stream at the preferred node, and returns it with that node's address. Only the
     /// opening has a deadline.
-    pub(crate) async fn open_stream<A, F, R>(&self, open: F) -> Result<(A, String), Error>
+    pub(crate) async fn open_stream<A, F, R>(
+        &self,
+        limit: &AttemptLimit,
+        open: F,
+    ) -> Result<(A, String), Error>
     where
         F: FnOnce(Channel, StreamMetadata) -> R,
         R: Future<Output = Result<Response<A>, Status>>,
@@ -374,7 +381,7 @@ impl Client {
         let Some(node) = self.node(index) else {
             return Err(Error::config("no server address is configured"));
         };
-        let attempt_timeout = self.settings.read_attempt.min(self.settings.deadline);
+        let attempt_timeout = limit.get().min(self.settings.deadline);
         let mut metadata = MetadataMap::new();
         self.add_common_metadata(&mut metadata);
         let stream_metadata = StreamMetadata(self.token(), metadata);
@@ -475,18 +482,4 @@ impl fmt::Debug for Client {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn two_failures_on_one_node_do_not_rotate_back_to_it() {
-        let addresses = ["http://127.0.0.1:1", "http://127.0.0.1:2"];
-        let client = Client::builder().addresses(addresses).build().unwrap();
-        let timeout = |index: usize| Error::deadline(Duration::ZERO, &client.nodes[index].address);
-        client.fail_over_after(&timeout(0));
-        client.fail_over_after(&timeout(0));
-        assert_eq!(client.preferred.load(Ordering::Relaxed), 1);
-        client.fail_over_after(&timeout(1));
-        assert_eq!(client.preferred.load(Ordering::Relaxed), 0);
-    }
-}
+mod tests;

@@ -16,7 +16,7 @@ use crate::{
     error::Error,
     leases::service,
     limits::{KEEP_ALIVE_LEASES_MAX, KEEP_ALIVE_RESPONSE_MS},
-    retry::{Idempotency, Round, backoff, may_retry},
+    retry::{AttemptLimit, Idempotency, Round, backoff, may_retry},
 };
 
 /// The reason for a renewal that was skipped because the message was full.
@@ -126,10 +126,14 @@ impl KeepAlive {
         let retry_cutoff = Instant::now() + deadline;
         let mut failures = 0;
         let mut round = Round::default();
+        let mut open_limit = self.client.attempt_limit();
 
         loop {
             let remaining = retry_cutoff.saturating_duration_since(Instant::now());
-            let error = match self.send_message(message.clone(), remaining).await {
+            let error = match self
+                .send_message(message.clone(), remaining, &open_limit)
+                .await
+            {
                 Ok(response) if is_complete(message, &response) => return Ok(response),
                 Ok(_) => {
                     return Err(Error::protocol(
@@ -147,6 +151,7 @@ impl KeepAlive {
 
             self.client.fail_over_after(&error);
             round.record(&error, self.client.addresses().count())?;
+            open_limit.record(&error);
 
             let next = Instant::now() + backoff(failures);
             failures += 1;
@@ -161,12 +166,13 @@ impl KeepAlive {
         &mut self,
         message: v1::KeepAliveRequest,
         remaining: Duration,
+        open_limit: &AttemptLimit,
     ) -> Result<v1::KeepAliveResponse, Error> {
         // Put the stream back only after its response arrives, so that the response to a cancelled
         // call is never mistaken for the next one.
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
-            None => self.reopen(remaining).await?,
+            None => self.reopen(remaining, open_limit).await?,
         };
 
         let wait = Duration::from_millis(KEEP_ALIVE_RESPONSE_MS).min(remaining);
@@ -187,12 +193,12 @@ impl KeepAlive {
         }
     }
 
-    async fn reopen(&self, remaining: Duration) -> Result<OpenStream, Error> {
+    async fn reopen(&self, remaining: Duration, limit: &AttemptLimit) -> Result<OpenStream, Error> {
         let (sender, messages) = mpsc::channel(1);
         let (responses, address) = self
             .client
             .with_deadline(remaining)
-            .open_stream(|channel, stream_metadata| {
+            .open_stream(limit, |channel, stream_metadata| {
                 let request = stream_metadata.request(ReceiverStream::new(messages));
                 async move { service(channel).keep_alive(request?).await }
             })

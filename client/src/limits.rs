@@ -4,8 +4,10 @@
 pub const DEADLINE_MS: u64 = 10_000;
 /// The default timeout for opening a connection, including the TLS handshake.
 pub const CONNECT_TIMEOUT_MS: u64 = 2_000;
-/// The default time that a read waits for one node before it tries another.
+/// The default time that a read first waits for one node before it tries another.
 pub const READ_ATTEMPT_MS: u64 = 3_000;
+/// How much longer an attempt waits than an earlier one that timed out.
+pub const ATTEMPT_GROWTH_PERCENT: u32 = 50;
 /// The interval between pings on a connection that has a call in progress.
 pub const KEEP_ALIVE_INTERVAL_MS: u64 = 5_000;
 /// The time after which an unanswered ping closes the connection.
@@ -66,7 +68,7 @@ pub const SNAPSHOT_DEADLINE_MS: u64 = 6 * 3_600_000;
 pub const RESTORE_CHUNK_BYTES: usize = 256 << 10;
 /// The number of snapshot chunks that are read ahead.
 pub const RESTORE_CHUNKS_QUEUED: usize = 2;
-/// The time that a repeatable relayed request waits for one node.
+/// The time that a repeatable relayed request first waits for one node.
 pub const RELAY_ATTEMPT_MS: u64 = 10_000;
 /// The maximum buffered size of a relayed response. The rest of a larger one is streamed.
 pub const RELAY_BYTES_MAX: usize = 1 << 20;

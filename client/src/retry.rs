@@ -10,7 +10,7 @@ use tonic::Code;
 
 use crate::{
     error::{Applied, Error, ErrorKind},
-    limits::{BACKOFF_FIRST_MS, BACKOFF_MAX_MS},
+    limits::{ATTEMPT_GROWTH_PERCENT, BACKOFF_FIRST_MS, BACKOFF_MAX_MS},
 };
 
 /// Whether a call is safe to send twice.
@@ -93,6 +93,42 @@ impl Round {
         match round.untrusted.filter(|_| !round.has_response) {
             Some(untrusted) => Err(untrusted),
             None => Ok(()),
+        }
+    }
+}
+
+/// The time that the next attempt of a repeatable call waits for one node. It starts short, so that
+/// the call soon leaves a hung node, and grows, because the call may be slow on every node.
+pub(crate) struct AttemptLimit {
+    first: Duration,
+    current: Duration,
+}
+
+impl AttemptLimit {
+    pub(crate) fn new(first: Duration) -> Self {
+        Self {
+            first,
+            current: first,
+        }
+    }
+
+    pub(crate) fn get(&self) -> Duration {
+        self.current
+    }
+
+    /// Records a failed attempt.
+    pub(crate) fn record(&mut self, error: &Error) {
+        let is_election = matches!(
+            error.reason(),
+            Some("NO_ACTIVE_NODE" | "ACTIVE_NODE_LOST" | "LEADER_CHANGED")
+        );
+
+        if is_election {
+            // The node that timed out may be the former active node, and still hang.
+            self.current = self.first;
+        } else if error.code() == Code::DeadlineExceeded {
+            let growth = (self.current / 100).saturating_mul(ATTEMPT_GROWTH_PERCENT);
+            self.current = self.current.saturating_add(growth);
         }
     }
 }

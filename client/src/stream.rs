@@ -13,7 +13,7 @@ use crate::{
     call::Client,
     error::Error,
     limits::WATCH_IDLE_TIMEOUT_MS,
-    retry::{Idempotency, Round, backoff, may_retry},
+    retry::{AttemptLimit, Idempotency, Round, backoff, may_retry},
     secret::Secret,
     wire::{decode, encode, ready},
 };
@@ -23,7 +23,8 @@ pub(crate) struct ResumingStream {
     open: Option<OpenStream>,
     /// The client's token when the stream was last opened.
     token: Option<Arc<Secret>>,
-    /// Whether a failure is retried, or returned to a caller that has its own backoff.
+    /// Whether a failure is retried, or returned to a caller that has its own backoff. An opening
+    /// that times out is always retried, because only a retry waits longer.
     pub(crate) retries: bool,
 }
 
@@ -57,18 +58,19 @@ impl ResumingStream {
         let mut retry_cutoff = Instant::now() + deadline;
         let mut failures = 0;
         let mut round = Round::default();
+        let mut open_limit = self.client.attempt_limit();
 
         loop {
             let is_first = !self.open.as_ref().is_some_and(|open| open.has_delivered);
             if self.open.is_none() {
                 self.token = self.client.valid_token(retry_cutoff).await?;
             }
-            let error = match self.receive(request).await.and_then(decode) {
+            let error = match self.receive(request, &open_limit).await.and_then(decode) {
                 Ok(message) => return Ok(Received { message, is_first }),
                 Err(error) => error,
             };
 
-            self.open = None;
+            let was_opening = self.open.take().is_none();
             if !is_first {
                 // Waiting on a working stream does not count against the time to resume it.
                 retry_cutoff = Instant::now() + deadline;
@@ -82,10 +84,14 @@ impl ResumingStream {
             }
 
             self.client.fail_over_after(&error);
-            if !self.retries {
+            let is_slow_to_open = was_opening && error.code() == Code::DeadlineExceeded;
+            if !self.retries && !is_slow_to_open {
                 return Err(error);
             }
             round.record(&error, self.client.addresses().count())?;
+            if was_opening {
+                open_limit.record(&error);
+            }
 
             // A node closes all its streams at once, so even the first retry has jitter.
             let next = Instant::now() + backoff(failures);
@@ -97,18 +103,24 @@ impl ResumingStream {
         }
     }
 
-    async fn receive<R: Rpc>(&mut self, request: &R) -> Result<Bytes, Error> {
+    async fn receive<R: Rpc>(
+        &mut self,
+        request: &R,
+        open_limit: &AttemptLimit,
+    ) -> Result<Bytes, Error> {
         if let Some(stream) = &mut self.open {
             return stream.receive().await;
         }
-        let opened = self.client.open_stream(|channel, stream_metadata| {
-            let request = stream_metadata.request(encode(request));
-            async move {
-                let path = PathAndQuery::from_static(R::METHOD);
-                let mut grpc = ready(channel).await?;
-                grpc.server_streaming(request?, path, BytesCodec).await
-            }
-        });
+        let opened = self
+            .client
+            .open_stream(open_limit, |channel, stream_metadata| {
+                let request = stream_metadata.request(encode(request));
+                async move {
+                    let path = PathAndQuery::from_static(R::METHOD);
+                    let mut grpc = ready(channel).await?;
+                    grpc.server_streaming(request?, path, BytesCodec).await
+                }
+            });
         let (messages, address) = opened.await?;
         let stream = OpenStream {
             messages,

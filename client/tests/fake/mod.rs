@@ -92,6 +92,8 @@ pub struct State {
     /// Names of the calls, in order.
     pub calls: Vec<String>,
     pub script: VecDeque<Step>,
+    /// The delay of each call that has no scripted step.
+    pub delay: Option<Duration>,
     pub tokens: BTreeMap<String, v1::TokenInfo>,
     pub leases: BTreeMap<String, v1::LeaseInfo>,
     pub last_grant: Option<v1::GrantLeaseRequest>,
@@ -225,7 +227,7 @@ impl Fake {
         let step = {
             let mut state = self.state();
             state.calls.push(name.to_owned());
-            state.script.pop_front()
+            state.script.pop_front().or(state.delay.map(Step::Delay))
         };
         match step {
             Some(Step::Fail(status)) => Err(status),
