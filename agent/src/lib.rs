@@ -24,6 +24,8 @@ mod run;
 pub mod session;
 pub mod sink;
 pub mod template;
+#[cfg(test)]
+mod testing;
 mod wait;
 
 pub use config::Options;

@@ -174,21 +174,20 @@ mod tests {
 
     use bytes::Bytes;
     use http::{HeaderMap, StatusCode};
-    use tenure_client::{Client, Relayed};
+    use tenure_client::Relayed;
     use tenure_edge::telemetry::Metrics;
     use tokio::sync::watch;
 
     use super::super::response::TtlLocation;
     use super::*;
     use crate::lifetimes::Lifetimes;
-
-    fn client() -> Client {
-        let client = Client::builder().address("http://127.0.0.1:1");
-        client.build().unwrap()
-    }
+    use crate::testing::unreachable_client;
 
     fn cache() -> Cache {
-        let (clients, sessions) = (watch::channel(client()).1, watch::channel(None).1);
+        let (clients, sessions) = (
+            watch::channel(unreachable_client()).1,
+            watch::channel(None).1,
+        );
         Cache::new(&Metrics::new(), Lifetimes::new(clients, sessions)).unwrap()
     }
 
@@ -230,7 +229,7 @@ mod tests {
             cache.track_session(&Session {
                 is_use_limited: false,
                 initial_ttl: None,
-                client: client(),
+                client: unreachable_client(),
                 token: Secret::new(token),
                 accessor: String::new(),
             })

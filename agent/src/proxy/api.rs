@@ -165,8 +165,7 @@ mod tests {
     #[tokio::test]
     async fn quit_works_only_where_enabled() {
         let metrics = Metrics::new();
-        let client = tenure_client::Client::builder().address("http://127.0.0.1:1");
-        let (_clients, clients) = tokio::sync::watch::channel(client.build().unwrap());
+        let (_clients, clients) = tokio::sync::watch::channel(crate::testing::unreachable_client());
         let (_publish, sessions) = tokio::sync::watch::channel(None);
         let lifetimes = Lifetimes::new(clients, sessions);
         let cache = Cache::new(&metrics, lifetimes).unwrap();

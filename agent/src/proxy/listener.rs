@@ -285,15 +285,14 @@ async fn read_body(request: Request<Body>) -> Result<Request<Bytes>, Status> {
 
 #[cfg(test)]
 mod tests {
-    use tenure_client::Client;
     use tokio::sync::watch;
 
     use super::*;
+    use crate::testing::unreachable_client;
 
     fn gate() -> Gate {
         let metrics = Arc::new(Metrics::new());
-        let client = Client::builder().address("http://127.0.0.1:1");
-        let (_clients, clients) = watch::channel(client.build().unwrap());
+        let (_clients, clients) = watch::channel(unreachable_client());
         let (_sessions, sessions) = watch::channel(None);
         let config = ProxyConfig::default();
         let proxy = Proxy::new(&config, clients, sessions, &metrics).unwrap();

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use serde_json::{Value as Json, json};
-use tenure_client::{Client, Secret};
+use tenure_client::Secret;
 use time::{Duration, OffsetDateTime};
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
@@ -19,6 +19,7 @@ use super::language::json::parse_response;
 use super::response::{Validity, to_secret, to_written_secret};
 use super::{TemplateError, Upstream, run};
 use crate::session::Session;
+use crate::testing::unreachable_client;
 
 /// Issues certificates for 100 hours, of which the parameter `age` has passed.
 #[derive(Clone)]
@@ -86,10 +87,7 @@ impl Machine {
         );
         let config = parse_config(&config.replace('@', self.dir.path().to_str().unwrap())).unwrap();
         let session = Session {
-            client: Client::builder()
-                .address("http://127.0.0.1:1")
-                .build()
-                .unwrap(),
+            client: unreachable_client(),
             token: Secret::new("token"),
             accessor: String::new(),
             is_use_limited: false,

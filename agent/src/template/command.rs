@@ -108,6 +108,8 @@ impl Command {
 
 #[cfg(test)]
 mod tests {
+    use tenure_testing::time_limit;
+
     use super::*;
 
     fn shell(text: &str, timeout: Duration) -> Command {
@@ -117,7 +119,7 @@ mod tests {
 
     #[tokio::test]
     async fn error_has_exit_status_but_no_output() {
-        let long = Duration::from_secs(30);
+        let long = time_limit(Duration::from_secs(30));
         assert_eq!(shell("exit 0", long).run().await, Ok(()));
         let failed = shell("echo canary >&2; exit 3", long).run().await;
         let failed = failed.unwrap_err();
@@ -135,12 +137,24 @@ mod tests {
     async fn hung_command_is_killed_with_its_process_group() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("pid");
-        let text = format!("sleep 60 & echo $! > {}; wait", file.display());
-        let result = shell(&text, Duration::from_secs(1)).run().await;
-        assert!(result.unwrap_err().contains("was killed"));
-        let pid = std::fs::read_to_string(&file).unwrap();
+        let text = format!("sleep 600 & echo $! > {}; wait", file.display());
+        let limit = time_limit(Duration::from_secs(10));
+        let running = tokio::spawn(async move { shell(&text, limit).run().await });
+        let pid = loop {
+            match std::fs::read_to_string(&file) {
+                Ok(pid) if pid.ends_with('\n') => break pid,
+                _ => assert!(!running.is_finished(), "the command did not start"),
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        };
+
+        // A paused clock skips ahead to the command's timeout.
+        tokio::time::pause();
+        assert!(running.await.unwrap().unwrap_err().contains("was killed"));
+        tokio::time::resume();
+
         let state = || std::fs::read_to_string(format!("/proc/{}/stat", pid.trim()));
-        let deadline = std::time::Instant::now() + Duration::from_secs(10);
+        let deadline = std::time::Instant::now() + limit;
         while state().is_ok_and(|state| !state.contains(") Z ")) {
             assert!(
                 std::time::Instant::now() < deadline,

@@ -61,6 +61,7 @@ fn is_running(group: Pid) -> bool {
 mod tests {
     use std::process::Stdio;
 
+    use tenure_testing::time_limit;
     use tokio::io::AsyncReadExt as _;
     use tokio::process::Command;
 
@@ -70,7 +71,7 @@ mod tests {
     #[tokio::test]
     async fn a_member_that_ignores_sigterm_is_killed_after_its_shell_has_exited() {
         let mut command = Command::new("sh");
-        command.args(["-c", "(trap '' TERM; echo; exec sleep 120); echo done"]);
+        command.args(["-c", "(trap '' TERM; echo; exec sleep 600); echo done"]);
         let mut child = command
             .process_group(0)
             .stdout(Stdio::piped())
@@ -83,7 +84,7 @@ mod tests {
             .await
             .unwrap();
         // The pipe closes when its last writer exits.
-        let end = timeout(Duration::from_secs(60), output.read(&mut [0])).await;
+        let end = timeout(time_limit(Duration::from_secs(60)), output.read(&mut [0])).await;
         assert_eq!(end.unwrap().unwrap(), 0);
     }
 
@@ -100,7 +101,9 @@ mod tests {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        timeout(Duration::from_secs(60), exited).await.unwrap();
+        timeout(time_limit(Duration::from_secs(60)), exited)
+            .await
+            .unwrap();
         child.wait().unwrap();
     }
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use serde_json::{Value as Json, json};
-use tenure_client::{Client, Secret};
+use tenure_client::Secret;
+use tenure_testing::time_limit;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -18,6 +19,7 @@ use super::language::Query;
 use super::store::{FetchEvent, Store};
 use super::{RenderExit, TemplateError, Upstream, run};
 use crate::session::Session;
+use crate::testing::{passed_in_own_process, unreachable_client};
 
 /// A fake upstream that maps paths to responses.
 #[derive(Clone, Default)]
@@ -40,7 +42,7 @@ impl FakeUpstream {
     async fn wait_for_misses(&self, path: &str, count: usize) {
         let (path, mut misses) = (format!("/v1/{path}"), self.misses.subscribe());
         let missed = misses.wait_for(|paths| paths.iter().filter(|p| **p == path).count() >= count);
-        let missed = tokio::time::timeout(Duration::from_secs(120), missed).await;
+        let missed = tokio::time::timeout(time_limit(Duration::from_secs(120)), missed).await;
         assert!(missed.is_ok(), "{path} was not requested {count} times");
     }
 
@@ -76,12 +78,8 @@ impl Agent {
     fn start(fake: &FakeUpstream, exit_after_render: bool, config: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let config = parse_config(&config.replace('@', dir.path().to_str().unwrap())).unwrap();
-        let client = Client::builder()
-            .address("http://127.0.0.1:1")
-            .build()
-            .unwrap();
         let session = Session {
-            client,
+            client: unreachable_client(),
             token: Secret::new("token"),
             accessor: "accessor".to_owned(),
             is_use_limited: false,
@@ -327,6 +325,11 @@ async fn exit_on_retry_failure_stops_the_agent() {
 
 #[tokio::test]
 async fn child_process_gets_secrets_as_variables() {
+    // The supervisor's signal handlers stay installed, and would make the other tests ignore Ctrl-C.
+    if passed_in_own_process("template::tests::child_process_gets_secrets_as_variables") {
+        return;
+    }
+
     let fake = FakeUpstream::default();
     fake.set_leased_secret("one", 3_600);
     let config = |script: &str, more: &str| {

@@ -3,14 +3,29 @@
 use std::time::{Duration, Instant};
 
 use tenure_agent::lifetimes::{LeaseTerms, Lifetimes};
-use tenure_client::{Client, Renewable, RenewalEvent, Secret};
+use tenure_client::{
+    CONNECT_TIMEOUT_MS, Client, DEADLINE_MS, READ_ATTEMPT_MS, Renewable, RenewalEvent, Secret,
+};
 use tenure_proto::v1::{self, lease_event::Subject};
+use tenure_testing::time_limit;
 use tokio::{sync::watch, time::timeout};
 use tonic::Code;
 
 use crate::fake::{Fake, ROOT, error_status};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Returns a client whose default timeouts are the test tier's time limits.
+fn client(address: String) -> Client {
+    let limit = |default_ms| time_limit(Duration::from_millis(default_ms));
+    Client::builder()
+        .address(address)
+        .deadline(limit(DEADLINE_MS))
+        .read_attempt(limit(READ_ATTEMPT_MS))
+        .connect_timeout(limit(CONNECT_TIMEOUT_MS))
+        .build()
+        .unwrap()
+}
 
 fn terms() -> LeaseTerms {
     LeaseTerms {
@@ -27,7 +42,7 @@ async fn wait_until(what: &str, condition: impl Fn() -> bool) {
         }
     };
     assert!(
-        timeout(WAIT_TIMEOUT, waiting).await.is_ok(),
+        timeout(time_limit(WAIT_TIMEOUT), waiting).await.is_ok(),
         "timed out waiting until {what}"
     );
 }
@@ -56,7 +71,7 @@ async fn next_termination(lifetimes: &Lifetimes) -> (Renewable, String) {
             }
         }
     };
-    timeout(WAIT_TIMEOUT, reading).await.unwrap()
+    timeout(time_limit(WAIT_TIMEOUT), reading).await.unwrap()
 }
 
 /// Adding a token restarts the watch from its last revision. If those events were compacted, it
@@ -85,9 +100,8 @@ async fn no_events_are_missed_when_watches_restart() {
         };
         state.watches.push_back(vec![Ok(progress(20)), Ok(end)]);
     }
-    let client = Client::builder().address(server.url()).build().unwrap();
     let (_login, sessions) = watch::channel(None);
-    let (_clients, clients) = watch::channel(client);
+    let (_clients, clients) = watch::channel(client(server.url()));
     let lifetimes = Lifetimes::new(clients, sessions);
     let track = |token: &str, accessor: &str| {
         (lifetimes.track_token(&Secret::new(token), accessor, terms())).unwrap();
@@ -149,7 +163,6 @@ async fn watches_move_to_the_newest_client() {
         (state.tokens).insert("hvs.a".into(), v1::TokenInfo::default());
         state.watches.push_back(vec![Ok(progress(7))]);
     }
-    let client = |address: String| Client::builder().address(address).build().unwrap();
     let (newest, clients) = watch::channel(client(old.url()));
     let (_login, sessions) = watch::channel(None);
     let lifetimes = Lifetimes::new(clients, sessions);

@@ -522,8 +522,11 @@ async fn failed_ttl_lookup_is_retried() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dropped_renewer_leaves_no_task() {
+    // The port is reserved, and refuses connections.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let client = Client::builder()
-        .address("http://127.0.0.1:1")
+        .address(format!("http://{}", socket.local_addr().unwrap()))
         .token(Secret::new("hvs.canary"))
         .build()
         .unwrap();

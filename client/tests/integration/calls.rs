@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tenure_client::{Applied, Client, Code, ErrorKind, Health, Peer, Secret, proto};
+use tenure_testing::time_limit;
 use tokio::io::AsyncReadExt;
 use tokio::sync::Notify;
 use tonic::Status;
@@ -12,17 +13,18 @@ use tonic::Status;
 use crate::fake::{CREDENTIALS, Fake, ROOT, Step, error_status};
 
 fn client<I: IntoIterator<Item = String>>(addresses: I) -> Client {
-    Client::builder()
+    crate::builder()
         .addresses(addresses)
         .token(Secret::new(ROOT))
         .build()
         .unwrap()
 }
 
-/// Returns an address with no listener.
+/// Returns an address with no listener. Its port stays bound, so that no other test can get it.
 fn dead_address() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
+    let socket = Box::leak(Box::new(tokio::net::TcpSocket::new_v4().unwrap()));
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    format!("http://{}", socket.local_addr().unwrap())
 }
 
 fn request() -> proto::CreateTokenRequest {
@@ -229,7 +231,7 @@ async fn stalling_proxy(server: SocketAddr, stall: Arc<Notify>) -> String {
 async fn write_on_an_idle_connection_survives_a_stall() {
     let (server, stall) = (Fake::new().serve().await, Arc::new(Notify::new()));
     let proxy = stalling_proxy(server.address, Arc::clone(&stall)).await;
-    let client = client([proxy]).with_deadline(Duration::from_secs(60));
+    let client = client([proxy]).with_deadline(time_limit(Duration::from_secs(60)));
     client.create_token(request()).await.unwrap();
     // Longer than the interval between pings.
     tokio::time::sleep(Duration::from_millis(5_500)).await;
@@ -254,6 +256,7 @@ async fn permission_error_is_not_retried() {
 }
 
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn deadline_applies_to_reads_writes_and_dead_addresses() {
     let server = Fake::new().serve().await;
     let deadline = Duration::from_millis(300);
@@ -295,7 +298,7 @@ async fn timeout_reports_the_deadline_of_the_whole_call() {
     for _ in 0..10 {
         server.fake.push(Step::Delay(Duration::from_secs(60)));
     }
-    let client = Client::builder()
+    let client = crate::builder()
         .address(server.url())
         .token(Secret::new("t"))
         .read_attempt(Duration::from_millis(100))
@@ -334,11 +337,12 @@ async fn rejected_retry_of_a_possibly_applied_write_is_still_possibly_applied() 
 }
 
 #[tokio::test]
+#[ignore = "system: real time"]
 async fn read_fails_over_from_a_hung_node() {
     let hanging = Fake::new().serve().await;
     let other = Fake::new().serve().await;
     hanging.fake.push(Step::Delay(Duration::from_secs(60)));
-    let client = Client::builder()
+    let client = crate::builder()
         .addresses([hanging.url(), other.url()])
         .token(Secret::new(ROOT))
         .read_attempt(Duration::from_millis(200))
@@ -353,12 +357,12 @@ async fn read_fails_over_from_a_hung_node() {
 async fn the_last_attempt_of_a_slow_read_waits_until_the_deadline() {
     let server = Fake::new().serve().await;
     server.fake.push(Step::Delay(Duration::from_millis(400)));
-    let client = Client::builder()
+    let client = crate::builder()
         .address(server.url())
         .token(Secret::new(ROOT))
         .read_attempt(Duration::from_millis(100))
         .retry_window(Duration::from_millis(100))
-        .deadline(Duration::from_secs(30))
+        .deadline(time_limit(Duration::from_secs(30)))
         .build()
         .unwrap();
 
@@ -384,7 +388,7 @@ async fn zero_retry_window_tries_each_address_once() {
 #[tokio::test]
 async fn node_specific_calls_use_only_the_first_address() {
     let server = Fake::new().serve().await;
-    let both = client([dead_address(), server.url()]).with_deadline(Duration::from_millis(300));
+    let both = client([dead_address(), server.url()]).with_retry_window(Duration::from_millis(300));
     let error = both.seal_status().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Connect);
     assert!(server.fake.calls().is_empty());
@@ -469,7 +473,7 @@ async fn request_ids_are_recorded_when_enabled() {
     let default_client = client([server.url()]);
     default_client.lookup_self().await.unwrap();
     assert_eq!(default_client.last_request_id(), None);
-    let recording = Client::builder()
+    let recording = crate::builder()
         .address(server.url())
         .token(Secret::new(ROOT))
         .record_request_ids()
@@ -507,7 +511,7 @@ async fn tls_is_verified_against_the_given_certificate() {
         .await;
     let url = format!("https://127.0.0.1:{}", server.address.port());
     let builder = || {
-        Client::builder()
+        crate::builder()
             .address(url.clone())
             .token(Secret::new(ROOT))
             .retry_window(Duration::ZERO)
@@ -539,7 +543,7 @@ async fn tls_is_verified_against_the_given_certificate() {
         assert!(error.message().contains("CA certificate"), "{error}");
         assert_eq!(error.applied(), Applied::No);
     }
-    assert!(start.elapsed() < Duration::from_secs(60));
+    assert!(start.elapsed() < time_limit(Duration::from_secs(60)));
 
     let wrong_name = builder().ca_pem(server_cert.cert.pem());
     let error = wrong_name.build().unwrap().lookup_self().await.unwrap_err();

@@ -10,10 +10,11 @@ use std::{
 use futures_util::{Stream, StreamExt, stream};
 use prost::{Message, bytes::Bytes};
 use tenure_client::{
-    Client, Code, KvWatch,
+    Code, KvWatch,
     proto::{KvEvent, KvServiceWatchRequest, KvServiceWatchResponse},
 };
 use tenure_proto::BytesCodec;
+use tenure_testing::time_limit;
 use tonic::{
     Request, Response, Status,
     body::Body,
@@ -74,10 +75,10 @@ fn watch(scripts: impl IntoIterator<Item = Script>) -> (KvWatch, ScriptedServer)
     let server = ScriptedServer::default();
     server.scripts.lock().unwrap().extend(scripts);
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let client = Client::builder()
+    let client = crate::builder()
         .address(format!("http://{}", incoming.local_addr().unwrap()))
-        .read_attempt(Duration::from_secs(60))
-        .deadline(Duration::from_secs(60));
+        .read_attempt(time_limit(Duration::from_secs(60)))
+        .deadline(time_limit(Duration::from_secs(60)));
     tokio::spawn(Server::builder().serve_with_incoming(server.clone(), incoming));
     let watch = client
         .build()

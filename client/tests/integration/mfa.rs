@@ -15,7 +15,7 @@ const REQUIREMENT: &str = r#"{"mfa_request_id": "mfa-request-canary", "mfa_const
 ]}}}"#;
 
 fn client(server: &RunningFake) -> Client {
-    Client::builder().address(server.url()).build().unwrap()
+    crate::builder().address(server.url()).build().unwrap()
 }
 
 /// Returns the error of a login to which the server responds with this requirement.

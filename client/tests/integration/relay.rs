@@ -9,6 +9,7 @@ use tenure_client::{
     Client, Code, Relayed,
     proto::{self, Rpc},
 };
+use tenure_testing::time_limit;
 
 use crate::fake::{Fake, ROOT, RunningFake, Step, error_status};
 
@@ -18,7 +19,7 @@ const MAYBE_APPLIED: Option<&str> = Some("maybe");
 
 fn client(servers: &[&RunningFake]) -> Client {
     let addresses = servers.iter().map(|server| server.url());
-    Client::builder().addresses(addresses).build().unwrap()
+    crate::builder().addresses(addresses).build().unwrap()
 }
 
 /// Returns a raw gRPC request that carries its own token.
@@ -38,7 +39,7 @@ fn call<R: Rpc>(message: &R) -> Request<Bytes> {
 }
 
 async fn relay(client: &Client, request: &Request<Bytes>, repeatable: bool) -> Relayed {
-    let deadline = Duration::from_secs(5);
+    let deadline = time_limit(Duration::from_secs(5));
     client.relay(request, repeatable, deadline).await.unwrap()
 }
 

@@ -263,6 +263,12 @@ fn collect_pointers(value: &Value, pointer: String, out: &mut Vec<String>) {
 
 #[test]
 fn annotations_cannot_start_a_new_log_line() {
+    // `tracing` caches whether a log statement is enabled, and another test may reach this one first.
+    let name = "inject::tests::rejections::annotations_cannot_start_a_new_log_line";
+    if crate::testing::passed_in_own_process(name) {
+        return;
+    }
+
     let log = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap());
     // The error quotes the path that both secrets use.
