@@ -156,7 +156,7 @@ async fn run_logged(
     let certificates = listeners.tls_reloads();
     tasks.spawn_listeners(listeners);
 
-    let reloads = Arc::default();
+    let reloads = watch::Sender::new(());
     // Bind before logging in, so that a failed bind does not waste a secret ID, and the listeners
     // are ready by the time a token is visible.
     if let Some(auto_auth) = &config.auto_auth {
@@ -171,7 +171,7 @@ async fn run_logged(
             sink_tokens: publish_sink_token,
             relogin: proxy.relogin(),
             requires_first_login: false,
-            reloads: Arc::clone(&reloads),
+            reloads: reloads.subscribe(),
         });
     }
 

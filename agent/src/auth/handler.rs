@@ -2,6 +2,8 @@
 //! soon as it is revoked. An unreachable server never causes a valid token to be discarded.
 
 mod single_login;
+#[cfg(test)]
+mod tests;
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -10,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use tenure_client::proto;
 use tenure_client::{Client, Error, ErrorKind, INVALID_TOKEN, RenewalEvent, Renewer, Secret};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::config::MethodConfig;
@@ -36,8 +38,8 @@ pub(crate) struct AuthHandler {
     pub relogin: Relogin,
     /// Whether a failure of the first login is fatal, even without `exit_on_err`.
     pub requires_first_login: bool,
-    /// Notified on SIGHUP, which retries a failed login at once.
-    pub reloads: Arc<Notify>,
+    /// Changes on SIGHUP, which retries a failed login at once.
+    pub reloads: watch::Receiver<()>,
 }
 
 /// The result of a login.
@@ -128,10 +130,13 @@ impl AuthHandler {
     /// Logs in, retrying until it succeeds. Does not publish the token.
     async fn log_in(&mut self, rejected: &mut RejectedCredentials) -> Result<Login, String> {
         let mut backoff = backoff_between(self.method.min_backoff, self.method.max_backoff);
-        let reloads = Arc::clone(&self.reloads);
 
         loop {
-            let reloaded = reloads.notified();
+            // The signal may have arrived just as the backoff elapsed, or between two logins.
+            if self.reloads.borrow_and_update().has_changed() {
+                rejected.clear();
+            }
+
             tracing::info!("authenticating");
             let client = self.clients.borrow_and_update().clone();
             let problem = match self.try_login(&client, rejected).await {
@@ -170,7 +175,7 @@ impl AuthHandler {
             tracing::error!(error = problem, backoff = ?wait, "error authenticating");
             tokio::select! {
                 () = sleep(wait) => {}
-                () = reloaded => rejected.clear(),
+                Ok(()) = self.reloads.changed() => rejected.clear(),
             }
         }
     }

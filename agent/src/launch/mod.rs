@@ -158,7 +158,7 @@ async fn run_and_revoke(
         relogin: proxy.relogin(),
         requires_first_login: true,
         // SIGHUP belongs to the program.
-        reloads: Arc::default(),
+        reloads: watch::channel(()).1,
     };
 
     let needs_token = Arc::new(Notify::new());

@@ -9,7 +9,7 @@ use tenure_client::Client;
 use tenure_edge::config::{ConfigError, Environment};
 use tenure_edge::listen::TlsReload;
 use tenure_edge::telemetry::LogHandle;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use crate::config::{AgentConfig, Options};
 use crate::template::config::TemplateConfig;
@@ -28,7 +28,7 @@ pub(super) struct Reloader {
     /// The listeners' certificates.
     pub certificates: Vec<TlsReload>,
     /// Notifies the auth handler of each reload.
-    pub reloads: Arc<Notify>,
+    pub reloads: watch::Sender<()>,
 }
 
 impl Reloader {
@@ -46,7 +46,7 @@ impl Reloader {
             }
         }
         self.rebuild_client();
-        self.reloads.notify_waiters();
+        self.reloads.send_replace(());
     }
 
     /// Rebuilds the client if its certificate files changed, since they can be rotated without a
