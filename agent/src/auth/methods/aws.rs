@@ -10,7 +10,7 @@ use tenure_edge::config::keys::{
 };
 use tenure_edge::config::{ConfigError, Section, as_string};
 use tenure_outbound::aws::{AwsKeys, keys::CredentialChain, login};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 use super::common::{LoginCredentials, ROLE, required_string};
 use crate::wait::jitter;
@@ -85,6 +85,8 @@ pub struct Aws {
     credential_chain: Arc<CredentialChain>,
     /// The access key ID of the last login. It is not a secret.
     last_key_id: Option<String>,
+    /// The time of the next check for new credentials, once it is scheduled.
+    next_check_at: Option<Instant>,
 }
 
 impl std::fmt::Debug for Aws {
@@ -156,6 +158,7 @@ impl Aws {
             static_keys,
             credential_chain: Arc::default(),
             last_key_id: None,
+            next_check_at: None,
         })
     }
 
@@ -178,11 +181,16 @@ impl Aws {
         })
     }
 
-    /// Resolves when the credentials differ from those of the last login.
-    pub(super) async fn changed(&self) {
+    /// Resolves when the credentials differ from those of the last login. Cancelling the wait, as
+    /// each token renewal does, does not postpone the check.
+    pub(super) async fn changed(&mut self) {
         loop {
-            sleep(self.poll_interval + jitter(self.poll_interval / 10)).await;
-            match self.keys().await {
+            let delay = self.poll_interval + jitter(self.poll_interval / 10);
+            sleep_until(*self.next_check_at.get_or_insert(Instant::now() + delay)).await;
+            let keys = self.keys().await;
+            self.next_check_at = None;
+
+            match keys {
                 Ok(keys) if Some(&keys.id) != self.last_key_id.as_ref() => return,
                 Ok(_) => {}
                 Err(problem) => {
@@ -190,5 +198,35 @@ impl Aws {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::testing::auth_method;
+
+    #[tokio::test(start_paused = true)]
+    async fn frequent_renewals_do_not_postpone_the_check_for_new_credentials() {
+        // With static keys, no other source is queried. They are new, because no login has used them.
+        let mut config = auth_method(
+            r#"method "aws" {
+              config = { type = "iam", role = "app", access_key = "id", secret_key = "secret" }
+            }"#,
+        );
+        let renewal_interval = DEFAULT_POLL_INTERVAL * 2 / 3;
+
+        assert!(
+            timeout(renewal_interval, config.method.changed())
+                .await
+                .is_err()
+        );
+        assert!(
+            timeout(renewal_interval, config.method.changed())
+                .await
+                .is_ok()
+        );
     }
 }
