@@ -42,14 +42,14 @@ pub(crate) fn proxy_for(
     let exceptions = exceptions.collect::<Vec<_>>().join(",");
 
     // Use a placeholder, because the matcher treats an invalid proxy like an exception.
-    let matcher = Matcher::builder().all("proxy").no(exceptions).build();
+    let matcher = Matcher::builder().all("proxy").no(exceptions).build_lossy();
     if matcher.intercept(url.uri()).is_none() {
         return Ok(None);
     }
 
     match Matcher::builder()
         .all(escape_credentials(proxy.trim()))
-        .build()
+        .build_lossy()
         .intercept(url.uri())
     {
         Some(proxy) if proxy.uri().scheme_str() == Some("http") => Ok(Some(proxy)),
