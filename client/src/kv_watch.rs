@@ -64,7 +64,7 @@ impl KvWatch {
         self.request.start_revision?.checked_sub(1)
     }
 
-    /// Makes `next` return every failure at once.
+    /// Makes `next` return every failure at once, except a timeout while it opens the stream.
     pub(crate) fn without_retries(mut self) -> Self {
         self.stream.retries = false;
         self

@@ -116,6 +116,11 @@ impl AttemptLimit {
         self.current
     }
 
+    /// Gives up as much of the growth as would exceed the `remaining` time.
+    pub(crate) fn fit_into(&mut self, remaining: Duration) {
+        self.current = self.current.min(remaining).max(self.first);
+    }
+
     /// Records a failed attempt.
     pub(crate) fn record(&mut self, error: &Error) {
         let is_election = matches!(
@@ -168,6 +173,18 @@ mod tests {
     use tonic_types::{ErrorDetails, StatusExt};
 
     use super::*;
+
+    #[test]
+    fn a_grown_attempt_limit_fits_into_the_remaining_time() {
+        let mut limit = AttemptLimit::new(Duration::from_secs(3));
+        limit.record(&Error::deadline(Duration::from_secs(3), "node"));
+
+        limit.fit_into(Duration::from_secs(4));
+        assert_eq!(limit.get(), Duration::from_secs(4));
+
+        limit.fit_into(Duration::ZERO);
+        assert_eq!(limit.get(), Duration::from_secs(3));
+    }
 
     #[test]
     fn request_ids_are_unique() {

@@ -64,6 +64,7 @@ impl ResumingStream {
             let is_first = !self.open.as_ref().is_some_and(|open| open.has_delivered);
             if self.open.is_none() {
                 self.token = self.client.valid_token(retry_cutoff).await?;
+                open_limit.fit_into(retry_cutoff.saturating_duration_since(Instant::now()));
             }
             let error = match self.receive(request, &open_limit).await.and_then(decode) {
                 Ok(message) => return Ok(Received { message, is_first }),
