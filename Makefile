@@ -10,7 +10,7 @@ PREFIX ?= /usr/local
 SUITE_TARGETS := $(shell awk -F'|' '/^[a-z]/ { print $$2 }' tests/suites.txt)
 .DEFAULT_GOAL := help
 .PHONY: help build release client install dist-build dist dist-image dist-client dist-wheel dist-chart dist-sbom \
-	demo demo-agent test stress test-console-build test-features t test-unit simulate suite benchmark \
+	demo demo-agent test test-system test-all stress test-console-build test-features t test-unit simulate suite benchmark \
 	test-setup conformance compare test-deploy test-proto docs ui ui-screenshot lint rustdoc deny fmt check \
 	bench-build $(SUITE_TARGETS)
 
@@ -73,8 +73,15 @@ demo-agent: ## the agent: login, a leased database user, caching, revocation
 	$(CARGO) build --locked --workspace --bin tenure --example demo_agent
 	"$${CARGO_TARGET_DIR:-target}/debug/examples/demo_agent"
 
-test: ## the main suite: the demos, units, properties, crash tests, clusters of real processes
+test: ## unit, integration and simulator tests, and clusters of real processes; needs only what the build needs
 	.ci/stages test
+
+test-system: ## the other tests: elections, faults, databases, SDKs, the console; installs packages
+	.ci/stages system
+
+test-all: ## both of the above
+	.ci/stages test
+	.ci/stages system
 
 stress: test-setup ## repeat the tests whose names contain T under load, N (20) times: `make stress T=step_down`
 	$(if $(T),,$(error name a test, as in `make stress T=step_down`))
@@ -99,8 +106,9 @@ else
 	.ci/nextest -p tenure-$(P) --lib $(T)
 endif
 
-test-unit: ## the unit tests only; needs neither Python nor a database
-	.ci/nextest --lib
+test-unit: ## only the unit tests of `make test`
+	$(CARGO) test --locked --workspace --lib --no-run
+	.ci/isolated $(CARGO) test --locked --workspace --lib
 
 # Building a test as well selects the same features as `make test`, so nothing is compiled twice.
 simulate: ## the simulator, on new seeds for SECONDS (600), JOBS at a time; SEED=n replays one
@@ -109,7 +117,7 @@ simulate: ## the simulator, on new seeds for SECONDS (600), JOBS at a time; SEED
 	  --seconds $(or $(SECONDS),600) $(addprefix --jobs=,$(JOBS))) $(addprefix --length=,$(LENGTH))
 
 # The suites and benchmarks are defined in tests/suites.txt.
-suite: ## a suite that `make test` leaves out: `make suite S=upgrade`; without S, lists them
+suite: ## a suite that `make test-all` leaves out: `make suite S=upgrade`; without S, lists them
 	@.ci/suite suite '$(S)'
 
 benchmark: ## a benchmark, on a release build: `make benchmark B=compare`, with options in ARGS; without B, lists them
@@ -129,7 +137,7 @@ compare: ## the same requests and command lines against Tenure and OpenBao, whic
 	$(CARGO) build --locked -p tenure-cli
 	bao="$$(.ci/bao)"; for tool in compare commands templates; do \
 	  tests/conformance/$$tool --tenure "$${CARGO_TARGET_DIR:-target}/debug/tenure" --bao "$$bao" || exit 1; done; \
-	  TENURE_TEST_BAO="$$bao" $(CARGO) test --locked -p tenure-tests --test e2e -- token_commands
+	  TENURE_TEST_BAO="$$bao" $(CARGO) test --locked -p tenure-tests --test e2e -- --include-ignored token_commands
 
 test-deploy: ## the manifests of deploy/ against the Kubernetes schemas
 	.ci/kubernetes-validate

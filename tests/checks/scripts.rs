@@ -1,4 +1,4 @@
-//! The scripts of `make test`. Each is a test, so that nextest schedules it with all others.
+//! The scripts of `make test-system`. Each is a test, so that nextest schedules it with all others.
 //! They have no network: `.ci/test-tools` must install what they need.
 
 use std::process::Command;
@@ -8,6 +8,7 @@ use tenure_tests::server_cluster::tenure_binary;
 macro_rules! scripts {
     ($($name:ident: $command:literal,)+) => {$(
         #[test]
+        #[ignore = "system: scripts"]
         fn $name() {
             run($command);
         }

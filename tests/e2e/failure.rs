@@ -5,8 +5,7 @@ use std::fmt;
 use std::panic::Location;
 use std::time::Duration;
 
-use tenure_client::{Code, DEADLINE_MS};
-use tenure_tests::verdict::{INCONCLUSIVE, note_violation, timed_out};
+use tenure_tests::verdict::{INCONCLUSIVE, finished_late, note_violation};
 
 /// The result of a test or of one of its steps.
 pub type TestResult<T = ()> = Result<T, Failure>;
@@ -26,7 +25,7 @@ pub struct Failure {
 pub enum Kind {
     /// The product misbehaved, which always fails the run.
     Violation,
-    /// The test missed its precondition, or timed out while a process was starved.
+    /// The test missed its precondition, or a step succeeded late while a process was starved.
     Inconclusive,
 }
 
@@ -46,12 +45,7 @@ impl Failure {
 impl<E: Into<Box<dyn Error>>> From<E> for Failure {
     #[track_caller]
     fn from(error: E) -> Self {
-        let error = error.into();
-        let code = error.downcast_ref().map(tenure_client::Error::code);
-        let message = match code {
-            Some(Code::DeadlineExceeded) => timed_out(Duration::from_millis(DEADLINE_MS), error),
-            _ => error.to_string(),
-        };
+        let message = error.into().to_string();
         // The harness returns its errors as strings, and callers put context before them.
         if message.contains(INCONCLUSIVE) {
             Self::new(Kind::Inconclusive, &message)
@@ -74,13 +68,13 @@ impl fmt::Debug for Failure {
     }
 }
 
-/// Fails if a step that has just finished took `limit` or longer. That counts as a timeout.
+/// Fails if a step that has just finished took `limit` or longer.
 #[track_caller]
 pub fn ensure_in_time(step: &str, took: Duration, limit: Duration) -> TestResult {
     if took < limit {
         Ok(())
     } else {
-        Err(Failure::from(timed_out(took, format!("{step} took {took:?}"))))
+        Err(Failure::from(finished_late(took, limit, format!("{step} took {took:?}"))))
     }
 }
 

@@ -1,10 +1,12 @@
 //! Checks which failures the harness reports as inconclusive. Each case fails in a child process.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
+use tenure_client::Client;
 use tenure_edge::config::{LogConfig, LogFormat, LogLevel};
 use tenure_edge::telemetry::{Metrics, install_logs};
+use tenure_tests::ports::free_address;
 use tenure_tests::server_cluster::wait_until;
 use tenure_tests::{Process, Scenario, command};
 
@@ -12,19 +14,30 @@ use crate::{TestResult, run, test_name, three_nodes};
 
 const CASE: &str = "TENURE_TEST_CASE";
 const LOG_FORMAT: &str = "TENURE_TEST_LOG_FORMAT";
+const COMPACTING: &str = "TENURE_TEST_COMPACTING";
+
+const SPIN: &str = "while :; do :; done";
+const TIMEOUT: Duration = Duration::from_secs(8);
 
 #[test]
-fn only_missed_preconditions_and_starved_timeouts_are_inconclusive() {
+#[ignore = "system: heavy load"]
+fn only_missed_preconditions_and_starved_delays_are_inconclusive() {
     if let Ok(format) = env::var(LOG_FORMAT) {
         return log_a_panic(LogFormat::parse(&format).unwrap_or(LogFormat::Agent));
+    }
+    if env::var_os(COMPACTING).is_some() {
+        return spin_at_low_priority();
     }
     if let Ok(case) = env::var(CASE) {
         return run(async |scenario| fail(scenario, &case).await);
     }
     for (case, message, is_inconclusive) in [
         ("precondition", "too slow", true),
-        ("starved timeout", "for a CPU", true),
-        ("idle timeout", "timed out", false),
+        ("starved delay", "for a CPU", true),
+        ("starved timeout", "timed out", false),
+        ("starved SDK timeout", "timed out", false),
+        ("idle delay", "timed out", false),
+        ("delay beside a starved compaction", "timed out", false),
         ("assertion", "unexpected", false),
         ("failed task", "too slow", false),
         ("panicked thread", "too slow", false),
@@ -50,14 +63,33 @@ fn only_missed_preconditions_and_starved_timeouts_are_inconclusive() {
 
 fn this_test() -> std::process::Command {
     let mut test = command(env::current_exe().unwrap());
-    test.args(["--exact", &test_name(), "--nocapture"]);
+    test.args(["--exact", &test_name(), "--ignored", "--nocapture"]);
     test
 }
 
 async fn fail(scenario: &Scenario, case: &str) -> TestResult {
     match case {
-        "starved timeout" => time_out_beside(scenario, "while :; do :; done").await?,
-        "idle timeout" => time_out_beside(scenario, "exec sleep 60").await?,
+        "starved delay" => {
+            let _nodes = start_on_one_core(scenario, SPIN, "tenure")?;
+            wait_for_late_event().await?;
+        }
+        "starved timeout" => {
+            let _nodes = start_on_one_core(scenario, SPIN, "tenure")?;
+            wait_until("a lost signal arrives", TIMEOUT, async || Err("not yet")).await?
+        }
+        "starved SDK timeout" => {
+            let _nodes = start_on_one_core(scenario, SPIN, "tenure")?;
+            call_silent_server().await?;
+        }
+        "idle delay" => {
+            let _nodes = start_on_one_core(scenario, "exec sleep 60", "tenure")?;
+            wait_for_late_event().await?;
+        }
+        "delay beside a starved compaction" => {
+            let _others = start_on_one_core(scenario, SPIN, "other")?;
+            let _node = start_compacting_node(scenario)?;
+            wait_for_late_event().await?;
+        }
         "assertion" => bail!("unexpected {:?}", miss_precondition()),
         "failed task" => drop(tokio::spawn(async { failure!("a lost write") }).await),
         "panicked thread" => drop(thread::spawn(|| panic!("a lost write")).join()),
@@ -75,18 +107,62 @@ fn miss_precondition() -> TestResult {
     Ok(())
 }
 
-/// Times out while six processes that are named like nodes run `script` on one core.
-async fn time_out_beside(scenario: &Scenario, script: &str) -> TestResult {
+/// Returns a command that runs its arguments on the last of this process's cores.
+fn on_one_core() -> TestResult<std::process::Command> {
     let status = fs::read_to_string("/proc/self/status")?;
     let cores = status.lines().find(|line| line.starts_with("Cpus_allowed_list:"));
     let core = cores.and_then(|line| line.rsplit(['\t', '-', ',']).next()).ok_or("no core")?;
-    let spawn = |number| {
-        let mut pinned = command("taskset");
-        pinned.args(["-c", core, "sh", "-c", script, "tenure"]);
-        Process::spawn(pinned, &scenario.logs(), &format!("node-{number}"))
-    };
-    let _processes = (0..6).map(spawn).collect::<Result<Vec<_>, _>>()?;
-    Ok(wait_until("it is over", Duration::from_secs(8), async || Err("not yet")).await?)
+
+    let mut pinned = command("taskset");
+    pinned.args(["-c", core]);
+    Ok(pinned)
+}
+
+/// Runs `script` in six processes. The harness measures those that are named `tenure`.
+fn start_on_one_core(scenario: &Scenario, script: &str, name: &str) -> TestResult<Vec<Process>> {
+    let mut processes = Vec::new();
+    for number in 0..6 {
+        let mut pinned = on_one_core()?;
+        pinned.args(["sh", "-c", script, name]);
+        processes.push(Process::spawn(pinned, &scenario.logs(), &format!("{name}-{number}"))?);
+    }
+    Ok(processes)
+}
+
+/// Starts a process that is named like a node, and whose only busy thread has a low priority.
+fn start_compacting_node(scenario: &Scenario) -> TestResult<Process> {
+    let test = this_test();
+    let mut node = on_one_core()?;
+    node.arg(test.get_program()).args(test.get_args()).arg("tenure").env(COMPACTING, "1");
+
+    Ok(Process::spawn(node, &scenario.logs(), "node")?)
+}
+
+fn spin_at_low_priority() {
+    // On Linux, this affects only the calling thread, which is not the main one.
+    rustix::process::nice(10).unwrap();
+
+    let started = Instant::now();
+    while started.elapsed() < 4 * TIMEOUT {
+        std::hint::spin_loop();
+    }
+}
+
+/// Waits for an event that occurs two seconds after the timeout.
+async fn wait_for_late_event() -> TestResult {
+    let due = Instant::now() + TIMEOUT + Duration::from_secs(2);
+    let has_occurred = async || (Instant::now() >= due).then_some(()).ok_or("not yet");
+
+    Ok(wait_until("the event occurs", TIMEOUT, has_occurred).await?)
+}
+
+/// Calls a port that accepts connections and never responds.
+async fn call_silent_server() -> TestResult {
+    let listener = std::net::TcpListener::bind(free_address())?;
+    let client = Client::builder().address(format!("http://{}", listener.local_addr()?)).build()?;
+
+    client.create_token(Default::default()).await?;
+    Ok(())
 }
 
 fn run_panicking_node(scenario: &Scenario, log_format: &str) -> TestResult {

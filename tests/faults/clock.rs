@@ -48,6 +48,7 @@ fn check_cluster_time(cluster: &Cluster, last: &mut [u64; 3], label: &str) {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn cluster_time_ignores_one_skewed_clock() {
     let scenario = Scenario::new("cluster_time_ignores_one_skewed_clock");
     let mut random = scenario.random();

@@ -91,6 +91,7 @@ fn random_skip_count(failpoint: &str, random: &mut Random) -> u64 {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn killed_at_every_failpoint_single_node() {
     let scenario = Scenario::new("killed_at_every_failpoint_single_node");
     let mut random = scenario.random();
@@ -140,6 +141,7 @@ fn die_at_start(cluster: &mut Cluster, index: usize, failpoint: &str) {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn killed_at_every_failpoint_three_nodes() {
     let scenario = Scenario::new("killed_at_every_failpoint_three_nodes");
     let mut random = scenario.random();
@@ -221,6 +223,7 @@ fn killed_at_every_failpoint_three_nodes() {
 
 /// A former leader restarts with uncommitted entries, and dies while truncating them.
 #[test]
+#[ignore = "system: elections"]
 fn killed_while_the_log_is_truncated() {
     let scenario = Scenario::new("killed_while_the_log_is_truncated");
     let mut random = scenario.random();
@@ -269,6 +272,7 @@ fn killed_while_the_log_is_truncated() {
 
 /// A node dies while creating its key pair, while bootstrapping a cluster, and while joining one.
 #[test]
+#[ignore = "system: elections"]
 fn killed_while_writing_its_identity() {
     let scenario = Scenario::new("killed_while_writing_its_identity");
     let failpoint = "identity::before_rename";

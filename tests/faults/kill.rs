@@ -10,6 +10,7 @@ const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 
 /// A single node is killed repeatedly during writes.
 #[test]
+#[ignore = "system: elections"]
 fn single_node_killed_under_load() {
     let scenario = Scenario::new("single_node_killed_under_load");
     let mut random = scenario.random();
@@ -29,6 +30,7 @@ fn single_node_killed_under_load() {
 
 /// All nodes are killed at once, repeatedly.
 #[test]
+#[ignore = "system: elections"]
 fn all_nodes_killed_at_once() {
     let scenario = Scenario::new("all_nodes_killed_at_once");
     let mut random = scenario.random();
@@ -49,6 +51,7 @@ fn all_nodes_killed_at_once() {
 /// The target of a leadership transfer dies while saving its own vote, or before it has caught up.
 /// Service resumes without it.
 #[test]
+#[ignore = "system: elections"]
 fn transfer_target_dies() {
     let scenario = Scenario::new("transfer_target_dies");
     let mut random = scenario.random();

@@ -23,6 +23,7 @@ const RAFT_NODE_BINARY: &str = env!("CARGO_BIN_EXE_raft_node");
 
 /// A fourth node joins with a token under load, and becomes a voter.
 #[test]
+#[ignore = "system: elections"]
 fn a_new_node_joins_under_load() {
     let scenario = Scenario::new("a_new_node_joins_under_load");
     let mut random = scenario.random();
@@ -51,6 +52,7 @@ fn a_new_node_joins_under_load() {
 /// A node that lost its disk rejoins under the same name. It gets a new ID that replaces the old
 /// one, so it cannot vote twice.
 #[test]
+#[ignore = "system: elections"]
 fn a_wiped_node_replaces_its_old_id() {
     let scenario = Scenario::new("a_wiped_node_replaces_its_old_id");
     let mut random = scenario.random();
@@ -78,6 +80,7 @@ fn a_wiped_node_replaces_its_old_id() {
 /// The nodes try the configured seed addresses, and recognize each other by their public keys. Then
 /// one node moves to an address that no configuration lists, and announces its new address.
 #[test]
+#[ignore = "system: elections"]
 fn nodes_that_move_find_each_other() {
     let scenario = Scenario::new("nodes_that_move_find_each_other");
     let mut random = scenario.random();
@@ -113,6 +116,7 @@ fn nodes_that_move_find_each_other() {
 
 /// A used join token admits only the node that used it. Expired and forged tokens admit none.
 #[test]
+#[ignore = "system: elections"]
 fn join_tokens_are_single_node_and_expire() {
     let scenario = Scenario::new("join_tokens_are_single_node_and_expire");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 1));
@@ -173,6 +177,7 @@ fn join_tokens_are_single_node_and_expire() {
 
 /// A removed node cannot read through the others or disrupt them.
 #[test]
+#[ignore = "system: elections"]
 fn removed_node_cannot_read_or_disrupt() {
     let scenario = Scenario::new("removed_node_cannot_read_or_disrupt");
     let mut random = scenario.random();
@@ -219,6 +224,7 @@ fn removed_node_cannot_read_or_disrupt() {
 /// Fails if removal keeps the node's join token, or if new IDs are derived from the current
 /// membership.
 #[test]
+#[ignore = "system: elections"]
 fn removed_node_id_is_not_reused() {
     let scenario = Scenario::new("removed_node_id_is_not_reused");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
@@ -261,6 +267,7 @@ fn removed_node_id_is_not_reused() {
 /// A non-member has its own certificate and knows the cluster ID. Every peer RPC rejects it,
 /// including a join without a valid token.
 #[test]
+#[ignore = "system: elections"]
 fn every_peer_rpc_rejects_non_members() {
     let scenario = Scenario::new("every_peer_rpc_rejects_non_members");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));

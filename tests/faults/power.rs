@@ -75,11 +75,13 @@ fn run_power_cuts(name: &str, nodes: usize, rounds: usize) {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn power_cut_of_a_single_node() {
     run_power_cuts("power_cut_of_a_single_node", 1, 12 * scale());
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn power_cut_of_all_nodes() {
     run_power_cuts("power_cut_of_all_nodes", 3, 8 * scale());
 }
@@ -87,6 +89,7 @@ fn power_cut_of_all_nodes() {
 /// As a control, syncs of the log, of the state and of the marker (a file that records the last
 /// durable log index) are ignored. The check must detect the lost writes.
 #[test]
+#[ignore = "system: elections"]
 fn ignored_syncs_are_detected() {
     let scenario = Scenario::new("ignored_syncs_are_detected");
     let mut random = scenario.random();
@@ -117,6 +120,7 @@ fn ignored_syncs_are_detected() {
 /// Syncs of the log are ignored, but not those of the marker file. The node detects that its log
 /// ends before the index in the marker, and refuses to start.
 #[test]
+#[ignore = "system: elections"]
 fn lost_log_syncs_prevent_startup() {
     let scenario = Scenario::new("lost_log_syncs_prevent_startup");
     let mut random = scenario.random();
@@ -140,6 +144,7 @@ fn lost_log_syncs_prevent_startup() {
 /// A node also refuses to start if its log was replaced with an older copy, as when a disk is
 /// restored from a backup.
 #[test]
+#[ignore = "system: elections"]
 fn older_log_prevents_startup() {
     let scenario = Scenario::new("older_log_prevents_startup");
     let mut random = scenario.random();

@@ -40,6 +40,7 @@ fn put(cluster: &mut Cluster, key: &str, value: &str) {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn killed_at_each_step_of_a_restore() {
     let scenario = Scenario::new("killed_at_each_step_of_a_restore");
     let mut cluster = Cluster::unstarted(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 3));
@@ -102,6 +103,7 @@ fn killed_at_each_step_of_a_restore() {
 /// The node dies while it stages the backup, which means storing it chunk by chunk before the
 /// restore takes effect. Nothing is restored, and the chunks are deleted.
 #[test]
+#[ignore = "system: elections"]
 fn killed_while_chunks_are_staged() {
     let scenario = Scenario::new("killed_while_chunks_are_staged");
     let mut cluster = Cluster::unstarted(&scenario, ClusterOptions::new(RAFT_NODE_BINARY, 1));

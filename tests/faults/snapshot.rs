@@ -39,6 +39,7 @@ fn wait_purged(cluster: &Cluster, below: u64) {
 /// A new node joins a cluster whose log has been purged. It installs a snapshot under load and
 /// becomes a voter.
 #[test]
+#[ignore = "system: elections"]
 fn learner_catches_up_by_snapshot_under_load() {
     let scenario = Scenario::new("learner_catches_up_by_snapshot_under_load");
     let mut random = scenario.random();
@@ -109,6 +110,7 @@ fn crash_during_install(cluster: &mut Cluster, victim: usize, failpoint: &str) -
 /// A lagging follower is killed just before and just after it replaces its state with a received
 /// snapshot.
 #[test]
+#[ignore = "system: elections"]
 fn killed_while_a_snapshot_is_installed() {
     let scenario = Scenario::new("killed_while_a_snapshot_is_installed");
     let mut random = scenario.random();

@@ -207,6 +207,8 @@ impl Cluster {
 
     /// Creates a cluster without starting any node.
     pub fn unstarted(scenario: &Scenario, options: ClusterOptions) -> Self {
+        tenure_testing::require_system_tier("elections");
+
         let dir = scenario.dir().to_owned();
         let nodes = (1..=options.nodes)
             .map(|n| Node::new(&dir, &format!("n{n}")))

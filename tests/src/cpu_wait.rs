@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::{fmt, fs, thread};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of samples kept for each process, which covers the longest wait of any test.
@@ -24,6 +25,31 @@ struct ThreadTimes {
     running: Duration,
     /// The time for which the thread was runnable, but had no CPU.
     waiting: Duration,
+    /// Whether the thread has a lower priority than its process, as compactions do. Such a thread
+    /// waits by design.
+    is_background: bool,
+}
+
+impl ThreadTimes {
+    /// Reads a thread's directory in `/proc`.
+    fn read(task: &Path, process_niceness: Option<i32>) -> Option<Self> {
+        let line = fs::read_to_string(task.join("schedstat")).ok()?;
+        let mut nanoseconds = line.split(' ').map_while(|field| field.parse().ok());
+
+        Some(Self {
+            running: Duration::from_nanos(nanoseconds.next()?),
+            waiting: Duration::from_nanos(nanoseconds.next()?),
+            is_background: niceness(task)? > process_niceness?,
+        })
+    }
+}
+
+/// Returns the niceness of the process or thread that has this directory in `/proc`.
+fn niceness(directory: &Path) -> Option<i32> {
+    let stat = fs::read_to_string(directory.join("stat")).ok()?;
+    // It is the 17th field after the name, which may contain spaces.
+    let fields = stat.rsplit(')').next()?;
+    fields.split_whitespace().nth(16)?.parse().ok()
 }
 
 /// The scheduler's totals for the threads of one process.
@@ -34,24 +60,15 @@ struct Sample {
 
 impl Sample {
     fn take(pid: u32) -> Self {
-        let tasks = fs::read_dir(format!("/proc/{pid}/task"))
-            .into_iter()
-            .flatten()
-            .flatten();
-        let threads = tasks.filter_map(|task| {
-            let line = fs::read_to_string(task.path().join("schedstat")).ok()?;
-            let mut times = line
-                .split(' ')
-                .map_while(|field| field.parse().ok())
-                .map(Duration::from_nanos);
-            Some((
-                task.file_name(),
-                ThreadTimes {
-                    running: times.next()?,
-                    waiting: times.next()?,
-                },
-            ))
+        let process = Path::new("/proc").join(pid.to_string());
+        let process_niceness = niceness(&process);
+
+        let tasks = fs::read_dir(process.join("task"));
+        let threads = tasks.into_iter().flatten().flatten().filter_map(|task| {
+            let times = ThreadTimes::read(&task.path(), process_niceness)?;
+            Some((task.file_name(), times))
         });
+
         Self {
             taken: Instant::now(),
             threads: threads.collect(),
@@ -65,7 +82,9 @@ impl Sample {
         for (id, times) in &self.threads {
             let before = earlier.threads.get(id).copied().unwrap_or_default();
             running += times.running.saturating_sub(before.running);
-            waiting = waiting.max(times.waiting.saturating_sub(before.waiting));
+            if !times.is_background {
+                waiting = waiting.max(times.waiting.saturating_sub(before.waiting));
+            }
         }
         (waiting > period / 2 && running < (self.taken - earlier.taken) / 4).then_some(waiting)
     }
@@ -94,16 +113,34 @@ pub(crate) fn start_sampling() {
     });
 }
 
-/// Describes a process that was starved during the last `period`, if there is one.
-pub(crate) fn starved_process(period: Duration) -> Option<String> {
+/// A process that was short of CPU time.
+pub(crate) struct Starvation {
+    name: String,
+    /// The longest time for which one of its threads waited.
+    pub waited: Duration,
+}
+
+impl fmt::Display for Starvation {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "{} waited {:.1?} for a CPU",
+            self.name, self.waited
+        )
+    }
+}
+
+/// Returns a process that was starved during the last `period`, if there is one.
+pub(crate) fn starved_process(period: Duration) -> Option<Starvation> {
     processes().iter().find_map(|(pid, (name, samples))| {
         let oldest = samples
             .iter()
             .rfind(|sample| sample.taken.elapsed() <= period)?;
-        let waiting = Sample::take(*pid).starvation_since(oldest, period)?;
-        Some(format!(
-            "{name} waited {waiting:.1?} of {period:.1?} for a CPU"
-        ))
+        let waited = Sample::take(*pid).starvation_since(oldest, period)?;
+        Some(Starvation {
+            name: name.clone(),
+            waited,
+        })
     })
 }
 
@@ -114,6 +151,7 @@ fn a_process_that_is_idle_or_gets_enough_cpu_is_not_starved() {
         let times = ThreadTimes {
             running: seconds(running),
             waiting: seconds(waiting),
+            is_background: false,
         };
         Sample {
             taken: start + seconds(at),

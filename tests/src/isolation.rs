@@ -1,14 +1,34 @@
 //! Keeps tests away from the developer's credentials and from outside hosts.
 
 use std::ffi::OsStr;
+use std::path::Path;
 use std::process::Command;
 
 /// The variables that a child process inherits, besides `TENURE_TEST_*`.
 const INHERITED: [&str; 3] = ["PATH", "TMPDIR", "RUST_BACKTRACE"];
 
+/// The programs that a first-tier test may start. The build needs or produces each of them.
+const FIRST_TIER_PROGRAMS: [&str; 9] = [
+    "bash",
+    "cp",
+    "env",
+    "mkfifo",
+    "sh",
+    "sha256sum",
+    "tar",
+    "tenure",
+    "timeout",
+];
+
 /// Creates a command with a clean environment: no credentials, proxies or home directory, and no
 /// fallback to a cloud's metadata service. Tests start every process this way (see `clippy.toml`).
 pub fn command(program: impl AsRef<OsStr>) -> Command {
+    let path = Path::new(&program);
+    let is_this_test = std::env::current_exe().is_ok_and(|test| test == path);
+    if !is_this_test && !FIRST_TIER_PROGRAMS.iter().any(|name| path.ends_with(name)) {
+        tenure_testing::require_system_tier("other programs");
+    }
+
     let inherited = std::env::vars_os().filter(|(name, _)| {
         name.to_str()
             .is_some_and(|name| INHERITED.contains(&name) || name.starts_with("TENURE_TEST_"))

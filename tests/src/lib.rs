@@ -43,4 +43,5 @@ pub use load::Load;
 pub use process::{Process, ensure_installed};
 pub use random::Random;
 pub use scenario::{Scenario, is_slow_run, scale, sweep_step, time_bound};
+pub use tenure_testing::time_limit;
 pub use wait::{eventually, try_eventually};

@@ -36,6 +36,8 @@ fn oracle_mysqld() -> Option<PathBuf> {
 impl Mysql {
     /// Starts a server without TLS.
     pub fn start(logs: &Path) -> Outcome<Self> {
+        tenure_testing::require_system_tier("other programs");
+
         let temp_dir = tempfile::Builder::new().prefix("tenure-mysql-").tempdir();
         let temp_dir = temp_dir.map_err(error_string)?;
         if geteuid().is_root() {

@@ -2,11 +2,14 @@
 //! 127.0.0.0/8 is local on Linux). Concurrent test runs therefore never collide, and an outgoing
 //! connection cannot take the port of a restarting node.
 
-use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
-use std::sync::Mutex;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU32, Ordering};
 
-static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+/// The ports below Linux's ephemeral range. A listener that another test of this process binds to
+/// port 0 cannot get one of them.
+const PORTS: Range<u32> = 12_000..32_768;
 
 /// The loopback address of this test process.
 pub fn loopback() -> IpAddr {
@@ -22,18 +25,18 @@ pub fn loopback() -> IpAddr {
 
 /// Returns a free address that this process has not returned before.
 pub fn free_address() -> SocketAddr {
-    for _ in 0..100 {
-        let listener = TcpListener::bind((loopback(), 0)).expect("failed to bind a loopback port");
-        let address = listener
-            .local_addr()
-            .expect("failed to read the listener's address");
-        if TAKEN
-            .lock()
-            .expect("the port list's lock is poisoned")
-            .insert(address.port())
-        {
-            return address;
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    let count = PORTS.end - PORTS.start;
+
+    loop {
+        let tried = TRIED.fetch_add(1, Ordering::Relaxed);
+        assert!(tried < count, "no free port on {}", loopback());
+
+        let address = SocketAddr::new(loopback(), (PORTS.start + tried) as u16);
+        match TcpListener::bind(address) {
+            Ok(_) => return address,
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {}
+            Err(error) => panic!("failed to bind {address}: {error}"),
         }
     }
-    panic!("no free port on {}", loopback());
 }

@@ -81,6 +81,8 @@ impl Postgres {
 
     /// Reserves an address and a directory.
     fn new(logs: &Path, log_statement: &'static str) -> Outcome<Self> {
+        tenure_testing::require_system_tier("other programs");
+
         let programs = bin_dir().ok_or("PostgreSQL isn't installed: run .ci/setup --tests")?;
         let temp_dir = tempfile::Builder::new()
             .prefix("tenure-postgres-")

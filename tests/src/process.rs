@@ -221,6 +221,8 @@ pub fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Runs an installation script in `.ci` and returns the path of the installed program.
 pub fn ensure_installed(script: &str, arguments: &[&str]) -> Result<PathBuf, String> {
+    tenure_testing::require_system_tier("other programs");
+
     let script = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../.ci")
         .join(script);

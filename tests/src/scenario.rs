@@ -5,14 +5,19 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use tenure_testing::{is_strict, is_system_tier, require_system_tier, time_limit};
+
 use crate::process::tail;
 use crate::random::Random;
 use crate::server_cluster::WAIT_TIMEOUT;
 use crate::{invariants, verdict};
 
-/// Under `cargo test`, the scenarios of one binary run one at a time. nextest gives each its own
+/// Under `cargo test`, the system tier's scenarios run one at a time. nextest gives each its own
 /// process and schedules them by `.config/nextest.toml`.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+
+/// The seed of every scenario in a run that is not strict.
+const FIXED_SEED: u64 = 1;
 
 /// Returns `TENURE_FAULT_SCALE`, the multiplier for the number of rounds (default 1).
 pub fn scale() -> usize {
@@ -34,7 +39,7 @@ pub fn time_bound(limit: Duration) -> Duration {
     if is_slow_run() {
         limit
     } else {
-        limit + WAIT_TIMEOUT
+        time_limit(limit + WAIT_TIMEOUT)
     }
 }
 
@@ -46,6 +51,8 @@ pub fn sweep_step() -> usize {
 
 /// Fails if nextest runs this test outside the groups that get the CPU first.
 pub(crate) fn require_elections_group() -> Result<(), String> {
+    require_system_tier("elections");
+
     match std::env::var("NEXTEST_TEST_GROUP") {
         Ok(group) if !group.ends_with("elections") && !is_slow_run() => Err(format!(
             "this test is in the group {group}, where nodes can miss the default election timeout: \
@@ -53,6 +60,20 @@ pub(crate) fn require_elections_group() -> Result<(), String> {
         )),
         _ => Ok(()),
     }
+}
+
+/// Returns `TENURE_FAULT_SEED` if it is set. Otherwise only a strict run gets a new seed.
+fn choose_seed() -> u64 {
+    let given = std::env::var("TENURE_FAULT_SEED").ok();
+    if let Some(seed) = given.and_then(|text| text.parse().ok()) {
+        return seed;
+    }
+    if !is_strict() {
+        return FIXED_SEED;
+    }
+
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    Random::new(now.unwrap_or_default().as_nanos() as u64).below(1 << 48)
 }
 
 /// A running scenario. Dropping it fails the test if one of its processes logged a panic.
@@ -64,23 +85,17 @@ pub struct Scenario {
     dir: PathBuf,
     started: Instant,
     failure: Option<String>,
-    _guard: MutexGuard<'static, ()>,
+    _guard: Option<MutexGuard<'static, ()>>,
 }
 
 impl Scenario {
     /// Starts a scenario. `name` prefixes its output and is part of its directory name.
     pub fn new(name: &str) -> Self {
-        let guard = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard =
+            is_system_tier().then(|| ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner));
         verdict::observe();
-        let seed = std::env::var("TENURE_FAULT_SEED")
-            .ok()
-            .and_then(|text| text.parse().ok());
-        let seed = seed.unwrap_or_else(|| {
-            let now = SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .unwrap_or_default();
-            Random::new(now.as_nanos() as u64).below(1 << 48)
-        });
+        let seed = choose_seed();
+
         // Tests create Unix sockets in the directory, and their paths are limited to 108 bytes.
         let short_name = name.rsplit("::").next().unwrap_or(name);
         let dir = tempfile::Builder::new()

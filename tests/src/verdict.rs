@@ -1,8 +1,9 @@
 //! Tells an inconclusive test from a violation. Both fail, but `.ci/tests` reruns the former.
 //!
-//! A test is inconclusive only if it missed its own precondition, or timed out while one of its
-//! processes was starved of CPU. Any other sign of a fault takes precedence. The state here belongs
-//! to the process, because nextest runs each test in its own.
+//! A test is inconclusive only if it missed its own precondition, or if a step succeeded late while
+//! one of its processes was starved of CPU. A step that never succeeds is a violation on any machine,
+//! and any other sign of a fault takes precedence. The state here belongs to the process, because
+//! nextest runs each test in its own.
 
 use std::fmt::Display;
 use std::fs::OpenOptions;
@@ -23,12 +24,14 @@ const REPORT_VARIABLE: &str = "TENURE_TEST_INCONCLUSIVE";
 static HAS_VIOLATION: AtomicBool = AtomicBool::new(false);
 static INCONCLUSIVE_REASON: OnceLock<String> = OnceLock::new();
 
-/// Returns the message for a timeout of `period` that has just elapsed. It is inconclusive if a
-/// process was starved during that time.
-pub fn timed_out(period: Duration, message: impl Display) -> String {
-    match cpu_wait::starved_process(period) {
-        Some(evidence) => format!("{INCONCLUSIVE}{evidence}: {message}"),
-        None => message.to_string(),
+/// Returns the message for a step that has just succeeded after `took`, which exceeds `limit`. It is
+/// inconclusive if a process was starved for long enough to explain the delay.
+pub fn finished_late(took: Duration, limit: Duration, message: impl Display) -> String {
+    match cpu_wait::starved_process(took) {
+        Some(starvation) if took < limit + starvation.waited => {
+            format!("{INCONCLUSIVE}{starvation}: {message}")
+        }
+        _ => message.to_string(),
     }
 }
 

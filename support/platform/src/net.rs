@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    #[ignore = "system: other programs"]
+    #[ignore = "system: IPv6"]
     async fn the_ipv6_wildcard_accepts_ipv4_whatever_the_default() {
         let socket = TcpSocket::new_v6().expect("this test needs a kernel with IPv6");
         rustix::net::sockopt::set_ipv6_v6only(&socket, true).unwrap();

@@ -15,10 +15,21 @@ pub fn is_system_tier() -> bool {
     env::args_os().any(|argument| argument == "--ignored" || argument == "--include-ignored")
 }
 
-/// Returns whether tests use random seeds and check their time limits. They do in the system tier,
-/// and if `TENURE_TEST_STRICT` is set, as it is in CI.
+/// Returns whether this process runs first-tier tests. The demos and benchmarks, which share the
+/// tests' helpers, belong to neither tier.
+fn is_first_tier() -> bool {
+    // Cargo appends a hash to the name of a test program.
+    let program = env::args_os().next().unwrap_or_default();
+    let is_test = (program.to_string_lossy().rsplit_once('-'))
+        .is_some_and(|(_, hash)| hash.len() == 16 && u64::from_str_radix(hash, 16).is_ok());
+
+    is_test && !is_system_tier()
+}
+
+/// Returns whether tests use random seeds and check their time limits. The first tier does so only
+/// if `TENURE_TEST_STRICT` is set, as it is in CI.
 pub fn is_strict() -> bool {
-    is_system_tier() || env::var_os("TENURE_TEST_STRICT").is_some()
+    !is_first_tier() || env::var_os("TENURE_TEST_STRICT").is_some()
 }
 
 /// Returns how long a step may take: `limit` in a [strict](is_strict) run, and otherwise at least
@@ -31,19 +42,22 @@ pub fn time_limit(limit: Duration) -> Duration {
     }
 }
 
-/// Keeps a test out of the first tier if it uses `resource`, which not every machine provides.
+/// Keeps a test out of the first tier for `reason`, such as "elections" or "other programs".
 ///
 /// # Panics
 ///
 /// Panics if the process runs the first tier.
 #[track_caller]
-pub fn require_system_tier(resource: &str) {
-    // The demos and benchmarks share the tests' helpers, and are not in `deps`.
-    let is_test = env::current_exe()
-        .is_ok_and(|path| path.parent().is_some_and(|parent| parent.ends_with("deps")));
-
+pub fn require_system_tier(reason: &str) {
     assert!(
-        !is_test || is_system_tier(),
-        "this test needs {resource}: mark it #[ignore = \"system: {resource}\"]"
+        !is_first_tier(),
+        "this test needs the system tier: mark it #[ignore = \"system: {reason}\"]"
     );
+}
+
+#[test]
+fn only_a_run_of_ignored_tests_may_use_the_system_tier() {
+    let required = std::panic::catch_unwind(|| require_system_tier("elections"));
+
+    assert_eq!(required.is_ok(), is_system_tier());
 }

@@ -55,6 +55,7 @@ auto_auth {
 "#;
 
 #[test]
+#[ignore = "system: elections"]
 fn agent_stays_logged_in_across_failover_and_revocation() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -102,6 +103,7 @@ fn agent_stays_logged_in_across_failover_and_revocation() {
 /// As its token nears expiry, the agent reads the token file again. If the file still has the same
 /// token, the agent must back off rather than poll faster and faster.
 #[test]
+#[ignore = "system: elections"]
 fn token_file_is_polled_with_backoff_until_it_changes() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?.with_debug_logs()).await?;
@@ -162,6 +164,7 @@ async fn login_path(
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn an_agent_logs_in_by_each_method() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
@@ -243,6 +246,7 @@ fn an_agent_logs_in_by_each_method() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn agent_logs_in_with_aws_credentials() {
     run(async |scenario| {
         let moto = Moto::start(&scenario.logs())?;
@@ -308,6 +312,7 @@ auto_auth {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_wrapped_secret_id_is_enough_for_a_restart() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

@@ -59,6 +59,7 @@ pub(super) fn expect_cache(cache: &str, response: HttpResponse) -> TestResult<Va
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn leased_responses_are_cached() {
     run(async |scenario| {
         let fixture = AgentFixture::new(scenario).await?;
@@ -167,6 +168,7 @@ fn leased_responses_are_cached() {
 /// The revocation bypasses the agent. The TTLs are too long for a failed renewal to cause the
 /// eviction.
 #[test]
+#[ignore = "system: elections"]
 fn revoking_an_entity_evicts_its_cached_login_and_lease() {
     run(async |scenario| {
         let fixture = AgentFixture::new(scenario).await?;
@@ -213,6 +215,7 @@ fn revoking_an_entity_evicts_its_cached_login_and_lease() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn programs_call_the_cluster_through_the_agent() {
     run(async |scenario| {
         let mut fixture = AgentFixture::new(scenario).await?;

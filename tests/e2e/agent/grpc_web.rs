@@ -11,6 +11,7 @@ use crate::http_client::Http;
 use crate::{run, start};
 
 #[test]
+#[ignore = "system: elections"]
 fn grpc_web_and_websockets_are_not_forwarded() {
     run(async |scenario| {
         let mut options = ServerOptions::new(1)?;

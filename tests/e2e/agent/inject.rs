@@ -103,9 +103,10 @@ async fn inject_pod(scenario: &Scenario, cluster: &ServerCluster) -> TestResult<
 }
 
 #[test]
+#[ignore = "system: namespaces"]
 fn pods_find_their_secrets_as_files() {
     if !can_create_networks() {
-        return report_skipped("private mount namespaces need root");
+        return report_skipped("this user cannot create private mount namespaces");
     }
     run(async |scenario| {
         let cluster = crate::single_node(scenario).await?;

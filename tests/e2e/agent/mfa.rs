@@ -86,6 +86,7 @@ async fn enforce(root: &mut Http, auth_type: &str) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn auto_auth_reports_a_requirement_and_recovers() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
@@ -104,6 +105,7 @@ fn auto_auth_reports_a_requirement_and_recovers() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn http_logins_always_reach_the_server() {
     run(async |scenario| {
         let fixture = Fixture::start(scenario).await?;
@@ -131,6 +133,7 @@ fn http_logins_always_reach_the_server() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn grpc_logins_always_reach_the_server() {
     run(async |scenario| {
         let fixture = Fixture::start(scenario).await?;

@@ -106,6 +106,7 @@ fn stop(mut process: Process) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn agent_quick_start_works() {
     if postgres::bin_dir().is_none() {
         return report_skipped("PostgreSQL isn't installed");

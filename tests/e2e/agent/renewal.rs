@@ -51,6 +51,7 @@ async fn check_leases_outlive_ttl(
 
 /// `make suite S=agent-full` runs this with 10,000 leases.
 #[test]
+#[ignore = "system: elections"]
 fn leases_survive_failover() {
     run(async |scenario| {
         let (count, ttl) = match scale() {
@@ -97,6 +98,7 @@ async fn exhaust_stream_limit(client: Client) -> TestResult<Vec<Watch>> {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn leases_are_renewed_when_no_stream_is_available() {
     run(async |scenario| {
         let fixture = AgentFixture::new(scenario).await?;
@@ -127,6 +129,7 @@ fn leases_are_renewed_when_no_stream_is_available() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn services_sharing_an_agent_do_not_affect_each_other() {
     run(async |scenario| {
         let fixture = AgentFixture::new(scenario).await?;

@@ -54,6 +54,7 @@ template {
 "#;
 
 #[test]
+#[ignore = "system: real time"]
 fn files_follow_their_secrets() {
     run(async |scenario| {
         let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
@@ -98,6 +99,7 @@ exec {
 
 /// Also checks that the agent exits with the child's exit code.
 #[test]
+#[ignore = "system: real time"]
 fn a_program_gets_secrets_and_signals() {
     run(async |scenario| {
         let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
@@ -120,6 +122,7 @@ fn a_program_gets_secrets_and_signals() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn init_container_exits_after_rendering() {
     run(async |scenario| {
         let (cluster, _http) = start_cluster_with_secret(scenario).await?;
@@ -151,6 +154,7 @@ template {
 "#;
 
 #[test]
+#[ignore = "system: real time"]
 fn external_revocation_rerenders_files() {
     run(async |scenario| {
         let (cluster, mut http) = start_cluster_with_secret(scenario).await?;
@@ -169,6 +173,7 @@ fn external_revocation_rerenders_files() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn sighup_reloads_templates_and_keeps_their_leases() {
     run(async |scenario| {
         let (cluster, mut http) = start_cluster_with_secret(scenario).await?;

@@ -23,11 +23,13 @@ const READ_CREDENTIALS: &str = "vault read aws/creds/readonly";
 const CREATE_TOKEN: &str = "vault token create -ttl=12m";
 
 #[test]
+#[ignore = "system: other programs"]
 fn tutorial_works_with_the_tenure_cli() {
     run(async |scenario| run_tutorial(scenario, &tenure_binary()?).await);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn tutorial_works_with_the_openbao_cli() {
     run(async |scenario| run_tutorial(scenario, &ensure_installed("bao", &[])?).await);
 }

@@ -72,6 +72,7 @@ async fn wait_for_content(path: &Path, expected: &str) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn changes_arrive_across_a_login_and_a_restore() {
     run(async |scenario| {
         let (cluster, dir) = (single_node(scenario).await?, scenario.dir());
@@ -126,6 +127,7 @@ fn changes_arrive_across_a_login_and_a_restore() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn changes_arrive_after_a_failover() {
     run(async |scenario| {
         let (mut cluster, dir) = (three_nodes(scenario).await?, scenario.dir());
@@ -149,6 +151,7 @@ fn changes_arrive_after_a_failover() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn rejected_watch_falls_back_to_polling() {
     run(async |scenario| {
         let (cluster, dir) = (single_node(scenario).await?, scenario.dir());
@@ -176,6 +179,7 @@ fn rejected_watch_falls_back_to_polling() {
 /// Also checks typed gRPC calls, such as `issue_database_credential`, through the agent's proxy,
 /// because they need the same database.
 #[test]
+#[ignore = "system: other programs"]
 fn rotated_password_arrives_and_typed_calls_are_proxied() {
     if postgres::bin_dir().is_none() {
         return report_skipped("PostgreSQL isn't installed");

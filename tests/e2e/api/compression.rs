@@ -13,6 +13,7 @@ use crate::support::raw_grpc;
 use crate::{TestResult, run, start};
 
 #[test]
+#[ignore = "system: other programs"]
 fn gzip_is_supported_within_size_limits() {
     run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;

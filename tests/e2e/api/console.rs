@@ -94,6 +94,7 @@ fn bundled(name: &str) -> TestResult<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn an_uninitialized_node_serves_the_bundle() {
     run(async |scenario| {
         let options = options("ui = true\n")?;
@@ -146,6 +147,7 @@ fn an_uninitialized_node_serves_the_bundle() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn grpc_web_serves_only_the_same_origin() {
     run(async |scenario| {
         let mut options = options("ui = true\n")?;
@@ -215,6 +217,7 @@ fn grpc_web_serves_only_the_same_origin() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn grpc_web_calls_are_audited_and_rate_limited() {
     run(async |scenario| {
         let device = r#"audit "file" "file" { options { file_path = "{dir}/audit.log" } }"#;
@@ -237,6 +240,7 @@ fn grpc_web_calls_are_audited_and_rate_limited() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn without_the_setting_there_is_no_console_and_no_grpc_web() {
     run(async |scenario| {
         // Earlier releases started with any value.

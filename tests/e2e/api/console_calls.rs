@@ -197,6 +197,7 @@ fn detailed_lists_have_metadata_and_forms_have_hints() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_standby_returns_the_metrics_of_the_active_node() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(2)?).await?;

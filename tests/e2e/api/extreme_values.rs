@@ -1,6 +1,6 @@
 //! Sends extreme values in every field of every RPC. The cases come from the proto descriptors, so
 //! new fields are covered automatically. Each call must succeed or fail with a client error, and a
-//! token without policies must learn nothing. `make test` sends a sample of the cases.
+//! token without policies must learn nothing. `make test-system` sends a sample of the cases.
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -38,6 +38,7 @@ const UNRESTRICTED_METHODS: [&str; 14] = [
 
 /// Catches bugs such as a panic when slicing a path, or a missing authorization check.
 #[test]
+#[ignore = "system: other programs"]
 fn every_field_of_every_rpc() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(2)?).await?;

@@ -6,6 +6,7 @@ use super::request_fields::DevServer;
 use crate::{TestResult, run};
 
 #[test]
+#[ignore = "system: other programs"]
 fn routes_and_backends_parse_values_alike() {
     run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;

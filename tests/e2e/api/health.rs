@@ -2,6 +2,7 @@
 
 use tenure_client::Health;
 use tenure_tests::server_cluster::{ServerCluster, ServerOptions, WAIT_TIMEOUT, wait_until};
+use tenure_tests::time_limit;
 use tonic::transport::{Channel, Endpoint};
 use tonic_health::pb::health_client::HealthClient;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
@@ -14,6 +15,7 @@ const SERVICES: [&str; 3] = ["", "tenure.ready", "tenure.active"];
 
 /// Both listeners report the same three statuses at every stage of a node's lifecycle.
 #[test]
+#[ignore = "system: elections"]
 fn health_follows_the_node_lifecycle() {
     run(async |scenario| {
         let mut cluster = ServerCluster::spawn(
@@ -89,7 +91,7 @@ async fn watch(
 }
 
 async fn next_status(watch: &mut tonic::Streaming<HealthCheckResponse>) -> TestResult<i32> {
-    let next = tokio::time::timeout(WAIT_TIMEOUT, watch.message()).await;
+    let next = tokio::time::timeout(time_limit(WAIT_TIMEOUT), watch.message()).await;
     let next = next.map_err(|_| "the watch sent no update")??;
     Ok(next.ok_or("the watch ended")?.status)
 }

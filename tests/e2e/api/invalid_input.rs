@@ -74,6 +74,7 @@ const ACCEPT_EMPTY_MESSAGE: &[&str] = &[
 /// Covers undecodable messages, which must not be reported as INTERNAL, and extreme join token
 /// TTLs.
 #[test]
+#[ignore = "system: other programs"]
 fn bad_input_changes_nothing() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(2)?).await?;

@@ -7,6 +7,7 @@ use super::request_fields::DevServer;
 use crate::{TestResult, create_token, run, token_request};
 
 #[test]
+#[ignore = "system: other programs"]
 fn missing_objects_are_named_and_return_404() {
     run(async |scenario| {
         let mut server = DevServer::start(scenario).await?;

@@ -15,6 +15,7 @@ const TOKEN_SERVICE: &str = "/tenure.v1.TokenService/";
 
 /// A client without compiled descriptors uses reflection to create a token and look it up.
 #[test]
+#[ignore = "system: other programs"]
 fn a_generic_client_uses_reflection() {
     run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
@@ -87,6 +88,7 @@ async fn reflect(
 
 /// Older tools use the v1alpha reflection service.
 #[test]
+#[ignore = "system: other programs"]
 fn reflection_supports_v1alpha() {
     use tonic_reflection::pb::v1alpha::{
         ServerReflectionRequest, server_reflection_client::ServerReflectionClient,

@@ -2,12 +2,13 @@
 //! in the CLI.
 
 use std::process::Output;
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_client::{Client, Secret, proto};
+use tenure_client::{Client, DEADLINE_MS, Secret, proto};
 use tenure_tests::ports::free_address;
 use tenure_tests::server_cluster::{WAIT_TIMEOUT, tenure_binary, wait_until};
-use tenure_tests::{Process, Scenario};
+use tenure_tests::{Process, Scenario, time_limit};
 
 use crate::http_client::Http;
 use crate::{TestResult, run};
@@ -41,7 +42,8 @@ impl DevServer {
         // Scripts use `secret/` as soon as the server is healthy.
         http.request("GET", "sys/mounts/secret", "").await?.must_be(200)?;
         let address = format!("http://{socket}");
-        let grpc = Client::builder().addresses([address.as_str()]);
+        let deadline = time_limit(Duration::from_millis(DEADLINE_MS));
+        let grpc = Client::builder().addresses([address.as_str()]).deadline(deadline);
         let grpc = grpc.token(Secret::new(ROOT.to_owned())).build()?;
         Ok(Self { _process: process, address, home, http, grpc })
     }

@@ -7,8 +7,8 @@ use tenure_client::proto::{
     CreateTokenRequest, GrantLeaseRequest, MountRequest, PatchRequest, WriteRequest,
 };
 use tenure_client::{Client, Code, Error};
-use tenure_tests::scale;
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT};
+use tenure_tests::{scale, time_limit};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
@@ -40,6 +40,7 @@ fn concurrent_duplicates_are_applied_once() {
 /// The active node is killed, and clients retry with the same IDs on other nodes. A request whose
 /// response was lost is not applied again.
 #[test]
+#[ignore = "system: elections"]
 fn duplicates_are_applied_once_across_failover() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -48,7 +49,7 @@ fn duplicates_are_applied_once_across_failover() {
             let clients = (0..CLIENTS).map(|number| {
                 let order = [number, number + 1, number + 2].map(|index| index % 3);
                 let client = cluster.client_for_nodes(&order)?;
-                Ok(client.with_deadline(WAIT_TIMEOUT).with_retry_window(WAIT_TIMEOUT))
+                Ok(client.with_deadline(WAIT_TIMEOUT).with_retry_window(time_limit(WAIT_TIMEOUT)))
             });
             let senders = DuplicateSenders::start(clients.collect::<TestResult<_>>()?, round);
             senders.wait_in_progress().await?;
@@ -98,7 +99,7 @@ impl DuplicateSenders {
     }
 
     async fn wait_in_progress(&self) -> TestResult {
-        tokio::time::timeout(WAIT_TIMEOUT, self.in_progress.wait()).await?;
+        tokio::time::timeout(time_limit(WAIT_TIMEOUT), self.in_progress.wait()).await?;
         Ok(())
     }
 
@@ -115,7 +116,7 @@ impl DuplicateSenders {
                 "round {round}: request {differs:?} was applied more than once"
             );
         }
-        let client = cluster.client()?.with_retry_window(WAIT_TIMEOUT);
+        let client = cluster.client()?.with_retry_window(time_limit(WAIT_TIMEOUT));
         let leases = client.count_leases(&lease_path(round)).await?;
         ensure!(leases == REQUESTS as u64 / 2, "round {round}: {leases} leases");
         // The root token, plus the tokens from all rounds so far.

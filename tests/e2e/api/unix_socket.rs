@@ -14,6 +14,7 @@ use crate::{create_token, run, start, token_request};
 /// Clients on a Unix socket have no IP address, so CIDR-bound tokens are rejected and others work.
 /// A killed server leaves its socket file behind, and the next one reuses it.
 #[test]
+#[ignore = "system: other programs"]
 fn clients_are_served_over_a_unix_socket() {
     run(async |scenario| {
         let file = scenario.dir().join("socket");

@@ -21,6 +21,7 @@ async fn count_tokens(cluster: &ServerCluster, node: usize) -> TestResult<usize>
 
 /// A login whose response was lost still created a token, so it counts as a use.
 #[test]
+#[ignore = "system: elections"]
 fn secret_id_uses_are_exact_across_nodes_and_failover() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

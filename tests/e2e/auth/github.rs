@@ -254,6 +254,7 @@ fn all_github_tokens_are_revoked_at_once() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn github_guide_works() {
     run(async |scenario| {
         let cluster = crate::single_node(scenario).await?;

@@ -165,6 +165,7 @@ async fn log_in(http: &mut Http, jwt: &str) -> TestResult<HttpResponse> {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn keys_are_cached_rotated_and_not_fetched_for_every_unknown_id() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
@@ -211,6 +212,7 @@ fn keys_are_cached_rotated_and_not_fetched_for_every_unknown_id() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn logins_recover_from_one_bad_discovery_document() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

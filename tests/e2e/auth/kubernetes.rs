@@ -100,9 +100,10 @@ pub const POD_MOUNT_SCRIPT: &str = "mount -t tmpfs none /var/run && mkdir -p /va
     && ln -s {dir} /var/run/secrets/kubernetes.io/serviceaccount && exec \"$0\" \"$@\"";
 
 #[test]
+#[ignore = "system: namespaces"]
 fn nodes_in_pods_need_no_credentials() {
     if !can_create_networks() {
-        return report_skipped("private mount namespaces need root");
+        return report_skipped("this user cannot create private mount namespaces");
     }
     run(async |scenario| {
         let pod = scenario.dir().join("serviceaccount");
@@ -153,6 +154,7 @@ fn nodes_in_pods_need_no_credentials() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn kubernetes_guide_works() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

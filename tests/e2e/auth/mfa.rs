@@ -110,6 +110,7 @@ async fn race(cluster: &ServerCluster, user: &User, code: &str) -> TestResult<Ve
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn used_codes_locks_and_waiting_logins_survive_a_failover() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -142,6 +143,7 @@ fn used_codes_locks_and_waiting_logins_survive_a_failover() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_standby_serves_every_form_and_logs_no_secret() {
     run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(2)?.with_debug_logs()).await?;
@@ -233,6 +235,7 @@ async fn log_in_over_grpc(cluster: &ServerCluster, node: usize, user: &User) -> 
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn the_auth_method_is_consulted_again_and_forgets_wrong_passwords() {
     run(async |scenario| {
         let cluster = start(scenario, options_with_file_device(1)?).await?;

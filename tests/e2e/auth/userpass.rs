@@ -68,6 +68,7 @@ fn users_log_in_through_any_node() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn lockout_survives_failover() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

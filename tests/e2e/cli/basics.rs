@@ -116,6 +116,7 @@ fn dev_server_works_with_the_cli() {
 
 /// Operates a cluster using only the CLI, and checks the exit codes of `status`.
 #[test]
+#[ignore = "system: elections"]
 fn cluster_can_be_operated_with_the_cli() {
     run(async |scenario| {
         let mut cluster = ServerCluster::spawn(

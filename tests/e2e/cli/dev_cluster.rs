@@ -63,6 +63,7 @@ impl DevCluster {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn it_survives_a_node_and_cleans_up_on_ctrl_c() {
     run(async |scenario| {
         let mut cluster = DevCluster::start(scenario).await?;
@@ -100,6 +101,7 @@ fn it_survives_a_node_and_cleans_up_on_ctrl_c() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn the_nodes_exit_when_the_parent_is_killed() {
     run(async |scenario| {
         let mut cluster = DevCluster::start(scenario).await?;
@@ -115,6 +117,7 @@ fn the_nodes_exit_when_the_parent_is_killed() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn an_address_in_use_is_rejected() {
     run(async |scenario| {
         let listener = TcpListener::bind(free_address())?;

@@ -1,6 +1,6 @@
 //! Passes extreme values to every option and argument of every CLI command. The cases come from the
 //! clap definition, so new commands are covered automatically. The CLI must exit cleanly, and the
-//! server must be unaffected. `make test` runs a sample of the cases.
+//! server must be unaffected. `make test-system` runs a sample of the cases.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -46,6 +46,7 @@ struct Case {
 }
 
 #[test]
+#[ignore = "system: heavy load"]
 fn every_argument_of_every_command() {
     run(async |scenario| {
         let directory = scenario.dir().to_owned();

@@ -26,6 +26,7 @@ struct Step<'a> {
 /// Checks the output and exit code of every command on the page. Also fails if the page marks a
 /// line with `+`, as differing from OpenBao, without explaining it under "Differences".
 #[test]
+#[ignore = "system: other programs"]
 fn token_commands_match_the_documented_output() {
     run(async |scenario| {
         let steps = parse_steps(PAGE)?;

@@ -27,6 +27,7 @@ async fn wait_for_new_addresses(cluster: &ServerCluster) -> TestResult {
 /// All three nodes get new addresses at once, so no quorum can commit the change. They find each
 /// other through `retry_join`, keep their data and accept new writes.
 #[test]
+#[ignore = "system: elections"]
 fn all_nodes_move_at_once() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -49,6 +50,7 @@ fn all_nodes_move_at_once() {
 
 /// A standby and then the leader change addresses. Each rejoins the cluster and serves requests.
 #[test]
+#[ignore = "system: elections"]
 fn nodes_move_one_at_a_time() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -74,6 +76,7 @@ fn nodes_move_one_at_a_time() {
 
 /// A single node advertises its new addresses to clients and joining nodes as soon as it is ready.
 #[test]
+#[ignore = "system: elections"]
 fn single_node_moves() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;

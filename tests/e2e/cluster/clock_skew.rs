@@ -20,6 +20,7 @@ const MAX_ELAPSED_SECONDS: i64 = 120;
 /// Fails if cluster time follows the fastest voter's clock, which would expire the ten-minute token
 /// early, or if a node uses its own skewed clock instead of cluster time.
 #[test]
+#[ignore = "system: elections"]
 fn one_clock_skewed_by_a_day_changes_no_ttl() {
     run(async |scenario| {
         let options =
@@ -62,6 +63,7 @@ fn one_clock_skewed_by_a_day_changes_no_ttl() {
 /// unaffected, even if cluster time started from the wrong clock. Downtime during a restart counts
 /// against a TTL.
 #[test]
+#[ignore = "system: real time"]
 fn correcting_a_fast_clock_changes_no_ttl() {
     run(async |scenario| {
         let options = ServerOptions { adjustable_clocks: true, ..ServerOptions::new(1)? };
@@ -102,6 +104,7 @@ fn correcting_a_fast_clock_changes_no_ttl() {
 /// All nodes are down for an hour and restart sealed, and one becomes leader before any is
 /// unsealed. Tokens that expired during the outage are rejected from the first request on.
 #[test]
+#[ignore = "system: elections"]
 fn tokens_that_expired_during_an_outage_are_rejected() {
     run(async |scenario| {
         let options =

@@ -90,6 +90,7 @@ fn ensure_applied(response: &HttpResponse, outcome: &str) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_token_is_not_called_expired_while_its_renewal_may_commit() {
     run(async |scenario| {
         let mut setup = Setup::start(scenario).await?;
@@ -123,6 +124,7 @@ fn a_token_is_not_called_expired_while_its_renewal_may_commit() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_backlog_rejects_writes_and_leaves_room_for_revocations_and_renewals() {
     run(async |scenario| {
         let mut setup = Setup::start(scenario).await?;
@@ -162,6 +164,7 @@ fn a_backlog_rejects_writes_and_leaves_room_for_revocations_and_renewals() {
 
 /// Of 16 request slots, one is reserved for operators, and ordinary writes may hold twelve.
 #[test]
+#[ignore = "system: real time"]
 fn waiting_writes_leave_request_slots_for_revocations_renewals_and_reads() {
     run(async |scenario| {
         let mut setup = Setup::with_listener(scenario, "  max_inflight_requests = 16\n").await?;
@@ -208,6 +211,7 @@ fn waiting_writes_leave_request_slots_for_revocations_renewals_and_reads() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn errors_after_a_spent_use_do_not_claim_that_nothing_was_applied() {
     run(async |scenario| {
         let mut setup = Setup::start(scenario).await?;
@@ -229,6 +233,7 @@ fn errors_after_a_spent_use_do_not_claim_that_nothing_was_applied() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_list_that_commits_does_not_conflict_with_writes_in_its_directory() {
     run(async |scenario| {
         let mut setup = Setup::start(scenario).await?;

@@ -11,6 +11,7 @@ use crate::{ALL_NODES, TestResult, run, start, three_nodes};
 /// Each node is paused for 100 ms out of every 300 ms, under load. This test would fail if the
 /// election timeout were lowered to between 30 and 50 ms.
 #[test]
+#[ignore = "system: elections"]
 fn no_election_while_nodes_are_paused_repeatedly() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -27,6 +28,7 @@ fn no_election_while_nodes_are_paused_repeatedly() {
 /// Each node is limited to a quarter of a core, under load. This test would fail if the election
 /// timeout were lowered to between 60 and 120 ms.
 #[test]
+#[ignore = "system: elections"]
 fn no_election_with_a_quarter_of_a_core() {
     run(async |scenario| {
         let Some(quotas) = CpuQuotas::find() else {

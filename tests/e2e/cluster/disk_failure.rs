@@ -14,6 +14,7 @@ const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
 ///
 /// Fails if the server keeps running after Raft has stopped.
 #[test]
+#[ignore = "system: elections"]
 fn node_exits_when_its_disk_fails() {
     run(async |scenario| {
         let options = ServerOptions {

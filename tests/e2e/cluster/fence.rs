@@ -122,6 +122,7 @@ fn copy_directory(from: &Path, to: &Path) -> TestResult {
 
 /// The old cluster no longer polls the survivor, has a new voter, and both sides have other keys.
 #[test]
+#[ignore = "system: real time"]
 fn a_cluster_that_has_moved_on_is_fenced() {
     run(async |scenario| {
         let mut cluster = voter_and_replica(scenario).await?;
@@ -164,6 +165,7 @@ fn a_cluster_that_has_moved_on_is_fenced() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_recovered_copy_cannot_fence_the_original() {
     run(async |scenario| {
         let mut cluster = voter_and_replica(scenario).await?;
@@ -184,6 +186,7 @@ fn a_recovered_copy_cannot_fence_the_original() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_fence_outlives_a_dismissal_and_a_second_recovery_but_not_its_own() {
     run(async |scenario| {
         let mut cluster = voter_and_replica(scenario).await?;
@@ -215,6 +218,7 @@ fn a_fence_outlives_a_dismissal_and_a_second_recovery_but_not_its_own() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_sealed_voter_remembers_a_fence_and_confirms_it_to_the_next_survivor() {
     run(async |scenario| {
         let mut cluster = voter_and_replica(scenario).await?;
@@ -237,6 +241,7 @@ fn a_sealed_voter_remembers_a_fence_and_confirms_it_to_the_next_survivor() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_recovered_voter_holds_expiration_and_fences_on_request() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -260,6 +265,7 @@ fn a_recovered_voter_holds_expiration_and_fences_on_request() {
 
 /// A single voter would otherwise become active, and expire leases, as soon as it is unsealed.
 #[test]
+#[ignore = "system: elections"]
 fn a_returning_voter_is_fenced_before_it_unseals_itself() {
     run(async |scenario| {
         let options = static_seal_options(scenario.dir(), 1)?;

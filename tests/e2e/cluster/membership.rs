@@ -22,6 +22,7 @@ use crate::{
 
 /// A fourth node joins a cluster under load with a quorum of shares, and serves requests.
 #[test]
+#[ignore = "system: elections"]
 fn a_new_node_joins() {
     run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
@@ -68,6 +69,7 @@ fn a_new_node_joins() {
 /// A node joins with a join token. Only root can create a join token, and it is valid only for
 /// joining.
 #[test]
+#[ignore = "system: elections"]
 fn a_node_joins_by_token() {
     run(async |scenario| {
         let options = ServerOptions { nodes: 1, ..ServerOptions::new(1)? };
@@ -102,6 +104,7 @@ fn a_node_joins_by_token() {
 
 /// A node that lost its disk rejoins under the same name with a new ID, which replaces the old one.
 #[test]
+#[ignore = "system: elections"]
 fn wiped_node_rejoins_with_a_new_id() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -136,6 +139,7 @@ fn wiped_node_rejoins_with_a_new_id() {
 
 /// After root removes a member, the others continue and the removed node stops serving.
 #[test]
+#[ignore = "system: elections"]
 fn removed_node_stops_serving() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -9,6 +9,7 @@ mod disk_failure;
 mod failover;
 pub(crate) mod fence;
 mod liveness;
+mod main_job;
 mod membership;
 mod no_active_node;
 pub(crate) mod non_voters;

@@ -17,6 +17,7 @@ const CLIENTS: usize = 16;
 ///
 /// This test would fail with 503 if a standby without a leader rejected calls immediately.
 #[test]
+#[ignore = "system: elections"]
 fn calls_wait_for_the_next_active_node() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -123,6 +124,7 @@ async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> Te
 /// Without a quorum, a call fails with an error that says that it was not applied. The node stops
 /// waiting just before the call's deadline, or after ten seconds if that is sooner.
 #[test]
+#[ignore = "system: elections"]
 fn wait_for_an_active_node_is_bounded() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -31,6 +31,7 @@ pub(crate) fn tenure(
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_distant_non_voter_serves_current_reads_and_is_not_needed_for_writes() {
     run(async |scenario| {
         let options = ServerOptions { slow_hardware: true, ..ServerOptions::new(4)? };
@@ -79,6 +80,7 @@ fn a_distant_non_voter_serves_current_reads_and_is_not_needed_for_writes() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_configured_non_voter_stays_one_until_it_is_promoted() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
@@ -136,6 +138,7 @@ fn a_configured_non_voter_stays_one_until_it_is_promoted() {
 
 /// The join waits for key shares, while `retry_join` keeps trying with the configured role.
 #[test]
+#[ignore = "system: real time"]
 fn a_node_joins_as_a_non_voter_on_request() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;

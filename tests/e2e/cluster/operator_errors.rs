@@ -49,6 +49,7 @@ fn replace_dir(from: &Path, to: &Path) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
     run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
@@ -81,6 +82,7 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn removing_a_member_that_the_quorum_needs_is_rejected() {
     run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
@@ -100,6 +102,7 @@ fn removing_a_member_that_the_quorum_needs_is_rejected() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -31,7 +31,7 @@ const LONG_DEADLINE: Duration = Duration::from_secs(12);
 /// Runs a test on a private network, or skips it if the process lacks the privileges.
 fn run_on_network(body: impl AsyncFnOnce(&Scenario, &Network) -> TestResult) {
     if !can_create_networks() {
-        return report_skipped("network namespaces need root");
+        return report_skipped("this user cannot create network namespaces");
     }
     run(async |scenario| {
         let network = Network::new(ALL_NODES.len())?;
@@ -73,6 +73,7 @@ async fn start_cluster_on(scenario: &Scenario, network: &Network) -> TestResult<
 /// Fails if the leader reads local state without checking its leader lease, and so returns a
 /// revoked token.
 #[test]
+#[ignore = "system: namespaces"]
 fn a_leader_cut_off_serves_nothing() {
     run_on_network(async |scenario, network| {
         let mut cluster = start_cluster_on(scenario, network).await?;
@@ -89,6 +90,7 @@ fn a_leader_cut_off_serves_nothing() {
 /// One-way partitions: the active node can receive but not send, and then send but not receive.
 /// Both are handled like a full partition.
 #[test]
+#[ignore = "system: namespaces"]
 fn leader_with_a_one_way_partition_serves_nothing() {
     run_on_network(async |scenario, network| {
         let mut cluster = start_cluster_on(scenario, network).await?;
@@ -108,6 +110,7 @@ fn leader_with_a_one_way_partition_serves_nothing() {
 /// with or after it. Both calls must fail as soon as the leader detects the lost quorum, instead of
 /// waiting for their deadline.
 #[test]
+#[ignore = "system: namespaces"]
 fn conflict_on_an_isolated_leader_fails_promptly() {
     run_on_network(async |scenario, network| {
         let mut cluster = start_cluster_on(scenario, network).await?;

@@ -20,6 +20,7 @@ const DETECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Fails if the health check relies on Raft's last known leader. A follower whose leader died would
 /// then report itself as a healthy standby forever.
 #[test]
+#[ignore = "system: elections"]
 fn lost_quorum_is_reported_over_every_protocol() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -125,6 +126,7 @@ async fn check_lists_members(cluster: &ServerCluster, index: usize) -> TestResul
 /// Fails if the leader rejects the removed node's RPCs without giving the reason. The node would
 /// then report a lost quorum instead of its removal.
 #[test]
+#[ignore = "system: elections"]
 fn removed_node_reports_its_removal() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

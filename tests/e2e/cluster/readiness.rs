@@ -25,6 +25,7 @@ const WORKERS: usize = 32;
 /// Fails if the expiration manager reads the whole expiry index at startup, which takes about 4,000
 /// rows instead of 2,000.
 #[test]
+#[ignore = "system: elections"]
 fn a_node_that_becomes_active_reads_no_leases() {
     run(async |scenario| {
         for nodes in [3, 1] {

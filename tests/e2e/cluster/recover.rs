@@ -30,6 +30,7 @@ fn ensure_fails_with(output: &Output, expected: &str) -> TestResult {
 /// Two of three nodes are lost permanently, and the third is recovered as the only member. It has
 /// every write that it replicated, accepts new ones, and lets the others join as new nodes.
 #[test]
+#[ignore = "system: elections"]
 fn survivor_recovers_as_the_only_member() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -17,6 +17,7 @@ async fn start_with_blocking_queries(scenario: &Scenario) -> TestResult<ServerCl
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_node_with_blocked_requests_votes_but_does_not_lead() {
     run(async |scenario| {
         let mut cluster = start_with_blocking_queries(scenario).await?;

@@ -30,6 +30,7 @@ type ExpectedValidity = (Secret, bool);
 /// A node must load the tombstones (revocation records) before it serves. A revoked token's
 /// children may still be stored, and only the tombstone marks them as revoked.
 #[test]
+#[ignore = "system: elections"]
 fn revocations_survive_a_restart() {
     run(async |scenario| {
         for nodes in [1, 3] {
@@ -205,6 +206,7 @@ const TRANSFER_GAP_MAX: Duration = Duration::from_secs(10);
 /// The active node steps down while its transfer target is paused, and then while the target is
 /// killed. Service resumes promptly and no acknowledged write is lost.
 #[test]
+#[ignore = "system: elections"]
 fn leadership_transfer_survives_a_failed_target() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

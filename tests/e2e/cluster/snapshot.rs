@@ -42,6 +42,7 @@ async fn start_with_short_log(scenario: &Scenario) -> TestResult<ServerCluster> 
 /// Fails if installing a snapshot does not reload the in-memory copy of the tombstones (revocation
 /// records).
 #[test]
+#[ignore = "system: elections"]
 fn restarted_node_is_sent_a_snapshot() {
     run(async |scenario| {
         let mut cluster = start_with_short_log(scenario).await?;
@@ -69,6 +70,7 @@ fn restarted_node_is_sent_a_snapshot() {
 ///
 /// Like the previous test, fails if installing a snapshot does not reload the tombstones.
 #[test]
+#[ignore = "system: elections"]
 fn a_running_node_is_sent_a_snapshot() {
     run(async |scenario| {
         let mut cluster = start_with_short_log(scenario).await?;

@@ -12,6 +12,7 @@ use crate::{create_token, other_nodes_of, run, seconds, three_nodes, token_reque
 const PERIOD_SECONDS: i64 = 6;
 
 #[test]
+#[ignore = "system: elections"]
 fn a_watch_survives_a_pause_that_outlasts_its_token() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -114,6 +114,7 @@ fn cubbyhole_is_private_and_deleted_with_its_token() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_change_of_leader_keeps_mounts_and_secrets() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

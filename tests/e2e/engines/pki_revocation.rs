@@ -91,6 +91,7 @@ fn check_ocsp(tools: &Tools, pki: &str) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn every_node_reports_a_revocation_without_a_token() {
     run(async |scenario| {
         let mut options = options_with_file_device(3)?;

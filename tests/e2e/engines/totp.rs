@@ -8,6 +8,7 @@ use crate::{http_client::Http, run, three_nodes};
 /// Of many concurrent validations of one code, exactly one succeeds, and the code stays used after
 /// failover.
 #[test]
+#[ignore = "system: elections"]
 fn code_is_single_use_across_nodes_and_failover() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -90,6 +90,7 @@ async fn forwarded_count(cluster: &ServerCluster, index: usize) -> TestResult<f6
 
 /// Fails with 307 if an endpoint is not marked as running on standbys.
 #[test]
+#[ignore = "system: elections"]
 fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -137,6 +138,7 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
 
 /// A key becomes due for rotation during a two-hour outage, and the periodic task rotates it.
 #[test]
+#[ignore = "system: other programs"]
 fn a_key_that_is_due_is_rotated_by_the_active_node() {
     run(async |scenario| {
         let options =
@@ -166,6 +168,7 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
 /// Signing must not share the small worker pool of password logins, which would reject these calls
 /// with 503.
 #[test]
+#[ignore = "system: heavy load"]
 fn many_concurrent_signatures_succeed() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

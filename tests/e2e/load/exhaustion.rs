@@ -44,6 +44,7 @@ fn hold_idle_connections(tasks: &mut JoinSet<()>, address: SocketAddr, count: us
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn idle_peer_connections_do_not_prevent_failover() {
     run(async |scenario| {
         raise_file_limit()?;
@@ -77,6 +78,7 @@ fn plaintext_node() -> TestResult<ServerOptions> {
 
 /// Connections must not use up the file descriptors that storage needs.
 #[test]
+#[ignore = "system: heavy load"]
 fn connections_leave_file_descriptors_for_storage() {
     run(async |scenario| {
         raise_file_limit()?;
@@ -114,6 +116,7 @@ async fn check_new_clients_are_served(
 /// A connection's first call is a write that waits for an active node. When the listener is full, a
 /// new client must evict an idle connection, not the connection with the pending write.
 #[test]
+#[ignore = "system: elections"]
 fn new_connection_does_not_evict_a_pending_first_call() {
     run(async |scenario| {
         let options = ServerOptions {
@@ -170,6 +173,7 @@ pub async fn open_idle_stream(
 }
 
 #[test]
+#[ignore = "system: heavy load"]
 fn sixteen_tokens_cannot_exhaust_the_streams() {
     run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
@@ -204,6 +208,7 @@ fn sixteen_tokens_cannot_exhaust_the_streams() {
 /// A CIDR-bound token is checked against the address that a trusted load balancer reports, even
 /// when a standby forwards the call.
 #[test]
+#[ignore = "system: heavy load"]
 fn forwarded_for_address_survives_forwarding() {
     run(async |scenario| {
         let options = ServerOptions {

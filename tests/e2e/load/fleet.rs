@@ -17,6 +17,7 @@ const ROWS_READ: &str = "tenure_state_rows_read_total";
 const IDLE_ROWS_PER_SECOND: f64 = 200.0;
 
 #[test]
+#[ignore = "system: elections"]
 fn idle_clients_read_nothing_and_resume_after_a_failover() {
     run(async |scenario| {
         let options = ServerOptions::new(3)?.with_elections().with_debug_logs();

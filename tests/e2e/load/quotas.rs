@@ -48,6 +48,7 @@ async fn count_until_limited(http: &mut Http) -> TestResult<u32> {
 }
 
 #[test]
+#[ignore = "system: heavy load"]
 fn a_rate_limit_on_a_name_counts_every_spelling() {
     run(async |scenario| {
         let cluster = crate::single_node(scenario).await?;
@@ -67,6 +68,7 @@ fn a_rate_limit_on_a_name_counts_every_spelling() {
 /// Each node counts requests separately for each client address, before it looks up the token. A
 /// change to a rate limit applies immediately.
 #[test]
+#[ignore = "system: heavy load"]
 fn a_rate_limit_is_by_node_and_address() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
@@ -202,6 +204,7 @@ async fn wait_until_counted(root: &Client, name: &str) -> TestResult {
 /// A lease count quota is never exceeded by races across three nodes. It counts existing leases,
 /// releases revoked ones, and does not affect sibling paths.
 #[test]
+#[ignore = "system: heavy load"]
 fn a_lease_count_is_exact_over_all_nodes() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
@@ -257,6 +260,7 @@ fn a_lease_count_is_exact_over_all_nodes() {
 /// The leader is killed during a race. The counter still matches the stored leases and is within
 /// the quota.
 #[test]
+#[ignore = "system: elections"]
 fn a_change_of_leader_loses_no_count() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -299,6 +303,7 @@ fn a_change_of_leader_loses_no_count() {
 /// Covers lease counts by token, path and role, irrevocable leases, `revoke-force` and
 /// `sync=false`.
 #[test]
+#[ignore = "system: heavy load"]
 fn leases_are_counted_by_owner_path_and_role() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;

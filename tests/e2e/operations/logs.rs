@@ -17,6 +17,7 @@ const LINES_MAX: usize = 60;
 /// A dead follower causes only a few log lines on the leader, with no repeats. Without
 /// deduplication there would be about 650.
 #[test]
+#[ignore = "system: real time"]
 fn dead_follower_is_logged_once() {
     run(async |scenario| {
         let options = ServerOptions { log_level: "info".to_owned(), ..ServerOptions::new(3)? };

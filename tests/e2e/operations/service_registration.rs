@@ -83,9 +83,10 @@ async fn wait_for_problem(cluster: &ServerCluster, index: usize, present: bool) 
 }
 
 #[test]
+#[ignore = "system: namespaces"]
 fn pod_labels_follow_the_node_state() {
     if !can_create_networks() {
-        return report_skipped("private mount namespaces need root");
+        return report_skipped("this user cannot create private mount namespaces");
     }
     run(async |scenario| {
         let (authority, pods) = (TestCa::new()?, Arc::new(Mutex::new(Pods::default())));

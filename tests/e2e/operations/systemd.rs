@@ -8,6 +8,7 @@ use tokio::net::{TcpStream, UnixDatagram};
 use crate::{TestResult, run};
 
 #[test]
+#[ignore = "system: real time"]
 fn the_server_notifies_systemd() {
     run(async |scenario| {
         let storage = format!(
@@ -22,6 +23,7 @@ fn the_server_notifies_systemd() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn the_agent_notifies_systemd() {
     run(async |scenario| {
         let proxy = format!(r#"vault {{ address = "http://{}" }} api_proxy {{}}"#, free_address());

@@ -30,6 +30,7 @@ async fn token_with_policy(
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn openbao_restrictions_are_enforced() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

@@ -7,6 +7,7 @@ use super::*;
 use crate::run;
 
 #[test]
+#[ignore = "system: other programs"]
 fn sessions_log_in_with_a_directory_password() {
     run(async |scenario| {
         let fixture = Fixture::start(scenario, 1).await?;

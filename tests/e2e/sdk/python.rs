@@ -17,6 +17,7 @@ fn require_success(command: &mut Command) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn the_wheel_passes_its_tests() {
     run(async |scenario| {
         let python = ensure_installed("python-sdk", &["python"])?;

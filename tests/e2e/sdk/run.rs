@@ -12,6 +12,7 @@ use crate::{Failure, TestResult, run};
 const PROGRAM: &str = r#"echo "$USER_NAME $DB_password" >>"$0"; exec sleep 600"#;
 
 #[test]
+#[ignore = "system: other programs"]
 fn leases_are_renewed_replaced_and_revoked() {
     run(async |scenario| {
         let fixture = Fixture::start(scenario, 1).await?;

@@ -10,6 +10,7 @@ use super::*;
 use crate::{TestResult, run};
 
 #[test]
+#[ignore = "system: other programs"]
 fn calls_sessions_and_handles_work() {
     run(async |scenario| {
         let fixture = Fixture::start(scenario, 1).await?;
@@ -29,6 +30,7 @@ fn calls_sessions_and_handles_work() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn identity_tokens_are_attached_and_replaced() {
     run(async |scenario| {
         let fixture = Fixture::start(scenario, 1).await?;

@@ -68,6 +68,7 @@ pub async fn init_auto_unsealed(cluster: &mut ServerCluster) -> TestResult<Keys>
 /// Three nodes join and unseal themselves, also after all are killed or an operator seals one.
 /// Recovery shares cannot unseal, but they can generate a root token and can be rekeyed.
 #[test]
+#[ignore = "system: elections"]
 fn cluster_with_a_static_seal_unseals_itself() {
     run(async |scenario| {
         let options = static_seal_options(scenario.dir(), 3)?;
@@ -174,6 +175,7 @@ async fn rekey_recovery_shares(cluster: &ServerCluster, keys: &Keys) -> TestResu
 /// afterwards needs only the new key. Without a `seal` stanza, the node fails to start and logs
 /// why.
 #[test]
+#[ignore = "system: elections"]
 fn static_seal_key_can_be_rotated() {
     run(async |scenario| {
         let options = static_seal_options(scenario.dir(), 1)?;
@@ -294,6 +296,7 @@ fn transit_response(
 /// The transit engine is unavailable when the nodes restart. They serve health and seal status in
 /// the meantime, and unseal once it returns. No secret appears in their logs.
 #[test]
+#[ignore = "system: elections"]
 fn nodes_unseal_once_the_transit_engine_returns() {
     run(async |scenario| {
         let transit = FakeTransit::start().await?;

@@ -10,6 +10,7 @@ use crate::operations::backup::write_large_secrets;
 use crate::{run, start};
 
 #[test]
+#[ignore = "system: elections"]
 fn the_current_shares_unseal_a_joining_node_at_the_first_attempt() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;

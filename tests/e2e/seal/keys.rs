@@ -54,6 +54,7 @@ async fn key_term(client: &Client) -> TestResult<u32> {
 ///
 /// Fails if a standby keeps its old keys when it applies a key change.
 #[test]
+#[ignore = "system: elections"]
 fn standbys_follow_rotations_and_rekeys() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -134,6 +135,7 @@ async fn submit_invalid_shares(
 /// After a rekey, all nodes are killed at once. Only the new shares unseal them, and a new node
 /// joins with the new shares.
 #[test]
+#[ignore = "system: elections"]
 fn only_new_shares_unseal_after_a_restart() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -174,6 +176,7 @@ fn only_new_shares_unseal_after_a_restart() {
 /// end of its log. Only the new shares unseal it. The call that completed the rekey can be repeated
 /// with the same share, but not with the nonce alone.
 #[test]
+#[ignore = "system: elections"]
 fn rekey_survives_an_immediate_crash() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
@@ -214,6 +217,7 @@ fn rekey_survives_an_immediate_crash() {
 
 /// All nodes are killed after a rekey that one of them missed, and are started one at a time.
 #[test]
+#[ignore = "system: elections"]
 fn nodes_without_a_quorum_remember_a_rekey_or_report_that_they_may_not() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(3)?).await?;
@@ -249,6 +253,7 @@ fn nodes_without_a_quorum_remember_a_rekey_or_report_that_they_may_not() {
 /// With verification required, the old shares stay in effect until the new ones are verified. Wrong
 /// shares do not count, and verification can be restarted.
 #[test]
+#[ignore = "system: elections"]
 fn new_shares_take_effect_once_verified() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
@@ -329,6 +334,7 @@ fn decode_root_token(encoded: &str, otp: &str) -> TestResult<Secret> {
 /// A quorum generates a root token through a standby. An attempt is lost when the active node is
 /// killed, and a new one works on the next active node.
 #[test]
+#[ignore = "system: elections"]
 fn root_token_is_generated_through_a_standby() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -422,6 +428,7 @@ async fn check_verification_is_protected(
 
 /// The barrier key is rotated once per interval of cluster time, and all nodes follow.
 #[test]
+#[ignore = "system: elections"]
 fn barrier_key_rotates_automatically() {
     run(async |scenario| {
         let options =
@@ -473,6 +480,7 @@ fn barrier_key_rotates_automatically() {
 /// Rekey and generate-root need a token unless the listener allows unauthenticated access. In that
 /// case, cancelling requires an authorized token or the nonce, which other clients cannot see.
 #[test]
+#[ignore = "system: elections"]
 fn unauthenticated_endpoints_follow_the_listener_setting() {
     run(async |scenario| {
         let default_cluster = start(scenario, ServerOptions::new(1)?).await?;

@@ -86,6 +86,7 @@ fn decrypt_shares(holders: &[Holder], messages: &Value) -> TestResult<Vec<Vec<u8
 /// work. A rekey with `-backup` also stores the encrypted shares on the server until that backup is
 /// deleted.
 #[test]
+#[ignore = "system: elections"]
 fn shares_and_tokens_under_pgp_keys() {
     run(async |scenario| {
         let mut cluster =

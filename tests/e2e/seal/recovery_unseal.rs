@@ -63,6 +63,7 @@ fn operator(cluster: &ServerCluster, arguments: &[&str], input: &str) -> TestRes
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_backup_is_recovered_after_its_seal_key_was_destroyed() {
     run(async |scenario| {
         let mock = MockCloud::start(scenario).await?;
@@ -147,6 +148,7 @@ async fn expect_on_every_node(cluster: &ServerCluster, is_enabled: bool) -> Test
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn three_sealed_nodes_migrate_and_serve_nothing_until_then() {
     run(async |scenario| {
         let mock = MockCloud::start(scenario).await?;
@@ -206,6 +208,7 @@ fn three_sealed_nodes_migrate_and_serve_nothing_until_then() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn it_is_refused_unless_sudo_and_a_quorum_enabled_it() {
     run(async |scenario| {
         let (old, new) = (static_seal(1, None), static_seal(2, None));
@@ -253,6 +256,7 @@ fn it_is_refused_unless_sudo_and_a_quorum_enabled_it() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn it_follows_key_changes_and_ends_when_disabled() {
     run(async |scenario| {
         let [first, second, third, other] = [1, 2, 3, 4].map(|key| static_seal(key, None));
@@ -297,6 +301,7 @@ fn it_follows_key_changes_and_ends_when_disabled() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_crash_leaves_the_old_seal_or_the_new_one() {
     run(async |scenario| {
         let (old, new) = (static_seal(1, None), static_seal(2, None));

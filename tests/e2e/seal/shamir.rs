@@ -15,6 +15,7 @@ const ALLOWED_WHILE_SEALED: [&str; 3] = [
 
 /// Calls every RPC on a node that is uninitialized, sealed after init, and sealed by an operator.
 #[test]
+#[ignore = "system: elections"]
 fn every_rpc_while_sealed() {
     run(async |scenario| {
         let mut cluster =
@@ -89,6 +90,7 @@ async fn check_rejects_all_methods(
 /// Covers unseal progress and the nonce, duplicate, malformed and wrong shares, reset, and an
 /// already unsealed node.
 #[test]
+#[ignore = "system: elections"]
 fn unsealing_step_by_step() {
     run(async |scenario| {
         let mut cluster =
@@ -138,6 +140,7 @@ fn unsealing_step_by_step() {
 
 /// Root seals the nodes, and the shares unseal them without data loss. Other tokens cannot seal.
 #[test]
+#[ignore = "system: elections"]
 fn seal_and_unseal_preserve_data() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -104,6 +104,7 @@ async fn restart_and_unseal(cluster: &mut ServerCluster) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn old_key_versions_can_be_retired() {
     run(async |scenario| {
         let mut transit = TransitServer::start(scenario).await?;
@@ -137,6 +138,7 @@ fn old_key_versions_can_be_retired() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn renewal_stops_until_a_non_renewable_token_is_replaced() {
     run(async |scenario| {
         let mut transit = TransitServer::start(scenario).await?;
@@ -160,6 +162,7 @@ fn renewal_stops_until_a_non_renewable_token_is_replaced() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn failing_token_renewal_is_reported() {
     run(async |scenario| {
         let transit = TransitServer::start(scenario).await?;
@@ -172,6 +175,7 @@ fn failing_token_renewal_is_reported() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_failed_init_leaves_nothing_behind() {
     run(async |scenario| {
         let transit = TransitServer::start(scenario).await?;

@@ -32,6 +32,7 @@ struct Pair {
 /// Checks guarantee G19 in GUARANTEES.md. Fails if, for example, an unauthorized write checks
 /// whether its path exists before it is denied. Only `make suite S=slow` compares the times.
 #[test]
+#[ignore = "system: real time"]
 fn timing_does_not_reveal_existence() {
     run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;

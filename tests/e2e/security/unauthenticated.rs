@@ -86,6 +86,7 @@ async fn unseal_during_flood(cluster: &ServerCluster, index: usize) -> TestResul
 /// Invalid shares from the holders' own address do not disturb unsealing, on a member or on a
 /// joining node. Each holder submits only once.
 #[test]
+#[ignore = "system: real time"]
 fn invalid_shares_do_not_disturb_unsealing() {
     run(async |scenario| {
         let options = ServerOptions::new(1)?;
@@ -110,6 +111,7 @@ fn invalid_shares_do_not_disturb_unsealing() {
 
 /// Right after init, a script submits each share once to each node in turn. No share is lost.
 #[test]
+#[ignore = "system: real time"]
 fn nodes_unseal_in_sequence_without_retries() {
     run(async |scenario| {
         let options = ServerOptions::new(3)?;
@@ -131,6 +133,7 @@ fn nodes_unseal_in_sequence_without_retries() {
 /// A new node with the name of a live member is rejected and reports why. Once that member is dead,
 /// the new node replaces it.
 #[test]
+#[ignore = "system: real time"]
 fn duplicate_name_does_not_evict_a_live_member() {
     run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
@@ -200,6 +203,7 @@ async fn decrypt_join_challenge(
 /// but finds only a random key in it. That key differs between nodes, so it is not the root key.
 /// The non-member can still join, and the cluster logs a warning, unless a join token is required.
 #[test]
+#[ignore = "system: elections"]
 fn join_challenge_does_not_reveal_the_root_key() {
     run(async |scenario| {
         let options = static_seal_options(scenario.dir(), 2)?;

@@ -66,6 +66,7 @@ async fn check_all_close(streams: Vec<Streams>, root: &Client, reason: &str) -> 
 /// Covers a revoked token, a child of a revoked token, an expired token and a deleted policy. Fails
 /// if a watch rechecks its caller only when it has events to deliver.
 #[test]
+#[ignore = "system: real time"]
 fn streams_close_with_their_token() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
@@ -121,6 +122,7 @@ fn streams_close_with_their_token() {
 /// A descendant's streams close too, although it belongs to another entity. That entity's other
 /// streams stay open.
 #[test]
+#[ignore = "system: real time"]
 fn revoking_an_entity_closes_its_streams_on_every_node() {
     run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;
@@ -174,6 +176,7 @@ fn revoking_an_entity_closes_its_streams_on_every_node() {
 
 /// Sealing a node closes its streams, and clients resume them on another node.
 #[test]
+#[ignore = "system: real time"]
 fn streams_close_when_their_node_is_sealed() {
     run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;

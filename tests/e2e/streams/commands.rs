@@ -48,6 +48,7 @@ pub fn json_lines(process: &Process) -> TestResult<Vec<serde_json::Value>> {
 
 /// The command prints each event once, even across a failover, and exits on Ctrl-C.
 #[test]
+#[ignore = "system: elections"]
 fn cli_watch_prints_each_event_once() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -107,6 +108,7 @@ fn cli_watch_prints_each_event_once() {
 
 /// The command keeps leases alive across a failover, and exits once none is left.
 #[test]
+#[ignore = "system: elections"]
 fn cli_keep_alive_renews_across_failover() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -20,6 +20,7 @@ const SHORT_TTL: u64 = 2;
 /// The deadlines here are far shorter than the interval at which a stream checks its token without
 /// a reason.
 #[test]
+#[ignore = "system: real time"]
 fn idle_streams_close_when_their_authorization_ends() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

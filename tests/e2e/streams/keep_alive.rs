@@ -16,8 +16,8 @@ const LEASES: usize = 2_000;
 /// without renewal.
 const TTL: i64 = 15;
 
-fn renewals(ids: &[String]) -> Vec<LeaseRenewal> {
-    let renewal = |id: &String| LeaseRenewal { lease_id: id.clone(), increment: seconds(TTL) };
+fn renewals(ids: &[String], ttl: i64) -> Vec<LeaseRenewal> {
+    let renewal = |id: &String| LeaseRenewal { lease_id: id.clone(), increment: seconds(ttl) };
     ids.iter().map(renewal).collect()
 }
 
@@ -40,6 +40,7 @@ async fn grant_leases(cluster: &ServerCluster, token: &Secret) -> TestResult<Vec
 /// One stream keeps 2,000 leases alive past their TTL while the active node is killed. Fails if
 /// renewals are acknowledged without being committed.
 #[test]
+#[ignore = "system: elections"]
 fn thousands_of_leases_survive_failover() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -57,7 +58,7 @@ fn thousands_of_leases_survive_failover() {
                 scenario.log("the active node is killed");
             }
             let started = Instant::now();
-            let results = keep_alive.renew(renewals(&ids)).await?;
+            let results = keep_alive.renew(renewals(&ids, TTL)).await?;
             longest = longest.max(started.elapsed());
             let bad = results.iter().find(|result| !result.reason.is_empty());
             ensure!(bad.is_none() && results.len() == LEASES, "{bad:?}");
@@ -106,7 +107,7 @@ fn errors_are_reported_per_lease() {
         let ids = [valid.clone(), revoked, foreign, non_renewable, "nothing".into(), valid.clone()];
         for index in 0..3 {
             let mut keep_alive = cluster.node(index)?.client_with_token(&owner).keep_alive();
-            let results = keep_alive.renew(renewals(&ids)).await?;
+            let results = keep_alive.renew(renewals(&ids, 600)).await?;
             let reasons: Vec<_> = results.iter().map(|result| result.reason.as_str()).collect();
             let expected = [
                 "",
@@ -118,19 +119,19 @@ fn errors_are_reported_per_lease() {
             ];
             ensure!(reasons == expected, "node {index}: {reasons:?}");
             let ttl = results[0].lease_duration.map(|ttl| ttl.seconds);
-            ensure!(ttl == Some(TTL), "{ttl:?}");
+            ensure!(ttl == Some(600), "{ttl:?}");
         }
         let limited = CreateTokenRequest { num_uses: Some(3), ..token_request("few") };
         let (limited, _) = create_token(&root, limited).await?;
         let limited = cluster.node(2)?.client_with_token(&limited);
         let id = grant_lease(&limited, "one/few", 3600).await?;
         let mut keep_alive = limited.keep_alive();
-        keep_alive.renew(renewals(std::slice::from_ref(&id))).await?;
+        keep_alive.renew(renewals(std::slice::from_ref(&id), 600)).await?;
         // This is the token's third and last use, which revokes the token and its lease, so the
         // renewal itself may fail.
-        let _ = keep_alive.renew(renewals(std::slice::from_ref(&id))).await;
+        let _ = keep_alive.renew(renewals(std::slice::from_ref(&id), 600)).await;
         let error = keep_alive
-            .renew(renewals(&[id]))
+            .renew(renewals(&[id], 600))
             .await
             .err()
             .ok_or("a token was used beyond its limit")?;

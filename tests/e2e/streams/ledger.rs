@@ -81,6 +81,7 @@ fn spawn_event_collector(client: &Client, start: u64) -> JoinHandle<TestResult<V
 ///
 /// Fails if a watch resumes one revision too late.
 #[test]
+#[ignore = "system: elections"]
 fn no_event_is_lost_or_duplicated() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

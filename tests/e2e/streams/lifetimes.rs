@@ -65,6 +65,7 @@ async fn wait_until_gone(lifetimes: &Lifetimes, expected: &Renewable) -> TestRes
 /// Tokens and leases that are not revoked are renewed past its TTL. With no auto-auth token, a
 /// tracked token authenticates the streams, and another takes over when it is revoked.
 #[test]
+#[ignore = "system: real time"]
 fn revocation_through_any_node_is_reported() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;

@@ -19,6 +19,7 @@ use tenure_client::proto::lease_event::Subject;
 use tenure_client::proto::{GrantLeaseRequest, LeaseEvent, LeaseEventKind, WatchRequest};
 use tenure_client::{Client, Error, Watch};
 use tenure_tests::server_cluster::WAIT_TIMEOUT;
+use tenure_tests::time_limit;
 use tokio::time::{Instant, timeout};
 
 use crate::{TestResult, seconds};
@@ -56,7 +57,7 @@ pub async fn open_watch(mut watch: Watch) -> TestResult<Watch> {
 /// Reads until at least `count` events have arrived.
 pub async fn read_events(watch: &mut Watch, count: usize) -> TestResult<Vec<LeaseEvent>> {
     let mut seen = Vec::new();
-    let deadline = Instant::now() + WAIT_TIMEOUT;
+    let deadline = Instant::now() + time_limit(WAIT_TIMEOUT);
     while seen.len() < count {
         let left = deadline.saturating_duration_since(Instant::now());
         match timeout(left, watch.next()).await {

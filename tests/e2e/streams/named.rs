@@ -8,7 +8,7 @@ use tenure_client::proto::{
 };
 use tenure_client::{Client, Secret, Watch};
 use tenure_tests::server_cluster::WAIT_TIMEOUT;
-use tenure_tests::{is_slow_run, time_bound};
+use tenure_tests::{is_slow_run, time_bound, time_limit};
 use tokio::time::{Instant, timeout};
 
 use super::{grant_lease, open_watch, summaries};
@@ -70,6 +70,7 @@ fn reports_invalid(position: u32) -> impl Fn(&WatchResponse) -> bool {
 /// position in the watch request. The watch stays open and sends no more events for a revoked
 /// token. An already invalid token is reported in the first message.
 #[test]
+#[ignore = "system: real time"]
 fn revocations_of_named_tokens_are_reported() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
@@ -206,7 +207,7 @@ fn keep_alive_acts_for_named_tokens() {
                 ],
             };
             let mut stream = node.client_with_token(&stream_token).keep_alive();
-            let response = stream.exchange(&message, WAIT_TIMEOUT).await?;
+            let response = stream.exchange(&message, time_limit(WAIT_TIMEOUT)).await?;
             let reasons = |response: &tenure_client::proto::KeepAliveResponse| {
                 let reasons = response.tokens.iter().map(|token| {
                     let leases = token.results.iter().map(|lease| lease.reason.as_str());
@@ -231,7 +232,7 @@ fn keep_alive_acts_for_named_tokens() {
                 renewals: Vec::new(),
                 tokens: vec![acting_for(&limited, &[]), acting_for(&limited, &[])],
             };
-            let response = stream.exchange(&again, WAIT_TIMEOUT).await?;
+            let response = stream.exchange(&again, time_limit(WAIT_TIMEOUT)).await?;
             let mut sorted_reasons = reasons(&response);
             sorted_reasons.sort();
             ensure!(sorted_reasons == ["INVALID_TOKEN:", "LAST_USE:"], "{sorted_reasons:?}");
@@ -240,7 +241,7 @@ fn keep_alive_acts_for_named_tokens() {
                 renewals: Vec::new(),
                 tokens: vec![acting_for(&good, &[]); 257],
             };
-            let rejection = stream.exchange(&many, WAIT_TIMEOUT).await.err();
+            let rejection = stream.exchange(&many, time_limit(WAIT_TIMEOUT)).await.err();
             let reason = rejection.as_ref().and_then(|error| error.reason());
             ensure!(reason == Some("INVALID_ARGUMENT"), "{rejection:?}");
             let many =
@@ -278,7 +279,7 @@ fn no_named_token_is_written_anywhere() {
                 renewals: Vec::new(),
                 tokens: vec![acting_for(&named, &[&lease]), acting_for(&unknown, &[])],
             };
-            let result = client.keep_alive().exchange(&message, WAIT_TIMEOUT).await?;
+            let result = client.keep_alive().exchange(&message, time_limit(WAIT_TIMEOUT)).await?;
             ensure!(result.tokens[0].reason.is_empty(), "{result:?}");
         }
         let canary = |token: &Secret| ("a token", token.expose().as_bytes().to_vec());
@@ -312,6 +313,7 @@ fn cpu_time(
 /// Ten idle watches of 1,000 tokens each use little CPU. Fails if every token is rechecked four
 /// times per second.
 #[test]
+#[ignore = "system: heavy load"]
 fn a_watch_of_a_thousand_tokens_is_cheap() {
     const WATCHES: u64 = 10;
     run(async |scenario| {

@@ -43,6 +43,7 @@ async fn wait_for_event<T>(
 ///
 /// The renewal schedule and retries are tested in client/src/renewer/tests.rs.
 #[test]
+#[ignore = "system: elections"]
 fn renews_across_failover_until_dropped() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -104,6 +105,7 @@ fn renews_across_failover_until_dropped() {
 /// reports the token and its leases as gone. It reports reaching the max TTL some time before the
 /// token expires.
 #[test]
+#[ignore = "system: real time"]
 fn renewer_reports_status_changes() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

@@ -49,6 +49,7 @@ async fn read_events(
 }
 
 #[test]
+#[ignore = "system: heavy load"]
 fn slow_consumer_is_disconnected_and_can_resume() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

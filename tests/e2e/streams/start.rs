@@ -16,6 +16,7 @@ const CLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Events older than an hour are deleted, and a watch for them fails with `COMPACTED`. The client
 /// can then list the leases and watch from the list's revision without missing anything.
 #[test]
+#[ignore = "system: elections"]
 fn compacted_watch_restarts_from_a_list() {
     run(async |scenario| {
         let options =

@@ -10,6 +10,7 @@ use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, ServerName};
 use serde_json::Value;
 use tenure_tests::server_cluster::ServerCluster;
+use tenure_tests::time_limit;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
@@ -209,7 +210,7 @@ impl Http {
             self.stream.flush().await?;
             self.read_response(without_body).await
         };
-        let result = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await;
+        let result = tokio::time::timeout(time_limit(RESPONSE_TIMEOUT), exchange).await;
         result.map_err(|_| "timed out waiting for the response".to_owned())?
     }
 
@@ -248,7 +249,8 @@ impl Http {
         // A node may reject the upload before it has read all of it.
         let _ = self.stream.write_all(file).await;
         let _ = self.stream.flush().await;
-        let result = tokio::time::timeout(RESPONSE_TIMEOUT, self.read_response(false)).await;
+        let result =
+            tokio::time::timeout(time_limit(RESPONSE_TIMEOUT), self.read_response(false)).await;
         result.map_err(|_| "timed out waiting for the response".to_owned())?
     }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use prost::bytes::Bytes;
 use tenure_proto::BytesCodec;
 use tenure_tests::server_cluster::ServerCluster;
+use tenure_tests::time_limit;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Extensions, Request, Response, Status};
@@ -52,7 +53,7 @@ pub async fn call_with(
     metadata: MetadataMap,
 ) -> Result<Response<Bytes>, Status> {
     let message = message.into();
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + time_limit(Duration::from_secs(10));
     loop {
         match call_once(channel, path, message.clone(), token, metadata.clone()).await {
             // A sealed node closes its connections with GOAWAY. Like other gRPC libraries, resend a
@@ -79,7 +80,7 @@ async fn call_once(
 ) -> Result<Response<Bytes>, Status> {
     let mut client = tonic::client::Grpc::new(channel.clone());
     let mut request = Request::from_parts(metadata, Extensions::new(), message);
-    request.set_timeout(Duration::from_secs(10));
+    request.set_timeout(time_limit(Duration::from_secs(10)));
     if let Some(token) = token {
         let value = format!("Bearer {token}").parse();
         let value = value.map_err(|_| Status::internal("the token is not a valid header value"))?;

@@ -37,6 +37,7 @@ async fn check_on_all_nodes(cluster: &ServerCluster, token: &Secret, valid: bool
 /// A batch token created through any node works on all of them. It is invalid everywhere as soon as
 /// its parent's revocation is acknowledged.
 #[test]
+#[ignore = "system: elections"]
 fn batch_token_lifecycle_on_every_node() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -179,6 +180,7 @@ fn cidr_bound_token_works_only_from_its_network() {
 /// acknowledged, no node accepts those tokens, but tokens created there later are valid. Both
 /// remain true after a restart.
 #[test]
+#[ignore = "system: elections"]
 fn a_source_path_is_revoked_in_one_commit() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -70,6 +70,7 @@ async fn create_tokens_with_leases(cluster: &ServerCluster, ttl: i64) -> TestRes
 /// Hundreds of tokens are revoked by path, and then hundreds expire together. Their cleanup does
 /// not fit in one transaction.
 #[test]
+#[ignore = "system: heavy load"]
 fn oversized_cleanup_is_split_into_batches() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
@@ -106,6 +107,7 @@ async fn wait_for_cleanup(root: &Client) -> TestResult {
 
 /// On a slow disk, a commit for each token would fall behind the revocations.
 #[test]
+#[ignore = "system: heavy load"]
 fn the_leases_of_many_orphaning_revocations_are_deleted_together() {
     run(async |scenario| {
         let options = ServerOptions::new(1)?.with_stable_leader();
@@ -138,6 +140,7 @@ fn the_leases_of_many_orphaning_revocations_are_deleted_together() {
 /// initial root token survives the revocation of all tokens, but a root token that it created does
 /// not.
 #[test]
+#[ignore = "system: heavy load"]
 fn path_revocations_are_unlimited() {
     run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
@@ -175,6 +178,7 @@ fn root_token_request() -> CreateTokenRequest {
 
 /// A write replicates only the new secret, not the whole cubbyhole.
 #[test]
+#[ignore = "system: heavy load"]
 fn a_small_write_to_a_full_cubbyhole_is_small() {
     run(async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;

@@ -161,6 +161,7 @@ fn a_prefix_is_revoked_at_once() {
 /// Leases expire on time on every node, and renewed ones at their new time. Their records are
 /// cleaned up within a second.
 #[test]
+#[ignore = "system: real time"]
 fn expiry_is_on_time() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(3)?.with_debug_logs()).await?;
@@ -239,6 +240,7 @@ fn log_field(line: &str, name: &str) -> Option<u64> {
 /// After the active node is killed, existing leases expire on time, renewed ones keep their new
 /// expiry, and nothing else is lost.
 #[test]
+#[ignore = "system: elections"]
 fn expiry_across_a_killed_leader() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -310,6 +312,7 @@ async fn grant_short_leases(root: &Client) -> TestResult<(Vec<String>, Instant)>
 
 /// Leases expire while no node can be active. The next active node cleans them up promptly.
 #[test]
+#[ignore = "system: elections"]
 fn leases_that_expired_without_a_leader_are_cleaned_up() {
     run(async |scenario| {
         let options = ServerOptions::new(3)?.with_elections().with_debug_logs();
@@ -347,6 +350,7 @@ fn leases_that_expired_without_a_leader_are_cleaned_up() {
 ///
 /// Fails if the expiration manager ignores entries that were due before it started.
 #[test]
+#[ignore = "system: real time"]
 fn leases_that_expired_during_downtime_are_cleaned_up() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?.with_debug_logs()).await?;

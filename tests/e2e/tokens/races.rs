@@ -24,6 +24,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 ///
 /// Fails if conflicts between concurrent transactions go undetected.
 #[test]
+#[ignore = "system: heavy load"]
 fn uses_are_counted_over_all_nodes() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
@@ -71,6 +72,7 @@ async fn race(cluster: &ServerCluster, token: &Secret) -> TestResult<u32> {
 /// succeed. Any use that no successful call accounts for must have been consumed by a call with an
 /// unknown outcome. Afterwards, all nodes reject the token.
 #[test]
+#[ignore = "system: elections"]
 fn uses_are_counted_across_a_killed_leader() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -187,6 +189,7 @@ async fn use_until_rejected(
 ///
 /// Fails if conflicts are retried all at once, which makes calls miss their deadline.
 #[test]
+#[ignore = "system: elections"]
 fn renewals_of_one_token_all_succeed() {
     run(async |scenario| {
         let cluster = if is_slow_run() {
@@ -225,6 +228,7 @@ fn renewals_of_one_token_all_succeed() {
 ///
 /// Fails if conflicts between concurrent transactions go undetected.
 #[test]
+#[ignore = "system: heavy load"]
 fn no_child_survives_its_parent() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
@@ -289,6 +293,7 @@ async fn create_children(parent: Client, barrier: Arc<Barrier>) -> TestResult<Ve
 /// Seals and unseals race on all nodes. At most one node is active at any time, and the cluster
 /// recovers.
 #[test]
+#[ignore = "system: elections"]
 fn unseal_and_seal_raced() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

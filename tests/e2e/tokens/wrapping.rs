@@ -30,6 +30,7 @@ async fn unwrap(cluster: &ServerCluster, index: usize, token: &str) -> TestResul
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn wrapped_response_is_unwrapped_once_on_any_node() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -19,6 +19,7 @@ use crate::{TestResult, create_token, run, token_request};
 const CURRENT: u32 = ClusterVersion::CURRENT.get();
 
 #[test]
+#[ignore = "system: elections"]
 fn a_raise_needs_every_member_and_reaches_sealed_ones() {
     run(async |scenario| {
         let fixture = Fixture::load("e46b3b3-shamir");
@@ -104,6 +105,7 @@ fn a_seal_migration_needs_the_raise() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn the_cloud_seals_and_recovery_unseal_need_the_raise() {
     run(async |scenario| {
         let mock = MockCloud::start(scenario).await?;

@@ -1,8 +1,19 @@
 //! Runs the simulator on fixed seeds, and checks that its injected bugs still apply.
 
 #![allow(clippy::disallowed_methods, reason = "its processes open no sockets")]
+#![allow(unexpected_cfgs, reason = ".ci/cargo sets tokio_unstable")]
 
-use std::{fs, path::Path, process::Command};
+use std::{
+    collections::BTreeSet,
+    env,
+    fs::{self, File},
+    path::Path,
+    process::Command,
+};
+
+/// The fixed seeds are split into this many tests, so that they can run beside others.
+const SHARDS: u64 = 5;
+const SEEDS_PER_SHARD: u64 = 11;
 
 /// Runs the simulator, which must succeed, and returns its report.
 #[cfg(test)]
@@ -34,39 +45,112 @@ const RAREST_PATHS: &[&str] = &[
     "write rejected for lack of request slots",
 ];
 
-#[test]
-fn fixed_seeds_pass_and_reach_every_fault() {
-    let report = simulate("run --first-seed 0 --seeds 55");
-    let unreached = |line: &&str| {
-        line.trim_start().starts_with("0 ") && !RAREST_PATHS.iter().any(|path| line.ends_with(path))
+/// Returns the faults and paths that no seed of a report reached.
+fn unreached(report: &str) -> BTreeSet<String> {
+    let rows = report.lines().map(str::trim_start);
+    rows.filter(|row| row.starts_with("0 "))
+        .map(|row| row.trim_start_matches(['0', ' ']).to_owned())
+        .collect()
+}
+
+/// Runs one shard, which must pass, and returns its report. Within one run of nextest, each shard is
+/// simulated once, by the first test that needs it.
+#[cfg(test)]
+fn run_shard(shard: u64) -> String {
+    let first_seed = shard * SEEDS_PER_SHARD;
+    let arguments = format!("run --first-seed {first_seed} --seeds {SEEDS_PER_SHARD}");
+    let Ok(run_id) = env::var("NEXTEST_RUN_ID") else {
+        return simulate(&arguments);
     };
-    assert_eq!(report.lines().find(unreached), None, "{report}");
+
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("simulator-shard-{shard}"));
+    let lock = File::create(path.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+
+    let saved = fs::read_to_string(&path).unwrap_or_default();
+    if let Some(report) = saved.strip_suffix(&run_id) {
+        return report.to_owned();
+    }
+
+    let report = simulate(&arguments);
+    fs::write(&path, format!("{report}{run_id}")).unwrap();
+    report
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "needs the compiler flags of `make test`"
+)]
+fn ten_seeds_survive_crashes_partitions_and_failovers() {
+    let report = simulate("run --first-seed 0 --seeds 10 --jobs 2");
+
+    let unreached = unreached(&report);
+    for name in ["fault: Crash", "fault: PowerLoss", "fault: Partition"] {
+        assert!(report.contains(name), "{name} is unknown: {report}");
+        assert!(!unreached.contains(name), "no seed has {name}: {report}");
+    }
+}
+
+macro_rules! shards {
+    ($($name:ident: $shard:literal,)+) => {$(
+        #[test]
+        #[ignore = "system: more simulator seeds"]
+        fn $name() {
+            run_shard($shard);
+        }
+    )+};
+}
+
+shards! {
+    fixed_seeds_0_to_10_pass: 0,
+    fixed_seeds_11_to_21_pass: 1,
+    fixed_seeds_22_to_32_pass: 2,
+    fixed_seeds_33_to_43_pass: 3,
+    fixed_seeds_44_to_54_pass: 4,
+}
+
+#[test]
+#[ignore = "system: more simulator seeds"]
+fn fixed_seeds_reach_every_fault() {
+    let mut missed = unreached(&run_shard(0));
+    for shard in 1..SHARDS {
+        missed = &missed & &unreached(&run_shard(shard));
+    }
+
+    missed.retain(|name| !RAREST_PATHS.iter().any(|path| name.ends_with(path)));
+    assert!(missed.is_empty(), "no seed reaches {missed:#?}");
 }
 
 /// The first liveness run with heavy traffic.
 #[test]
+#[ignore = "system: more simulator seeds"]
 fn an_overloaded_cluster_keeps_serving() {
     simulate("run --first-seed 55 --seeds 1");
 }
 
 /// A liveness run that loses a disk behind slow links.
 #[test]
+#[ignore = "system: more simulator seeds"]
 fn a_distant_node_rejoins_with_one_snapshot() {
     simulate("run --first-seed 188 --seeds 1");
 }
 
 /// A liveness run with late renewals.
 #[test]
+#[ignore = "system: more simulator seeds"]
 fn late_renewals_do_not_delay_expiry() {
     simulate("run --first-seed 258 --seeds 1");
 }
 
 #[test]
+#[ignore = "system: more simulator seeds"]
 fn seeds_replay_exactly() {
     simulate("run --first-seed 28 --seeds 2 --twice");
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn injected_bugs_still_apply() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let files = fs::read_dir(package.join("bugs")).unwrap();

@@ -47,14 +47,15 @@ pub struct ServerOptions {
 }
 
 impl ServerOptions {
-    /// Creates options for `nodes` nodes with `info` logs. Several nodes get a stable leader.
+    /// Creates options for `nodes` nodes with `info` logs. Several nodes get a stable leader, and so
+    /// does a single one unless the run is strict.
     pub fn new(nodes: usize) -> Outcome<Self> {
         Ok(Self {
             binary: tenure_binary()?,
             nodes,
             tls: true,
             log_level: "info".to_owned(),
-            stable_leader: nodes > 1,
+            stable_leader: nodes > 1 || !tenure_testing::is_strict(),
             listener: String::new(),
             storage: String::new(),
             extra_config: String::new(),

@@ -77,6 +77,8 @@ impl Fleet {
     /// Starts `count` clients, spread evenly over the nodes, and waits until each has renewed its
     /// lease.
     pub async fn start(cluster: &ServerCluster, count: usize, ttl: Duration) -> Outcome<Self> {
+        tenure_testing::require_system_tier("heavy load");
+
         raise_file_limit()?;
         let root = cluster.client()?;
         let write_policy = async || root.write_policy("fleet", POLICY).await;

@@ -40,9 +40,14 @@ pub struct Network {
     hosts: Vec<Host>,
 }
 
-/// Returns whether this process has the privileges to create a network.
+/// Returns whether this process may create network and mount namespaces. In an ordinary container,
+/// even root may not.
 pub fn can_create_networks() -> bool {
-    rustix::process::geteuid().is_root()
+    tenure_testing::require_system_tier("namespaces");
+
+    let mut probe = crate::command("unshare");
+    let probed = probe.args(["--net", "--mount", "true"]).output();
+    probed.is_ok_and(|output| output.status.success())
 }
 
 impl Network {

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tenure_client::proto::SealStatus;
-use tenure_client::{Client, Code, Error, Health, Secret};
+use tenure_client::{Client, Code, DEADLINE_MS, Error, Health, Secret};
+use tenure_testing::time_limit;
 
 use super::{Host, Outcome, ServerOptions, TestCa, WAIT_TIMEOUT, wait_until};
 use crate::clockshift::ClockShift;
@@ -188,6 +189,7 @@ impl ServerNode {
         let label = format!("{name} responds");
         let up = wait_until(&label, WAIT_TIMEOUT, async || {
             if let Some(exit) = self.process.as_mut().and_then(Process::exited) {
+                crate::verdict::note_violation();
                 return Ok(Err(format!("{name} exited: {exit}")));
             }
             match health_client.health("").await {
@@ -386,5 +388,6 @@ fn url(tls: bool, api: SocketAddr) -> String {
 }
 
 pub(super) fn client_builder(ca: &TestCa) -> tenure_client::Builder {
-    Client::builder().ca_pem(ca.pem())
+    let deadline = time_limit(Duration::from_millis(DEADLINE_MS));
+    Client::builder().ca_pem(ca.pem()).deadline(deadline)
 }

@@ -65,6 +65,8 @@ pub struct SlowHardware {
 impl SlowHardware {
     /// Prepares nodes that have not started yet. The proxies end with the runtime.
     pub(super) async fn attach(nodes: &mut [ServerNode]) -> io::Result<Vec<Self>> {
+        tenure_testing::require_system_tier("real time");
+
         let peers: Vec<(SocketAddr, SharedShaper)> = nodes
             .iter()
             .map(|node| (node.peer, Arc::default()))

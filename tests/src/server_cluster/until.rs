@@ -3,11 +3,10 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::Outcome;
-use crate::verdict::timed_out;
-use crate::wait::poll_delay;
+use crate::wait::Deadline;
 
 /// The timeout for anything that takes a healthy cluster a second or two.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -18,18 +17,14 @@ pub async fn wait_until<T, E: Display>(
     timeout: Duration,
     mut probe: impl AsyncFnMut() -> Result<T, E>,
 ) -> Outcome<T> {
-    let started = Instant::now();
+    let mut deadline = Deadline::after(timeout);
     loop {
         match probe().await {
-            Ok(value) => return Ok(value),
-            Err(reason) if started.elapsed() >= timeout => {
-                let message = format!(
-                    "timed out after {} s waiting until {description}: {reason}",
-                    timeout.as_secs()
-                );
-                return Err(timed_out(timeout, message));
-            }
-            Err(_) => sleep(poll_delay(started.elapsed())).await,
+            Ok(value) => return deadline.met(description, value),
+            Err(reason) => match deadline.next_delay() {
+                Some(delay) => sleep(delay).await,
+                None => return Err(deadline.missed(description, reason)),
+            },
         }
     }
 }

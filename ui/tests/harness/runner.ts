@@ -13,7 +13,7 @@ const MEMBER_POLICY = `
   path "secret/metadata/team/*" { capabilities = ["read", "list"] }`;
 
 interface Tags {
-  /** Part of `make test`. */
+  /** Part of `make test-system`. */
   quick?: boolean;
   /** Needs three nodes. Nodes that the test kills or seals are restored afterwards. */
   cluster?: boolean;

@@ -18,6 +18,7 @@ type EncodedCall = (&'static str, Vec<u8>);
 
 /// All calls go to the standby, so that writes are forwarded.
 #[test]
+#[ignore = "system: other programs"]
 fn typed_calls_match_generic_calls() {
     run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(2)?).await?;

@@ -7,6 +7,7 @@ use super::*;
 use crate::{run, start};
 
 #[test]
+#[ignore = "system: real time"]
 fn other_origins_and_grpc_web_cannot_log_in() {
     run(async |scenario| {
         let mut options = ServerOptions::new(1)?;

@@ -61,6 +61,7 @@ async fn log_in_with_key(
 
 /// All calls go to the standby, so that the chain is forwarded.
 #[test]
+#[ignore = "system: real time"]
 fn logins_and_renewals_need_the_certificate_and_its_key() {
     run(async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(2)?).await?;
@@ -110,6 +111,7 @@ fn logins_and_renewals_need_the_certificate_and_its_key() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_listener_can_decline_client_certificates() {
     run(async |scenario| {
         let mut options = ServerOptions::new(1)?;

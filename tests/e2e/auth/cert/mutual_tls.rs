@@ -110,6 +110,7 @@ async fn call(channel: Channel) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn two_services_keep_talking_across_renewals() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

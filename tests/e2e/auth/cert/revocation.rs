@@ -38,6 +38,7 @@ async fn respond(stream: TcpStream, dir: PathBuf) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_revoked_certificate_can_neither_log_in_nor_renew() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

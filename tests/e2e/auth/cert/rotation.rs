@@ -70,6 +70,7 @@ async fn check_sessions(cluster: &ServerCluster, certificates: &Certificates) ->
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn sessions_and_agents_log_in_with_rotated_files() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

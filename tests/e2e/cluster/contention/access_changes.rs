@@ -73,6 +73,7 @@ async fn no_write_follows(
 
 /// Fails if a write that is planned while the change is uncommitted commits after it.
 #[test]
+#[ignore = "system: heavy load"]
 fn no_queued_write_commits_after_its_access_is_removed() {
     run(async |scenario| {
         let mut options = ServerOptions::new(1)?.with_stable_leader();

@@ -179,6 +179,7 @@ async fn kill_during_a_batch(
 /// Clients write one secret, and log in with one use-counted secret ID under a quota. The secret's
 /// history must be linearizable, and each token must have cost one use and one slot of the quota.
 #[test]
+#[ignore = "system: elections"]
 fn contended_writes_are_linearizable_when_the_leader_dies() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

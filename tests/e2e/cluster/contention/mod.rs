@@ -113,6 +113,7 @@ async fn race(
 /// Fails if conflicting requests get an entry each, if one overwrites another, or if a response is
 /// sent before the writes that it is based on have committed.
 #[test]
+#[ignore = "system: heavy load"]
 fn conflicting_requests_share_commits_and_stay_exact() {
     run(async |scenario| {
         let mut options = ServerOptions::new(1)?.with_stable_leader();

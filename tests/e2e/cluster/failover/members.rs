@@ -19,6 +19,7 @@ async fn move_and_advertise(cluster: &mut ServerCluster, index: usize, host: &st
 /// Fails if a node takes its own requests to the leader as proof that it can serve, or if the
 /// leader never reaches the node while its advertised host name resolves to a wrong address.
 #[test]
+#[ignore = "system: elections"]
 fn node_is_ready_only_once_the_leader_reaches_it() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -49,6 +50,7 @@ fn node_is_ready_only_once_the_leader_reaches_it() {
 
 /// The nodes use TLS, and their peer ports are unrelated to their API ports.
 #[test]
+#[ignore = "system: real time"]
 fn nodes_join_through_an_api_url_and_remove_themselves() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;

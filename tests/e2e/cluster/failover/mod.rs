@@ -27,6 +27,7 @@ const PAUSE_DURATION: Duration = Duration::from_secs(2);
 ///
 /// Fails if standbys read local state without ReadIndex, and so return revoked tokens.
 #[test]
+#[ignore = "system: elections"]
 fn any_node_killed_under_load() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -60,6 +61,7 @@ fn any_node_killed_under_load() {
 
 /// All nodes are killed at once. After restarting and unsealing, no acknowledged write is lost.
 #[test]
+#[ignore = "system: elections"]
 fn all_nodes_killed_at_once() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -89,6 +91,7 @@ fn all_nodes_killed_at_once() {
 ///
 /// Fails if the leader reads local state without checking its leader lease.
 #[test]
+#[ignore = "system: elections"]
 fn paused_leader_serves_no_stale_reads() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -206,6 +209,7 @@ async fn check_queued_write(
 /// When the active node is killed and only one standby is unsealed, that standby takes over. If all
 /// remaining nodes are sealed, unsealing one restores service.
 #[test]
+#[ignore = "system: elections"]
 fn sealed_nodes_follow_and_unsealed_ones_lead() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -266,6 +270,7 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
 /// On SIGTERM under load, the active node transfers leadership, finishes its calls and exits with
 /// 0.
 #[test]
+#[ignore = "system: elections"]
 fn sigterm_transfers_leadership() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -307,6 +312,7 @@ fn sigterm_transfers_leadership() {
 
 /// A step-down requested through a standby under load activates another node and loses nothing.
 #[test]
+#[ignore = "system: elections"]
 fn step_down_under_load() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -45,6 +45,7 @@ async fn expect(watch: &mut Streaming<HealthCheckResponse>, status: ServingStatu
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn sealed_node_keeps_only_status_connections() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
@@ -90,6 +91,7 @@ fn sealed_node_keeps_only_status_connections() {
 /// address, so new connections can still watch after that limit is reached. A watch over the limit
 /// is rejected, and all others keep reporting.
 #[test]
+#[ignore = "system: real time"]
 fn every_connection_can_watch_health() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
@@ -123,6 +125,7 @@ fn every_connection_can_watch_health() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn lost_quorum_sheds_clients_but_an_election_does_not() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

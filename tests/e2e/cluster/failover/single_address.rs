@@ -49,6 +49,7 @@ impl Writer {
 /// Restarts every node, the active one last. The load balancer stops routing to a node only after
 /// the node has exited.
 #[test]
+#[ignore = "system: elections"]
 fn rolling_restart_fails_no_request() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -100,6 +101,7 @@ template {
 /// A client, its watch and an agent leave a sealed node. The client then leaves a frozen one, which
 /// cannot close its connections.
 #[test]
+#[ignore = "system: real time"]
 fn clients_leave_a_node_that_cannot_serve() {
     run(async |scenario| {
         let mut cluster = stable_cluster(scenario).await?;

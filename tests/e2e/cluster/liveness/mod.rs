@@ -23,6 +23,7 @@ async fn survive(scenario: &Scenario, rounds: &[(Fault, Target)]) -> TestResult 
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_slow_link_serves_and_elects() {
     run(async |scenario| {
         let rounds = [(Fault::Latency, Target::Leader), (Fault::Latency, Target::All)];
@@ -31,26 +32,31 @@ fn a_slow_link_serves_and_elects() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn slow_disks_serve_and_elect() {
     run(async |scenario| survive(scenario, &[(Fault::SlowDisk, Target::All)]).await);
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_narrow_link_carries_large_writes() {
     run(async |scenario| survive(scenario, &[(Fault::Bandwidth, Target::All)]).await);
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_leader_with_a_hung_disk_is_replaced() {
     run(async |scenario| survive(scenario, &[(Fault::HungDisk, Target::Leader)]).await);
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_leader_that_moves_no_data_is_replaced() {
     run(async |scenario| survive(scenario, &[(Fault::LargePacketLoss, Target::Leader)]).await);
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_leader_recovers_from_a_failed_transfer() {
     run(async |scenario| survive(scenario, &[(Fault::FailedTransfer, Target::Leader)]).await);
 }
@@ -71,6 +77,7 @@ fn a_failed_leader_causes_an_outage_of_at_most_five_seconds() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_single_node_reports_its_hung_disk() {
     run(async |scenario| {
         let options = ServerOptions { slow_hardware: true, ..ServerOptions::new(1)? };
@@ -95,6 +102,7 @@ fn a_single_node_reports_its_hung_disk() {
 
 /// The old leader keeps its connections open, so only the change of leader can end the wait.
 #[test]
+#[ignore = "system: elections"]
 fn a_forwarded_write_fails_when_its_leader_is_replaced() {
     run(async |scenario| {
         let mut checker = Checker::start(scenario).await?;
@@ -118,6 +126,7 @@ fn a_forwarded_write_fails_when_its_leader_is_replaced() {
 /// Regression test: a standby must not restart a read whenever it applies a revocation during the
 /// read's round trip to the leader.
 #[test]
+#[ignore = "system: elections"]
 fn a_distant_standby_reads_beside_revocations() {
     run(async |scenario| {
         let options = ServerOptions { slow_hardware: true, ..ServerOptions::new(3)? };

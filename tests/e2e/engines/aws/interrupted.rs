@@ -21,6 +21,7 @@ async fn start_and_abandon_request(
 
 /// AWS completes a request even after the client has disconnected.
 #[test]
+#[ignore = "system: other programs"]
 fn disconnected_client_leaves_no_user() {
     run(async |scenario| {
         let (cluster, mut moto, mut http) = start_with_aws_engine(scenario).await?;
@@ -39,6 +40,7 @@ fn disconnected_client_leaves_no_user() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_node_that_dies_leaves_no_user() {
     run(async |scenario| {
         let options = ServerOptions::new(3)?.with_elections();

@@ -8,6 +8,7 @@ use crate::{run, single_node};
 /// Fails if Tenure does not remove an IAM user's attached resources first, because AWS then refuses
 /// to delete the user.
 #[test]
+#[ignore = "system: other programs"]
 fn credentials_work_until_their_lease_is_revoked() {
     run(async |scenario| {
         let (mut cluster, moto, mut http) = start_with_aws_engine(scenario).await?;
@@ -77,6 +78,7 @@ fn credentials_work_until_their_lease_is_revoked() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_role_is_assumed_and_the_root_key_replaced() {
     run(async |scenario| {
         let (cluster, moto, mut http) = start_with_aws_engine(scenario).await?;
@@ -126,6 +128,7 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn aws_guide_works() {
     run(async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;

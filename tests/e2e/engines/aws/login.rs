@@ -42,6 +42,7 @@ async fn log_in(http: &mut Http, role: &str, headers: &str) -> TestResult<HttpRe
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn iam_users_and_roles_log_in() {
     run(async |scenario| {
         let (cluster, moto, mut http) = start_with_aws_engine(scenario).await?;

@@ -29,6 +29,7 @@ fn kms_options(moto: &Moto, nodes: usize) -> TestResult<ServerOptions> {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn nodes_auto_unseal_with_kms() {
     run(async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
@@ -54,6 +55,7 @@ fn nodes_auto_unseal_with_kms() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_cluster_migrates_from_and_to_kms() {
     run(async |scenario| {
         let moto = Moto::start(&scenario.logs())?;
@@ -68,6 +70,7 @@ fn a_cluster_migrates_from_and_to_kms() {
 
 /// KMS lets either stanza decrypt with the other's key.
 #[test]
+#[ignore = "system: other programs"]
 fn a_migration_between_two_kms_keys_needs_key_holders_and_is_not_undone() {
     run(async |scenario| {
         let moto = Moto::start(&scenario.logs())?;

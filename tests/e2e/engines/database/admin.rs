@@ -17,6 +17,7 @@ const CREATE_BARRED_GROUP_SQL: &str = "CREATE ROLE by_ticket;
     AS $$ BEGIN EXECUTE format('GRANT by_ticket TO %I', username); END $$";
 
 #[test]
+#[ignore = "system: other programs"]
 fn membership_in_a_leased_user_is_never_committed() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -55,6 +56,7 @@ fn membership_in_a_leased_user_is_never_committed() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_user_in_a_barred_group_never_locks_the_admin_out() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -79,6 +81,7 @@ fn a_user_in_a_barred_group_never_locks_the_admin_out() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn memberships_from_earlier_releases_are_removed() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -103,6 +106,7 @@ fn memberships_from_earlier_releases_are_removed() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_new_admin_must_be_able_to_revoke_the_existing_users() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;

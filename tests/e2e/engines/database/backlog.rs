@@ -11,6 +11,7 @@ const PENDING: &str = "tenure_credential_revocations_pending";
 const AGE: &str = "tenure_revocation_backlog_age_seconds";
 
 #[test]
+#[ignore = "system: other programs"]
 fn overdue_revocation_is_reported_until_the_database_returns() {
     crate::run(async |scenario| {
         let mut database = Postgres::start(&scenario.logs())?;

@@ -18,6 +18,7 @@ fn connection_fields(hosts: &[SocketAddr], parameters: &str) -> serde_json::Valu
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn users_are_revoked_on_the_new_primary_after_a_switchover() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -60,6 +61,7 @@ fn users_are_revoked_on_the_new_primary_after_a_switchover() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_silent_host_does_not_hide_the_next_one() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -81,6 +83,7 @@ fn a_silent_host_does_not_hide_the_next_one() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn certificates_are_verified_as_sslmode_says() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -130,6 +133,7 @@ fn certificates_are_verified_as_sslmode_says() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn tls_parameters_and_client_certificates_apply() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -164,7 +168,8 @@ fn tls_parameters_and_client_certificates_apply() {
 
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name.push(DnType::CommonName, "admin");
-        let key = KeyPair::generate()?;
+        // With TLS 1.2, PostgreSQL accepts only this curve.
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = parameters.self_signed(&key)?.pem();
         db.database.require_client_certificate("admin", &certificate)?;
         let mut fields = with_ca("sslmode=verify-full");

@@ -26,6 +26,7 @@ fn ensure_statement_finished(database: &impl TestDatabase, session: &str) -> Tes
 /// Fails if a credential is recorded as delivered after its caller has disconnected, or is returned
 /// although its lease was revoked in the meantime.
 #[test]
+#[ignore = "system: other programs"]
 fn abandoned_request_leaves_no_user() {
     run(check_abandoned_request_leaves_no_user::<Postgres>);
 }
@@ -66,6 +67,7 @@ pub(super) async fn check_abandoned_request_leaves_no_user<D: TestDatabase>(
 
 /// Fails if removing a lease does not queue its credential for revocation.
 #[test]
+#[ignore = "system: other programs"]
 fn late_creation_never_takes_effect() {
     run(check_late_creation_never_takes_effect::<Postgres>);
 }
@@ -117,6 +119,7 @@ async fn ensure_fails(call: JoinHandle<TestResult<HttpResponse>>) -> TestResult 
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
     run(check_a_request_that_is_repeated_over_a_failover_leaves_one_user::<Postgres>);
 }
@@ -166,6 +169,7 @@ pub(super) async fn check_a_request_that_is_repeated_over_a_failover_leaves_one_
 
 /// Fails if an unmount does not wait for users that are being created.
 #[test]
+#[ignore = "system: other programs"]
 fn unmount_revokes_a_user_that_is_being_created() {
     run(check_unmount_revokes_a_user_that_is_being_created::<Postgres>);
 }
@@ -184,6 +188,7 @@ pub(super) async fn check_unmount_revokes_a_user_that_is_being_created<D: TestDa
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn interrupted_renewal_leaves_no_user() {
     run(check_interrupted_renewal_leaves_no_user::<Postgres>);
 }
@@ -226,6 +231,7 @@ pub(super) async fn check_interrupted_renewal_leaves_no_user<D: TestDatabase>(
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn interrupted_revocation_is_finished_after_failover() {
     run(check_interrupted_revocation_is_finished_after_failover::<Postgres>);
 }

@@ -10,6 +10,7 @@ use crate::{run, single_node};
 
 /// Fails if removing a lease does not queue its credential for revocation.
 #[test]
+#[ignore = "system: other programs"]
 fn user_exists_as_long_as_its_lease() {
     run(async |scenario| {
         let (mut cluster, database, mut http) =
@@ -78,6 +79,7 @@ fn user_exists_as_long_as_its_lease() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn revoking_an_entity_drops_the_users_of_its_service_and_batch_tokens() {
     run(async |scenario| {
         let (cluster, database, mut http) =
@@ -121,6 +123,7 @@ fn revoking_an_entity_drops_the_users_of_its_service_and_batch_tokens() {
 
 /// Fails if users in an unavailable database are treated as revoked.
 #[test]
+#[ignore = "system: other programs"]
 fn users_are_revoked_after_a_database_outage() {
     run(async |scenario| {
         // No lease may expire before the database is down, even on a busy machine.
@@ -160,6 +163,7 @@ fn users_are_revoked_after_a_database_outage() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn database_outage_does_not_block_other_databases() {
     run(async |scenario| {
         let (_cluster, database, mut http) =
@@ -195,6 +199,7 @@ fn database_outage_does_not_block_other_databases() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn database_guide_works() {
     run(async |scenario| {
         let database = Postgres::start(&scenario.logs())?;

@@ -62,16 +62,19 @@ async fn check_objects_after_revocation(scenario: &Scenario, admin: &str) -> Tes
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn objects_do_not_get_the_privileges_of_the_admin() {
     run(async |scenario| check_objects_after_revocation(scenario, "NOSUPERUSER").await);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn objects_do_not_get_the_privileges_of_a_superuser() {
     run(async |scenario| check_objects_after_revocation(scenario, "SUPERUSER").await);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn objects_are_reassigned_after_the_user_lost_access_to_the_schema() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -89,6 +92,7 @@ fn objects_are_reassigned_after_the_user_lost_access_to_the_schema() {
 /// PostgreSQL prefers a function or operator with a closer signature, even if it is not in
 /// `pg_catalog`. A user could therefore define one that Tenure's SQL would call as the admin.
 #[test]
+#[ignore = "system: other programs"]
 fn the_admin_does_not_call_functions_of_users() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;

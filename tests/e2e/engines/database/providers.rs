@@ -23,6 +23,7 @@ async fn check_lifecycle(db: &mut Fixture, role: &str, extra: &str) -> TestResul
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn pgbouncer_in_transaction_mode_serves_every_operation() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -58,6 +59,7 @@ fn pgbouncer_in_transaction_mode_serves_every_operation() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn the_admin_of_a_managed_database_serves_every_operation() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;

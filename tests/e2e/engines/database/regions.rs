@@ -85,6 +85,7 @@ impl Regions {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn five_voters_in_three_regions_survive_one() {
     run(async |scenario| {
         let mut regions = Regions::start(scenario, 5).await?;
@@ -99,6 +100,7 @@ fn five_voters_in_three_regions_survive_one() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn the_voters_move_to_another_region() {
     run(async |scenario| {
         let mut regions = Regions::start(scenario, 6).await?;
@@ -121,6 +123,7 @@ fn the_voters_move_to_another_region() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_replica_takes_over_from_a_lost_region() {
     run(async |scenario| {
         let mut regions = Regions::start(scenario, 4).await?;

@@ -8,6 +8,7 @@ use crate::run;
 /// A user created after the snapshot is marked in PostgreSQL as created by Tenure, but has no lease
 /// after the restore, so it must be dropped.
 #[test]
+#[ignore = "system: other programs"]
 fn users_missing_from_the_snapshot_are_dropped() {
     run(async |scenario| {
         let (mut cluster, database, mut http) =
@@ -36,6 +37,7 @@ fn users_missing_from_the_snapshot_are_dropped() {
 
 /// Fails if pausing expiration also blocks the cleanup after a revocation.
 #[test]
+#[ignore = "system: other programs"]
 fn revocations_drop_users_while_expiration_is_held() {
     run(async |scenario| {
         let (mut cluster, database, mut http) =

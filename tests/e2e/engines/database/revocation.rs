@@ -11,6 +11,7 @@ const TAKE_LOCK: &str = "SELECT pg_advisory_lock(8389754676633367137)";
 const LOCK_OWN_ROW: &str = "ALTER ROLE CURRENT_USER PASSWORD 'other'";
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_user_cannot_block_its_revocation() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -28,6 +29,7 @@ fn a_user_cannot_block_its_revocation() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_user_cannot_block_other_users() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -56,6 +58,7 @@ fn a_user_cannot_block_other_users() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_user_is_locked_out_while_a_superuser_holds_the_lock() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -89,6 +92,7 @@ fn a_user_is_locked_out_while_a_superuser_holds_the_lock() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn an_admin_with_noinherit_terminates_sessions() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -108,6 +112,7 @@ fn an_admin_with_noinherit_terminates_sessions() {
 /// An admin without CREATEROLE manages users through functions, and cannot terminate sessions by
 /// itself.
 #[test]
+#[ignore = "system: other programs"]
 fn sessions_that_remain_fail_the_revocation() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -151,6 +156,7 @@ fn sessions_that_remain_fail_the_revocation() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn the_error_names_the_objects_that_keep_a_user_from_being_dropped() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -164,6 +170,7 @@ fn the_error_names_the_objects_that_keep_a_user_from_being_dropped() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_login_in_progress_does_not_outlive_its_revocation() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;

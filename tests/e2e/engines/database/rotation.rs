@@ -19,6 +19,7 @@ async fn wait_for_status(http: &mut Http, (method, path): (&str, &str), status: 
 
 /// After an interrupted rotation, Tenure must try both the old and the new password.
 #[test]
+#[ignore = "system: other programs"]
 fn no_admin_password_is_lost() {
     run(check_no_admin_password_is_lost::<Postgres>);
 }
@@ -74,6 +75,7 @@ pub(super) async fn check_no_admin_password_is_lost<D: TestDatabase>(
 /// Fails if a retried rotation generates a new password instead of reusing the one that it already
 /// sent to the database.
 #[test]
+#[ignore = "system: other programs"]
 fn static_role_password_rotates_periodically() {
     run(check_static_role_password_rotates_periodically::<Postgres>);
 }

@@ -5,6 +5,7 @@ use super::*;
 use crate::run;
 
 #[test]
+#[ignore = "system: other programs"]
 fn statements_written_for_vault_work() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
@@ -62,6 +63,7 @@ fn statements_written_for_vault_work() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn corrected_statements_apply_to_earlier_users() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;

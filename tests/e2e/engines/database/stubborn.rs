@@ -7,6 +7,7 @@ use crate::run;
 const REVOKE_PREFIX_PATH: &str = "sys/leases/revoke-prefix/db";
 
 #[test]
+#[ignore = "system: other programs"]
 fn stuck_revocation_does_not_block_others() {
     run(async |scenario| {
         let (_cluster, database, mut http) =
@@ -42,6 +43,7 @@ fn stuck_revocation_does_not_block_others() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn unusual_statements_leave_no_user() {
     run(async |scenario| {
         let (_cluster, database, mut http) =

@@ -8,6 +8,7 @@ use crate::engines::kv_watch::{describe, expect_events, open, read_events, write
 use crate::run;
 
 #[test]
+#[ignore = "system: other programs"]
 fn rotations_of_a_static_role_are_pushed() {
     run(async |scenario| {
         let fixture = Fixture::start(scenario).await?;

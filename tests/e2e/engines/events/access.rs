@@ -13,6 +13,7 @@ use crate::operations::audit::{audit_log_path, options_with_file_device, read_re
 use crate::{ALL_NODES, TestResult, create_token, run, single_node, stable_cluster, start};
 
 #[test]
+#[ignore = "system: real time"]
 fn access_changes_apply_to_open_subscriptions_on_every_node() {
     run(async |scenario| {
         let cluster = stable_cluster(scenario).await?;
@@ -57,6 +58,7 @@ fn access_changes_apply_to_open_subscriptions_on_every_node() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn invalid_handshakes_are_rejected() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
@@ -101,6 +103,7 @@ fn invalid_handshakes_are_rejected() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn opening_and_closing_are_audited() {
     run(async |scenario| {
         let cluster = start(scenario, options_with_file_device(1)?).await?;

@@ -9,6 +9,7 @@ use crate::{other_nodes_of, run, single_node, start, three_nodes};
 
 /// A node may also close its streams during a slow election. It must never skip an event.
 #[test]
+#[ignore = "system: elections"]
 fn a_failover_skips_no_event() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -48,6 +49,7 @@ fn a_failover_skips_no_event() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_remount_a_restore_a_seal_and_a_shutdown_close_subscriptions() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
@@ -86,6 +88,7 @@ fn a_remount_a_restore_a_seal_and_a_shutdown_close_subscriptions() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn the_maximum_connection_age_applies() {
     run(async |scenario| {
         let listener = "  max_connection_age = \"3s\"\n".to_owned();

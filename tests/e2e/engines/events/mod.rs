@@ -10,6 +10,7 @@ use serde_json::Value;
 use tenure_client::Secret;
 use tenure_client::proto::CreateTokenRequest;
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT};
+use tenure_tests::time_limit;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::{Message, client::IntoClientRequest};
 use tokio_tungstenite::{WebSocketStream, client_async};
@@ -73,7 +74,7 @@ impl Socket {
                 }
             }
         };
-        timeout(WAIT_TIMEOUT, reading).await.map_err(|_| "the socket is silent")?
+        timeout(time_limit(WAIT_TIMEOUT), reading).await.map_err(|_| "the socket is silent")?
     }
 
     /// Checks that the next message is an event for this secret, without its value, and returns it.

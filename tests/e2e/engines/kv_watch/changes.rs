@@ -16,6 +16,7 @@ use crate::streams::commands::{command, json_lines};
 use crate::{TestResult, run, single_node};
 
 #[test]
+#[ignore = "system: real time"]
 fn a_watch_reports_the_state_and_then_the_changes() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

@@ -17,6 +17,7 @@ use crate::support::raw_grpc;
 use crate::{TestResult, create_token, run, seconds, single_node};
 
 #[test]
+#[ignore = "system: real time"]
 fn a_watch_closes_when_it_cannot_continue() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

@@ -21,6 +21,7 @@ const VERSIONS: usize = 5;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "system: elections"]
 fn each_write_is_seen_once_across_a_failover() {
     run(async |scenario| follow_writes(scenario, 400).await);
 }

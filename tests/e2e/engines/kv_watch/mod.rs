@@ -16,6 +16,7 @@ use tenure_client::proto::{
 };
 use tenure_client::{Client, KvWatch, Secret};
 use tenure_tests::server_cluster::{ServerCluster, WAIT_TIMEOUT, wait_until};
+use tenure_tests::time_limit;
 use tokio::time::timeout;
 use tonic::{Request, Status, Streaming};
 
@@ -88,7 +89,7 @@ pub async fn open(client: &Client, mount: &str, path: &str) -> TestResult<(KvWat
 pub async fn read_events(watch: &mut KvWatch, count: usize) -> TestResult<Vec<KvEvent>> {
     let mut seen = Vec::new();
     while seen.len() < count {
-        let next = timeout(2 * WAIT_TIMEOUT, next_events(watch)).await;
+        let next = timeout(time_limit(2 * WAIT_TIMEOUT), next_events(watch)).await;
         let next = next.map_err(|_| format!("only {} of {count} events arrived", seen.len()))?;
         seen.extend(next?);
     }
@@ -113,7 +114,7 @@ pub async fn expect_events(watch: &mut KvWatch, expected: &[&str]) -> TestResult
 
 /// Checks that the watch fails with this reason, before it delivers another event.
 pub async fn expect_failure(watch: &mut KvWatch, reason: &str) -> TestResult {
-    match timeout(WAIT_TIMEOUT, next_events(watch)).await {
+    match timeout(time_limit(WAIT_TIMEOUT), next_events(watch)).await {
         Ok(Err(error)) if error.reason() == Some(reason) => Ok(()),
         Ok(Err(error)) => Err(failure!("expected {reason}: {error}")),
         Ok(Ok(events)) => Err(failure!("expected {reason}: {:?}", describe(&events))),

@@ -10,11 +10,13 @@ use crate::support::raw_grpc;
 use crate::{run, single_node};
 
 #[test]
+#[ignore = "system: elections"]
 fn each_of_ten_thousand_writes_is_seen_once_across_a_failover() {
     run(async |scenario| follow_writes(scenario, 10_000).await);
 }
 
 #[test]
+#[ignore = "system: heavy load"]
 fn a_client_that_stops_reading_is_disconnected_and_can_resume() {
     const WRITES: usize = 100;
     run(async |scenario| {

@@ -37,6 +37,7 @@ macro_rules! rows {
         const TESTED_ROWS: &[&str] = &[$($row),*];
         $(
             #[test]
+            #[ignore = "system: heavy load"]
             fn $test() {
                 run(async |scenario| {
                     let mut node = Node::spawn(scenario).await?;

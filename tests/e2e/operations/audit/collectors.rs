@@ -83,6 +83,7 @@ async fn ensure_blocked(cluster: &ServerCluster, http: &mut Http) -> TestResult 
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn http_collector_must_acknowledge_each_record() {
     run(async |scenario| {
         let collector = HttpCollector::start(scenario).await?;
@@ -107,6 +108,7 @@ fn http_collector_must_acknowledge_each_record() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn reload_switches_only_to_a_working_collector() {
     run(async |scenario| {
         let mut collector = HttpCollector::start(scenario).await?;
@@ -138,6 +140,7 @@ fn reload_switches_only_to_a_working_collector() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn node_starts_with_unreachable_collectors() {
     run(async |scenario| {
         let devices = both_devices(free_address()) + FILE_DEVICE;
@@ -153,6 +156,7 @@ fn node_starts_with_unreachable_collectors() {
 
 /// A request that waited for a stalled collector would take three seconds.
 #[test]
+#[ignore = "system: real time"]
 fn stalled_collectors_delay_no_request() {
     run(async |scenario| {
         // The kernel accepts connections and fills their buffers, but nothing reads them.
@@ -180,6 +184,7 @@ fn stalled_collectors_delay_no_request() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn udp_does_not_count_as_recorded() {
     run(async |scenario| {
         let collector = HttpCollector::start(scenario).await?;
@@ -203,6 +208,7 @@ fn udp_does_not_count_as_recorded() {
 
 /// Every write to this collector succeeds, but later and later.
 #[test]
+#[ignore = "system: real time"]
 fn a_slow_collector_is_reported() {
     run(async |scenario| {
         let listener = TcpListener::bind(free_address())?;

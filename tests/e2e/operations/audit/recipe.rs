@@ -10,6 +10,7 @@ const PAGE: &str = include_str!("../../../../docs/operations/audit.md");
 const ADDRESS: &str = "127.0.0.1:8200";
 
 #[test]
+#[ignore = "system: other programs"]
 fn audit_guide_works() {
     run(async |scenario| {
         let blocks = PAGE.split("```sh\n").skip(1);

@@ -168,6 +168,7 @@ fn check_policy_results(cluster: &ServerCluster, active: usize, standby: usize) 
 /// Rotating the log file under load loses and duplicates no record. Fails if SIGHUP leaves the old
 /// file open.
 #[test]
+#[ignore = "system: heavy load"]
 fn no_record_is_lost_when_files_rotate() {
     run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(1)?).await?;

@@ -89,11 +89,13 @@ fn read_and_stall(pipe: &Path, records: usize) -> io::Result<File> {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn request_record_moves_to_the_new_device() {
     run(async |scenario| StalledWrite::large_secret().check(scenario).await);
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn token_stays_valid_if_the_new_device_records_its_response() {
     run(async |scenario| {
         let write = StalledWrite {
@@ -109,6 +111,7 @@ fn token_stays_valid_if_the_new_device_records_its_response() {
 
 /// The reload waits for a pipe that never opens, so it finishes after the record has timed out.
 #[test]
+#[ignore = "system: real time"]
 fn response_record_waits_for_a_slow_reload() {
     run(async |scenario| {
         let write = StalledWrite {

@@ -129,6 +129,7 @@ impl Rsyslog {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn every_transport_delivers_valid_records() {
     run(async |scenario| {
         let rsyslog = Rsyslog::new()?;
@@ -153,6 +154,7 @@ fn every_transport_delivers_valid_records() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn requests_fail_until_rsyslog_restarts() {
     run(async |scenario| {
         let rsyslog = Rsyslog::new()?;
@@ -174,6 +176,7 @@ fn requests_fail_until_rsyslog_restarts() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn collector_with_the_wrong_certificate_gets_no_records() {
     run(async |scenario| {
         let rsyslog = Rsyslog::new()?;

@@ -57,6 +57,7 @@ async fn check_problem_is_reported(cluster: &mut ServerCluster, index: usize) ->
 /// With a full disk, all calls are rejected without effect and no partial record remains. Once
 /// space is freed, the node recovers by itself, without waiting for a call.
 #[test]
+#[ignore = "system: real time"]
 fn full_disk_rejects_calls() {
     run(async |scenario| {
         let options = ServerOptions {
@@ -91,6 +92,7 @@ fn full_disk_rejects_calls() {
 /// then transfers leadership, and the cluster keeps serving. The node serves again once a working
 /// device is added with SIGHUP.
 #[test]
+#[ignore = "system: elections"]
 fn hung_device_does_not_stop_the_cluster() {
     run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(3)?.with_elections()).await?;
@@ -167,6 +169,7 @@ fn hung_device_does_not_stop_the_cluster() {
 /// A response that cannot be recorded is not returned. Whatever the call created is revoked in one
 /// commit, and a retry with the same request ID runs as a new call.
 #[test]
+#[ignore = "system: real time"]
 fn unrecorded_response_revokes_what_it_created() {
     run(async |scenario| {
         let mut cluster = start(scenario, options_with_file_device(1)?).await?;

@@ -12,6 +12,7 @@ use crate::support::raw_grpc;
 use crate::{run, start};
 
 #[test]
+#[ignore = "system: real time"]
 fn watched_values_are_audited_or_withheld() {
     run(async |scenario| {
         let options = ServerOptions {

@@ -104,6 +104,7 @@ fn start_stalled_restore(
 /// A restore is interrupted by the client disconnecting, and then by the active node dying. Only
 /// one restore runs at a time, and another can start right after an interruption.
 #[test]
+#[ignore = "system: elections"]
 fn interrupted_restore_changes_nothing() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -59,6 +59,7 @@ async fn write_test_data(cluster: &ServerCluster) -> TestResult<TestData> {
 /// snapshot. Every node then has the saved state, including the one that was down. Members, node
 /// IDs and cluster time are unaffected.
 #[test]
+#[ignore = "system: elections"]
 fn a_restore_is_exact_on_every_node() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -145,6 +146,7 @@ async fn check_restored_state(
 /// Another cluster's snapshot is rejected. Forcing the restore seals the nodes, which then unseal
 /// with the source cluster's shares, also after a restart.
 #[test]
+#[ignore = "system: elections"]
 fn foreign_snapshot_requires_force_and_seals() {
     run(async |scenario| {
         let (dir, logs) = (scenario.dir().join("other"), scenario.logs().join("other"));

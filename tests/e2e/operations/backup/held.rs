@@ -24,6 +24,7 @@ fn count_rows(state: &std::collections::BTreeMap<Vec<u8>, Record>, table: [u8; 2
 /// A lease and a token expire between save and restore. Their records are restored but rejected,
 /// and remain across a leader change until expiration is resumed.
 #[test]
+#[ignore = "system: elections"]
 fn expired_records_remain_until_expiration_resumes() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

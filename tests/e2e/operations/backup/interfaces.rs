@@ -49,6 +49,7 @@ pub(super) fn file_names(dir: &Path) -> TestResult<Vec<String>> {
 /// Saves, inspects, restores and resumes with the CLI. Only its owner can read the file, and a
 /// failed or interrupted save leaves no file.
 #[test]
+#[ignore = "system: elections"]
 fn cli_saves_and_restores() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -147,6 +148,7 @@ async fn check_interrupted_save(cluster: &ServerCluster, dir: &Path) -> TestResu
 
 /// Saves and restores over HTTP through the active node and a standby.
 #[test]
+#[ignore = "system: elections"]
 fn http_saves_and_restores() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;

@@ -85,6 +85,7 @@ async fn node_with_secret(scenario: &Scenario) -> TestResult<ServerCluster> {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn damaged_and_foreign_files_do_not_count_as_snapshots() {
     run(async |scenario| {
         let mut cluster = node_with_secret(scenario).await?;
@@ -125,6 +126,7 @@ fn damaged_and_foreign_files_do_not_count_as_snapshots() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_failing_destination_is_reported_until_it_recovers() {
     run(async |scenario| {
         // A file is in the way of the directory.
@@ -162,6 +164,7 @@ fn a_failing_destination_is_reported_until_it_recovers() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn the_next_active_node_continues_the_schedule() {
     run(async |scenario| {
         let dir = scenario.dir().join("backups");
@@ -189,6 +192,7 @@ fn the_next_active_node_continues_the_schedule() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn an_active_node_without_the_schedule_reports_it() {
     run(async |scenario| {
         let mut cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
@@ -222,6 +226,7 @@ for item in s3.list_objects_v2(Bucket='orders').get('Contents', []):
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn s3_snapshots_are_uploaded_in_parts_and_restored() {
     run(async |scenario| {
         let moto = Moto::start(&scenario.logs())?;

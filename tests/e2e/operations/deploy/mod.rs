@@ -26,6 +26,7 @@ fn deploy_files_match_the_binary() {
 
 /// The checks detect each injected mistake, with a message that identifies it.
 #[test]
+#[ignore = "system: heavy load"]
 fn injected_mistakes_are_detected() {
     let files = Files::read().unwrap();
     for (file, from, to, expected) in MISTAKES {
@@ -37,6 +38,7 @@ fn injected_mistakes_are_detected() {
 
 /// The binary needs only shared libraries that the image provides.
 #[test]
+#[ignore = "system: other programs"]
 fn image_has_the_required_shared_libraries() {
     let listed = tenure_tests::command("ldd").arg(tenure_binary().unwrap()).output();
     let listed = String::from_utf8(listed.unwrap().stdout).unwrap();
@@ -53,6 +55,7 @@ fn image_has_the_required_shared_libraries() {
 /// Runs the pods as processes, with the manifests' arguments, environment and configuration.
 /// Loopback addresses and test directories replace those of a real cluster.
 #[test]
+#[ignore = "system: elections"]
 fn the_pods_form_a_cluster() {
     run(async |scenario| {
         let mut pods = Pods::start(scenario, &Files::read()?)?;

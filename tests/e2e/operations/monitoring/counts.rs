@@ -44,6 +44,7 @@ async fn wait_for_counts(cluster: &ServerCluster, tokens: u64, leases: u64) -> T
 /// Fails if a renewal counts as a creation, an update scans all records, or a count outlives the
 /// state that it was taken from.
 #[test]
+#[ignore = "system: real time"]
 fn counts_follow_writes_restarts_and_restores() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
@@ -85,6 +86,7 @@ fn counts_follow_writes_restarts_and_restores() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn quota_gauges_follow_their_quotas() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;
@@ -107,6 +109,7 @@ fn quota_gauges_follow_their_quotas() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn a_parsed_key_is_counted_as_a_miss_and_dropped_when_it_is_unused() {
     run(async |scenario| {
         let cluster = single_node(scenario).await?;

@@ -22,6 +22,7 @@ use crate::{TestResult, other_nodes_of, run, single_node, start, three_nodes};
 /// The expired certificate is appended to the chain. The node's own certificate stays valid, so
 /// that the test can still connect.
 #[test]
+#[ignore = "system: real time"]
 fn expiring_certificate_is_reported_after_a_reload() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;
@@ -53,6 +54,7 @@ fn reload_chain(node: &mut ServerNode, chain: &str) -> TestResult {
 
 /// Also covers the record counts across a failover, and on a node that catches up.
 #[test]
+#[ignore = "system: elections"]
 fn dead_voter_is_reported_until_it_returns() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -84,6 +86,7 @@ fn dead_voter_is_reported_until_it_returns() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn voter_with_a_hung_disk_is_unhealthy_until_it_recovers() {
     run(async |scenario| {
         let options = ServerOptions { slow_hardware: true, ..ServerOptions::new(3)? };
@@ -139,6 +142,7 @@ async fn wait_for_reported_health(
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn failing_auto_unseal_is_reported() {
     run(async |scenario| {
         let options = static_seal_options(scenario.dir(), 1)?;
@@ -160,6 +164,7 @@ fn failing_auto_unseal_is_reported() {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn damaged_state_is_reported() {
     const SECRETS: usize = 32;
     run(async |scenario| {

@@ -119,6 +119,7 @@ async fn check_lifecycle(
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn gcp_survives_throttling_rotation_and_an_outage() {
     run(async |scenario| {
         let mock = MockCloud::start(scenario).await?;
@@ -127,6 +128,7 @@ fn gcp_survives_throttling_rotation_and_an_outage() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn azure_survives_throttling_rotation_and_an_outage() {
     run(async |scenario| {
         let mock = MockCloud::start(scenario).await?;
@@ -135,6 +137,7 @@ fn azure_survives_throttling_rotation_and_an_outage() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn gcp_accepts_each_kind_of_credentials_file() {
     run(async |scenario| {
         let mock = MockCloud::start(scenario).await?;
@@ -153,6 +156,7 @@ fn gcp_accepts_each_kind_of_credentials_file() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn azure_accepts_each_kind_of_identity() {
     run(async |scenario| {
         let mock = MockCloud::start(scenario).await?;
@@ -200,6 +204,7 @@ async fn expect_init_fails(cluster: &ServerCluster, message: &str) -> TestResult
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn damaged_responses_are_rejected_and_no_other_host_is_contacted() {
     run(async |scenario| {
         let mock = MockCloud::start(scenario).await?;
@@ -233,6 +238,7 @@ fn damaged_responses_are_rejected_and_no_other_host_is_contacted() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_cluster_migrates_to_between_and_from_the_clouds() {
     run(async |scenario| {
         let mock = MockCloud::start(scenario).await?;

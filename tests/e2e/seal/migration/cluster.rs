@@ -67,6 +67,7 @@ async fn expect_mismatch_problem(cluster: &ServerCluster, index: usize) -> TestR
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_standby_that_was_down_unseals_after_each_migration() {
     run(async |scenario| {
         let mut cluster = three_nodes(scenario).await?;
@@ -118,6 +119,7 @@ fn a_standby_that_was_down_unseals_after_each_migration() {
 /// configuration could mistake the migrated root key for one wrapped by an outdated key version,
 /// and rewrap it with the old seal.
 #[test]
+#[ignore = "system: elections"]
 fn a_node_with_the_old_configuration_cannot_undo_a_migration() {
     run(async |scenario| {
         let server = TransitServer::start(scenario).await?;

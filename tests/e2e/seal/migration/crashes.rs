@@ -25,6 +25,7 @@ async fn crash_at(cluster: &mut ServerCluster, failpoint: &str, seals: &str) -> 
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn the_same_shares_unseal_after_a_crash_at_any_step() {
     run(async |scenario| {
         let mut cluster = single_node(scenario).await?;

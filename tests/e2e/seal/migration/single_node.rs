@@ -87,6 +87,7 @@ async fn migrate_over_http(cluster: &ServerCluster) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: real time"]
 fn mistakes_change_nothing() {
     run(async |scenario| {
         let mut cluster = crate::single_node(scenario).await?;

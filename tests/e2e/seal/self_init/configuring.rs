@@ -82,6 +82,7 @@ async fn ensure_configured(cluster: &ServerCluster, index: usize) -> TestResult<
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn three_nodes_configure_themselves_and_keep_their_recovery_keys() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -147,6 +148,7 @@ fn three_nodes_configure_themselves_and_keep_their_recovery_keys() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_crash_at_any_step_ends_in_a_configured_cluster() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -195,6 +197,7 @@ fn a_crash_at_any_step_ends_in_a_configured_cluster() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn another_leader_finishes_once_the_configuration_is_fixed() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -239,6 +242,7 @@ fn another_leader_finishes_once_the_configuration_is_fixed() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn invalid_input_is_found_before_the_claim_is_consumed() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -273,6 +277,7 @@ fn invalid_input_is_found_before_the_claim_is_consumed() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_snapshot_of_a_pending_cluster_is_configured_when_it_is_restored() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -315,6 +320,7 @@ fn a_snapshot_of_a_pending_cluster_is_configured_when_it_is_restored() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn the_warnings_of_files_and_requests_are_logged() {
     run(async |scenario| {
         let site = Site::new(scenario)?;

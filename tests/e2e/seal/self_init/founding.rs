@@ -29,6 +29,7 @@ fn allow_manual_init(site: &Site) -> TestResult {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn lost_volumes_wait_for_a_join_or_a_restore() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -81,6 +82,7 @@ fn lost_volumes_wait_for_a_join_or_a_restore() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn only_a_member_with_a_quorum_withdraws_the_consent_to_a_manual_init() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -144,6 +146,7 @@ async fn restart_and_wait_for_claim_read(
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_founder_that_lost_its_volume_never_continues() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -166,6 +169,7 @@ fn a_founder_that_lost_its_volume_never_continues() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn every_peer_must_prove_that_it_is_uninitialized() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -209,6 +213,7 @@ fn every_peer_must_prove_that_it_is_uninitialized() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn a_manual_init_cannot_race_with_the_founder() {
     run(async |scenario| {
         let site = Site::new(scenario)?;
@@ -246,6 +251,7 @@ fn a_manual_init_cannot_race_with_the_founder() {
 }
 
 #[test]
+#[ignore = "system: elections"]
 fn an_existing_cluster_records_the_claim() {
     run(async |scenario| {
         let site = Site::new(scenario)?;

@@ -78,9 +78,10 @@ async fn wait_for_state(map: &Mutex<ConfigMap>, state: &str, cluster_id: &str) -
 }
 
 #[test]
+#[ignore = "system: namespaces"]
 fn a_config_map_is_consumed_once_by_compare_and_swap() {
     if !can_create_networks() {
-        return report_skipped("private mount namespaces need root");
+        return report_skipped("this user cannot create private mount namespaces");
     }
     run(async |scenario| {
         let site = Site::new(scenario)?;

@@ -6,6 +6,7 @@ use super::*;
 use crate::TestResult;
 
 #[test]
+#[ignore = "system: other programs"]
 fn connections_and_passwords_work() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;

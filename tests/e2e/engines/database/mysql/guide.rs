@@ -4,6 +4,7 @@ use super::*;
 use crate::support::guides;
 
 #[test]
+#[ignore = "system: other programs"]
 fn mysql_guide_works() {
     run(async |scenario| {
         let (mut database, cluster) =

@@ -89,41 +89,49 @@ impl TestDatabase for Mysql {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn abandoned_request_leaves_no_user() {
     run(interrupted::check_abandoned_request_leaves_no_user::<Mysql>);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn late_creation_never_takes_effect() {
     run(interrupted::check_late_creation_never_takes_effect::<Mysql>);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
     run(interrupted::check_a_request_that_is_repeated_over_a_failover_leaves_one_user::<Mysql>);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn unmount_revokes_a_user_that_is_being_created() {
     run(interrupted::check_unmount_revokes_a_user_that_is_being_created::<Mysql>);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn interrupted_renewal_leaves_no_user() {
     run(interrupted::check_interrupted_renewal_leaves_no_user::<Mysql>);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn interrupted_revocation_is_finished_after_failover() {
     run(interrupted::check_interrupted_revocation_is_finished_after_failover::<Mysql>);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn no_admin_password_is_lost() {
     run(rotation::check_no_admin_password_is_lost::<Mysql>);
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn static_role_password_rotates_periodically() {
     run(rotation::check_static_role_password_rotates_periodically::<Mysql>);
 }
@@ -131,6 +139,7 @@ fn static_role_password_rotates_periodically() {
 /// A session that never finishes must not delay the revocation forever, nor create an account
 /// later.
 #[test]
+#[ignore = "system: other programs"]
 fn a_stalled_creation_is_killed() {
     run(async |scenario| {
         let (_cluster, database, mut http) =
@@ -147,6 +156,7 @@ fn a_stalled_creation_is_killed() {
 }
 
 #[test]
+#[ignore = "system: other programs"]
 fn users_are_revoked_after_a_database_outage() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;

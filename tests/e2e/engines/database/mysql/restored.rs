@@ -5,6 +5,7 @@ use crate::TestResult;
 use crate::operations::backup::{restore, save};
 
 #[test]
+#[ignore = "system: other programs"]
 fn only_users_without_a_lease_are_dropped() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;

@@ -4,6 +4,7 @@ use super::*;
 use crate::TestResult;
 
 #[test]
+#[ignore = "system: other programs"]
 fn no_account_or_session_outlives_its_lease() {
     run(async |scenario| {
         let mut db = Fixture::start(scenario).await?;
