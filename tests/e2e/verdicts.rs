@@ -35,7 +35,7 @@ fn only_missed_preconditions_and_starved_delays_are_inconclusive() {
         ("precondition", "too slow", true),
         ("starved delay", "for a CPU", true),
         ("starved timeout", "timed out", false),
-        ("starved SDK timeout", "timed out", false),
+        ("starved SDK timeout", "timed out after", false),
         ("idle delay", "timed out", false),
         ("delay beside a starved compaction", "timed out", false),
         ("assertion", "unexpected", false),
@@ -159,7 +159,9 @@ async fn wait_for_late_event() -> TestResult {
 /// Calls a port that accepts connections and never responds.
 async fn call_silent_server() -> TestResult {
     let listener = std::net::TcpListener::bind(free_address())?;
-    let client = Client::builder().address(format!("http://{}", listener.local_addr()?)).build()?;
+    // The deadline must pass before the first unanswered ping closes the connection.
+    let builder = Client::builder().deadline(Duration::from_secs(7));
+    let client = builder.address(format!("http://{}", listener.local_addr()?)).build()?;
 
     client.create_token(Default::default()).await?;
     Ok(())
