@@ -86,8 +86,13 @@ fn ten_seeds_survive_crashes_partitions_and_failovers() {
     let report = simulate("run --first-seed 0 --seeds 10 --jobs 2");
 
     let unreached = unreached(&report);
-    for name in ["fault: Crash", "fault: PowerLoss", "fault: Partition"] {
-        assert!(report.contains(name), "{name} is unknown: {report}");
+    for name in [
+        "fault: Crash",
+        "fault: PowerLoss",
+        "fault: Partition",
+        "result: ACTIVE_NODE_LOST",
+    ] {
+        assert!(report.contains(name), "the report lacks {name}: {report}");
         assert!(!unreached.contains(name), "no seed has {name}: {report}");
     }
 }
