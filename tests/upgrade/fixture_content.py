@@ -570,3 +570,22 @@ def write_login_mfa(r: Recorder) -> None:
 
         r.expect("POST", login, password, response={"auth": {"client_token": ""}})
         r.expect("POST", login, password, headers={"X-Vault-MFA": f"app:{code}"}, status=403 if has_used_code else 200)
+
+
+def write_version_8(r: Recorder) -> None:
+    """Writes the records that need cluster version 8."""
+    if r.node.call("GET", "sys/cluster-version")["data"]["cluster_version"] < 8:
+        return
+
+    r.store("sys/quotas/lease-count/jdoe", {"path": "auth/ldap/login/JDoe", "max_leases": 3})
+
+    password = {"password": "declared later"}
+    r.write("auth/userpass/users/mover", password)
+    early = r.write("auth/userpass/login/mover", password)["auth"]
+    alias = r.node.call("GET", f"identity/entity/id/{early['entity_id']}")["data"]["aliases"][0]["id"]
+    entity = r.write("identity/entity", {"name": "mover"})["data"]["id"]
+    r.write(f"identity/entity-alias/id/{alias}", {"canonical_id": entity})
+
+    r.read("identity/entity/name/mover")
+    covered = {"earlier_entity_ids": [early["entity_id"]], "earlier_entities_complete": True}
+    r.expect("POST", "auth/token/revoke-entity", {"entity": "mover", "dry_run": True}, response={"data": covered})

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use tenure_core::{
-    identity::{self, EntityChange, EntityLookup, ResolvedEntity},
+    identity::{self, EarlierEntity, EntityChange, EntityLookup, ResolvedEntity, Succession},
     request_error::RequestError,
     state::{Entities, EntityRecord, GroupRecord},
     types::{AliasId, EntityId},
@@ -104,8 +104,16 @@ pub(super) fn merge(request: &mut Request<'_>) -> Result<Reply, RequestError> {
 }
 
 pub(super) fn list_ids(request: &mut Request<'_>) -> Result<Reply, RequestError> {
+    let methods = mfa::method_ids(request)?;
+
     list_with_details::<Entities>(request, |entity| {
-        let mut details = json!({ "name": entity.name });
+        let enrolled = mfa::enrolled_methods(request, &methods, entity.id)?;
+        let mut details = json!({
+            "disabled": entity.disabled,
+            "merged_entity_ids": ids_or_null(&entity.merged_ids),
+            "mfa_method_ids": enrolled,
+            "name": entity.name,
+        });
         if !entity.aliases.is_empty() {
             let aliases = entity
                 .aliases
@@ -122,8 +130,8 @@ pub(super) fn list_names(request: &mut Request<'_>) -> Result<Reply, RequestErro
     list_by::<Entities>(request, |entity| vec![entity.name])
 }
 
-fn reply(scope: &Scope<'_>, entity: Arc<EntityRecord>) -> Result<Reply, RequestError> {
-    let resolved = ResolvedEntity::new(scope.context, entity)?;
+fn reply(request: &Request<'_>, entity: Arc<EntityRecord>) -> Result<Reply, RequestError> {
+    let resolved = ResolvedEntity::new(request.context, entity)?;
     let entity = resolved.record();
     let (direct, inherited) = resolved.direct_and_inherited_groups();
     let ids = |groups: &[Arc<GroupRecord>]| -> Value {
@@ -132,22 +140,36 @@ fn reply(scope: &Scope<'_>, entity: Arc<EntityRecord>) -> Result<Reply, RequestE
     let aliases = entity
         .aliases
         .iter()
-        .map(|alias| alias::to_json(scope, entity.id, alias));
+        .map(|alias| alias::to_json(request, entity.id, alias));
+    let lineage = identity::lineage(request.context, entity)?;
+    let methods = mfa::method_ids(request)?;
 
     let data = json!({
         "aliases": aliases.collect::<Result<Vec<_>, _>>()?,
         "creation_time": time(entity.created),
         "direct_group_ids": ids(direct),
         "disabled": entity.disabled,
+        "earlier_entities": Value::from_iter(lineage.earlier.iter().map(earlier_json)),
+        "earlier_entities_complete": lineage.is_complete,
         "group_ids": ids(resolved.groups()),
         "id": entity.id.to_string(),
         "inherited_group_ids": ids(inherited),
         "last_update_time": time(entity.updated),
         "merged_entity_ids": ids_or_null(&entity.merged_ids),
         "metadata": meta_json(&entity.metadata),
+        "mfa_method_ids": mfa::enrolled_methods(request, &methods, entity.id)?,
         "name": entity.name,
         "namespace_id": NAMESPACE_ID,
         "policies": entity.policies.items(),
     });
     Ok(Reply::json(data.to_string()))
+}
+
+fn earlier_json(entity: &EarlierEntity) -> Value {
+    json!({
+        "all_aliases_moved": entity.succession == Succession::AllMoved,
+        "id": entity.id.to_string(),
+        "merged_entity_ids": Value::from_iter(entity.merged_ids.iter().map(ToString::to_string)),
+        "name": entity.name,
+    })
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    state::{AliasRecord, EntityRecord, GroupRecord, TokenRecord},
+    state::{AliasOrigin, AliasRecord, EntityRecord, FormerAlias, GroupRecord, TokenRecord},
     types::{AsWritten, EntityId, Meta, PolicyName, PolicySet},
 };
 
@@ -45,7 +45,7 @@ macro_rules! without_heap {
     )*};
 }
 
-without_heap!(u8, u64, usize, EntityId);
+without_heap!(u8, u64, usize, AliasOrigin, EntityId);
 
 impl HeapSize for String {
     fn heap_bytes(&self) -> usize {
@@ -132,6 +132,12 @@ impl HeapSize for AliasRecord {
     }
 }
 
+impl HeapSize for FormerAlias {
+    fn heap_bytes(&self) -> usize {
+        total([&self.mount, &self.name])
+    }
+}
+
 impl HeapSize for EntityRecord {
     fn heap_bytes(&self) -> usize {
         self.name.heap_bytes()
@@ -139,6 +145,8 @@ impl HeapSize for EntityRecord {
             + self.policies.heap_bytes()
             + self.aliases.heap_bytes()
             + self.merged_ids.heap_bytes()
+            + self.alias_history.origins.heap_bytes()
+            + self.alias_history.former_aliases.heap_bytes()
     }
 }
 

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use super::{
     EntityLookup, ResolvedEntity,
     entity::new_entity,
-    external, find, read,
+    external, find,
+    history::{record_move, with_history},
+    read,
     table::{check_name, save},
 };
 use crate::{
@@ -130,7 +132,7 @@ pub(crate) fn find_or_create(
     let (mut entity, alias) = match find_alias(context, EntityLookup::Alias(&mount.accessor, name))?
     {
         Some((entity, alias)) if alias.metadata == metadata => return Ok(entity),
-        Some((entity, alias)) => (EntityRecord::clone(&entity), alias),
+        Some((entity, alias)) => (with_history(context, &entity)?, alias),
         None => (
             new_entity(context, random),
             AliasRecord::new(&mount.accessor, name, context, random),
@@ -171,7 +173,7 @@ pub fn write_alias(
         None => (None, AliasRecord::new("", "", context, random)),
     };
 
-    let old_mount = current.mount.clone();
+    let before = current.clone();
     let alias = AliasRecord {
         mount: change.mount.unwrap_or(current.mount),
         name: change.name.unwrap_or(current.name),
@@ -207,20 +209,25 @@ pub fn write_alias(
         );
     }
 
+    let mut target = with_history(context, &target)?;
     let mut txn = Txn::default();
     if let Some(source) = source {
         let is_moved = source.id != target.id;
         // If the new name already finds the alias, the same logins match it as before.
         if is_moved || same_name.is_none() {
-            txn = external::leave(context, source.id, &old_mount)?;
+            txn = external::leave(context, source.id, &before.mount)?;
         }
+
         if is_moved {
-            save(context, &mut txn, &without_alias(&source, alias.id), random)?;
+            let mut source = without_alias(context, &source, &before)?;
+            record_move(alias.id, &mut source, &mut target);
+            save(context, &mut txn, &source, random)?;
+        } else if same_name.is_none() {
+            target.alias_history.record_former(&before);
         }
     }
 
     let response = (target.id, alias.id);
-    let mut target = EntityRecord::clone(&target);
     target.upsert_alias(alias);
     save(context, &mut txn, &target, random)?;
     Ok(Plan { txn, response })
@@ -239,15 +246,21 @@ pub fn delete_alias(
     let mut txn = Txn::default();
     if let Some((entity, alias)) = find_alias(context, EntityLookup::AliasId(id))? {
         txn = external::leave(context, entity.id, &alias.mount)?;
-        save(context, &mut txn, &without_alias(&entity, id), random)?;
+        let entity = without_alias(context, &entity, &alias)?;
+        save(context, &mut txn, &entity, random)?;
     }
     Ok(Plan { txn, response: () })
 }
 
-fn without_alias(entity: &EntityRecord, alias: AliasId) -> EntityRecord {
-    let mut entity = entity.clone();
-    entity.aliases.retain(|other| other.id != alias);
-    entity
+fn without_alias(
+    context: Context<'_>,
+    entity: &EntityRecord,
+    alias: &AliasRecord,
+) -> Result<EntityRecord, ReadError> {
+    let mut entity = with_history(context, entity)?;
+    entity.aliases.retain(|other| other.id != alias.id);
+    entity.alias_history.record_former(alias);
+    Ok(entity)
 }
 
 /// Returns the auth method with this accessor, which may be `auth/token`.

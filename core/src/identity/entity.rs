@@ -2,6 +2,7 @@
 
 use super::{
     EntityLookup, find,
+    history::with_history,
     membership::MembershipChanges,
     read,
     table::{check_name, generated_name, remove, save},
@@ -9,7 +10,7 @@ use super::{
 use crate::{
     cluster_version,
     random::Random,
-    state::{EntityRecord, Member, Txn},
+    state::{AliasHistory, EntityRecord, Member, Txn},
     token::{Context, Plan, TokenError},
     types::{AsWritten, EntityId, Meta, PolicySet},
 };
@@ -47,6 +48,7 @@ pub(super) fn new_entity(context: Context<'_>, random: &mut dyn Random) -> Entit
         policies: AsWritten::default(),
         aliases: Vec::new(),
         merged_ids: Vec::new(),
+        alias_history: AliasHistory::complete(),
         created: context.now,
         updated: context.now,
     }
@@ -98,10 +100,10 @@ pub fn write(
     }
 
     let is_new = found.is_none();
-    let current = found.map_or_else(
-        || new_entity(context, random),
-        |found| EntityRecord::clone(&found),
-    );
+    let current = match found {
+        Some(found) => with_history(context, &found)?,
+        None => new_entity(context, random),
+    };
     let entity = EntityRecord {
         name: change.name.unwrap_or(current.name),
         disabled: change.disabled.unwrap_or(current.disabled),

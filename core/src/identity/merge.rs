@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    direct_groups,
+    direct_groups, history,
     membership::MembershipChanges,
     read,
     table::{remove, save},
@@ -48,13 +48,16 @@ pub fn merge(
         updated: context.now,
         ..EntityRecord::clone(&target)
     };
+    let mut parts = Vec::new();
     for entity in [&target].into_iter().chain(&sources) {
         let kept = entity
             .aliases
             .iter()
             .filter(|alias| aliases.get(alias.mount.as_str()) == Some(&entity.id));
         merged.aliases.extend(kept.cloned());
+        parts.push(history::with_history(context, entity)?);
     }
+    merged.alias_history = history::merged(&parts, &merged.aliases);
 
     // Remove the sources first: the target takes over some of their index rows.
     for source in &sources {

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use super::{EntityLookup, direct_groups, find, read};
+use super::{direct_groups, table::read_or_merged};
 use crate::{
     cache::{HeapSize, allocation_bytes},
     state::{EntityRecord, GroupRecord, Member, ReadError},
@@ -127,11 +127,7 @@ pub(crate) fn resolve_token_entity(
             cache.memberships.clear();
         }
 
-        let record = match read(context, &id)? {
-            None => find(context, EntityLookup::MergedId(id))?,
-            found => found,
-        };
-        record
+        read_or_merged(context, id)?
             .map(|record| ResolvedEntity::new(context, record))
             .transpose()
     };

@@ -3,13 +3,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::alias_case;
+use super::{alias_case, history};
 use crate::{
     barrier::{Barrier, NameHash},
     mount::is_token_accessor,
     random::{Random, array},
     state::{
-        Entities, EntityKeys, EntityRecord, ReadError, Row, Table, Txn, key_of, range_of, successor,
+        Entities, EntityKeys, EntityRecord, FormerAliases, ReadError, Row, Table, Txn, key_of,
+        range_of, successor,
     },
     token::{Context, TokenError},
     types::{
@@ -67,6 +68,17 @@ pub(super) fn index_key(barrier: &Barrier, names: &[&str]) -> NameHash {
 /// Fails if storage cannot be read.
 pub fn read(context: Context<'_>, id: &EntityId) -> Result<Option<Arc<EntityRecord>>, ReadError> {
     context.cache.entities.row(context.view, id)
+}
+
+/// Returns the entity with `id`, or the one that it was merged into.
+pub(super) fn read_or_merged(
+    context: Context<'_>,
+    id: EntityId,
+) -> Result<Option<Arc<EntityRecord>>, ReadError> {
+    match read(context, &id)? {
+        None => find(context, EntityLookup::MergedId(id)),
+        found => Ok(found),
+    }
 }
 
 /// Returns the entity identified by `name`.
@@ -143,17 +155,23 @@ pub(crate) fn check_name(field: &'static str, name: &str) -> Result<(), TokenErr
 }
 
 /// Inserts or updates an entity and its index rows. The caller must have checked that its name and
-/// aliases belong to no other entity.
+/// aliases belong to no other entity. Unless it comes from [`history::with_history`], an entity
+/// without a history is stored with an unknown past.
 pub(super) fn save(
     context: Context<'_>,
     txn: &mut Txn,
     entity: &EntityRecord,
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
-    if Entities::encode(entity).len() > ENTITY_BYTES_MAX {
+    // The history has its own limits, so that it can never make a write fail.
+    let mut entity = entity.clone();
+    let alias_history = std::mem::take(&mut entity.alias_history);
+    if Entities::encode(&entity).len() > ENTITY_BYTES_MAX {
         let problem = format!("an entity and its aliases must not exceed {ENTITY_BYTES_MAX} bytes");
         return Err(TokenError::argument("metadata", problem));
     }
+    entity.alias_history = history::storable(context, alias_history);
+
     let view = context.view;
     let barrier = context.view.barrier();
     let before = view.get::<Entities>(&entity.id)?;
@@ -162,9 +180,14 @@ pub(super) fn save(
         .map(|row| index_keys(context, &row.value, Keys::Stored))
         .transpose()?
         .unwrap_or_default();
-    let keys = (old_keys, index_keys(context, entity, Keys::Needed)?);
+    let keys = (old_keys, index_keys(context, &entity, Keys::Needed)?);
     update_index::<EntityKeys>(barrier, txn, keys, &entity.id, random)?;
-    upsert(barrier, txn, before, &entity.id, entity.clone(), random)
+
+    let stored = before.as_ref().map(|row| &row.value);
+    history::update_index(barrier, txn, stored, &entity, random)?;
+
+    let id = entity.id;
+    upsert(barrier, txn, before, &id, entity, random)
 }
 
 /// Replaces the `old` keys of the record `id` in index `T` with the `new` ones.
@@ -209,6 +232,10 @@ pub(super) fn remove(
     for key in index_keys(context, entity, Keys::Stored)? {
         txn.delete::<EntityKeys>(&key);
     }
+    for login in history::login_keys(context.view.barrier(), entity) {
+        txn.delete::<FormerAliases>(&(login, entity.id));
+    }
+
     txn.delete::<Entities>(&entity.id);
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod alias_case;
 mod groups;
 mod model;
+mod moves;
 
 use super::*;
 use crate::{

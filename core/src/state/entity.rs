@@ -10,7 +10,7 @@ use tenure_proto::state as proto;
 use zeroize::Zeroizing;
 
 use super::{
-    decode_meta, meta_entries,
+    AliasHistory, decode_meta, meta_entries,
     table::{FORMAT, Table, known_format},
 };
 use crate::types::{AliasId, AsWritten, EntityId, Meta, PolicySet, UnixMillis};
@@ -35,6 +35,8 @@ pub struct EntityRecord {
     pub aliases: Vec<AliasRecord>,
     /// The entities that were merged into this one. Their tokens now belong to it.
     pub merged_ids: Vec<EntityId>,
+    /// Where its aliases came from, and which ones it had before.
+    pub alias_history: AliasHistory,
     /// When the entity was created.
     pub created: UnixMillis,
     /// When the entity was last changed, not counting its aliases.
@@ -86,6 +88,7 @@ impl Table for Entities {
             policies: value.policies.items().to_vec(),
             aliases: value.aliases.iter().map(encode_alias).collect(),
             merged_ids: merged_ids.map(|id| id.as_bytes().to_vec()).collect(),
+            alias_history: value.alias_history.encode(),
             created_ms: value.created.get(),
             updated_ms: value.updated.get(),
         };
@@ -114,6 +117,7 @@ impl Table for Entities {
                 .iter()
                 .map(|id| EntityId::from_slice(id))
                 .collect::<Option<_>>()?,
+            alias_history: AliasHistory::decode(plain.alias_history.unwrap_or_default())?,
             created: UnixMillis::new(plain.created_ms),
             updated: UnixMillis::new(plain.updated_ms),
         })

@@ -70,6 +70,7 @@ impl Table for LeaseQuotas {
             max_leases: quota.max,
             id: quota.id,
             counting: quota.counting,
+            username_segment: None,
             chain: quota.chain.as_bytes().to_vec(),
         });
         let plain = proto::LeaseQuotas {

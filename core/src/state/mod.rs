@@ -69,10 +69,12 @@
 //! | 95 | [`EntityTombstones`] | entity ID | the max TTL of a batch token |
 //! | 96 | [`OrphansByCreator`] | entity ID, token hash | same as its token |
 //! | 97 | [`MfaEnforcements`] | fixed | while there is an enforcement |
+//! | 98 | [`FormerAliases`] | name hash, entity ID | while the entity's history has that login |
 //!
 //! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
 mod accessor;
+mod alias_history;
 mod audited_headers;
 mod backend_row;
 mod batch_lease;
@@ -139,6 +141,7 @@ mod view;
 mod visibility;
 
 pub use accessor::{AccessorRecord, Accessors};
+pub use alias_history::{AliasHistory, AliasOrigin, FormerAlias, FormerAliases};
 pub use audited_headers::AuditedHeaders;
 pub use backend_row::{BackendKey, BackendRecord, BackendRows};
 pub use batch_lease::BatchLeases;

@@ -1,21 +1,22 @@
 //! Revocation by entity. One commit writes a tombstone for each ID that the entity's tokens can
-//! store: its own, and those of the entities that were merged into it. The tombstones are separate
-//! from the entity, so a later merge, deletion or enabling changes nothing. Later tokens are valid.
+//! store: its own, and those of the entities that were merged into it or whose aliases all moved to
+//! it. The tombstones are separate from the entity, so a later merge, move, deletion or enabling
+//! changes nothing. Later tokens are valid.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Context, Permit, RevokeEntity, TokenError, TokenInfo, entry::find_by_hash, list::valid_entries,
-    orphans,
+    Context, Permit, RelatedEntities, RevokeEntity, TokenError, TokenInfo, entry::find_by_hash,
+    list::valid_entries, orphans,
 };
 use crate::{
     barrier::TokenHash,
     cluster_version::{self, ClusterVersion},
-    identity::{self, EntityLookup},
+    identity::{self, EntityLookup, GroupLookup},
     mount::token_mount,
     random::Random,
     state::{CleanupQueue, CleanupTask, EntityRecord, EntityTombstones, MountRecord, Txn, Urgency},
-    types::EntityId,
+    types::{AliasId, EntityId, GroupId},
 };
 
 const FIELD: &str = "entity";
@@ -32,8 +33,10 @@ const ALWAYS_REMAINING: [&str; 3] = [
 /// The revocation of one entity's tokens, with what outlives it.
 pub struct EntityRevocation<'a> {
     context: Context<'a>,
-    /// The entity's ID, followed by the IDs that were merged into it.
+    /// The entity's ID, followed by the IDs that were merged into it, and by `related.revoked`.
     pub ids: Vec<EntityId>,
+    /// The other entities that have or had one of its logins.
+    pub related: RelatedEntities,
     /// The entity's name, unless it does not exist.
     pub name: Option<String>,
     /// Whether Tenure would accept another login. Only a disabled entity prevents that.
@@ -57,7 +60,7 @@ pub struct EntityPreview {
 
 impl<'a> EntityRevocation<'a> {
     /// Finds the entity with this ID, name or alias, in that order. Any other ID is taken for that
-    /// of a deleted entity.
+    /// of a deleted entity, unless an alias or a group has it.
     ///
     /// # Errors
     /// No entity matches, the alias belongs to several, or the cluster version is too low.
@@ -80,9 +83,12 @@ impl<'a> EntityRevocation<'a> {
         let methods = auth_methods(untracked)?;
         let mut namesakes = with_alias(untracked, &methods, entity)?;
         let record = find(untracked, entity, &namesakes)?;
-        let ids = match (&record, EntityId::parse(entity)) {
+        let mut ids = match (&record, EntityId::parse(entity)) {
             (Some(record), _) => [&[record.id], &record.merged_ids[..]].concat(),
-            (None, Some(id)) => vec![id],
+            (None, Some(id)) => {
+                reject_other_id(untracked, entity)?;
+                vec![id]
+            }
             (None, None) => {
                 return Err(TokenError::argument(
                     FIELD,
@@ -90,6 +96,12 @@ impl<'a> EntityRevocation<'a> {
                 ));
             }
         };
+
+        let related = match &record {
+            Some(record) => RelatedEntities::find(untracked, record)?,
+            None => RelatedEntities::default(),
+        };
+        ids.extend(&related.revoked);
 
         let revocations = context.revocations.with_entities(&ids);
         let revoked = Context {
@@ -99,7 +111,8 @@ impl<'a> EntityRevocation<'a> {
         let (orphans, has_more_orphans) = orphans::created_by(revoked, &ids)?;
 
         let mut remaining = describe_logins(record.as_deref(), &methods);
-        namesakes.retain(|id, _| !ids.contains(id));
+        remaining.extend(related.descriptions());
+        namesakes.retain(|id, _| !ids.contains(id) && !related.remaining.contains_key(id));
         remaining.extend(namesakes.values().map(|other| {
             format!(
                 "the entity {:?} has an alias with the same name, and keeps its tokens",
@@ -111,6 +124,7 @@ impl<'a> EntityRevocation<'a> {
         Ok(Self {
             context,
             ids,
+            related,
             name: record.as_ref().map(|record| record.name.clone()),
             can_log_in: record.is_none_or(|record| !record.disabled),
             orphans,
@@ -213,6 +227,33 @@ fn find(
     Ok(by_alias.values().next().cloned())
 }
 
+/// Rejects the ID of an alias or a group, which looks like that of a deleted entity.
+fn reject_other_id(context: Context<'_>, id: &str) -> Result<(), TokenError> {
+    let alias = AliasId::parse(id);
+    if let Some(alias) = alias
+        && let Some(entity) = identity::find(context, EntityLookup::AliasId(alias))?
+    {
+        let problem = format!(
+            "this is the ID of an alias; specify its entity, {}",
+            entity.id
+        );
+        return Err(TokenError::argument(FIELD, problem));
+    }
+
+    let lookups = [
+        GroupId::parse(id).map(GroupLookup::Id),
+        alias.map(GroupLookup::AliasId),
+    ];
+    for lookup in lookups.into_iter().flatten() {
+        if identity::find_group(context, lookup)?.is_some() {
+            let problem = "this is the ID of a group or a group alias; revoke each member entity";
+            return Err(TokenError::argument(FIELD, problem));
+        }
+    }
+
+    Ok(())
+}
+
 /// Describes whether the entity's client can get a new token.
 fn describe_logins(entity: Option<&EntityRecord>, methods: &[MountRecord]) -> Vec<String> {
     let Some(entity) = entity else {
@@ -245,7 +286,7 @@ fn describe_logins(entity: Option<&EntityRecord>, methods: &[MountRecord]) -> Ve
         .collect();
     if paths.is_empty() {
         return vec![
-            "the entity has no alias; its client can log in again as a new entity, unless the \
+            "the entity has no alias; its client can log in again as another entity, unless the \
              auth method rejects it"
                 .to_owned(),
         ];

@@ -179,6 +179,10 @@ pub const ENTITY_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of aliases with an upper-case letter that a mount can have when it starts to
 /// ignore their case. Their index rows must fit in one transaction.
 pub const ALIAS_REINDEX_MAX: usize = 14_000;
+/// Maximum number of earlier entities that an entity records for its aliases.
+pub const ALIAS_ORIGINS_MAX: usize = 64;
+/// Maximum number of moved, renamed or deleted aliases that an entity records.
+pub const FORMER_ALIASES_MAX: usize = 32;
 /// Maximum number of entities that one request merges into another.
 pub const MERGE_SOURCES_MAX: usize = 128;
 /// Maximum size of a group's record, which does not include its members.

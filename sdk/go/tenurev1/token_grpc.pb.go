@@ -61,7 +61,8 @@ type TokenServiceClient interface {
 	RevokeAccessor(ctx context.Context, in *RevokeAccessorRequest, opts ...grpc.CallOption) (*RevokeAccessorResponse, error)
 	// Revokes an entity's service and batch tokens, and all their descendants, in one commit. Once the
 	// call returns, no node accepts any of them. Their leases are revoked in the background. Later
-	// logins are not affected. Fails with INVALID_ARGUMENT if no entity matches, and with
+	// logins are not affected. An earlier entity is revoked too if every alias that it had moved to
+	// this one. Fails with INVALID_ARGUMENT if no entity matches, and with
 	// FAILED_PRECONDITION below cluster version 7. Requires `update` and `sudo` on
 	// `auth/token/revoke-entity`.
 	RevokeEntity(ctx context.Context, in *RevokeEntityRequest, opts ...grpc.CallOption) (*RevokeEntityResponse, error)
@@ -344,7 +345,8 @@ type TokenServiceServer interface {
 	RevokeAccessor(context.Context, *RevokeAccessorRequest) (*RevokeAccessorResponse, error)
 	// Revokes an entity's service and batch tokens, and all their descendants, in one commit. Once the
 	// call returns, no node accepts any of them. Their leases are revoked in the background. Later
-	// logins are not affected. Fails with INVALID_ARGUMENT if no entity matches, and with
+	// logins are not affected. An earlier entity is revoked too if every alias that it had moved to
+	// this one. Fails with INVALID_ARGUMENT if no entity matches, and with
 	// FAILED_PRECONDITION below cluster version 7. Requires `update` and `sudo` on
 	// `auth/token/revoke-entity`.
 	RevokeEntity(context.Context, *RevokeEntityRequest) (*RevokeEntityResponse, error)

@@ -46,8 +46,12 @@ impl Call for v1::RevokeEntityRequest {
             )
         };
 
+        let related = revocation.related;
         let response = v1::RevokeEntityResponse {
             entity_ids: revocation.ids.iter().map(ToString::to_string).collect(),
+            earlier_entity_ids: related.revoked.iter().map(ToString::to_string).collect(),
+            remaining_entity_ids: related.remaining.keys().map(ToString::to_string).collect(),
+            earlier_entities_complete: Some(related.is_complete),
             entity_name: revocation.name.unwrap_or_default(),
             can_log_in: revocation.can_log_in,
             orphans: revocation

@@ -279,6 +279,32 @@ fn destroy(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     Ok(Reply::default())
 }
 
+/// Returns the sorted IDs of all methods.
+pub(in crate::identity) fn method_ids(request: &Request<'_>) -> Result<Vec<String>, RequestError> {
+    let methods = request.all_records::<Method>()?;
+    let mut ids: Vec<_> = methods.into_iter().map(|(id, _)| id).collect();
+    ids.sort();
+    Ok(ids)
+}
+
+/// Returns those of `method_ids` for which the entity has a secret.
+pub(in crate::identity) fn enrolled_methods(
+    request: &Request<'_>,
+    method_ids: &[String],
+    entity: EntityId,
+) -> Result<Vec<String>, RequestError> {
+    let entity = entity.to_string();
+
+    let mut enrolled = Vec::new();
+    for method_id in method_ids {
+        if request.contains::<Enrollment>((method_id, &entity))? {
+            enrolled.push(method_id.clone());
+        }
+    }
+
+    Ok(enrolled)
+}
+
 /// Deletes the MFA records of an entity.
 pub(in crate::identity) fn delete_entity(
     request: &mut Request<'_>,

@@ -16,7 +16,7 @@ use tenure_core::{
     types::{ClusterVersion, Secret},
 };
 
-pub(super) use self::enrollment::{delete_entity, merge_entities};
+pub(super) use self::enrollment::{delete_entity, enrolled_methods, merge_entities, method_ids};
 pub(crate) use self::{challenge::Challenge, pending::PendingLogin};
 use crate::{
     backend::{Backend, Endpoint, EndpointAuth, MountKind, Reply, Verb},

@@ -11,6 +11,10 @@ use crate::{
     output::{Report, tokens_report},
 };
 
+const OLDER_SERVER: &str = "earlier entities cannot be known, because the server's release does not \
+    record alias moves; if an alias moved here, its earlier tokens stay valid: find their entity with \
+    `tenure token list`";
+
 /// Revokes the entity's tokens, or collects all pages of a dry run.
 pub(super) async fn run(
     client: &Client,
@@ -36,9 +40,16 @@ pub(super) async fn run(
         result.next_page_token = page.next_page_token;
     }
 
+    if result.earlier_entities_complete.is_none() {
+        result.remaining.push(OLDER_SERVER.to_owned());
+    }
+
     let mut document = json!({
         "dry_run": dry_run,
         "entity_ids": result.entity_ids,
+        "earlier_entity_ids": result.earlier_entity_ids,
+        "remaining_entity_ids": result.remaining_entity_ids,
+        "earlier_entities_complete": result.earlier_entities_complete,
         "entity_name": result.entity_name,
         "can_log_in": result.can_log_in,
         "orphans": tokens_report(&result.orphans).document,
@@ -53,7 +64,9 @@ pub(super) async fn run(
 }
 
 fn describe(result: &RevokeEntityResponse, dry_run: bool) -> String {
-    let ids = result.entity_ids.join(", ");
+    let mut ids = result.entity_ids.clone();
+    ids.retain(|id| !result.earlier_entity_ids.contains(id));
+    let ids = ids.join(", ");
     let entity = match result.entity_name.as_str() {
         "" => format!("the deleted or unknown entity {ids}"),
         name => format!("the entity {name:?} ({ids})"),
@@ -70,6 +83,18 @@ fn describe(result: &RevokeEntityResponse, dry_run: bool) -> String {
             "Success! Revoked all tokens of {entity}, and their descendants. Their leases are being revoked."
         )
     }];
+    if !result.earlier_entity_ids.is_empty() {
+        sections.push(format!(
+            "This includes the tokens of earlier entities whose aliases all moved to it: {}.",
+            result.earlier_entity_ids.join(", ")
+        ));
+    }
+    if !result.remaining_entity_ids.is_empty() {
+        sections.push(format!(
+            "This does not include other entities that have or had one of its logins: {}.",
+            result.remaining_entity_ids.join(", ")
+        ));
+    }
     if !result.tokens.is_empty() {
         sections.push(tokens_report(&result.tokens).table);
     }

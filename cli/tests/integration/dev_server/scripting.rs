@@ -123,6 +123,27 @@ fn token_revoke_by_path_revokes_only_tokens_from_that_path() {
 }
 
 #[test]
+fn token_revoke_by_entity_ends_a_token_from_before_the_entity_was_declared() {
+    let server = DevServer::start();
+    server.run(
+        r#"tenure auth enable userpass
+         tenure write auth/userpass/users/ann password=pw
+         tenure login -token-only -method=userpass username=ann password=pw > early
+         mkdir people
+         echo 'entity "ann" { alias "userpass" { name = "ann" } }' > people/ann.hcl
+         tenure apply people"#,
+    );
+
+    let output = server.run("tenure token revoke -entity=ann");
+
+    assert!(
+        output.contains("includes the tokens of earlier entities"),
+        "{output}"
+    );
+    server.assert_fails("tenure token lookup @early", 2, "Error looking up token");
+}
+
+#[test]
 fn entity_alias_requires_a_role_that_allows_it() {
     let server = DevServer::start();
     let before = server.run("tenure list auth/token/accessors");

@@ -21,6 +21,7 @@ fn entity() -> EntityRecord {
             updated: UnixMillis::new(4),
         }],
         merged_ids: Vec::new(),
+        alias_history: AliasHistory::default(),
         created: UnixMillis::new(5),
         updated: UnixMillis::new(6),
     }
@@ -61,6 +62,42 @@ fn entity_encoding_is_stable() {
     assert_eq!(hex::encode(key), format!("0249{}", "03".repeat(16)));
     let value = EntityKeys::encode(&entity().id);
     assert_eq!(hex::encode(&*value), format!("08011210{}", "01".repeat(16)));
+}
+
+#[test]
+fn alias_history_encoding_is_stable() {
+    let alias = AliasId::from_slice(&[2; 16]).unwrap();
+    let with_history = EntityRecord {
+        alias_history: AliasHistory {
+            origins: vec![AliasOrigin {
+                alias,
+                entity: EntityId::from_slice(&[8; 16]).unwrap(),
+            }],
+            has_all_origins: true,
+            former_aliases: vec![FormerAlias {
+                id: alias,
+                mount: "m".into(),
+                name: "y".into(),
+                moved: true,
+            }],
+            has_all_former_aliases: true,
+        },
+        ..entity()
+    };
+
+    let expected = format!(
+        "{}5a460a240a10{alias}1210{}10011a1a0a10{alias}12016d1a017920012001",
+        hex::encode(&*Entities::encode(&entity())),
+        "08".repeat(16),
+        alias = "02".repeat(16),
+    );
+    assert_eq!(hex::encode(&*Entities::encode(&with_history)), expected);
+    assert_round_trip::<Entities>(&with_history.id, &with_history);
+
+    let key = (NameHash::from_slice(&[3; 16]).unwrap(), with_history.id);
+    let expected = format!("0262{}{}", "03".repeat(16), "01".repeat(16));
+    assert_eq!(hex::encode(key_of::<FormerAliases>(&key)), expected);
+    assert_round_trip::<FormerAliases>(&key, &());
 }
 
 /// An entity must never grant `root` to its tokens, however the record was written.

@@ -23,7 +23,7 @@ fn find<'a>(
 
 impl TestCluster {
     /// Returns the orphans that remain, and the notes on other access.
-    pub(super) fn revoke_entity(
+    pub(crate) fn revoke_entity(
         &mut self,
         caller: &TokenId,
         entity: &str,
@@ -37,7 +37,7 @@ impl TestCluster {
     }
 
     /// Returns the number of stored tokens that a revocation would end.
-    pub(super) fn preview_entity(&self, caller: &TokenId, entity: &str) -> usize {
+    pub(crate) fn preview_entity(&self, caller: &TokenId, entity: &str) -> usize {
         let mut count = 0;
         let mut after = None;
         loop {

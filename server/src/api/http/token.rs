@@ -331,6 +331,9 @@ impl HttpCall for v1::RevokeEntityRequest {
 
         Reply::data(json!({
             "entity_ids": response.entity_ids,
+            "earlier_entity_ids": response.earlier_entity_ids,
+            "remaining_entity_ids": response.remaining_entity_ids,
+            "earlier_entities_complete": response.earlier_entities_complete,
             "entity_name": response.entity_name,
             "can_log_in": response.can_log_in,
             "orphans": Value::from_iter(response.orphans.iter().map(summary)),

@@ -2,6 +2,7 @@
 
 mod codes;
 mod configuration;
+mod entities;
 mod pending;
 
 use tenure_core::{request_error::RequestError, state::Mounts, token::CreatedToken};
