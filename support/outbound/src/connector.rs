@@ -14,7 +14,7 @@ use std::{
 use http::Uri;
 use hyper_util::{
     client::{
-        legacy::connect::{Connected, Connection, HttpConnector, dns::Name, proxy::Tunnel},
+        legacy::connect::{Connected, Connection, HttpConnector, proxy::Tunnel},
         proxy::matcher::Intercept,
     },
     rt::TokioIo,
@@ -24,6 +24,7 @@ use tenure_url::HttpUrl;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpStream, lookup_host},
+    task::JoinSet,
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
@@ -32,7 +33,8 @@ use tower::{BoxError, Service, ServiceExt, service_fn};
 use crate::{
     egress::EgressPolicy,
     limits::{
-        CONNECT_ADDRESS_MS_MIN, CONNECT_MS_MAX, OUTBOUND_REQUEST_MS_MAX, PROXY_LOOKUP_MS_MAX,
+        CONNECT_MS_MAX, CONNECT_SPREAD_MS_MAX, CONNECT_STAGGER_MS_MAX, OUTBOUND_REQUEST_MS_MAX,
+        PROXY_LOOKUP_MS_MAX,
     },
 };
 
@@ -84,17 +86,8 @@ impl Connector {
         if addresses.is_empty() {
             return Err(BLOCKED.into());
         }
-        // The connector divides its timeout among the addresses.
-        let timeout_ms = CONNECT_MS_MAX.max(CONNECT_ADDRESS_MS_MIN * addresses.len() as u64);
-        let addresses: Vec<_> = addresses
-            .into_iter()
-            .map(|ip| SocketAddr::new(ip, url.port()))
-            .collect();
-        let resolver =
-            service_fn(move |_: Name| ready(Ok::<_, io::Error>(addresses.clone().into_iter())));
-        let mut tcp = self.configure(HttpConnector::new_with_resolver(resolver));
-        tcp.set_connect_timeout(Some(Duration::from_millis(timeout_ms)));
-        Ok(tcp.call(url.uri().clone()).await?.into_inner())
+
+        self.connect_to_any(&addresses, url.port()).await
     }
 
     async fn connect_through(
@@ -102,6 +95,32 @@ impl Connector {
         proxy: &Intercept,
         url: &HttpUrl,
     ) -> Result<TcpStream, BoxError> {
+        if !self.allows_through_proxy(url).await {
+            return Err(BLOCKED.into());
+        }
+
+        let proxy_url = HttpUrl::parse(&proxy.uri().to_string())?;
+        let addresses = resolve(proxy_url.host().to_owned()).await?;
+        let tcp = self.connect_to_any(&addresses, proxy_url.port()).await?;
+        if !url.is_tls() {
+            return Ok(tcp);
+        }
+
+        let mut tcp = Some(TokioIo::new(tcp));
+        let connected = service_fn(move |_: Uri| ready(tcp.take().ok_or_else(not_connected)));
+        let mut tunnel = Tunnel::new(proxy.uri().clone(), connected);
+        if let Some(credentials) = proxy.basic_auth() {
+            tunnel = tunnel.with_auth(credentials.clone());
+        }
+        Ok(tunnel.oneshot(url.uri().clone()).await?.into_inner())
+    }
+
+    async fn allows_through_proxy(&self, url: &HttpUrl) -> bool {
+        // The lookup could use all of the request's time, and cannot change the result.
+        if self.policy == EgressPolicy::Unrestricted {
+            return true;
+        }
+
         // Behind a proxy, external names often do not resolve.
         let lookup = (self.resolve)(url.host().to_owned());
         let mut addresses = timeout(Duration::from_millis(PROXY_LOOKUP_MS_MAX), lookup)
@@ -110,21 +129,38 @@ impl Connector {
             .and_then(Result::ok)
             .unwrap_or_default();
         addresses.extend(url.ip());
-        if !self.policy.allows_through_proxy(url.host(), &addresses) {
-            return Err(BLOCKED.into());
-        }
-        let tcp = self.configure(HttpConnector::new());
-        if !url.is_tls() {
-            return Ok(tcp.oneshot(proxy.uri().clone()).await?.into_inner());
-        }
-        let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
-        if let Some(credentials) = proxy.basic_auth() {
-            tunnel = tunnel.with_auth(credentials.clone());
-        }
-        Ok(tunnel.oneshot(url.uri().clone()).await?.into_inner())
+
+        self.policy.allows_through_proxy(url.host(), &addresses)
     }
 
-    fn configure<R>(&self, mut tcp: HttpConnector<R>) -> HttpConnector<R> {
+    /// Returns the first connection that opens. The attempts overlap (RFC 8305), so that an address
+    /// that drops packets cannot use all of the request's time.
+    async fn connect_to_any(&self, addresses: &[IpAddr], port: u16) -> Result<TcpStream, BoxError> {
+        let share_ms = CONNECT_SPREAD_MS_MAX / addresses.len().max(1) as u64;
+        let delay = Duration::from_millis(share_ms.min(CONNECT_STAGGER_MS_MAX));
+        let mut untried = addresses.iter();
+        let mut attempts = JoinSet::new();
+        let mut last_error: BoxError = not_connected().into();
+
+        loop {
+            if let Some(address) = untried.next() {
+                let uri: Uri = format!("tcp://{}", SocketAddr::new(*address, port)).parse()?;
+                attempts.spawn(self.tcp_connector().oneshot(uri));
+            }
+
+            match timeout(delay, attempts.join_next()).await {
+                Ok(Some(attempt)) => match attempt? {
+                    Ok(tcp) => return Ok(tcp.into_inner()),
+                    Err(error) => last_error = error.into(),
+                },
+                Ok(None) => return Err(last_error),
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn tcp_connector(&self) -> HttpConnector {
+        let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(Duration::from_millis(CONNECT_MS_MAX)));
@@ -132,6 +168,10 @@ impl Connector {
         tcp.set_tcp_user_timeout(self.ack_timeout);
         tcp
     }
+}
+
+fn not_connected() -> io::Error {
+    io::ErrorKind::NotConnected.into()
 }
 
 const BLOCKED: &str = "link-local, unspecified and cloud metadata addresses are blocked";

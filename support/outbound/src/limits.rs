@@ -2,10 +2,12 @@
 
 /// Timeout of a request to an external service, from DNS lookup to the last byte of the response.
 pub const OUTBOUND_REQUEST_MS_MAX: u64 = 15_000;
-/// Timeout for a TCP connection, which is divided among the addresses of a host.
+/// Timeout for a TCP connection to one address.
 pub const CONNECT_MS_MAX: u64 = 10_000;
-/// Minimum share of that timeout for each address.
-pub const CONNECT_ADDRESS_MS_MIN: u64 = 2_000;
+/// How long a connection attempt runs before the host's next address is tried too.
+pub const CONNECT_STAGGER_MS_MAX: u64 = 250;
+/// Time within which the attempts start at all addresses of a host.
+pub const CONNECT_SPREAD_MS_MAX: u64 = 1_000;
 /// Timeout of the DNS lookup that checks a host before a proxy is asked to connect to it.
 pub const PROXY_LOOKUP_MS_MAX: u64 = 2_000;
 /// How long an idle connection is reused. NAT gateways drop idle connections after minutes.

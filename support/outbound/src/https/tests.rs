@@ -191,9 +191,42 @@ async fn silent_addresses_do_not_hide_a_working_one() {
     let url = format!("http://service.test:{port}/");
     let client = HttpClient::with_connector(&HttpUrl::parse(&url).unwrap(), connector);
     let response = client
-        .request(&get(&url), Delivery::AtMostOnce, time_limit(TIME_LIMIT))
+        .request(
+            &get(&url),
+            Delivery::AtMostOnce,
+            time_limit(Duration::from_secs(2)),
+        )
         .await;
     assert_eq!(response.unwrap().0, 200);
+}
+
+#[tokio::test]
+async fn an_unrestricted_client_leaves_name_resolution_to_its_proxy() {
+    let (address, _) = server(|listener| async move {
+        let mut stream = accept(&listener).await;
+        read_head(&mut stream).await.unwrap();
+        respond(&mut stream, "200 OK", "").await;
+    })
+    .await;
+
+    let outgoing = get("http://service.test/");
+    let url = HttpUrl::parse(&outgoing.url).unwrap();
+    let proxy = proxy_for(&url, |name| {
+        name.starts_with("HTTP")
+            .then(|| format!("http://{address}"))
+    });
+    let connector = Connector {
+        policy: EgressPolicy::Unrestricted,
+        proxy: proxy.unwrap(),
+        tls: None,
+        server_name: None,
+        ack_timeout: None,
+        resolve: |host| panic!("{host} was resolved"),
+    };
+
+    let client = HttpClient::with_connector(&url, connector);
+    let response = client.request(&outgoing, Delivery::AtMostOnce, time_limit(TIME_LIMIT));
+    assert_eq!(response.await.unwrap().0, 200);
 }
 
 /// Sends a request through the proxy at `address`. Host names do not resolve.
