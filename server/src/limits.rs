@@ -391,13 +391,19 @@ pub const AUDIT_RETRY_MS: u64 = 1_000;
 pub const AUDIT_QUEUED_BYTES_MAX: usize = 64 << 20;
 /// Size at which a batch of audit records is written.
 pub const AUDIT_BATCH_BYTES: usize = 1 << 20;
+/// The smallest size to which a record is shortened for a collector.
+pub const AUDIT_MESSAGE_BYTES_MIN: usize = 4 << 10;
 /// Maximum number of request or response values that an audit record lists individually. The rest
 /// are hashed as one.
 pub const AUDIT_VALUES_MAX: usize = 2_000;
-/// Maximum total size of those values. A final unhashed value may exceed it.
+/// Maximum total size of those values. A plaintext value that would exceed it is hashed.
 pub const AUDIT_VALUES_BYTES_MAX: usize = 256 << 10;
 /// Maximum size of a field name in an audit record.
 pub const AUDIT_NAME_BYTES_MAX: usize = 1 << 10;
+/// Maximum length of a path, an error or a warning in an audit record, which can all quote a request.
+pub const AUDIT_TEXT_BYTES_MAX: usize = 8 << 10;
+/// Maximum number of warnings in an audit record.
+pub const AUDIT_WARNINGS_MAX: usize = 32;
 /// Maximum nesting depth in an audit record. Deeper values are hashed as one.
 pub const AUDIT_LEVELS_MAX: usize = 32;
 /// How long a leader can be without a working audit device before it transfers leadership.

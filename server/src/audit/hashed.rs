@@ -1,12 +1,13 @@
 //! Replaces the values in JSON text with HMACs. Field names and structure are preserved, so that
 //! records can be searched. It works on the text, so numbers keep every digit.
+//!
+//! Clients write the input. The output never has its line breaks, and its size and depth are bounded.
 
-use std::borrow::Cow;
-
-use memchr::{memchr, memchr2};
+use serde::de::IgnoredAny;
 use tenure_backends::{AuditVisibility, Content};
 use tenure_core::barrier::AuditKey;
 
+use super::json_text::{compact, end_of_value, is_portable_string, unescaped};
 use crate::limits::{
     AUDIT_LEVELS_MAX, AUDIT_NAME_BYTES_MAX, AUDIT_VALUES_BYTES_MAX, AUDIT_VALUES_MAX,
 };
@@ -20,7 +21,7 @@ pub(super) fn hash_json(
     visibility: impl Fn(&str) -> AuditVisibility,
 ) -> Option<String> {
     // The scanner below assumes valid JSON.
-    serde_json::from_str::<&serde_json::value::RawValue>(text).ok()?;
+    serde_json::from_str::<IgnoredAny>(text).ok()?;
     let text = text.trim_start();
     text.starts_with('{').then(|| {
         let mut hasher = JsonHasher {
@@ -100,7 +101,10 @@ impl<'a> JsonHasher<'a> {
             if is_object {
                 let name = self.consume_value();
                 item_visibility = visibility(Some(&unescaped(name)));
-                if name.len() > AUDIT_NAME_BYTES_MAX || Content::Plain.is_secret(name) {
+                if name.len() > AUDIT_NAME_BYTES_MAX
+                    || !is_portable_string(name)
+                    || Content::Plain.is_secret(name)
+                {
                     self.push_hash(name);
                 } else {
                     self.out.push_str(name);
@@ -143,11 +147,7 @@ impl<'a> JsonHasher<'a> {
         match (first, visibility) {
             (_, AuditVisibility::Screened(content)) => {
                 let raw = self.consume_value();
-                if has_secret(content, raw) {
-                    self.push_hash(&unescaped(raw))
-                } else {
-                    self.out.push_str(raw)
-                }
+                self.push_screened(raw, content, depth_left);
             }
             (Some('{' | '['), AuditVisibility::StringsHashed | AuditVisibility::AllHashed)
                 if depth_left > 0 =>
@@ -175,8 +175,21 @@ impl<'a> JsonHasher<'a> {
             }
             _ => {
                 let raw = self.consume_value();
-                self.out.push_str(raw);
+                self.push_screened(raw, Content::Plain, depth_left);
             }
+        }
+    }
+
+    /// Writes a value in plaintext, or its hash if it has a secret, exceeds a limit, or could make
+    /// the record unreadable.
+    fn push_screened(&mut self, raw: &str, content: Content, depth_left: usize) {
+        let bytes_left = AUDIT_VALUES_BYTES_MAX.saturating_sub(self.out.len());
+
+        match compact(raw, depth_left) {
+            Some(text) if text.len() <= bytes_left && !has_secret(content, &text) => {
+                self.out.push_str(&text);
+            }
+            _ => self.push_hash(&unescaped(raw)),
         }
     }
 
@@ -188,6 +201,7 @@ impl<'a> JsonHasher<'a> {
 }
 
 /// Returns whether a JSON value contains a private key or a password, however it is escaped.
+/// A value that cannot be parsed, such as a number out of range, counts as a secret.
 fn has_secret(content: Content, raw: &str) -> bool {
     serde_json::from_str(raw).map_or(true, |value| content.has_secret(&value))
 }
@@ -195,57 +209,9 @@ fn has_secret(content: Content, raw: &str) -> bool {
 /// Returns whether a string is a timestamp in the server's format.
 fn is_timestamp(raw: &str) -> bool {
     let text = raw.trim_matches('"');
-    text.ends_with('Z') && text.len() >= 20 && text.parse::<prost_types::Timestamp>().is_ok()
-}
-
-/// Returns a JSON string's content, or any other value's text unchanged.
-fn unescaped(raw: &str) -> Cow<'_, str> {
-    match raw
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'))
-    {
-        Some(content) if memchr(b'\\', content.as_bytes()).is_none() => content.into(),
-        _ => serde_json::from_str(raw).map_or(raw.into(), Cow::Owned),
-    }
-}
-
-/// Returns the length of the value at the start of the text.
-fn end_of_value(text: &[u8]) -> usize {
-    let mut depth = 0_usize;
-    let mut offset = 0;
-
-    while let Some(byte) = text.get(offset) {
-        match byte {
-            b'"' if depth == 0 => return closing_quote(text, offset) + 1,
-            b'"' => offset = closing_quote(text, offset),
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' if depth > 1 => depth -= 1,
-            b'}' | b']' => return offset + depth,
-            b',' | b':' | b' ' | b'\t' | b'\r' | b'\n' if depth == 0 => return offset,
-            _ => {}
-        }
-        offset += 1;
-    }
-
-    text.len()
-}
-
-/// Returns the offset of the quote that closes the one at `opening`.
-fn closing_quote(text: &[u8], opening: usize) -> usize {
-    let mut offset = opening + 1;
-
-    while let Some(found) = text
-        .get(offset..)
-        .and_then(|rest| memchr2(b'"', b'\\', rest))
-    {
-        offset += found;
-        if text.get(offset) == Some(&b'"') {
-            return offset;
-        }
-        offset += 2;
-    }
-
-    text.len()
+    text.ends_with('Z')
+        && (20..=30).contains(&text.len())
+        && text.parse::<prost_types::Timestamp>().is_ok()
 }
 
 #[cfg(test)]

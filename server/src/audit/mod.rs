@@ -11,6 +11,7 @@ mod file;
 mod hashed;
 mod health;
 mod incoming;
+mod json_text;
 mod message;
 mod record;
 mod sink;

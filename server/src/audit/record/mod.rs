@@ -5,6 +5,7 @@
 //! in plaintext.
 
 mod auth;
+mod clip;
 mod hashes;
 mod input;
 mod parts;
@@ -18,6 +19,7 @@ use tenure_core::{barrier::Barrier, policy::Operation};
 
 use self::{
     auth::{Auth, auth},
+    clip::{clip_text, clip_warnings},
     hashes::DeviceHasher,
     parts::{Lease, MountPart, RequestPart, ResponsePart, WrapPart},
 };
@@ -25,6 +27,7 @@ pub use self::{
     input::{AuditedHeader, AuditedOutcome, AuditedRequest},
     response::AuditedResponse,
 };
+use super::json_text::escape_line_separators;
 use crate::config::AuditDevice;
 
 /// Which records to write.
@@ -79,7 +82,7 @@ pub fn format_records(
 
     let error = outcome
         .error
-        .map(|error| DeviceHasher::redact_tokens(hasher, error));
+        .map(|error| clip_text(DeviceHasher::redact_tokens(hasher, error)));
     let time = prost_types::Timestamp::from(SystemTime::now()).to_string();
 
     let mut lines = Vec::with_capacity(4 << 10);
@@ -94,7 +97,8 @@ pub fn format_records(
             error,
         };
         // This cannot fail: it writes to memory, and all keys are strings.
-        let _ = serde_json::to_writer(&mut lines, &line);
+        let json = serde_json::to_string(&line).unwrap_or_default();
+        lines.extend_from_slice(escape_line_separators(json).as_bytes());
         lines.push(b'\n');
     };
 
@@ -121,7 +125,7 @@ pub fn format_records(
             // `true` marks the data as a response body.
             hasher.hash_data((data, true), request.fields, non_hmac_keys)
         }),
-        warnings: parsed_response.warnings.clone(),
+        warnings: clip_warnings(&parsed_response.warnings),
         wrap_info: hasher
             .zip(outcome.wrap_info)
             .map(|(hasher, info)| WrapPart::new(hasher, info)),

@@ -10,6 +10,7 @@ use tenure_proto::v1;
 
 use super::{
     auth::Auth,
+    clip::clip_text,
     hashes::DeviceHasher,
     input::{AuditedHeader, AuditedRequest, ROOT},
 };
@@ -95,7 +96,7 @@ impl<'a> RequestPart<'a> {
             client_token: token,
             client_token_accessor: accessor,
             namespace: Namespace { id: ROOT },
-            path: DeviceHasher::redact_tokens(hasher, request.path),
+            path: clip_text(DeviceHasher::redact_tokens(hasher, request.path)),
             data: hasher.and_then(|hasher| {
                 hasher.hash_data((request.data?, false), request.fields, non_hmac_keys)
             }),
@@ -121,7 +122,7 @@ pub(super) struct ResponsePart<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) data: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) wrap_info: Option<WrapPart<'a>>,
 }

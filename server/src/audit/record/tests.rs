@@ -1,5 +1,7 @@
 //! Compares records with those of OpenBao 2.7.2, and checks that they contain no secrets.
 
+mod any_input;
+
 use serde_json::{Value, json};
 use tenure_backends::AuditedFields;
 use tenure_core::{barrier::Keyring, testing::TestRandom, types::UnixMillis};
