@@ -128,6 +128,7 @@ $(SUITE_TARGETS):
 
 test-setup:
 	.ci/setup --tests >/dev/null
+	.ci/syslog-ng >/dev/null
 	.ci/test-tools
 
 conformance: build ## the HTTP API against the conformance suite, with totals

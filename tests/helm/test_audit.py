@@ -22,7 +22,7 @@ class AuditDevices(unittest.TestCase):
         address = {kind: f"127.0.0.1:{listener.getsockname()[1]}" for kind, listener in listeners.items()}
         devices = with_devices(
             a={"type": "socket", "options": {"address": address["socket"], "max_message_size": 1 << 20}},
-            b={"type": "syslog", "description": "Remote", "options": {"address": address["syslog"], "tls": False}},
+            b={"type": "syslog", "description": "Remote", "options": {"address": address["syslog"], "tls": False, "framing": "octet-counted"}},
             c={"type": "http", "options": {"uri": f"http://{address['http']}", "headers": {"X-Key": ["env://KEY"]}}},
         )
         resources = render(*devices, "--set", "server.extraEnvironmentVars.KEY=value")

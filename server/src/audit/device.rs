@@ -1,35 +1,33 @@
 //! An audit device: a thread that writes queued records in batches and acknowledges each one.
 //! Callers wait at most `WRITE_TIMEOUT`, and not at all once the device is known to be hung.
 
+#[cfg(test)]
+mod http_tests;
+mod writer;
+
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
-        mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel},
+        mpsc::{Sender, channel},
     },
     time::{Duration, Instant},
 };
 
-use tenure_platform::{
-    parking::{Parker, Unparker, spawn_parking_worker},
-    pause_point,
-};
+use tenure_platform::parking::{Unparker, spawn_parking_worker};
 use tokio::{sync::oneshot, task::yield_now, time::timeout};
 
-use super::{record::test_line, sink::Sink};
+use self::writer::Writer;
+use super::sink::Sink;
 use crate::{
     config::AuditDevice,
-    limits::{AUDIT_BATCH_BYTES, AUDIT_QUEUED_BYTES_MAX, AUDIT_RETRY_MS, AUDIT_WRITE_MS_MAX},
+    limits::{AUDIT_QUEUED_BYTES_MAX, AUDIT_WRITE_MS_MAX},
 };
 
 const WRITE_TIMEOUT: Duration = Duration::from_millis(AUDIT_WRITE_MS_MAX);
 /// How long a device reports that it dropped records. A stalled or slow collector fails only
 /// intermittently, which monitoring would otherwise miss.
 const DROP_REPORT_TIME: Duration = Duration::from_secs(60);
-/// How long a replaced device may keep sending its queued records to a collector.
-const DRAIN_TIME_MAX: Duration = Duration::from_secs(60);
-/// The size at which a batch for a collector is full. Proxies often reject a body over 1 MiB.
-const COLLECTOR_BATCH_BYTES: usize = 512 << 10;
 
 /// An enabled audit device. When it is dropped, its thread writes the queued records and exits.
 pub struct Device {
@@ -97,10 +95,8 @@ impl Device {
         health.lock_status().error = old.and_then(Self::problem);
 
         let (jobs, receiver) = channel();
-        let sink = Sink::new(&config);
-        let thread_health = Arc::clone(&health);
-        let started =
-            spawn_parking_worker("audit", |parker| run(sink, receiver, thread_health, parker));
+        let writer = Writer::new(Sink::new(&config), receiver, Arc::clone(&health));
+        let started = spawn_parking_worker("audit", |parker| writer.run(parker));
         if let Err(error) = &started {
             health.lock_status().error = Some(error.to_string());
         }
@@ -214,113 +210,6 @@ impl DeviceHealth {
     fn is_hung(&self) -> bool {
         let since = self.lock_status().busy_since;
         since.is_some_and(|since| since.elapsed() >= WRITE_TIMEOUT)
-    }
-
-    /// Runs an I/O operation, recording its start time and result. Returns whether it succeeded.
-    fn track_io(&self, operation: impl FnOnce() -> std::io::Result<()>) -> bool {
-        self.lock_status().busy_since = Some(Instant::now());
-        let error = operation().err().map(|error| error.to_string());
-        let mut status = self.lock_status();
-        status.busy_since = None;
-        status.error = error;
-        status.error.is_none()
-    }
-}
-
-/// Returns the next job. While there is none, sleeps until a [`WakeOnDrop`] or the deadline.
-async fn wait_for_job(
-    jobs: &mut Receiver<WriteJob>,
-    parker: &Parker,
-    deadline: Option<Instant>,
-) -> Result<WriteJob, RecvTimeoutError> {
-    loop {
-        match jobs.try_recv() {
-            Ok(job) => return Ok(job),
-            Err(TryRecvError::Disconnected) => return Err(RecvTimeoutError::Disconnected),
-            Err(TryRecvError::Empty) => {}
-        }
-        match deadline.map(|at| at.saturating_duration_since(Instant::now())) {
-            Some(Duration::ZERO) => return Err(RecvTimeoutError::Timeout),
-            remaining => parker.park(remaining).await,
-        }
-        pause_point("audit device woken").await;
-    }
-}
-
-/// Writes the queued records. It is `async` only so that the simulator can run it as a task.
-async fn run(
-    mut sink: Sink,
-    mut jobs: Receiver<WriteJob>,
-    health: Arc<DeviceHealth>,
-    parker: Parker,
-) {
-    let mut is_working = health.track_io(|| sink.open());
-    let mut replaced_at = None;
-    let batch_bytes_max = if sink.is_collector() {
-        COLLECTOR_BATCH_BYTES
-    } else {
-        AUDIT_BATCH_BYTES
-    };
-
-    loop {
-        let retry_at =
-            (!is_working).then(|| Instant::now() + Duration::from_millis(AUDIT_RETRY_MS));
-        let mut next = match wait_for_job(&mut jobs, &parker, retry_at).await {
-            Ok(job) => Some(job),
-            // A node whose audit devices all fail reports itself as not ready and receives no
-            // requests, so the device must detect its own recovery by writing a test record.
-            Err(RecvTimeoutError::Timeout) => {
-                is_working = health.track_io(|| sink.write(&test_line()));
-                continue;
-            }
-            Err(RecvTimeoutError::Disconnected) => return,
-        };
-
-        health.lock_status().waiting_since = next.as_ref().and_then(|job| job.queued_at);
-
-        let mut lines = Vec::new();
-        let mut acks = Vec::new();
-        let mut batch_bytes = 0;
-        while let Some(job) = next {
-            batch_bytes += job.lines.len();
-            if !job.rejected.load(Ordering::Relaxed) {
-                lines.extend_from_slice(&job.lines);
-                acks.push(job.written);
-            }
-            let batch_has_capacity = sink.accepts_batches() && batch_bytes < batch_bytes_max;
-            next = batch_has_capacity.then(|| jobs.try_recv().ok()).flatten();
-        }
-
-        if !acks.is_empty() {
-            is_working = health.track_io(|| sink.write(&lines));
-        }
-        if sink.take_loss() || (!is_working && !lines.is_empty()) {
-            health.note_drop();
-        }
-
-        let is_drained = health
-            .queued_bytes
-            .fetch_sub(batch_bytes, Ordering::Relaxed)
-            == batch_bytes;
-        if is_drained {
-            health.lock_status().waiting_since = None;
-        }
-
-        for written in acks {
-            let _ = written.send(is_working);
-        }
-
-        // Draining the queue into a stalled collector could take hours, and each reload would leave
-        // another queue behind.
-        let is_replaced = Arc::strong_count(&health) == 1;
-        if is_replaced && !is_drained && sink.is_collector() {
-            let since = *replaced_at.get_or_insert_with(Instant::now);
-            if !is_working || since.elapsed() >= DRAIN_TIME_MAX {
-                tracing::warn!("a replaced audit device is slow or failing; discarding its queue");
-                health.note_drop();
-                return;
-            }
-        }
     }
 }
 

@@ -1,9 +1,34 @@
 //! The output of an audit device. All calls block, so never make them on the async runtime.
 
-use std::io;
+use std::{io, time::Duration};
 
 use super::{collector::CollectorSink, file::FileSink};
 use crate::config::AuditDevice;
+
+/// Why a write did not complete.
+#[derive(Debug)]
+pub(super) enum WriteError {
+    /// The write failed, and is not repeated.
+    Failed(String),
+    /// The collector asked for the remaining records to be sent later.
+    Throttled(Throttled),
+}
+
+/// An HTTP collector's response of 429 or 503.
+#[derive(Debug)]
+pub(super) struct Throttled {
+    pub problem: String,
+    /// The size of the leading lines that the collector accepted before.
+    pub accepted_bytes: usize,
+    /// The delay that the collector requested.
+    pub retry_after: Option<Duration>,
+}
+
+impl From<io::Error> for WriteError {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
 
 /// A device's target, opened on demand.
 pub(super) enum Sink {
@@ -20,18 +45,31 @@ impl Sink {
     }
 
     /// Opens the target, unless it is already open.
-    pub(super) fn open(&mut self) -> io::Result<()> {
+    pub(super) fn open(&mut self) -> Result<(), WriteError> {
         match self {
-            Self::File(file) => file.open(),
+            Self::File(file) => Ok(file.open()?),
             Self::Collector(collector) => collector.write(&[]),
         }
     }
 
     /// Writes complete lines. After an error, some of them may have been written.
-    pub(super) fn write(&mut self, lines: &[u8]) -> io::Result<()> {
+    pub(super) fn write(&mut self, lines: &[u8]) -> Result<(), WriteError> {
         match self {
-            Self::File(file) => file.write(lines),
+            Self::File(file) => Ok(file.write(lines)?),
             Self::Collector(collector) => collector.write(lines),
+        }
+    }
+
+    /// Returns whether an idle device should call [`Self::check`].
+    pub(super) fn needs_checks(&self) -> bool {
+        matches!(self, Self::Collector(collector) if collector.needs_checks())
+    }
+
+    /// Checks the connection between writes. Fails if the collector discards records.
+    pub(super) fn check(&mut self) -> Result<(), WriteError> {
+        match self {
+            Self::File(_) => Ok(()),
+            Self::Collector(collector) => collector.check(),
         }
     }
 

@@ -37,7 +37,7 @@ use tenure_edge::listen::bindable_address;
 use tenure_raft::options::{SNAPSHOT_LOG_BYTES, TRAILING_ENTRIES};
 
 pub use audit::{
-    AuditConfig, AuditDevice, CollectorAddress, CollectorConfig, HttpCollector, IpFamily,
+    AuditConfig, AuditDevice, CollectorAddress, CollectorConfig, Framing, HttpCollector, IpFamily,
     SocketCollector, SyslogHeader,
 };
 pub use aws_seal::AwsKmsSeal;

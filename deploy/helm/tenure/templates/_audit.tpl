@@ -19,9 +19,9 @@ audit {{ quote $device.type }} {{ quote $name }} {
 {{- define "tenure.validate.audit" -}}
 {{- $audit := .Values.server.audit }}
 {{- $foreignOptions := dict
-  "socket" (list "uri" "headers" "batch" "facility" "tag")
+  "socket" (list "uri" "headers" "batch" "facility" "tag" "framing")
   "syslog" (list "uri" "headers" "batch")
-  "http" (list "address" "socket_type" "max_message_size" "tls" "facility" "tag") }}
+  "http" (list "address" "socket_type" "tls" "facility" "tag" "framing") }}
 {{- range $name, $device := $audit.devices }}
   {{- if not $audit.enabled }}
     {{- fail "server.audit.devices needs server.audit.enabled, whose local device keeps Tenure serving while a collector is down" }}

@@ -2,18 +2,14 @@
 
 use std::time::SystemTime;
 
-use super::{records, truncate::truncate_record};
-use crate::config::{CollectorAddress, SocketCollector, SyslogHeader};
+use super::{records, truncate::fit_record};
+use crate::config::{CollectorAddress, Framing, SocketCollector, SyslogHeader};
 
 /// The syslog severity "informational".
 const SEVERITY: u8 = 6;
 
 /// Returns one message for each line, within the device's size limit.
-pub(super) fn frame_records(
-    config: &SocketCollector,
-    prefix: &str,
-    lines: &[u8],
-) -> Result<Vec<Vec<u8>>, String> {
+pub(super) fn frame_records(config: &SocketCollector, prefix: &str, lines: &[u8]) -> Vec<Vec<u8>> {
     let syslog = config.syslog.as_ref();
     let header = syslog.map_or_else(String::new, |syslog| format_header(syslog, &config.address));
     let header = header + prefix;
@@ -21,29 +17,20 @@ pub(super) fn frame_records(
     let message_bytes_max = config.message_bytes_max.unwrap_or(usize::MAX);
     let record_bytes_max = message_bytes_max.saturating_sub(header.len() + 1);
 
-    let frame = |line: &[u8]| -> Result<Vec<u8>, String> {
-        // A test record has no prefix.
-        let record = line.strip_prefix(prefix.as_bytes()).unwrap_or(line);
-        let record = truncate_record(record.trim_ascii_end(), record_bytes_max)
-            .ok_or("failed to fit a record into max_message_size")?;
+    records(lines)
+        .map(|line| fit_record(line, prefix, record_bytes_max))
+        .map(|record| frame(config.framing, header.as_bytes(), &record))
+        .collect()
+}
 
-        let mut message = Vec::new();
-        // RFC 5425 requires a length before each message, instead of a newline after it.
-        let has_length = syslog.is_some() && config.tls.is_some();
-        if has_length {
-            message.extend_from_slice(format!("{} ", header.len() + record.len()).as_bytes());
+fn frame(framing: Framing, header: &[u8], record: &[u8]) -> Vec<u8> {
+    match framing {
+        Framing::Newline => [header, record, b"\n"].concat(),
+        Framing::OctetCounted => {
+            let length = format!("{} ", header.len() + record.len());
+            [length.as_bytes(), header, record].concat()
         }
-
-        message.extend_from_slice(header.as_bytes());
-        message.extend_from_slice(&record);
-        if !has_length {
-            message.push(b'\n');
-        }
-
-        Ok(message)
-    };
-
-    records(lines).map(frame).collect()
+    }
 }
 
 /// Returns an RFC 5424 header for a network collector. A local daemon expects the traditional

@@ -2,18 +2,30 @@
 
 use std::time::{Duration, Instant};
 
+use http::{Response, StatusCode, header::RETRY_AFTER};
 use tenure_core::outbound::HttpsRequest;
-use tenure_outbound::https::{Delivery, EgressPolicy, HttpClient};
+use tenure_outbound::{
+    https::{Delivery, EgressPolicy, HttpClient},
+    limits::OUTBOUND_RESPONSE_BYTES_MAX,
+};
 use zeroize::Zeroizing;
 
-use super::records;
-use crate::{audit::record::test_line, config::HttpCollector};
+use super::{records, truncate::fit_record};
+use crate::{
+    audit::{
+        record::test_line,
+        sink::{Throttled, WriteError},
+    },
+    config::HttpCollector,
+    limits::AUDIT_MESSAGE_BYTES_MIN,
+};
 
 /// Minimum interval at which a failing device reads its credentials and certificates again.
 const REREAD_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct HttpSender {
     config: HttpCollector,
+    prefix: String,
     endpoint: Option<Endpoint>,
     /// Whether the collector acknowledged the last request.
     is_working: bool,
@@ -26,10 +38,20 @@ struct Endpoint {
     created_at: Instant,
 }
 
+/// The content of one request.
+#[derive(Default)]
+struct Body {
+    bytes: Vec<u8>,
+    record_count: usize,
+    /// The size of its lines before any was shortened.
+    line_bytes: usize,
+}
+
 impl HttpSender {
-    pub(super) fn new(config: HttpCollector) -> Self {
+    pub(super) fn new(config: HttpCollector, prefix: &str) -> Self {
         Self {
             config,
+            prefix: prefix.to_owned(),
             endpoint: None,
             is_working: false,
         }
@@ -40,45 +62,109 @@ impl HttpSender {
     }
 
     /// Posts the lines. Without any, it posts a test record unless the collector is known to work.
-    pub(super) async fn send(&mut self, lines: &[u8]) -> Result<(), String> {
+    pub(super) async fn send(&mut self, lines: &[u8]) -> Result<(), WriteError> {
         if lines.is_empty() && !self.is_working {
-            return self.post(&test_line()).await;
-        }
-        if !lines.is_empty() && self.config.batch {
-            return self.post(lines).await;
+            return self.post_all(&test_line()).await;
         }
 
-        for record in records(lines) {
-            self.post(record).await?;
+        self.post_all(lines).await
+    }
+
+    /// Posts the lines in as many requests as the size limit requires. If the collector's own
+    /// limit is lower, it halves the batch, and then the record that is too large by itself.
+    async fn post_all(&mut self, lines: &[u8]) -> Result<(), WriteError> {
+        let mut batch_bytes_max = self.config.message_bytes_max;
+        let mut record_bytes_max = self.config.message_bytes_max;
+        let mut rest = lines;
+
+        while !rest.is_empty() {
+            let body = self.next_body(rest, batch_bytes_max, record_bytes_max);
+            let size = body.bytes.len();
+            let response = self.post(body.bytes).await.map_err(WriteError::Failed)?;
+
+            match response.status() {
+                status if status.is_success() => {
+                    rest = rest.get(body.line_bytes..).unwrap_or_default();
+                    record_bytes_max = self.config.message_bytes_max;
+                }
+                StatusCode::PAYLOAD_TOO_LARGE if body.record_count > 1 => {
+                    batch_bytes_max = size / 2
+                }
+                StatusCode::PAYLOAD_TOO_LARGE if size > AUDIT_MESSAGE_BYTES_MIN => {
+                    record_bytes_max = (size / 2).max(AUDIT_MESSAGE_BYTES_MIN);
+                }
+                _ => return Err(rejection(&response, lines.len() - rest.len())),
+            }
         }
 
         Ok(())
     }
 
-    async fn post(&mut self, body: &[u8]) -> Result<(), String> {
+    /// Returns the first record, shortened if necessary, and those after it that fit the batch.
+    fn next_body(&self, lines: &[u8], batch_bytes_max: usize, record_bytes_max: usize) -> Body {
+        let mut body = Body::default();
+
+        for line in records(lines) {
+            let fits_batch = self.config.batch && body.line_bytes + line.len() <= batch_bytes_max;
+            if body.record_count > 0 && !fits_batch {
+                break;
+            }
+
+            if body.record_count == 0 && line.len() > record_bytes_max {
+                let bytes_max = record_bytes_max.saturating_sub(self.prefix.len() + 1);
+                let record = fit_record(line, &self.prefix, bytes_max);
+                body.bytes = [self.prefix.as_bytes(), &record, b"\n"].concat();
+            } else {
+                body.bytes.extend_from_slice(line);
+            }
+            body.record_count += 1;
+            body.line_bytes += line.len();
+        }
+
+        body
+    }
+
+    /// Returns the response without its body, which may echo a credential.
+    async fn post(&mut self, body: Vec<u8>) -> Result<Response<()>, String> {
         let was_working = std::mem::take(&mut self.is_working);
         let endpoint = match self.endpoint.take() {
             Some(old) if was_working || old.created_at.elapsed() < REREAD_INTERVAL => old,
             _ => Endpoint::new(&self.config)?,
         };
         let endpoint = self.endpoint.insert(endpoint);
-        endpoint.request.body = Zeroizing::new(body.to_vec());
+        endpoint.request.body = Zeroizing::new(body);
 
         // A duplicate record is better than a missing one.
-        let (status, _) = endpoint
+        let response = endpoint
             .client
-            .request(&endpoint.request, Delivery::Repeatable, self.config.timeout)
+            .request_with_headers(
+                &endpoint.request,
+                Delivery::Repeatable,
+                OUTBOUND_RESPONSE_BYTES_MAX,
+                self.config.timeout,
+            )
             .await
             .map_err(|error| error.problem)?;
 
-        // The response body may echo a credential, so the error omits it.
-        if !(200..300).contains(&status) {
-            return Err(format!("the collector responded with status {status}"));
-        }
-
-        self.is_working = true;
-        Ok(())
+        self.is_working = response.status().is_success();
+        Ok(response.map(drop))
     }
+}
+
+fn rejection(response: &Response<()>, accepted_bytes: usize) -> WriteError {
+    let status = response.status().as_u16();
+    let problem = format!("the collector responded with status {status}");
+    if !matches!(status, 429 | 503) {
+        return WriteError::Failed(problem);
+    }
+
+    let header = response.headers().get(RETRY_AFTER);
+    let seconds = header.and_then(|value| value.to_str().ok()?.parse().ok());
+    WriteError::Throttled(Throttled {
+        problem,
+        accepted_bytes,
+        retry_after: seconds.map(Duration::from_secs),
+    })
 }
 
 impl Endpoint {

@@ -1,6 +1,7 @@
 //! Sends audit records to a log collector, for the `socket`, `syslog` and `http` devices.
 
 mod connection;
+mod discard;
 mod framing;
 mod http;
 mod socket;
@@ -9,7 +10,7 @@ mod tests;
 mod truncate;
 
 use std::{
-    io, thread,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -19,6 +20,7 @@ use tokio::{
 };
 
 use self::{http::HttpSender, socket::SocketSender};
+use super::sink::WriteError;
 use crate::config::CollectorConfig;
 
 /// Minimum time from a failure to the next attempt, so that a busy node does not flood a failing
@@ -28,7 +30,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A blocking client for one collector.
 pub(super) struct CollectorSink {
     sender: Sender,
-    /// Runs only during a write, on the device's thread. That thread also creates it, because a
+    /// Runs only during a call, on the device's thread. That thread also creates it, because a
     /// runtime must not be dropped inside another one.
     runtime: Option<Runtime>,
     failed_at: Option<Instant>,
@@ -45,7 +47,9 @@ impl CollectorSink {
             CollectorConfig::Socket(config) => {
                 Sender::Socket(Box::new(SocketSender::new(config, prefix)))
             }
-            CollectorConfig::Http(config) => Sender::Http(Box::new(HttpSender::new(config))),
+            CollectorConfig::Http(config) => {
+                Sender::Http(Box::new(HttpSender::new(config, prefix)))
+            }
         };
 
         Self {
@@ -56,28 +60,45 @@ impl CollectorSink {
     }
 
     /// Sends complete lines. Without any, it checks that the collector is reachable.
-    pub(super) fn write(&mut self, lines: &[u8]) -> io::Result<()> {
+    pub(super) fn write(&mut self, lines: &[u8]) -> Result<(), WriteError> {
         if let Some(failed_at) = self.failed_at {
             thread::sleep(RETRY_DELAY.saturating_sub(failed_at.elapsed()));
         }
 
+        let result = self.block_on(async |sender| match sender {
+            Sender::Socket(sender) => sender.send(lines).await.map_err(WriteError::Failed),
+            Sender::Http(sender) => sender.send(lines).await,
+        });
+
+        self.failed_at = result.is_err().then(Instant::now);
+        result
+    }
+
+    pub(super) fn needs_checks(&self) -> bool {
+        matches!(&self.sender, Sender::Socket(sender) if sender.needs_checks())
+    }
+
+    pub(super) fn check(&mut self) -> Result<(), WriteError> {
+        self.block_on(async |sender| match sender {
+            Sender::Socket(sender) => sender.check().await.map_err(WriteError::Failed),
+            Sender::Http(_) => Ok(()),
+        })
+    }
+
+    fn block_on(
+        &mut self,
+        operation: impl AsyncFnOnce(&mut Sender) -> Result<(), WriteError>,
+    ) -> Result<(), WriteError> {
         let runtime = match self.runtime.take() {
             Some(runtime) => runtime,
             None => Builder::new_current_thread().enable_all().build()?,
         };
-        let result = runtime.block_on(async {
-            // Let the runtime poll its sockets, which may have closed since the last write.
+
+        self.runtime.insert(runtime).block_on(async {
+            // Let the runtime poll its sockets, which may have closed since the last call.
             yield_now().await;
-
-            match &mut self.sender {
-                Sender::Socket(sender) => sender.send(lines).await,
-                Sender::Http(sender) => sender.send(lines).await,
-            }
-        });
-
-        self.runtime = Some(runtime);
-        self.failed_at = result.is_err().then(Instant::now);
-        result.map_err(io::Error::other)
+            operation(&mut self.sender).await
+        })
     }
 
     pub(super) fn accepts_batches(&self) -> bool {

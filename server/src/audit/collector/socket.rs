@@ -1,15 +1,15 @@
 //! Sends audit records over a socket, and reconnects when necessary. Nothing acknowledges them: a
-//! write succeeds once the kernel has accepted it.
+//! write succeeds once the kernel has accepted it, unless the peer is known to discard records.
 
 use std::{
     io::{self, ErrorKind},
     time::{Duration, Instant},
 };
 
-use tokio::time::timeout;
+use tokio::time::{self, error::Elapsed, timeout_at};
 
-use super::{connection::Connection, framing::frame_records};
-use crate::config::SocketCollector;
+use super::{connection::Connection, discard::DiscardDetector, framing::frame_records};
+use crate::{audit::record::test_line, config::SocketCollector};
 
 /// After this long without a write, a timeout says nothing about the collector's current state.
 const IDLE_TIME: Duration = Duration::from_secs(30);
@@ -19,8 +19,18 @@ pub(super) struct SocketSender {
     prefix: String,
     connection: Option<Connection>,
     sent_at: Instant,
-    /// Whether a connection was reset or timed out between writes, discarding its buffers.
+    detector: DiscardDetector,
+    /// The timeout that closed the last connection, until a write reports it.
+    stall: Option<io::Error>,
+    /// Whether the records of successful writes may be lost.
     has_loss: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Payload {
+    Records,
+    /// A trial's test record, whose loss is harmless.
+    Test,
 }
 
 impl SocketSender {
@@ -30,6 +40,8 @@ impl SocketSender {
             prefix: prefix.to_owned(),
             connection: None,
             sent_at: Instant::now(),
+            detector: DiscardDetector::default(),
+            stall: None,
             has_loss: false,
         }
     }
@@ -40,51 +52,118 @@ impl SocketSender {
 
     /// Connects if necessary and sends the lines, all within the device's timeout.
     pub(super) async fn send(&mut self, lines: &[u8]) -> Result<(), String> {
-        let messages = frame_records(&self.config, &self.prefix, lines)?;
+        self.poll_connection();
 
-        let limit = self.config.timeout;
-        let cause = match timeout(limit, self.send_messages(&messages)).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("timed out after {} ms", limit.as_millis()),
+        // A stalled collector's kernel would accept a new connection, and hide the failure.
+        let result = match self.stall.take() {
+            Some(error) if self.sent_at.elapsed() < IDLE_TIME => Err(error),
+            _ => self.write(lines, Payload::Records).await,
         };
+        result.map_err(|cause| format!("failed to send to {}: {cause}", self.config.address))?;
+
+        self.ensure_not_discarding()
+    }
+
+    pub(super) fn needs_checks(&self) -> bool {
+        self.detector.needs_checks(Instant::now())
+    }
+
+    /// Notices a closed connection between writes, and sends the test records of a trial.
+    pub(super) async fn check(&mut self) -> Result<(), String> {
+        self.poll_connection();
+
+        if self.detector.needs_test_record(Instant::now()) {
+            // A restarting collector misses nothing if it is back before the next record.
+            let _ = self.write(&test_line(), Payload::Test).await;
+        }
+
+        self.ensure_not_discarding()
+    }
+
+    fn ensure_not_discarding(&self) -> Result<(), String> {
+        if !self.detector.is_discarding() {
+            return Ok(());
+        }
 
         Err(format!(
-            "failed to send to {}: {cause}",
+            "{} keeps closing connections that are in use, and probably discards their records; \
+             check the framing that the collector expects, and the backend of any proxy",
             self.config.address
         ))
     }
 
     /// Owns the connection while it writes, so that an error or a timeout closes it. No record
     /// therefore follows a partial one.
-    async fn send_messages(&mut self, messages: &[Vec<u8>]) -> io::Result<()> {
-        let mut connection = match self.take_open_connection()? {
+    async fn write(&mut self, lines: &[u8], payload: Payload) -> io::Result<()> {
+        let messages = frame_records(&self.config, &self.prefix, lines);
+        let deadline = time::Instant::now() + self.config.timeout;
+        let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => Connection::open(&self.config).await?,
+            None => self.connect(deadline).await?,
         };
 
-        connection.send(messages).await?;
+        if let Some(largest) = messages.iter().map(Vec::len).max() {
+            self.detector.note_write(Instant::now());
+            if payload == Payload::Records {
+                self.detector.note_record(largest);
+            }
+        }
+
+        let sent = timeout_at(deadline, connection.send(&messages)).await;
+        self.describe_timeout(sent)
+            .inspect_err(|error| self.note_close(error))?;
+
         self.connection = Some(connection);
         self.sent_at = Instant::now();
         Ok(())
     }
 
-    /// Returns the connection, unless the collector has closed it. A write to such a connection
-    /// would still succeed once.
-    fn take_open_connection(&mut self) -> io::Result<Option<Connection>> {
-        let Some(mut connection) = self.connection.take() else {
-            return Ok(None);
-        };
-        let Some(error) = connection.close_reason() else {
-            return Ok(Some(connection));
-        };
+    async fn connect(&mut self, deadline: time::Instant) -> io::Result<Connection> {
+        let opened = timeout_at(deadline, Connection::open(&self.config)).await;
+        let opened = self.describe_timeout(opened);
 
-        self.has_loss |= error.kind() != ErrorKind::UnexpectedEof;
-
-        // A stalled collector's kernel would accept a new connection, and hide the failure.
-        if error.kind() == ErrorKind::TimedOut && self.sent_at.elapsed() < IDLE_TIME {
-            return Err(error);
+        match opened.as_ref().map_err(io::Error::kind) {
+            // The collector has exited, which explains why it closed the last connection.
+            Err(ErrorKind::ConnectionRefused | ErrorKind::NotFound) => {
+                self.detector = DiscardDetector::default();
+            }
+            Ok(Connection::Stream(_)) => self.detector.note_open(Instant::now()),
+            _ => {}
         }
-        Ok(None)
+        self.has_loss |= self.detector.note_attempt();
+
+        opened
+    }
+
+    fn describe_timeout<T>(&self, result: Result<io::Result<T>, Elapsed>) -> io::Result<T> {
+        result.unwrap_or_else(|_| {
+            let message = format!("timed out after {} ms", self.config.timeout.as_millis());
+            Err(io::Error::new(ErrorKind::TimedOut, message))
+        })
+    }
+
+    /// Drops the connection if it has closed. A write to it would still succeed once.
+    fn poll_connection(&mut self) {
+        let Some(error) = self.connection.as_mut().and_then(Connection::close_reason) else {
+            self.detector.note_still_open(Instant::now());
+            return;
+        };
+
+        self.connection = None;
+        self.note_close(&error);
+        if error.kind() == ErrorKind::TimedOut {
+            self.stall = Some(error);
+        }
+    }
+
+    fn note_close(&mut self, reason: &io::Error) {
+        // A reset or a timeout discards the connection's buffers.
+        self.has_loss |= reason.kind() != ErrorKind::UnexpectedEof && self.detector.has_records();
+
+        if reason.kind() == ErrorKind::TimedOut {
+            self.detector = DiscardDetector::default();
+        } else {
+            self.detector.note_close(Instant::now());
+        }
     }
 }

@@ -3,20 +3,21 @@
 use std::{
     fs,
     io::{BufRead, BufReader, Read},
-    net::{TcpListener, TcpStream},
+    net::{Shutdown, TcpListener, TcpStream},
     os::unix::net::{UnixDatagram, UnixListener},
 };
 
 use tenure_edge::config::HostPort;
 
 use super::*;
-use crate::config::{CollectorAddress, IpFamily, SocketCollector};
+use crate::config::{CollectorAddress, Framing, IpFamily, SocketCollector};
 
 fn socket_sink(address: CollectorAddress) -> CollectorSink {
     let config = SocketCollector {
         address,
         tls: None,
         syslog: None,
+        framing: Framing::Newline,
         message_bytes_max: None,
         timeout: tenure_testing::time_limit(Duration::from_secs(2)),
     };
@@ -80,7 +81,7 @@ fn stalled_write_times_out_and_is_not_continued() {
     let (listener, mut sink, _stream) = connected();
 
     let error = sink.write(&huge_line()).unwrap_err();
-    assert!(error.to_string().contains("timed out"), "{error}");
+    assert!(format!("{error:?}").contains("timed out"), "{error:?}");
 
     assert_reconnects(&listener, &mut sink);
 }
@@ -126,4 +127,24 @@ fn each_record_is_one_datagram_across_restarts() {
         }
         fs::remove_file(&path).unwrap();
     }
+}
+
+#[test]
+fn repeated_restarts_between_records_are_no_problem() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("socket");
+    let mut sink = socket_sink(CollectorAddress::Unix(path.clone()));
+
+    for _ in 0..4 {
+        let listener = UnixListener::bind(&path).unwrap();
+        sink.write(b"record\n").unwrap();
+        let stream = listener.accept().unwrap().0;
+        assert_eq!(read_line(&stream), "record");
+
+        stream.shutdown(Shutdown::Both).unwrap();
+        fs::remove_file(&path).unwrap();
+        sink.check().unwrap();
+    }
+
+    assert!(!sink.take_loss());
 }

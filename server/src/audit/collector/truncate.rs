@@ -8,7 +8,9 @@ use serde_json::{
     value::{RawValue, to_raw_value},
 };
 
-/// One level of a record. Clients choose the keys further down, and `Value` fails to parse some.
+use crate::audit::json_text::escape_line_separators;
+
+/// One level of a record. The values stay text, so that numbers keep every digit.
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 /// The fields that remain if a record is too large even without its data.
@@ -30,15 +32,26 @@ const ESSENTIAL_FIELDS: [&str; 15] = [
     "response.wrap_info.accessor",
 ];
 
-/// Returns the record in at most `bytes_max` bytes, or `None` if that is impossible.
-pub(super) fn truncate_record(record: &[u8], bytes_max: usize) -> Option<Cow<'_, [u8]>> {
+/// The last resort. The essential fields of a valid record fit into the smallest allowed message.
+const EMPTY_RECORD: &str = r#"{"truncated":true}"#;
+
+/// Returns a line's record, without the device's prefix and the newline, in at most `bytes_max`
+/// bytes. It cannot fail, because one record must not cost the others of its batch.
+pub(super) fn fit_record<'a>(line: &'a [u8], prefix: &str, bytes_max: usize) -> Cow<'a, [u8]> {
+    // A test record has no prefix.
+    let record = line.strip_prefix(prefix.as_bytes()).unwrap_or(line);
+    let record = record.trim_ascii_end();
     if record.len() <= bytes_max {
-        return Some(Cow::Borrowed(record));
+        return Cow::Borrowed(record);
     }
 
+    let shorter = shorten(record, bytes_max).unwrap_or_else(|| EMPTY_RECORD.to_owned());
+    Cow::Owned(shorter.into_bytes())
+}
+
+fn shorten(record: &[u8], bytes_max: usize) -> Option<String> {
     let record: &RawValue = serde_json::from_slice(record).ok()?;
-    let shorter = without_data(record, bytes_max).or_else(|| essentials(record, bytes_max))?;
-    Some(Cow::Owned(shorter.into_bytes()))
+    without_data(record, bytes_max).or_else(|| essentials(record, bytes_max))
 }
 
 /// Replaces the request's and the response's data with a marker, the larger one first.
@@ -87,7 +100,7 @@ fn essentials(record: &RawValue, bytes_max: usize) -> Option<String> {
             };
         }
 
-        let shorter = shorter.to_string();
+        let shorter = escape_line_separators(shorter.to_string());
         if shorter.len() <= bytes_max {
             return Some(shorter);
         }
@@ -114,7 +127,7 @@ mod tests {
 
     fn truncated(record: &Value, bytes_max: usize) -> Value {
         let record = record.to_string();
-        let shorter = truncate_record(record.as_bytes(), bytes_max).unwrap();
+        let shorter = fit_record(record.as_bytes(), "", bytes_max);
 
         assert!(shorter.len() <= bytes_max);
         serde_json::from_slice(&shorter).unwrap()
@@ -124,7 +137,7 @@ mod tests {
     fn only_the_oversized_data_is_replaced() {
         let mut record = json!({
             "request": { "path": "a", "data": { "small": 1 } },
-            "response": { "data": { "$serde_json::private::RawValue": "x".repeat(2_000) } },
+            "response": { "data": { "large": "x".repeat(2_000) } },
         });
         let shorter = truncated(&record, 1_000);
 

@@ -9,6 +9,8 @@ use tenure_url::HttpUrl;
 use super::options::OptionReader;
 use crate::config::{ClientTls, KeySource, seal::as_key_source};
 
+/// The default size limit of a request's body. Proxies often reject a body over 1 MiB.
+pub(in crate::config) const HTTP_MESSAGE_BYTES: usize = 1_000_000;
 /// Stands for a possible secret in `sys/audit`.
 const REDACTED: &str = "[redacted]";
 /// The headers that only the HTTP client may set.
@@ -23,6 +25,8 @@ pub struct HttpCollector {
     pub headers: Vec<(String, KeySource)>,
     /// `batch`: whether a request may carry several records.
     pub batch: bool,
+    /// `max_message_size`: the size limit of a request's body.
+    pub message_bytes_max: usize,
     /// The TLS settings.
     pub tls: ClientTls,
     /// `write_timeout`.
@@ -72,11 +76,15 @@ pub(super) fn read(options: &mut OptionReader) -> Result<HttpCollector, ConfigEr
         return options.reject("uri", "is required");
     };
     let headers = options.section.parse("headers", as_headers)?;
+    let size = options.number("max_message_size")?;
 
     let collector = HttpCollector {
         uri: uri.value,
         headers: headers.map(|setting| setting.value).unwrap_or_default(),
         batch: options.flag("batch")?,
+        message_bytes_max: size
+            .and_then(|size| usize::try_from(size).ok())
+            .unwrap_or(HTTP_MESSAGE_BYTES),
         tls: options.tls()?,
         timeout: options.write_timeout()?,
     };

@@ -12,13 +12,14 @@ use std::{
 use tenure_edge::config::{ConfigError, Environment, Section, as_string};
 
 use self::options::OptionReader;
-pub use self::{
-    http::HttpCollector,
-    socket::{CollectorAddress, IpFamily, SocketCollector, SyslogHeader},
-};
 pub(super) use self::{
+    http::HTTP_MESSAGE_BYTES,
     options::WRITE_TIMEOUT,
     socket::{DATAGRAM_BYTES_MAX, SYSLOG_MESSAGE_BYTES},
+};
+pub use self::{
+    http::HttpCollector,
+    socket::{CollectorAddress, Framing, IpFamily, SocketCollector, SyslogHeader},
 };
 use super::keys;
 

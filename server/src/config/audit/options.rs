@@ -42,6 +42,12 @@ impl OptionReader {
         Ok(value == Some(true))
     }
 
+    pub(super) fn number(&mut self, key: &str) -> Result<Option<u64>, ConfigError> {
+        let value = self.section.number(key)?;
+        self.list(key, value);
+        Ok(value)
+    }
+
     pub(super) fn write_timeout(&mut self) -> Result<Duration, ConfigError> {
         let value = self
             .section

@@ -30,10 +30,21 @@ pub struct SocketCollector {
     pub tls: Option<ClientTls>,
     /// The message header of a `syslog` device.
     pub syslog: Option<SyslogHeader>,
+    /// `framing`.
+    pub framing: Framing,
     /// `max_message_size`.
     pub message_bytes_max: Option<usize>,
     /// `write_timeout`.
     pub timeout: Duration,
+}
+
+/// How messages are separated (RFC 6587).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Framing {
+    /// A newline follows each message.
+    Newline,
+    /// Each message starts with its length.
+    OctetCounted,
 }
 
 /// A collector's transport and address.
@@ -111,8 +122,7 @@ pub(super) fn read(
         address,
         CollectorAddress::Udp(..) | CollectorAddress::UnixDatagram(_)
     );
-    let size = options.section.number("max_message_size")?;
-    options.list("max_message_size", size);
+    let size = options.number("max_message_size")?;
     if is_datagram && size.is_some_and(|size| size > DATAGRAM_BYTES_MAX) {
         let problem = format!("must be at most {DATAGRAM_BYTES_MAX} for udp and unixgram");
         return options.reject("max_message_size", &problem);
@@ -122,13 +132,32 @@ pub(super) fn read(
         .or(syslog.is_some().then_some(SYSLOG_MESSAGE_BYTES))
         .or(is_datagram.then_some(DATAGRAM_BYTES_MAX));
 
+    let framing = match syslog {
+        Some(_) => read_framing(options, uses_tls)?,
+        None => Framing::Newline,
+    };
+    if is_datagram && framing == Framing::OctetCounted {
+        return options.reject("framing", "octet-counted requires socket_type tcp or unix");
+    }
+
     Ok(SocketCollector {
         address,
         tls: uses_tls.then_some(tls),
         syslog,
+        framing,
         message_bytes_max: size.and_then(|size| usize::try_from(size).ok()),
         timeout: options.write_timeout()?,
     })
+}
+
+fn read_framing(options: &mut OptionReader, uses_tls: bool) -> Result<Framing, ConfigError> {
+    match options.text("framing")?.as_deref() {
+        // RFC 5425 requires it.
+        None if uses_tls => Ok(Framing::OctetCounted),
+        None | Some("newline") => Ok(Framing::Newline),
+        Some("octet-counted") => Ok(Framing::OctetCounted),
+        Some(_) => options.reject("framing", "must be newline or octet-counted"),
+    }
 }
 
 fn read_address(

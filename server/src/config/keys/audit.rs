@@ -23,6 +23,10 @@ pub(super) const LOG_RAW: (&str, UnsupportedKey) = (
     "log_raw",
     RejectedUnlessFalse("secrets are never logged in plain text"),
 );
+pub(super) const SKIP_TEST: (&str, UnsupportedKey) = (
+    "skip_test",
+    Ignored("a failed test record never stops the server from starting"),
+);
 pub(super) const FORMAT: (&str, UnsupportedKey) = (
     "format",
     RejectedUnless("json", "records are always JSON, one per line"),
@@ -85,6 +89,7 @@ pub const AUDIT_OPTIONS: KeyTable = KeyTable {
             RejectedUnless("0600", "only the server's user may access the audit log"),
         ),
         FORMAT,
+        SKIP_TEST,
         (
             "elide_list_responses",
             Ignored("long lists are always truncated"),

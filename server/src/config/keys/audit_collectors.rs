@@ -8,8 +8,11 @@ use tenure_edge::config::keys::{
     default_false, format_duration, key, no_default, required,
 };
 
-use super::audit::{FORMAT, HMAC_ACCESSOR, LOG_RAW, PREFIX};
-use crate::config::audit::{DATAGRAM_BYTES_MAX, SYSLOG_MESSAGE_BYTES, WRITE_TIMEOUT};
+use super::audit::{FORMAT, HMAC_ACCESSOR, LOG_RAW, PREFIX, SKIP_TEST};
+use crate::config::audit::{
+    DATAGRAM_BYTES_MAX, HTTP_MESSAGE_BYTES, SYSLOG_MESSAGE_BYTES, WRITE_TIMEOUT,
+};
+use crate::limits::AUDIT_MESSAGE_BYTES_MIN;
 
 const COMMON: &[ConfigKey] = &[
     key(
@@ -49,6 +52,7 @@ const COMMON: &[ConfigKey] = &[
 const UNSUPPORTED: UnsupportedKeys = &[
     LOG_RAW,
     FORMAT,
+    SKIP_TEST,
     (
         "elide_list_responses",
         RejectedUnlessFalse(
@@ -70,7 +74,7 @@ const SOCKET_TYPE: &str =
 const fn max_message_size(default: fn() -> String) -> ConfigKey {
     key(
         "max_message_size",
-        ValueType::Number(4 << 10, 16 << 20),
+        ValueType::Number(AUDIT_MESSAGE_BYTES_MIN as u64, 16 << 20),
         default,
         "Size limit of a message in bytes. A larger record is shortened, and remains valid JSON.",
     )
@@ -86,7 +90,7 @@ const SOCKET_KEYS: [ConfigKey; 4 + COMMON.len()] = concat_slices(
     COMMON,
 );
 
-const SYSLOG_KEYS: [ConfigKey; 6 + COMMON.len()] = concat_slices(
+const SYSLOG_KEYS: [ConfigKey; 7 + COMMON.len()] = concat_slices(
     &[
         key(
             "facility",
@@ -107,13 +111,20 @@ const SYSLOG_KEYS: [ConfigKey; 6 + COMMON.len()] = concat_slices(
             || "unixgram for a path, or else tcp".into(),
             SOCKET_TYPE,
         ),
+        key(
+            "framing",
+            TEXT,
+            || "octet-counted with TLS, or else newline".into(),
+            "`newline` ends each message with a newline. `octet-counted` starts it with its length \
+             (RFC 6587), and requires `tcp` or `unix`.",
+        ),
         max_message_size(|| SYSLOG_MESSAGE_BYTES.to_string()),
         TLS,
     ],
     COMMON,
 );
 
-const HTTP_KEYS: [ConfigKey; 3 + COMMON.len()] = concat_slices(
+const HTTP_KEYS: [ConfigKey; 4 + COMMON.len()] = concat_slices(
     &[
         key("uri", SECRET, required, "URL to which records are posted."),
         key(
@@ -129,6 +140,7 @@ const HTTP_KEYS: [ConfigKey; 3 + COMMON.len()] = concat_slices(
             default_false,
             "Post all waiting records in one request, one per line.",
         ),
+        max_message_size(|| HTTP_MESSAGE_BYTES.to_string()),
     ],
     COMMON,
 );

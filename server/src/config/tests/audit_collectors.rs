@@ -20,6 +20,7 @@ fn syslog_needs_no_options() {
             tag: "tenure".into(),
             host_name: Some("host-1".into()),
         }),
+        framing: Framing::Newline,
         message_bytes_max: Some(8_000),
         timeout: Duration::from_secs(2),
     };
@@ -28,6 +29,15 @@ fn syslog_needs_no_options() {
         config.audit.devices[0].collector,
         Some(CollectorConfig::Socket(expected))
     );
+}
+
+#[test]
+fn skip_test_is_accepted_with_a_warning() {
+    let stanza =
+        "audit \"http\" \"a\" {\noptions {\nuri = \"http://a\"\nskip_test = \"true\"\n}\n}";
+    let config = load(&format!("{FULL}{stanza}")).unwrap();
+
+    assert!(config.warnings.concat().contains("skip_test"));
 }
 
 #[test]
@@ -56,6 +66,8 @@ fn invalid_options_are_rejected() {
     check("syslog", r#"tag = "a b""#, "without spaces");
     check("syslog", "tls = true", "requires socket_type");
     check("syslog", "max_message_size = 70000", "at most 65000");
+    check("syslog", r#"framing = "json""#, "newline or octet-counted");
+    check("syslog", r#"framing = "octet-counted""#, "tcp or unix");
     check("http", "", "uri: is required");
     check("http", r#"uri = "https://a:canary@b""#, "uri: ");
 

@@ -6,6 +6,7 @@ mod recipe;
 mod records;
 mod reload;
 mod rsyslog;
+mod syslog_ng;
 mod trouble;
 mod watch;
 
