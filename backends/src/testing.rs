@@ -22,7 +22,7 @@ use tenure_core::{
 };
 
 use crate::{
-    Backend, FailedLogins, LoginOutcome, Page, Reply, Target, Verb,
+    Backend, FailedLogin, FailedLogins, Page, Reply, Target, Verb,
     aws::{AwsCall, AwsOutcome},
     database::DatabaseOutcome,
     external_call::{
@@ -314,7 +314,7 @@ impl TestCluster {
         };
 
         let error = outcome.as_ref().err().map(|error| error.reason);
-        if let Some(attempt) = calls.record_outcome(error, self.now) {
+        if let Some(attempt) = calls.login.record_outcome(error, self.now) {
             let failed = Arc::clone(&self.failed_logins);
             let locked = self.commit(|context, random| {
                 let txn = lock(context, &attempt, &failed, random)?;
@@ -427,8 +427,8 @@ impl TestCluster {
 
     /// Logs in and returns the new token.
     pub fn log_in(&mut self, path: &str, data: Value) -> Result<CreatedToken, RequestError> {
-        self.log_in_with_mfa(path, data, &[])?
-            .map_err(|rejection| rejection.error)
+        self.log_in_with_mfa(path, data, &[])
+            .map_err(|failure| failure.error)
     }
 
     /// Logs in with these values of `X-Vault-MFA`.
@@ -437,19 +437,25 @@ impl TestCluster {
         path: &str,
         data: Value,
         headers: &[Bytes],
-    ) -> Result<LoginOutcome, RequestError> {
+    ) -> Result<CreatedToken, Box<FailedLogin>> {
         let data = data.to_string();
 
         self.execute(|context, random, calls| {
             let target = Target::find_unauthenticated(context, path, Verb::Write, data.as_bytes())
                 .ok_or(TokenError::InvalidToken)?;
-            let (run, outcome) = target.run_login(context, path, headers, random, calls)?;
 
-            Ok(Plan {
-                txn: run.txn,
-                response: outcome.unwrap(),
-            })
-        })
+            match target.run_login(context, path, headers, random, calls) {
+                Ok(login) => Ok(Plan {
+                    txn: login.planned.txn,
+                    response: Ok(login.token.unwrap()),
+                }),
+                Err(failure) if failure.writes.is_empty() => Err(failure.error),
+                Err(failure) => Ok(Plan {
+                    txn: failure.writes.clone(),
+                    response: Err(failure),
+                }),
+            }
+        })?
     }
 
     /// Renews a token as `renew-self` does.
@@ -459,7 +465,7 @@ impl TestCluster {
             let renewal = Renew(token::TokenTarget::Caller, TtlRequest::Default);
             let permit = authorize(context, &caller, renewal)?;
             let params = match token::login_to_renew(&permit)? {
-                Some(login) => renew_login(context, &login, random, calls)?,
+                Some(login) => renew_login(context, &login, random, calls)?.params,
                 None => None,
             };
             Ok(token::renew(&permit, params, random)?)

@@ -19,6 +19,8 @@ pub struct RequestError {
     pub message: Cow<'static, str>,
     /// A detail that is logged but not returned to the caller.
     pub cause: Option<&'static str>,
+    /// A warning for the server's log, if this error becomes the request's result.
+    pub log_warning: Option<Arc<String>>,
     /// The underlying error, for logging.
     source: Option<Arc<dyn Error + Send + Sync>>,
 }
@@ -31,6 +33,7 @@ impl RequestError {
             reason,
             message: Cow::Borrowed(message),
             cause: None,
+            log_warning: None,
             source: None,
         }
     }
@@ -46,6 +49,12 @@ impl RequestError {
     /// Sets a cause that is logged but not returned to the caller.
     pub const fn with_cause(mut self, cause: &'static str) -> Self {
         self.cause = Some(cause);
+        self
+    }
+
+    /// Sets a warning for the server's log. It must not contain a secret.
+    pub fn with_log_warning(mut self, warning: String) -> Self {
+        self.log_warning = Some(Arc::new(warning));
         self
     }
 

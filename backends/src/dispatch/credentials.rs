@@ -14,7 +14,7 @@ use crate::framework::{
     backend::Backend,
     external_call::ExternalCalls,
     hooks::{CredentialHooks, CredentialRevocation, LocalRevokeHook},
-    request::{Page, Request, Scope},
+    request::{Request, Scope},
     values::Body,
 };
 
@@ -81,14 +81,7 @@ pub fn revoke_local_credentials(
         let revoked = match context.view.get::<Credentials>(&queued.lease)? {
             None => Ok(()),
             Some(row) => with_issuer(context, &row.value, |_, scope| {
-                let mut request = Request {
-                    scope: *scope,
-                    page: Page::default(),
-                    txn: Txn::default(),
-                    random: &mut *random,
-                    body: &body,
-                    calls: &calls,
-                };
+                let mut request = Request::new(*scope, &body, &mut *random, &calls);
                 revoke(&mut request, &row.value)?;
                 txn.append(request.txn);
                 Ok(())

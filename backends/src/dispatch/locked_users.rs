@@ -163,7 +163,7 @@ pub fn unlock_user(
                 .normalize(name)
             },
         );
-        calls.unlock(context, mount, &name, &mut txn);
+        calls.login.unlock(context, mount, &name, &mut txn);
     }
 
     Ok(txn)

@@ -14,16 +14,20 @@ use tenure_core::{
     types::{EntityId, Path},
 };
 
-use super::route::{Planned, Target, renew_login};
+use super::{
+    login_result::{FailedLogin, PlannedLogin},
+    renewal::renew_login,
+    route::{Planned, Target},
+};
 use crate::{
     framework::{
         backend::Login,
         external_call::{ExternalCalls, Planning},
         mfa::{MfaCodes, MfaValidation},
-        request::{Page, Request, Scope},
+        request::{Request, Scope},
         values::Body,
     },
-    identity::mfa::{Challenge, PendingLogin},
+    identity::mfa::{Challenge, CodeCheck, PendingLogin},
 };
 
 const UNKNOWN_REQUEST: RequestError = RequestError::new(
@@ -39,33 +43,14 @@ const OUTDATED_LOGIN: RequestError = RequestError::new(
      address or client certificate has changed; log in again",
 );
 
-/// The result of a login with valid credentials.
-pub type LoginOutcome = Result<CreatedToken, MfaRejection>;
-
-/// A login whose second factor is missing or was not accepted. It has
-/// [writes to commit](ExternalCalls::take_failure_writes).
-pub struct MfaRejection {
-    /// The error for the caller.
-    pub error: RequestError,
-    /// The `mfa_requirement` as JSON, if the login has been stored to wait for its codes.
-    pub requirement: Option<String>,
-}
-
-impl From<RequestError> for MfaRejection {
-    fn from(error: RequestError) -> Self {
-        Self {
-            error,
-            requirement: None,
-        }
-    }
-}
+type LoginResult = Result<PlannedLogin, Box<FailedLogin>>;
 
 impl Target<'_> {
-    /// Plans a request to `path` that needs no token. If it is a login, also returns its outcome.
+    /// Plans a request to `path` that needs no token. If it is a login, also issues its token.
     /// `mfa_headers` holds the values of `X-Vault-MFA`.
     ///
     /// # Errors
-    /// See [`Self::run_unauthenticated`].
+    /// See [`Self::run_unauthenticated`]. A login also fails without its second factor.
     pub fn run_login(
         &self,
         context: Context<'_>,
@@ -73,32 +58,27 @@ impl Target<'_> {
         mfa_headers: &[Bytes],
         random: &mut dyn Random,
         calls: &ExternalCalls,
-    ) -> Result<(Planned, Option<LoginOutcome>), RequestError> {
-        let Planned { txn, mut reply } = self.run_unauthenticated(context, random, calls)?;
+    ) -> LoginResult {
+        let planned = self.run_unauthenticated(context, random, calls)?;
         let mut plan = LoginPlan {
             context,
-            txn,
+            planned,
             random,
             calls,
         };
 
-        let outcome = if let Some(login) = reply.login.take() {
+        if let Some(login) = plan.planned.reply.login.take() {
             let mount = self.mount().ok_or(TokenError::InvalidToken)?;
-            let outcome = plan.begin(mount, path, login, &reply.warnings, mfa_headers);
-            Some(outcome.map_err(|error| self.admission_error(error))?)
-        } else if let Some(validation) = reply.mfa_validation.take() {
-            Some(plan.resume(&validation)?)
+            plan.begin(mount, path, login, mfa_headers)
+                .map_err(|mut failure| {
+                    failure.error = self.admission_error(failure.error);
+                    failure
+                })
+        } else if let Some(validation) = plan.planned.reply.mfa_validation.take() {
+            plan.resume(&validation)
         } else {
-            None
-        };
-
-        Ok((
-            Planned {
-                txn: plan.txn,
-                reply,
-            },
-            outcome,
-        ))
+            Ok(plan.finish(None, Txn::default()))
+        }
     }
 
     fn admission_error(&self, error: RequestError) -> RequestError {
@@ -114,10 +94,10 @@ impl Target<'_> {
     }
 }
 
-/// The state that a login is planned on, and its writes so far.
+/// The state that a login is planned on, and its results so far.
 struct LoginPlan<'a> {
     context: Context<'a>,
-    txn: Txn,
+    planned: Planned,
     random: &'a mut dyn Random,
     calls: &'a ExternalCalls,
 }
@@ -125,13 +105,13 @@ struct LoginPlan<'a> {
 impl LoginPlan<'_> {
     /// Continues a login after its auth method has accepted the credentials.
     fn begin(
-        &mut self,
+        mut self,
         mount: &MountRecord,
         path: &str,
         login: Login,
-        warnings: &[String],
+
         mfa_headers: &[Bytes],
-    ) -> Result<LoginOutcome, RequestError> {
+    ) -> LoginResult {
         let context = self.context;
         let params = &login.token_params;
         let mut admission =
@@ -149,7 +129,7 @@ impl LoginPlan<'_> {
         {
             match identity::read(context, &entity)? {
                 // An administrator needs the entity to enroll the user.
-                None => self.txn.append(std::mem::take(&mut admission.txn)),
+                None => self.planned.txn.append(std::mem::take(&mut admission.txn)),
                 // A role that reports no groups needs a code to take the entity out of an enforced one.
                 Some(stored) if params.group_aliases.is_none() => {
                     let stored = ResolvedEntity::new(context, stored)?;
@@ -165,63 +145,79 @@ impl LoginPlan<'_> {
                 let warning = "the MFA code was not checked, because no login enforcement applies";
                 token.warnings.push(warning.to_owned());
             }
-            return Ok(Ok(token));
+            return Ok(self.finish(Some(token), Txn::default()));
         }
 
         if mfa_headers.is_empty() {
+            let warnings = &self.planned.reply.warnings;
             let pending =
                 PendingLogin::new(context, mount, path, &login, entity, &constraints, warnings)?;
-            return self.wait_for_codes(&pending, entity, &constraints).map(Err);
+            return self.wait_for_codes(&pending, entity, &constraints);
         }
 
-        match self.verify(entity, &constraints, &MfaCodes::from_headers(mfa_headers)?)? {
-            Some(denial) => Ok(Err(denial.into())),
-            None => self
-                .issue(admission, login.token_params, login.renewal)
-                .map(Ok),
-        }
+        let codes = MfaCodes::from_headers(mfa_headers)?;
+        self.verify_then(entity, &constraints, &codes, |plan| {
+            plan.issue(admission, login.token_params, login.renewal)
+        })
     }
 
-    /// Stores a login, and returns its requirement.
+    /// Stores a login, and fails with its requirement.
     fn wait_for_codes(
-        &mut self,
+        mut self,
         pending: &PendingLogin,
         entity: EntityId,
         constraints: &MfaConstraints,
-    ) -> Result<MfaRejection, RequestError> {
-        let rejection = self.in_identity_mount(|request| {
-            let challenge = Challenge::load(request, entity, constraints)?;
-            let id = pending.store(request)?;
+    ) -> LoginResult {
+        let challenge =
+            self.in_identity_mount(|request| Challenge::load(request, entity, constraints))?;
+        let id = self.in_identity_mount(|request| pending.store(request))?;
 
-            Ok(MfaRejection {
-                error: challenge.required_error(request.context.wrap_ttl.is_some()),
-                requirement: Some(challenge.requirement(&id).to_string()),
-            })
-        })?;
-
-        self.calls.failure_writes.replace(self.txn.clone());
-        Ok(rejection)
+        Err(Box::new(FailedLogin {
+            error: challenge.required_error(self.context.wrap_ttl.is_some()),
+            writes: self.planned.txn,
+            requirement: Some(challenge.requirement(&id).to_string()),
+        }))
     }
 
-    /// Checks the codes, and returns the denial unless they satisfy the constraints.
-    fn verify(
-        &mut self,
+    /// Checks the codes, and calls `issue` if they satisfy the constraints. Every result from then
+    /// on carries the writes that count or spend the codes.
+    fn verify_then(
+        mut self,
         entity: EntityId,
         constraints: &MfaConstraints,
         codes: &MfaCodes,
-    ) -> Result<Option<RequestError>, RequestError> {
-        let denial = self.in_identity_mount(|request| {
+        issue: impl FnOnce(&mut Self) -> Result<CreatedToken, RequestError>,
+    ) -> LoginResult {
+        let CodeCheck {
+            denial,
+            log_warning,
+        } = self.in_identity_mount(|request| {
             Challenge::load(request, entity, constraints)?.verify(request, codes)
         })?;
+        let failure_writes = self.planned.txn.clone();
 
-        // Even a later error, such as a full quota, reveals whether a code was right. Its response
-        // must wait for a commit, which conflicts with those of concurrent guesses.
-        self.calls.failure_writes.replace(self.txn.clone());
-        Ok(denial)
+        match denial.map_or_else(|| issue(&mut self), Err) {
+            Ok(token) => {
+                self.planned.after_commit.log_warnings.extend(log_warning);
+                Ok(self.finish(Some(token), failure_writes))
+            }
+            Err(mut error) => {
+                error.log_warning = log_warning.map(Arc::new);
+                Err(FailedLogin::new(error, failure_writes))
+            }
+        }
+    }
+
+    fn finish(self, token: Option<CreatedToken>, failure_writes: Txn) -> PlannedLogin {
+        PlannedLogin {
+            planned: self.planned,
+            token,
+            failure_writes,
+        }
     }
 
     /// Completes a stored login, if it would still be allowed.
-    fn resume(&mut self, validation: &MfaValidation) -> Result<LoginOutcome, RequestError> {
+    fn resume(mut self, validation: &MfaValidation) -> LoginResult {
         let context = self.context;
         let id = validation.request_id.expose();
         let (pending, revision) = self.in_identity_mount(|request| {
@@ -239,23 +235,22 @@ impl LoginPlan<'_> {
 
         let entity = admission.response.entity_id();
         if entity.to_string() != pending.entity || admission.response.is_revoked_since(revision)? {
-            return Err(OUTDATED_LOGIN);
+            return Err(OUTDATED_LOGIN.into());
         }
 
         let mut constraints = pending.original_constraints(context)?;
         constraints.extend(admission.response.mfa_constraints()?);
         if constraints.is_empty() {
-            return Err(OUTDATED_LOGIN);
+            return Err(OUTDATED_LOGIN.into());
         }
 
-        if let Some(denial) = self.verify(entity, &constraints, &validation.codes)? {
-            return Ok(Err(denial.into()));
-        }
+        self.verify_then(entity, &constraints, &validation.codes, |plan| {
+            plan.in_identity_mount(|request| request.delete_expiring(id, &pending))?;
 
-        self.in_identity_mount(|request| request.delete_expiring(id, &pending))?;
-        let mut token = self.issue(admission, params, login.renewal.expose().clone())?;
-        token.warnings.extend(pending.warnings);
-        Ok(Ok(token))
+            let mut token = plan.issue(admission, params, login.renewal.expose().clone())?;
+            token.warnings.extend_from_slice(&pending.warnings);
+            Ok(token)
+        })
     }
 
     /// Returns the mount of a stored login, if it has not moved and would renew the login's token.
@@ -273,10 +268,10 @@ impl LoginPlan<'_> {
 
         // External systems are not asked again. A directory may respond only to the user, whose
         // password is not stored.
-        let mut calls = ExternalCalls::new(Arc::clone(&self.calls.failed_logins));
+        let mut calls = ExternalCalls::new(Arc::clone(&self.calls.login.failed_logins));
         let renewal = calls.plan(|calls| renew_login(self.context, login, self.random, calls));
         if let Planning::Finished(current) = renewal {
-            let current = current.map_err(outdated)?.ok_or(OUTDATED_LOGIN)?;
+            let current = current.map_err(outdated)?.params.ok_or(OUTDATED_LOGIN)?;
             let address_allowed =
                 params.login_from_any_address || current.bound_cidrs.allows(self.context.remote);
             let has_same_policies =
@@ -298,8 +293,8 @@ impl LoginPlan<'_> {
     ) -> Result<CreatedToken, RequestError> {
         let issued = admission.response.issue(params, renewal, self.random)?;
 
-        self.txn.append(admission.txn);
-        self.txn.append(issued.txn);
+        self.planned.txn.append(admission.txn);
+        self.planned.txn.append(issued.txn);
         Ok(issued.response)
     }
 
@@ -310,17 +305,15 @@ impl LoginPlan<'_> {
     ) -> Result<T, RequestError> {
         let mount = identity_mount(self.context.view)?;
         let body = Body::read(&[])?;
-        let mut request = Request {
-            scope: Scope::for_mount(self.context, &mount),
-            page: Page::default(),
-            txn: Txn::default(),
-            random: self.random,
-            body: &body,
-            calls: self.calls,
-        };
+        let mut request = Request::new(
+            Scope::for_mount(self.context, &mount),
+            &body,
+            self.random,
+            self.calls,
+        );
 
         let result = step(&mut request)?;
-        self.txn.append(request.txn);
+        self.planned.txn.append(request.txn);
         Ok(result)
     }
 }

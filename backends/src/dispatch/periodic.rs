@@ -1,17 +1,13 @@
 //! Periodic backend tasks, which the active node runs on each mount without a caller.
 
 use tenure_core::{
-    mount::identity_mount,
-    random::Random,
-    request_error::RequestError,
-    state::{MountRecord, Txn},
-    token::Context,
-    types::MountId,
+    mount::identity_mount, random::Random, request_error::RequestError, state::MountRecord,
+    token::Context, types::MountId,
 };
 
 use super::route::Planned;
 use crate::framework::{
-    backend::{Backend, EndpointHandler, Reply},
+    backend::{Backend, EndpointHandler},
     external_call::ExternalCalls,
     request::{Page, Request, Scope},
     values::Body,
@@ -57,30 +53,15 @@ pub fn run_periodic(
         .chain([&identity]);
     let mount = mounts.find(|found| found.id == mount);
     let (Some(mount), Some(run)) = (mount, mount.and_then(periodic_handler)) else {
-        return Ok(Planned {
-            txn: Txn::default(),
-            reply: Reply::default(),
-        });
+        return Ok(Planned::default());
     };
 
     let body = Body::read(&[])?;
     let mut request = Request {
-        scope: Scope {
-            context,
-            caller: None,
-            mount,
-            captures: &[],
-        },
         page,
-        txn: Txn::default(),
-        random,
-        body: &body,
-        calls,
+        ..Request::new(Scope::for_mount(context, mount), &body, random, calls)
     };
 
     let reply = run(&mut request)?;
-    Ok(Planned {
-        txn: request.txn,
-        reply,
-    })
+    Ok(Planned::new(request, reply))
 }

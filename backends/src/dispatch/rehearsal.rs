@@ -19,7 +19,7 @@ use tenure_core::{
 use crate::{
     backend::{Backend, Reply, Verb},
     external_call::{ExternalCall, ExternalCalls, ExternalResult, Planning},
-    request::{Page, Request, Scope},
+    request::{Request, Scope},
     values::Body,
 };
 
@@ -147,19 +147,14 @@ impl Rehearsal {
         mount.max_ttl = Ttl::from_seconds(MOUNT_TTL_SECONDS).ok();
         backend.normalize(&Scope::for_mount(context, &mount), endpoint, &mut captures)?;
 
-        let mut request = Request {
-            scope: Scope {
-                context,
-                caller: None,
-                mount: &mount,
-                captures: &captures,
-            },
-            page: Page::default(),
-            txn: Txn::default(),
-            random: &mut Sequence(store.revision),
-            body: &body,
-            calls,
+        let mut random = Sequence(store.revision);
+        let scope = Scope {
+            context,
+            caller: None,
+            mount: &mount,
+            captures: &captures,
         };
+        let mut request = Request::new(scope, &body, &mut random, calls);
 
         let reply = (endpoint.run)(&mut request)?;
         Ok((request.txn, reply))

@@ -6,8 +6,8 @@ use tenure_core::{
     policy::{Parameters, RequestParameters},
     random::Random,
     request_error::RequestError,
-    state::{LoginRecord, MountRecord, Txn},
-    token::{CallerToken, Context, ErrorKind, Permit, TokenError, TokenParams, may_be_allowed},
+    state::{MountRecord, Txn},
+    token::{CallerToken, Context, ErrorKind, Permit, TokenError, may_be_allowed},
     types::{Path, limits::SECRET_DATA_BYTES_MAX, split_segments},
 };
 
@@ -15,6 +15,7 @@ use crate::framework::{
     backend::{self, Backend, Endpoint, LoginSupport, Reply, Verb},
     errors::too_large,
     external_call::ExternalCalls,
+    follow_up::AfterCommit,
     parameters::ParameterReader,
     pattern::Capture,
     request::{Page, Request, Scope},
@@ -38,11 +39,25 @@ struct ResolvedEndpoint<'a> {
 }
 
 /// A request's writes, and the response to send once they are committed.
+#[derive(Default)]
 pub struct Planned {
     /// The writes, which may be empty.
     pub txn: Txn,
     /// The response.
     pub reply: Reply,
+    /// The work that follows the commit.
+    pub after_commit: AfterCommit,
+}
+
+impl Planned {
+    /// Collects the results of a handler.
+    pub(super) fn new(request: Request<'_>, reply: Reply) -> Self {
+        Self {
+            txn: request.txn,
+            reply,
+            after_commit: request.after_commit,
+        }
+    }
 }
 
 /// The error for a permit (the proof of a passed policy check) that was issued for another request.
@@ -247,7 +262,7 @@ impl<'a> Target<'a> {
         calls: &ExternalCalls,
     ) -> Result<Planned, RequestError> {
         if self.is_unauthenticated() {
-            calls.is_unauthenticated.set(true);
+            calls.login.mark_unauthenticated();
             self.plan(context, None, page, random, calls)
                 .map_err(|error| self.login_error(error))
         } else {
@@ -296,22 +311,15 @@ impl<'a> Target<'a> {
         body.check(resolved.endpoint.fields)?;
 
         let mut request = Request {
-            scope: resolved.scope(context, caller),
             page,
-            txn: Txn::default(),
-            random,
-            body: &body,
-            calls,
+            ..Request::new(resolved.scope(context, caller), &body, random, calls)
         };
         let mut reply = (resolved.endpoint.run)(&mut request)?;
         reply
             .warnings
             .extend(unsupported::warning("fields", &ignored));
 
-        Ok(Planned {
-            txn: request.txn,
-            reply,
-        })
+        Ok(Planned::new(request, reply))
     }
 }
 
@@ -321,37 +329,6 @@ fn without_slash(path: &str, verb: Verb) -> &str {
         Some(prefix) if verb.is_list() => prefix,
         _ => path,
     }
-}
-
-/// Revalidates a login when its token is renewed, and returns the token's current settings. Returns
-/// `None` if the auth method no longer exists.
-///
-/// # Errors
-/// Fails if the auth method no longer accepts the user. Call this inside
-/// [`ExternalCalls::plan`], which reports a handler that has stopped at an external call.
-pub fn renew_login(
-    context: Context<'_>,
-    login: &LoginRecord,
-    random: &mut dyn Random,
-    calls: &ExternalCalls,
-) -> Result<Option<TokenParams>, RequestError> {
-    let mounts = context.cache.mounts.singleton(context.view)?;
-    let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    let mount = mounts.find(|mount| mount.id == login.mount);
-    let (Some(mount), Some(logins)) = (mount, mount.and_then(LoginSupport::for_mount)) else {
-        return Ok(None);
-    };
-    let body = Body::read(&[])?;
-    let mut request = Request {
-        scope: Scope::for_mount(context, mount),
-        page: Page::default(),
-        txn: Txn::default(),
-        random,
-        body: &body,
-        calls,
-    };
-    let renewed = (logins.renew)(&mut request, login.renewal.expose())?;
-    Ok(Some(renewed.token_params))
 }
 
 /// Provides the parameters that policy constraints check, as the endpoint interprets them.

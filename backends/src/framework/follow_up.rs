@@ -5,7 +5,7 @@ use tenure_core::{
     barrier::NameChain,
     dedupe::PendingRequest,
     lease::credential::RevocationTarget,
-    state::ConnectionKey,
+    state::{ConnectionKey, IssueAttempt},
     types::{MountId, UnixMillis},
 };
 
@@ -13,6 +13,55 @@ use super::{
     aws::AwsCredentialSteps,
     database::{DatabaseCall, DatabaseServer},
 };
+
+/// The work that a plan leaves for after its commit. None of it is done if the request fails.
+#[derive(Default)]
+pub struct AfterCommit {
+    /// The work in an external system.
+    pub follow_up: Option<FollowUp>,
+    /// Warnings for the server's log.
+    pub log_warnings: Vec<String>,
+}
+
+impl AfterCommit {
+    /// Returns whether the response is incomplete until the credential exists, because the external
+    /// system generates the secret.
+    pub fn completes_response(&self) -> bool {
+        self.credential()
+            .is_some_and(|issue| issue.create.generates_secret_externally())
+    }
+
+    /// Identifies the attempt to create an external user, by Raft term, lease and user name.
+    /// Returns `None` if the plan creates no user.
+    pub fn issue_attempt(&self, term: u64) -> Option<IssueAttempt> {
+        let issue = self.credential()?;
+
+        Some(IssueAttempt {
+            term,
+            lease: issue.lease.clone(),
+            username: issue.create.username()?.to_owned(),
+        })
+    }
+
+    /// Defers the idempotency record until the follow-up completes, so that a retry cannot see the
+    /// response earlier. Returns false if the plan neither creates a credential nor rotates a
+    /// password.
+    pub fn defer_idempotency_record(&mut self, request: &PendingRequest) -> bool {
+        match &mut self.follow_up {
+            Some(FollowUp::Issue(issue)) => issue.request = Some(request.clone()),
+            Some(FollowUp::Rotate(rotation)) => rotation.request = Some(request.clone()),
+            _ => return false,
+        }
+        true
+    }
+
+    fn credential(&self) -> Option<&PendingCredential> {
+        match &self.follow_up {
+            Some(FollowUp::Issue(issue)) => Some(issue),
+            _ => None,
+        }
+    }
+}
 
 /// Work that follows a commit. Does not implement `Debug` because it may hold secrets.
 pub enum FollowUp {

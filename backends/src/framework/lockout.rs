@@ -8,7 +8,13 @@
 //! deleted with them. Other names are locked only in memory, so guessing cannot fill storage and a
 //! lock does not reveal which users exist.
 
+use std::{
+    cell::{Cell, RefCell},
+    sync::Arc,
+};
+
 use tenure_core::{
+    barrier::NameHash,
     random::Random,
     request_error::RequestError,
     state::{BackendKey, BackendRows, Txn},
@@ -17,7 +23,6 @@ use tenure_core::{
 };
 
 use super::{
-    external_call::ExternalCalls,
     failed_logins::{FailedLogins, Failures, LockoutRules, LoginAttempt},
     mfa::is_second_factor_error,
     records::{self, Record},
@@ -61,7 +66,7 @@ impl Request<'_> {
             stored_failures: stored.unwrap_or_default(),
         };
 
-        let failed_logins = &self.calls.failed_logins;
+        let failed_logins = &self.calls.login.failed_logins;
         if attempt.is_locked(context.now)
             || failed_logins
                 .locking_failures(&attempt, context.now)
@@ -74,27 +79,57 @@ impl Request<'_> {
         if stored.is_some() {
             self.delete::<Failures>(name);
         }
-        *self.calls.login_attempt.borrow_mut() = Some(attempt);
+        *self.calls.login.attempt.borrow_mut() = Some(attempt);
         Ok(())
     }
 
     /// Keeps the request's outcome from being counted, because its credentials are not the cause.
     pub fn cancel_login_attempt(&mut self) {
-        self.calls.login_attempt.take();
+        self.calls.login.attempt.take();
     }
 
     /// Unlocks a name and resets its failure count, on behalf of an operator.
     pub fn unlock(&mut self, name: &str) {
         let context = self.context;
         let mount = self.mount.id;
-        self.calls.unlock(context, mount, name, &mut self.txn);
+        self.calls.login.unlock(context, mount, name, &mut self.txn);
     }
 }
 
-impl ExternalCalls {
+/// Tracks whether a request is a login, and whose failure count it affects. Unlike a plan's results,
+/// this state outlives a plan that stops at an external call, such as a password check.
+#[derive(Default)]
+pub struct LoginTracker {
+    /// Whether the request's endpoint needs no token.
+    is_unauthenticated: Cell<bool>,
+    /// The login attempt, if the request is a login with guessable credentials.
+    attempt: RefCell<Option<LoginAttempt>>,
+    /// The hash of the user name whose lockout the request clears.
+    unlocked_name: Cell<Option<NameHash>>,
+    pub(crate) failed_logins: Arc<FailedLogins>,
+}
+
+impl LoginTracker {
+    pub(super) fn new(failed_logins: Arc<FailedLogins>) -> Self {
+        Self {
+            failed_logins,
+            ..Self::default()
+        }
+    }
+
+    /// Records that the request's endpoint needs no token.
+    pub(crate) fn mark_unauthenticated(&self) {
+        self.is_unauthenticated.set(true);
+    }
+
+    /// Returns whether the request has a valid token and is not a login.
+    pub fn is_authorized(&self) -> bool {
+        self.attempt.borrow().is_none() && !self.is_unauthenticated.get()
+    }
+
     /// Returns the request's login attempt, if its mount has lockout enabled.
-    pub fn limited_login_attempt(&self) -> Option<LoginAttempt> {
-        let attempt = self.login_attempt.borrow().clone();
+    pub fn limited_attempt(&self) -> Option<LoginAttempt> {
+        let attempt = self.attempt.borrow().clone();
         attempt.filter(|attempt| attempt.rules.is_some())
     }
 
@@ -102,7 +137,7 @@ impl ExternalCalls {
     pub(crate) fn unlock(&self, context: Context<'_>, mount: MountId, name: &str, txn: &mut Txn) {
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
         txn.delete::<BackendRows>(&key);
-        *self.unlocked_name.borrow_mut() = Some(key.name);
+        self.unlocked_name.set(Some(key.name));
     }
 
     /// Records a request's outcome, with the error reason if it failed. Call this once per request.
@@ -115,7 +150,7 @@ impl ExternalCalls {
         if let (Some(name), None) = (self.unlocked_name.take(), error_reason) {
             self.failed_logins.forget(name);
         }
-        let attempt = self.login_attempt.take()?;
+        let attempt = self.attempt.take()?;
         match error_reason {
             None => self.failed_logins.forget(attempt.hash),
             Some(reason) if reason == TokenError::WrongCredentials.reason() => {

@@ -383,17 +383,8 @@ mod tests {
         let (body, calls) = (Body::read(&[])?, ExternalCalls::default());
         cluster.commit(|context, random| {
             let mut request = Request {
-                scope: Scope {
-                    context,
-                    caller: None,
-                    mount: &mount,
-                    captures: &[],
-                },
                 page,
-                txn: Txn::default(),
-                random,
-                body: &body,
-                calls: &calls,
+                ..Request::new(Scope::for_mount(context, &mount), &body, random, &calls)
             };
             let response = run(&mut request)?;
             Ok(Plan {

@@ -24,7 +24,7 @@ use super::{
         Computation, ExternalCall, ExternalCalls, ExternalResult, HttpError, HttpMode,
         HttpResponse, HttpsRequest, KeyComputation, OutboundCall, Pending, ServiceAccount,
     },
-    follow_up::{CreateCredential, FollowUp, PendingCredential},
+    follow_up::{AfterCommit, CreateCredential, FollowUp, PendingCredential},
     pattern::Capture,
     values::Body,
 };
@@ -121,6 +121,7 @@ pub struct Request<'a> {
     pub random: &'a mut dyn Random,
     pub(crate) body: &'a Body<'a>,
     pub(crate) calls: &'a ExternalCalls,
+    pub(crate) after_commit: AfterCommit,
 }
 
 impl<'a> Deref for Request<'a> {
@@ -132,6 +133,24 @@ impl<'a> Deref for Request<'a> {
 }
 
 impl<'a> Request<'a> {
+    /// Creates a request for the first page, with nothing planned yet.
+    pub(crate) fn new(
+        scope: Scope<'a>,
+        body: &'a Body<'a>,
+        random: &'a mut dyn Random,
+        calls: &'a ExternalCalls,
+    ) -> Self {
+        Self {
+            scope,
+            page: Page::default(),
+            txn: Txn::default(),
+            random,
+            body,
+            calls,
+            after_commit: AfterCommit::default(),
+        }
+    }
+
     /// Returns a copy of the request with another body and its own empty transaction.
     pub(crate) fn with_body<'b>(&'b mut self, body: &'b Body<'b>) -> Request<'b> {
         Request {
@@ -141,6 +160,7 @@ impl<'a> Request<'a> {
             random: &mut *self.random,
             body,
             calls: self.calls,
+            after_commit: AfterCommit::default(),
         }
     }
 
@@ -364,28 +384,22 @@ impl<'a> Request<'a> {
         let plan = credential::issue(self.context, caller, new, self.random)?;
         self.txn.append(plan.txn);
         let lease = &plan.response.info.id;
-        self.calls
-            .follow_up(FollowUp::Issue(Box::new(PendingCredential {
-                lease: self.context.view.barrier().name_chain(lease.segments()),
-                started_at: self.context.now,
-                create: create(&plan.response.info).into(),
-                request: None,
-            })));
+        self.follow_up(FollowUp::Issue(Box::new(PendingCredential {
+            lease: self.context.view.barrier().name_chain(lease.segments()),
+            started_at: self.context.now,
+            create: create(&plan.response.info).into(),
+            request: None,
+        })));
         Ok(plan.response)
     }
 
     /// Schedules external work for after the commit. The response waits for it.
-    pub fn follow_up(&self, follow_up: FollowUp) {
-        self.calls.follow_up(follow_up);
+    pub fn follow_up(&mut self, follow_up: FollowUp) {
+        self.after_commit.follow_up = Some(follow_up);
     }
 
     /// Writes a warning to the server's log if this plan succeeds. It must not contain a secret.
-    pub fn log_warning(&self, message: String) {
-        self.calls.log_warnings.borrow_mut().push(message);
-    }
-
-    /// Writes a warning to the server's log if this plan fails. It must not contain a secret.
-    pub fn log_failure(&self, message: String) {
-        *self.calls.failure_warning.borrow_mut() = Some(message);
+    pub fn log_warning(&mut self, message: String) {
+        self.after_commit.log_warnings.push(message);
     }
 }

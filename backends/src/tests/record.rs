@@ -1,16 +1,11 @@
 //! Tests of `record!`, with a record that has most of its parts.
 
 use prost::Message;
-use tenure_core::{
-    request_error::RequestError,
-    state::{Mounts, Txn},
-    token::Plan,
-    types::ClusterVersion,
-};
+use tenure_core::{request_error::RequestError, state::Mounts, token::Plan, types::ClusterVersion};
 
 use super::cluster_with;
 use crate::{
-    ALL, Page, Reply, Request, Scope, Verb,
+    ALL, Reply, Request, Scope, Verb,
     declare::{Declared, record},
     external_call::ExternalCalls,
     fields::{Field, FieldKind},
@@ -75,19 +70,8 @@ fn apply(role: &mut Role, version: ClusterVersion, verb: Verb, body: Value) -> S
     let mount = cluster.rows::<Mounts>()[0].value[0].clone();
     let (body, calls) = (body.to_string(), ExternalCalls::default());
     let result = cluster.commit(|context, random| {
-        let request = Request {
-            scope: Scope {
-                context,
-                caller: None,
-                mount: &mount,
-                captures: &[],
-            },
-            page: Page::default(),
-            txn: Txn::default(),
-            random,
-            body: &Body::read(body.as_bytes())?,
-            calls: &calls,
-        };
+        let body = Body::read(body.as_bytes())?;
+        let request = Request::new(Scope::for_mount(context, &mount), &body, random, &calls);
         match verb {
             Verb::Patch => role.patch(&request)?,
             _ => role.update(&request)?,

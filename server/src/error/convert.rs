@@ -59,7 +59,11 @@ impl From<RequestError> for Error {
         if let Some(cause) = error.cause {
             tracing::info!(cause, reason = error.reason, "request rejected");
         }
-        from_core_error(error.kind, error.reason, &error)
+
+        Self {
+            log_warning: error.log_warning.clone(),
+            ..from_core_error(error.kind, error.reason, &error)
+        }
     }
 }
 

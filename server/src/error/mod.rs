@@ -49,6 +49,8 @@ pub struct Error {
     pub retry_after: Option<Duration>,
     /// Details of a policy denial, for the log.
     pub denial: Option<Arc<Denial>>,
+    /// A warning to log if this error becomes the call's result.
+    pub log_warning: Option<Arc<String>>,
 }
 
 impl Error {
@@ -77,6 +79,7 @@ impl Error {
             metadata: None,
             retry_after: None,
             denial: None,
+            log_warning: None,
         }
     }
 
@@ -254,6 +257,7 @@ impl From<Error> for Status {
             metadata,
             retry_after,
             denial: _,
+            log_warning: _,
         } = error;
         error_status_with_details(code, reason, &message, applied, metadata, retry_after)
     }

@@ -151,10 +151,7 @@ impl Call for v1::WriteAuditedHeaderRequest {
         let header = self.header.clone().unwrap_or_default();
         let name = parse_path("name", &header.name)?;
         let plan = write_header(permit, &name, header.hmac, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::WriteAuditedHeaderResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::WriteAuditedHeaderResponse {}))
     }
 }
 
@@ -204,9 +201,6 @@ impl Call for v1::DeleteAuditedHeaderRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = delete_header(permit, &parse_path("name", &self.name)?, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::DeleteAuditedHeaderResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::DeleteAuditedHeaderResponse {}))
     }
 }

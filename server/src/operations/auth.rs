@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope, UnauthenticatedScope},
+    pipeline::{Access, Call, Planned, Scope, UnauthenticatedPlan, UnauthenticatedScope},
 };
 
 impl Call for v1::LoginRequest {
@@ -30,23 +30,23 @@ impl Call for v1::LoginRequest {
     fn plan_unauthenticated(
         &self,
         scope: &UnauthenticatedScope<'_>,
-    ) -> Option<Result<Planned<Self::Answer>, Error>> {
+    ) -> Option<UnauthenticatedPlan<Self::Answer>> {
         let path = login_path(self);
         let target = Target::find_unauthenticated(scope.context, &path, Verb::Write, &self.data);
         let planned = match target {
             Some(target) => log_in(scope, &target, &path),
-            None => Err(not_a_login_path(&path)),
+            None => Err(not_a_login_path(&path)).into(),
         };
+
         Some(planned.and_then(|planned| {
-            let response = planned.response;
-            let auth = response.auth.ok_or_else(|| not_a_login_path(&path))?;
-            Ok(Planned {
-                txn: planned.txn,
-                response: v1::LoginResponse {
-                    auth: Some(auth),
-                    warnings: response.warnings,
-                },
-            })
+            if planned.response.auth.is_none() {
+                return Err(not_a_login_path(&path));
+            }
+
+            Ok(planned.map(|response| v1::LoginResponse {
+                auth: response.auth,
+                warnings: response.warnings,
+            }))
         }))
     }
 }
@@ -99,10 +99,10 @@ impl Call for v1::UnlockUserRequest {
         permit: &Permit<'_, ManageLockedUsers>,
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        Ok(Planned {
-            txn: unlock_user(permit, scope.external_results)?,
-            response: v1::UnlockUserResponse {},
-        })
+        Ok(Planned::new(
+            unlock_user(permit, scope.external_results)?,
+            v1::UnlockUserResponse {},
+        ))
     }
 }
 

@@ -35,10 +35,10 @@ impl Call for v1::RotateRequest {
         permit: &Permit<'_, Administer>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        Ok(Planned {
-            txn: rotate(permit, &mut SystemRandom)?,
-            response: v1::RotateResponse {},
-        })
+        Ok(Planned::new(
+            rotate(permit, &mut SystemRandom)?,
+            v1::RotateResponse {},
+        ))
     }
 }
 
@@ -107,10 +107,10 @@ impl Call for v1::WriteRotationConfigRequest {
         permit: &Permit<'_, WriteRotationConfig>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        Ok(Planned {
-            txn: write_rotation_config(permit, &mut SystemRandom)?,
-            response: v1::WriteRotationConfigResponse {},
-        })
+        Ok(Planned::new(
+            write_rotation_config(permit, &mut SystemRandom)?,
+            v1::WriteRotationConfigResponse {},
+        ))
     }
 }
 
@@ -154,10 +154,10 @@ impl Call for v1::DeleteRekeyBackupRequest {
         permit: &Permit<'_, Administer>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        Ok(Planned {
-            txn: delete_shares_backup(permit, parse_share_kind(self.target)?)?,
-            response: v1::DeleteRekeyBackupResponse {},
-        })
+        Ok(Planned::new(
+            delete_shares_backup(permit, parse_share_kind(self.target)?)?,
+            v1::DeleteRekeyBackupResponse {},
+        ))
     }
 }
 

@@ -45,9 +45,9 @@ impl Call for v1::GrantLeaseRequest {
         };
         let plan = lease::grant(permit, request, &mut SystemRandom)?;
         let granted = plan.response;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::GrantLeaseResponse {
+        Ok(Planned::new(
+            plan.txn,
+            v1::GrantLeaseResponse {
                 lease_id: granted.info.id.text(),
                 lease_duration: granted.info.ttl.map(duration),
                 renewable: granted.info.renewable,
@@ -55,7 +55,7 @@ impl Call for v1::GrantLeaseRequest {
                 token_expire_time: granted.info.token_expire_time.map(timestamp),
                 warnings: granted.warnings,
             },
-        })
+        ))
     }
 
     fn request_id(&self) -> &str {
@@ -130,9 +130,9 @@ impl Call for v1::RenewLeaseRequest {
             renew_credential(permit.context(), credential, ttl, scope.external_results)?;
         }
 
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::RenewLeaseResponse {
+        Ok(Planned::new(
+            plan.txn,
+            v1::RenewLeaseResponse {
                 lease_id: renewed.info.id.text(),
                 lease_duration: renewed.info.ttl.map(duration),
                 renewable: renewed.info.renewable,
@@ -140,7 +140,7 @@ impl Call for v1::RenewLeaseRequest {
                 token_expire_time: renewed.info.token_expire_time.map(timestamp),
                 warnings: renewed.warnings,
             },
-        })
+        ))
     }
 }
 
@@ -159,13 +159,13 @@ impl Call for v1::RevokeLeaseRequest {
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = lease::revoke(permit, &mut SystemRandom)?;
-        if !self.no_wait {
-            wait_for_revocation(scope, permit.action().0.segments(), None, false)?;
-        }
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::RevokeLeaseResponse {},
-        })
+        let follow_up = if self.no_wait {
+            None
+        } else {
+            awaited_revocation(scope, permit.action().0.segments(), None, false)?
+        };
+
+        Ok(Planned::new(plan.txn, v1::RevokeLeaseResponse {}).with_follow_up(follow_up))
     }
 }
 
@@ -189,19 +189,20 @@ impl Call for v1::RevokePrefixRequest {
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = lease::revoke_prefix(permit, &mut SystemRandom)?;
-        if self.force || !self.no_wait {
+        let follow_up = if self.force || !self.no_wait {
             // Without `sudo`, only the caller's own leases were revoked.
             let owner = (!permit.has_sudo()).then(|| *permit.caller().entry().hash());
             let path = permit.action().prefix().segments();
-            wait_for_revocation(scope, path, owner, self.force)?;
-        }
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::RevokePrefixResponse {
-                own_leases_only: !permit.has_sudo(),
-                warnings: own_leases_warning(!permit.has_sudo(), "revoked"),
-            },
-        })
+            awaited_revocation(scope, path, owner, self.force)?
+        } else {
+            None
+        };
+
+        let response = v1::RevokePrefixResponse {
+            own_leases_only: !permit.has_sudo(),
+            warnings: own_leases_warning(!permit.has_sudo(), "revoked"),
+        };
+        Ok(Planned::new(plan.txn, response).with_follow_up(follow_up))
     }
 }
 
@@ -213,26 +214,24 @@ pub(super) fn own_leases_warning(own_leases_only: bool, verb: &str) -> Vec<Strin
     }))
 }
 
-/// Makes the call wait until any external credentials that it revokes under `path` have been
-/// revoked in the external system too.
-fn wait_for_revocation<'n>(
+/// Returns the follow-up that makes a call wait until the external credentials under `path`, if
+/// there are any, have been revoked in the external system too.
+fn awaited_revocation<'n>(
     scope: &Scope<'_>,
     path: impl Iterator<Item = &'n str>,
     owner: Option<TokenHash>,
     force: bool,
-) -> Result<(), Error> {
+) -> Result<Option<FollowUp>, Error> {
     let view = scope.context.view;
     let prefix = view.barrier().name_chain(path);
-    if credential::any_under_prefix(view, &prefix)? {
-        let target = RevocationTarget::Prefix(prefix, owner);
-        scope
-            .external_results
-            .follow_up(FollowUp::Revoke(AwaitedRevocation {
-                credentials: target,
-                force,
-            }));
+    if !credential::any_under_prefix(view, &prefix)? {
+        return Ok(None);
     }
-    Ok(())
+
+    Ok(Some(FollowUp::Revoke(AwaitedRevocation {
+        credentials: RevocationTarget::Prefix(prefix, owner),
+        force,
+    })))
 }
 
 pub(super) fn lease_id(text: &str) -> Result<LeaseId, Error> {

@@ -22,7 +22,9 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope, UnauthenticatedScope, run_blocking},
+    pipeline::{
+        Access, Call, Planned, Scope, UnauthenticatedPlan, UnauthenticatedScope, run_blocking,
+    },
     random::SystemRandom,
 };
 
@@ -84,12 +86,12 @@ impl Call for v1::MountRequest {
         };
 
         let plan = mount::mount(permit, new, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::MountResponse {
+        Ok(Planned::new(
+            plan.txn,
+            v1::MountResponse {
                 mount: Some(mount_to_proto(plan.response)),
             },
-        })
+        ))
     }
 
     fn request_id(&self) -> &str {
@@ -112,26 +114,19 @@ impl Call for v1::UnmountRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let path = parse_path("path", &self.path)?;
         let plan = mount::unmount(permit, &path, &mut SystemRandom)?;
-        if let Some(mount) = mount::waits_for_credentials(scope.context, &path)? {
-            let target = RevocationTarget::Mount(mount);
-            let revocation = AwaitedRevocation {
-                credentials: target,
+        let follow_up = mount::waits_for_credentials(scope.context, &path)?.map(|mount| {
+            FollowUp::Revoke(AwaitedRevocation {
+                credentials: RevocationTarget::Mount(mount),
                 force: false,
-            };
-            scope
-                .external_results
-                .follow_up(FollowUp::Revoke(revocation));
-        }
+            })
+        });
 
         let warnings = if plan.response {
             Vec::new()
         } else {
             vec!["nothing is mounted at this path".to_owned()]
         };
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::UnmountResponse { warnings },
-        })
+        Ok(Planned::new(plan.txn, v1::UnmountResponse { warnings }).with_follow_up(follow_up))
     }
 }
 
@@ -175,12 +170,12 @@ impl Call for v1::TuneMountRequest {
 
         // A change of `case_insensitive_aliases` reads every entity.
         let plan = run_blocking(|| mount::tune(permit, &path, change, &mut SystemRandom))?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::TuneMountResponse {
+        Ok(Planned::new(
+            plan.txn,
+            v1::TuneMountResponse {
                 mount: Some(mount_to_proto(plan.response)),
             },
-        })
+        ))
     }
 }
 
@@ -200,12 +195,12 @@ impl Call for v1::RemountRequest {
         let from = parse_path("from", &self.from)?;
         let to = parse_path("to", &self.to)?;
         let plan = mount::remount(permit, &from, to, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::RemountResponse {
+        Ok(Planned::new(
+            plan.txn,
+            v1::RemountResponse {
                 mount: Some(mount_to_proto(plan.response)),
             },
-        })
+        ))
     }
 }
 
@@ -237,7 +232,7 @@ impl Call for v1::ListMountsRequest {
     fn plan_unauthenticated(
         &self,
         scope: &UnauthenticatedScope<'_>,
-    ) -> Option<Result<Planned<Self::Answer>, Error>> {
+    ) -> Option<UnauthenticatedPlan<Self::Answer>> {
         if scope.token.is_some() || self.listing() != v1::MountListing::Visible {
             return None;
         }
@@ -245,7 +240,7 @@ impl Call for v1::ListMountsRequest {
             let mounts = mounts.into_iter().map(public_mount_to_proto).collect();
             Planned::read_only(v1::ListMountsResponse { mounts })
         });
-        Some(listed.map_err(Error::from))
+        Some(listed.map_err(Error::from).into())
     }
 }
 

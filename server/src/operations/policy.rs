@@ -52,12 +52,12 @@ impl Call for v1::WritePolicyRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = policy::write(permit, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::WritePolicyResponse {
+        Ok(Planned::new(
+            plan.txn,
+            v1::WritePolicyResponse {
                 warnings: plan.response,
             },
-        })
+        ))
     }
 }
 
@@ -124,10 +124,7 @@ impl Call for v1::DeletePolicyRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = policy::delete(permit)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::DeletePolicyResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::DeletePolicyResponse {}))
     }
 }
 

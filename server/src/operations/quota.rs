@@ -53,10 +53,7 @@ impl Call for v1::WriteRateLimitRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = quota::write_rate_limit(permit, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::WriteRateLimitResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::WriteRateLimitResponse {}))
     }
 }
 
@@ -129,10 +126,7 @@ impl Call for v1::DeleteRateLimitRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = quota::delete_rate_limit(permit, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::DeleteRateLimitResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::DeleteRateLimitResponse {}))
     }
 }
 
@@ -163,10 +157,7 @@ impl Call for v1::WriteQuotaConfigRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = quota::write_config(permit, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::WriteQuotaConfigResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::WriteQuotaConfigResponse {}))
     }
 }
 
@@ -211,12 +202,12 @@ impl Call for v1::WriteLeaseCountRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = quota::write_lease_count(permit, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::WriteLeaseCountResponse {
+        Ok(Planned::new(
+            plan.txn,
+            v1::WriteLeaseCountResponse {
                 counting: plan.response,
             },
-        })
+        ))
     }
 }
 
@@ -289,9 +280,6 @@ impl Call for v1::DeleteLeaseCountRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = quota::delete_lease_count(permit, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::DeleteLeaseCountResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::DeleteLeaseCountResponse {}))
     }
 }

@@ -1,7 +1,7 @@
 //! `SecretsService` calls on logical paths. The mounted backend defines each path's fields and
 //! behaviour.
 
-use tenure_backends::{Page, Planned as Run, RawBody, Reply, Target, Verb};
+use tenure_backends::{Page, RawBody, Reply, Target, Verb};
 use tenure_core::{
     mount::UseSecrets,
     token::{self, Permit, allowed, authorize_with},
@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     error::Error,
-    pipeline::{Access, Call, Planned, Scope, UnauthenticatedScope, wrap::wrapping_unsupported},
+    pipeline::{
+        Access, Call, Planned, Scope, UnauthenticatedPlan, UnauthenticatedScope,
+        wrap::wrapping_unsupported,
+    },
     random::SystemRandom,
 };
 
@@ -51,9 +54,10 @@ fn run(
     (path, verb): (&str, Verb),
     data: &[u8],
     page: Page<'_>,
-) -> Result<Run, Error> {
+) -> Result<Planned<Reply>, Error> {
     let target = Target::permitted(permit, path, verb, data)?;
-    Ok(target.run(permit, page, &mut SystemRandom, scope.external_results)?)
+    let planned = target.run(permit, page, &mut SystemRandom, scope.external_results)?;
+    Ok(planned.into())
 }
 
 /// Implements a call on a logical path, given its data, its request ID and the conversion of its
@@ -86,8 +90,7 @@ macro_rules! path_calls {
                 let $call = self;
                 let at = (self.path.as_str(), Verb::$verb);
                 let run = run(permit, scope, at, $data, Page::default())?;
-                let $reply = run.reply;
-                Ok(Planned { txn: run.txn, response: $response })
+                Ok(run.map(|$reply| $response))
             }
 
             /// Only reauthorizes, because planning again could repeat an external call.
@@ -119,7 +122,7 @@ path_calls! {
         fn plan_unauthenticated(
             &self,
             scope: &UnauthenticatedScope<'_>,
-        ) -> Option<Result<Planned<Self::Answer>, Error>> {
+        ) -> Option<UnauthenticatedPlan<Self::Answer>> {
             let target =
                 Target::find_unauthenticated(scope.context, &self.path, Verb::Read, &self.data)?;
             Some(read_unauthenticated(scope, &target, &self.path))
@@ -139,14 +142,10 @@ fn read_unauthenticated(
     scope: &UnauthenticatedScope<'_>,
     target: &Target<'_>,
     path: &str,
-) -> Result<Planned<v1::ReadResponse>, Error> {
-    let (run, auth) = run_unauthenticated(scope, target, path)?;
-    Ok(Planned {
-        txn: run.txn,
-        response: v1::ReadResponse {
-            auth,
-            ..read(run.reply)
-        },
+) -> UnauthenticatedPlan<v1::ReadResponse> {
+    run_unauthenticated(scope, target, path).map(|(reply, auth)| v1::ReadResponse {
+        auth,
+        ..read(reply)
     })
 }
 
@@ -225,16 +224,13 @@ impl Call for v1::WriteRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let at = (self.path.as_str(), Verb::Write);
         let run = run(permit, scope, at, &self.data, Page::default())?;
-        Ok(Planned {
-            txn: run.txn,
-            response: write_response(run.reply),
-        })
+        Ok(run.map(write_response))
     }
 
     fn plan_unauthenticated(
         &self,
         scope: &UnauthenticatedScope<'_>,
-    ) -> Option<Result<Planned<Self::Answer>, Error>> {
+    ) -> Option<UnauthenticatedPlan<Self::Answer>> {
         let target =
             Target::find_unauthenticated(scope.context, &self.path, Verb::Write, &self.data)?;
         Some(log_in(scope, &target, &self.path))
@@ -299,18 +295,19 @@ pub(super) fn log_in(
     scope: &UnauthenticatedScope<'_>,
     target: &Target<'_>,
     path: &str,
-) -> Result<Planned<v1::WriteResponse>, Error> {
-    let (run, auth) = run_unauthenticated(scope, target, path)?;
+) -> UnauthenticatedPlan<v1::WriteResponse> {
+    let plan = run_unauthenticated(scope, target, path).map(|(reply, auth)| v1::WriteResponse {
+        auth,
+        ..write_response(reply)
+    });
+
     // Only a login can be wrapped. Otherwise anyone could create any number of wrapping tokens.
-    if auth.is_none() && scope.context.wrap_ttl.is_some() {
-        return Err(wrapping_unsupported());
-    }
-    Ok(Planned {
-        txn: run.txn,
-        response: v1::WriteResponse {
-            auth,
-            ..write_response(run.reply)
-        },
+    plan.and_then(|planned| {
+        if planned.response.auth.is_none() && scope.context.wrap_ttl.is_some() {
+            Err(wrapping_unsupported())
+        } else {
+            Ok(planned)
+        }
     })
 }
 
@@ -320,30 +317,34 @@ fn run_unauthenticated(
     scope: &UnauthenticatedScope<'_>,
     target: &Target<'_>,
     path: &str,
-) -> Result<(Run, Option<v1::Auth>), Error> {
+) -> UnauthenticatedPlan<(Reply, Option<v1::Auth>)> {
     let calls = scope.external_results;
-    let (run, outcome) = target.run_login(
-        scope.context,
-        path,
-        scope.mfa_headers,
-        &mut SystemRandom,
-        calls,
-    )?;
+    let random = &mut SystemRandom;
 
-    match outcome {
-        None => Ok((run, None)),
-        Some(Ok(token)) => {
-            let auth = v1::Auth {
+    match target.run_login(scope.context, path, scope.mfa_headers, random, calls) {
+        Ok(login) => {
+            let auth = login.token.map(|token| v1::Auth {
                 client_token: token.id.expose().to_owned(),
                 warnings: token.warnings,
                 ..auth(&token.info)
-            };
-            Ok((run, Some(auth)))
+            });
+
+            UnauthenticatedPlan {
+                result: Ok(Planned::from(login.planned).map(|reply| (reply, auth))),
+                failure_writes: login.failure_writes,
+            }
         }
-        Some(Err(rejection)) => Err(Error {
-            metadata: rejection.requirement.map(|json| (MFA_REQUIREMENT, json)),
-            ..rejection.error.into()
-        }),
+        Err(failure) => {
+            let mut error = Error::from(failure.error);
+            if let Some(requirement) = failure.requirement {
+                error.metadata = Some((MFA_REQUIREMENT, requirement));
+            }
+
+            UnauthenticatedPlan {
+                result: Err(error),
+                failure_writes: failure.writes,
+            }
+        }
     }
 }
 
@@ -376,17 +377,18 @@ macro_rules! lists {
                     limit: page_rows(self.page_size),
                 };
                 let at = (self.path.as_str(), Verb::$verb);
-                let reply = run(permit, scope, at, &[], page)?.reply;
+                let reply = run(permit, scope, at, &[], page)?.response;
                 Ok(Planned::read_only($convert(reply)))
             }
 
             fn plan_unauthenticated(
                 &self,
                 scope: &UnauthenticatedScope<'_>,
-            ) -> Option<Result<Planned<Self::Answer>, Error>> {
+            ) -> Option<UnauthenticatedPlan<Self::Answer>> {
                 let target =
                     Target::find_unauthenticated(scope.context, &self.path, Verb::$verb, &[])?;
-                Some(list_unauthenticated(scope, &target).map($convert).map(Planned::read_only))
+                let list = list_unauthenticated(scope, &target).map($convert);
+                Some(list.map(Planned::read_only).into())
             }
 
             pagination!(keys, String::clone $(, $details)?);

@@ -210,7 +210,7 @@ impl AuthorizedCall for Renewals<'_> {
             results,
             tokens: Vec::new(),
         });
-        Ok(Planned { txn, response })
+        Ok(Planned::new(txn, response))
     }
 }
 
@@ -254,17 +254,14 @@ fn renew(
     };
     let renewed = request.plan(&permit, &scope)?;
 
-    Ok(Planned {
-        txn: renewed.txn,
-        response: v1::LeaseRenewed {
-            lease_id: renewed.response.lease_id,
-            lease_duration: renewed.response.lease_duration,
-            expire_time: renewed.response.expire_time,
-            token_expire_time: renewed.response.token_expire_time,
-            warnings: renewed.response.warnings,
-            ..v1::LeaseRenewed::default()
-        },
-    })
+    Ok(renewed.map(|response| v1::LeaseRenewed {
+        lease_id: response.lease_id,
+        lease_duration: response.lease_duration,
+        expire_time: response.expire_time,
+        token_expire_time: response.token_expire_time,
+        warnings: response.warnings,
+        ..v1::LeaseRenewed::default()
+    }))
 }
 
 /// Converts an event to its protobuf form.

@@ -2,11 +2,12 @@
 
 use std::num::NonZeroU32;
 
+use tenure_backends::RenewedLogin;
 use tenure_core::{
     state::Urgency,
     token::{
         self, Create, CreatePath, CreateRequest, Lookup, Permit, Renew, Revoke, RevokeOrphan,
-        TokenParams, TokenTarget,
+        TokenTarget,
     },
     types::{Accessor, Meta, PolicySet, TokenId, TtlRequest},
 };
@@ -44,10 +45,10 @@ impl Call for v1::CreateTokenRequest {
             warnings: created.warnings,
             ..auth(&created.info)
         };
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::CreateTokenResponse { auth: Some(auth) },
-        })
+        Ok(Planned::new(
+            plan.txn,
+            v1::CreateTokenResponse { auth: Some(auth) },
+        ))
     }
 
     fn request_id(&self) -> &str {
@@ -152,8 +153,8 @@ macro_rules! renew {
                 permit: &Permit<'_, Renew>,
                 scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
-                let verdict = renew_login(permit, scope)?;
-                let plan = token::renew(permit, verdict, &mut SystemRandom)?;
+                let login = renew_login(permit, scope)?;
+                let plan = token::renew(permit, login.params, &mut SystemRandom)?;
                 let renewed = plan.response;
                 let id = renewed.info.id.as_ref().map(|id| id.expose().to_owned());
                 let auth = v1::Auth {
@@ -164,6 +165,7 @@ macro_rules! renew {
                 Ok(Planned {
                     txn: plan.txn,
                     response: v1::$response { auth: Some(auth) },
+                    after_commit: login.after_commit,
                 })
             }
         }
@@ -177,14 +179,10 @@ renew! {
         |call| by_accessor(&call.accessor);
 }
 
-/// Returns the current token settings from the auth method that issued the token, or `None` if it
-/// did not come from a login.
-fn renew_login(
-    permit: &Permit<'_, Renew>,
-    scope: &Scope<'_>,
-) -> Result<Option<TokenParams>, Error> {
+/// Consults the auth method that issued the token, if it came from a login.
+fn renew_login(permit: &Permit<'_, Renew>, scope: &Scope<'_>) -> Result<RenewedLogin, Error> {
     let Some(login) = token::login_to_renew(permit)? else {
-        return Ok(None);
+        return Ok(RenewedLogin::default());
     };
     let random = &mut SystemRandom;
     Ok(tenure_backends::renew_login(
@@ -215,10 +213,7 @@ macro_rules! revoke {
             ) -> Result<Planned<Self::Answer>, Error> {
                 let response: fn(Vec<String>) -> v1::$response = $build;
                 let plan = token::$rule(permit, &mut SystemRandom)?;
-                Ok(Planned {
-                    txn: plan.txn,
-                    response: response(plan.response.warnings),
-                })
+                Ok(Planned::new(plan.txn, response(plan.response.warnings)))
             }
         }
     )*};

@@ -67,6 +67,6 @@ impl Call for v1::RevokeEntityRequest {
                 preview.next.as_ref().map(|next| next.as_bytes().as_slice()),
             ),
         };
-        Ok(Planned { txn, response })
+        Ok(Planned::new(txn, response))
     }
 }

@@ -32,10 +32,7 @@ impl Call for v1::TuneTokensRequest {
             max_ttl: ttl_update("max_lease_ttl", &self.max_lease_ttl)?,
         };
         let plan = token::tune(permit, change, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::TuneTokensResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::TuneTokensResponse {}))
     }
 }
 

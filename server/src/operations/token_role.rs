@@ -40,10 +40,7 @@ impl Call for v1::WriteTokenRoleRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let name = role_name("name", &self.name)?;
         let plan = token::write_role(permit, name, role_change(self)?, &mut SystemRandom)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::WriteTokenRoleResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::WriteTokenRoleResponse {}))
     }
 }
 
@@ -81,10 +78,7 @@ impl Call for v1::DeleteTokenRoleRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let name = role_name("name", &self.name)?;
         let plan = token::delete_role(permit, &name)?;
-        Ok(Planned {
-            txn: plan.txn,
-            response: v1::DeleteTokenRoleResponse {},
-        })
+        Ok(Planned::new(plan.txn, v1::DeleteTokenRoleResponse {}))
     }
 }
 

@@ -14,7 +14,7 @@ use super::convert::{duration, timestamp};
 use crate::{
     error::Error,
     pipeline::{
-        Access, Call, Planned, Scope, UnauthenticatedScope,
+        Access, Call, Planned, Scope, UnauthenticatedPlan, UnauthenticatedScope,
         wrap::{WRAP_TTL, from_cubbyhole, wrap_info},
     },
     random::SystemRandom,
@@ -102,19 +102,13 @@ fn parse_wrapping_token(token: &str) -> Result<TokenId, Error> {
 fn unwrap(context: Context<'_>, token: &TokenId) -> Result<Planned<v1::UnwrapResponse>, Error> {
     let plan = wrapping::unwrap(context, token, &mut SystemRandom)?;
     let response = from_cubbyhole(&plan.response)?.to_vec();
-    Ok(Planned {
-        txn: plan.txn,
-        response: v1::UnwrapResponse { response },
-    })
+    Ok(Planned::new(plan.txn, v1::UnwrapResponse { response }))
 }
 
 fn rewrap(context: Context<'_>, token: &TokenId) -> Result<Planned<v1::RewrapResponse>, Error> {
     let plan = wrapping::rewrap(context, token, &mut SystemRandom)?;
     let wrap_info = Some(wrap_info(plan.response));
-    Ok(Planned {
-        txn: plan.txn,
-        response: v1::RewrapResponse { wrap_info },
-    })
+    Ok(Planned::new(plan.txn, v1::RewrapResponse { wrap_info }))
 }
 
 fn lookup(
@@ -151,8 +145,9 @@ macro_rules! wrapping_calls {
             fn plan_unauthenticated(
                 &self,
                 scope: &UnauthenticatedScope<'_>,
-            ) -> Option<Result<Planned<Self::Answer>, Error>> {
-                auth_token_if_targeted(&self.token, scope).map(|token| $plan(scope.context, token))
+            ) -> Option<UnauthenticatedPlan<Self::Answer>> {
+                let token = auth_token_if_targeted(&self.token, scope)?;
+                Some($plan(scope.context, token).into())
             }
         }
     )*};
@@ -175,12 +170,11 @@ impl Call for v1::LookupWrappingRequest {
     fn plan_unauthenticated(
         &self,
         scope: &UnauthenticatedScope<'_>,
-    ) -> Option<Result<Planned<Self::Answer>, Error>> {
-        match self.token.as_str() {
-            "" => scope.token.map(|token| lookup(scope.context, token)),
-            token => {
-                Some(parse_wrapping_token(token).and_then(|token| lookup(scope.context, &token)))
-            }
-        }
+    ) -> Option<UnauthenticatedPlan<Self::Answer>> {
+        let result = match self.token.as_str() {
+            "" => lookup(scope.context, scope.token?),
+            token => parse_wrapping_token(token).and_then(|token| lookup(scope.context, &token)),
+        };
+        Some(result.into())
     }
 }

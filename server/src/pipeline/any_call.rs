@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 use super::{
     Access, Call, CallResponse, Effect, EffectContext, ListOptions, Planned, Scope, ShareCharge,
-    UnauthenticatedEndpoint, UnauthenticatedScope, lists,
+    UnauthenticatedEndpoint, UnauthenticatedPlan, UnauthenticatedScope, lists,
 };
 use crate::error::Error;
 
@@ -110,7 +110,7 @@ pub trait AnyCall: Send + Sync {
     fn plan_unauthenticated(
         &self,
         _scope: &UnauthenticatedScope<'_>,
-    ) -> Option<Result<Planned<CallResponse>, Error>> {
+    ) -> Option<UnauthenticatedPlan<CallResponse>> {
         None
     }
     /// Returns the default response, for a call that was not planned.
@@ -154,16 +154,7 @@ impl<C: Call> AuthorizedCall for TypedAuthorizedCall<'_, C> {
             self.call.plan(&self.permit, &self.scope)
         };
         let planned = planned.map_err(|error| error.at_path(&AnyCall::path(self.call)))?;
-        Ok(planned.into())
-    }
-}
-
-impl<M: Message + 'static> From<Planned<M>> for Planned<CallResponse> {
-    fn from(planned: Planned<M>) -> Self {
-        Self {
-            txn: planned.txn,
-            response: CallResponse::new(planned.response),
-        }
+        Ok(planned.map(CallResponse::new))
     }
 }
 
@@ -229,9 +220,12 @@ impl<C: Call> AnyCall for C {
     fn plan_unauthenticated(
         &self,
         scope: &UnauthenticatedScope<'_>,
-    ) -> Option<Result<Planned<CallResponse>, Error>> {
-        let planned = Call::plan_unauthenticated(self, scope)?.map(Planned::into);
-        Some(planned.map_err(|error| error.at_path(&AnyCall::path(self))))
+    ) -> Option<UnauthenticatedPlan<CallResponse>> {
+        let mut plan = Call::plan_unauthenticated(self, scope)?;
+        plan.result = plan
+            .result
+            .map_err(|error| error.at_path(&AnyCall::path(self)));
+        Some(plan.map(CallResponse::new))
     }
 
     fn default_response(&self) -> CallResponse {

@@ -75,7 +75,6 @@ impl Pipeline {
         call: &dyn AnyCall,
         context: &Context,
         decision: &Decision,
-        has_follow_up: bool,
     ) -> Result<(), Error> {
         let is_read = || matches!(call.operation(), Some(Operation::Read | Operation::List));
         let txn = match decision {
@@ -83,8 +82,9 @@ impl Pipeline {
             Decision::CallExternal(ExternalCall::SlowPlan) => return Ok(()),
             Decision::CallExternal(_) => None,
             Decision::Commit(commit) => Some(&commit.txn),
-            Decision::Respond(Ok(_))
-                if has_follow_up || !is_read() && self.has_effect(call, context) =>
+            Decision::Respond(Ok(success))
+                if success.after_commit.follow_up.is_some()
+                    || !is_read() && self.has_effect(call, context) =>
             {
                 None
             }

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tenure_backends::external_call::ExternalCalls;
 use tenure_core::{
-    state::{Txn, Urgency},
+    state::Urgency,
     token::{self, Action, CallerToken, Permit, authorize},
     types::TokenId,
 };
 use tenure_proto::Rpc;
 use tokio::time::Instant;
 
-use super::ListWindow;
+use super::{ListWindow, Planned, UnauthenticatedPlan};
 use crate::{error::Error, instance::Instance, requester::Requester};
 
 /// Where a call is executed.
@@ -94,7 +94,7 @@ pub trait Call: Rpc {
     fn plan_unauthenticated(
         &self,
         _scope: &UnauthenticatedScope<'_>,
-    ) -> Option<Result<Planned<Self::Answer>, Error>> {
+    ) -> Option<UnauthenticatedPlan<Self::Answer>> {
         None
     }
 
@@ -226,24 +226,6 @@ pub struct EffectContext<'a> {
     pub instance: &'a Instance,
     /// The caller.
     pub requester: Requester<'a>,
-}
-
-/// A call's planned writes, and the response to return once they are committed.
-pub struct Planned<A> {
-    /// The writes, possibly none.
-    pub txn: Txn,
-    /// The response.
-    pub response: A,
-}
-
-impl<A> Planned<A> {
-    /// Creates a plan without writes.
-    pub fn read_only(response: A) -> Self {
-        Self {
-            txn: Txn::default(),
-            response,
-        }
-    }
 }
 
 /// Options for a list response.

@@ -69,7 +69,7 @@ pub(super) fn job(
 ) -> Job {
     Job {
         client: ClientNetwork::from_address(context.address()),
-        is_authorized: results.is_authorized(),
+        is_authorized: results.login.is_authorized(),
         is_continuation: false,
         kind,
         bytes,

@@ -2,7 +2,10 @@
 //! plans it (computes its writes and response), and spends a token use. Nothing here writes or
 //! waits. A `Scope` is the caller and the state that the call reads.
 
-use tenure_backends::external_call::{ExternalCall, ExternalCalls, Planning};
+use tenure_backends::{
+    external_call::{ExternalCall, ExternalCalls, Planning},
+    follow_up::AfterCommit,
+};
 use tenure_core::{
     dedupe::{DedupeError, PendingRequest, RequestKey, SavedResponse},
     policy::Operation,
@@ -15,8 +18,9 @@ use tonic::Code;
 use zeroize::Zeroizing;
 
 use super::{
-    Access, AnyCall, CallResponse, Context, Pipeline, Planned, Scope, UnauthenticatedScope,
-    interrupted_issue, parameters::CallParameters, wrap::wrapping_unsupported,
+    Access, AnyCall, CallResponse, Context, Pipeline, Planned, Scope, UnauthenticatedPlan,
+    UnauthenticatedScope, interrupted_issue, parameters::CallParameters,
+    wrap::wrapping_unsupported,
 };
 use crate::{
     error::Error,
@@ -32,7 +36,7 @@ pub(super) enum Decision {
     /// A transaction to commit.
     Commit(Commit),
     /// A result that needs no commit.
-    Respond(Result<CallResponse, Error>),
+    Respond(Result<Success, Error>),
     /// The plan stopped at this external call, and must run again with its result.
     CallExternal(ExternalCall),
     /// The plan met a token or lease whose expiry is not final yet, and must run again once it is.
@@ -64,9 +68,25 @@ pub(super) struct Commit {
     pub reads: ViewReadSet,
     pub txn: Txn,
     /// The result, which is an error only if the call spends a use or is a login with MFA.
-    pub response: Result<CallResponse, Error>,
+    pub response: Result<Success, Error>,
     /// Whether the transaction spends a use of the caller's token.
     pub spends_use: bool,
+}
+
+/// The response of a successful plan, and the work to do before it is returned.
+pub(super) struct Success {
+    pub response: CallResponse,
+    pub after_commit: AfterCommit,
+}
+
+impl Planned<CallResponse> {
+    fn split(self) -> (Txn, Success) {
+        let success = Success {
+            response: self.response,
+            after_commit: self.after_commit,
+        };
+        (self.txn, success)
+    }
 }
 
 impl Pipeline {
@@ -117,12 +137,12 @@ impl Pipeline {
             context.audit.set_path(path, token_context, &keys.barrier);
         }
 
-        if let Some(planned) =
+        if let Some(plan) =
             self.plan_unauthenticated(call, context, token_context, external_results)
         {
-            let txn = external_results.take_failure_writes();
+            let txn = plan.failure_writes;
 
-            return Ok(match to_decision(view, planned) {
+            return Ok(match to_decision(view, plan.result) {
                 Decision::Respond(Err(error)) if !txn.is_empty() => Decision::Commit(Commit {
                     reads: view.take_reads(),
                     txn,
@@ -161,7 +181,7 @@ impl Pipeline {
         context: &Context,
         token_context: token::Context<'_>,
         external_results: &ExternalCalls,
-    ) -> Option<Result<Planned<CallResponse>, Error>> {
+    ) -> Option<UnauthenticatedPlan<CallResponse>> {
         let planned = call.plan_unauthenticated(&UnauthenticatedScope {
             context: token_context,
             token: context.token().ok(),
@@ -213,8 +233,9 @@ impl Pipeline {
             ..scope
         };
         let response = self.plan(call, scope, context).map(|planned| {
-            txn.append(planned.txn);
-            planned.response
+            let (writes, success) = planned.split();
+            txn.append(writes);
+            success
         });
         quota::update_lease_counts(view, &mut txn, &mut SystemRandom)?;
 
@@ -226,8 +247,47 @@ impl Pipeline {
         }))
     }
 
-    /// Authorizes and plans the call of an identified caller. If the call has a request ID, replays
-    /// or writes its idempotency record.
+    /// Authorizes and plans the call of an identified caller, and wraps its response.
+    fn authorize_and_plan(
+        &self,
+        call: &dyn AnyCall,
+        scope: Scope<'_>,
+        context: &Context,
+    ) -> Result<Planned<CallResponse>, Error> {
+        let permitted = call.authorize(scope);
+        if self.audit.is_enabled() {
+            let access = permitted.as_ref().map(|permitted| permitted.access());
+            context
+                .audit
+                .set_authorization(scope.context, scope.caller, access);
+        }
+
+        let permitted = permitted?;
+        if let Some(expected) = &context.expected_mount {
+            expected.check(scope.context)?;
+        }
+
+        let view = scope.context.view;
+        let authorized = view.mark_reads();
+        let planned = permitted.plan(&context.options.list);
+        // A list is read from the applied state, and commits only to spend a token use or to be
+        // wrapped. Neither depends on the names, so writes among them must not conflict with it.
+        let writes = planned.as_ref().is_ok_and(|plan| !plan.txn.is_empty());
+        if call.kind().is_list && !writes {
+            view.forget_reads_since(authorized);
+        }
+
+        let planned = planned?;
+        // An incomplete response is wrapped later, when it is complete.
+        if planned.after_commit.completes_response() {
+            Ok(planned)
+        } else {
+            self.wrap(call, context, scope.context, planned)
+        }
+    }
+
+    /// Like [`Self::authorize_and_plan`]. If the call has a request ID, also replays or writes its
+    /// idempotency record.
     fn plan(
         &self,
         call: &dyn AnyCall,
@@ -237,40 +297,8 @@ impl Pipeline {
         let view = scope.context.view;
         let now = scope.context.now;
 
-        let plan = || {
-            let permitted = call.authorize(scope);
-            if self.audit.is_enabled() {
-                let access = permitted.as_ref().map(|permitted| permitted.access());
-                context
-                    .audit
-                    .set_authorization(scope.context, scope.caller, access);
-            }
-
-            let permitted = permitted?;
-            if let Some(expected) = &context.expected_mount {
-                expected.check(scope.context)?;
-            }
-
-            let authorized = view.mark_reads();
-            let planned = permitted.plan(&context.options.list);
-            // A list is read from the applied state, and commits only to spend a token use or to be
-            // wrapped. Neither depends on the names, so writes among them must not conflict with it.
-            let writes = planned.as_ref().is_ok_and(|plan| !plan.txn.is_empty());
-            if call.kind().is_list && !writes {
-                view.forget_reads_since(authorized);
-            }
-
-            let planned = planned?;
-            // An incomplete response is wrapped later, when it is complete.
-            if scope.external_results.is_completed_later() {
-                Ok(planned)
-            } else {
-                self.wrap(call, context, scope.context, planned)
-            }
-        };
-
         let Some(key) = request_key(call, &scope)? else {
-            return plan();
+            return self.authorize_and_plan(call, scope, context);
         };
 
         let term = self.state.node.leadership().borrow().term;
@@ -284,18 +312,17 @@ impl Pipeline {
 
         if let Some(saved) = saved {
             // A caller that has lost permission must not receive the saved response.
-            let still_allowed = call.reauthorize(scope);
-            // Discard any follow-up that reauthorizing has planned, because the original request
-            // has already run it.
-            scope.external_results.take_follow_up();
-            return match still_allowed {
+            return match call.reauthorize(scope) {
                 Err(error) if error.code == Code::PermissionDenied => Err(error),
                 _ => Ok(Planned::read_only(CallResponse::from_saved(&saved)?)),
             };
         }
 
-        let planned = plan();
-        let attempt = scope.external_results.issue_attempt(term);
+        let planned = self.authorize_and_plan(call, scope, context);
+        let attempt = planned
+            .as_ref()
+            .ok()
+            .and_then(|planned| planned.after_commit.issue_attempt(term));
         let mut planned = match interrupted {
             None => planned?,
             Some(old) => {
@@ -323,10 +350,7 @@ impl Pipeline {
             // The record stays pending until the external system has created the credential.
             let until = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
             let pending = PendingRequest::new(key.clone(), response.clone(), until);
-            if scope
-                .external_results
-                .defer_idempotency_record(|| pending.clone())
-            {
+            if planned.after_commit.defer_idempotency_record(&pending) {
                 pending.begin(view, &mut planned.txn, attempt, &mut SystemRandom)?
             } else {
                 key.record(view, &mut planned.txn, response, now, &mut SystemRandom)?
@@ -341,17 +365,18 @@ impl Pipeline {
 fn to_decision(view: &View<'_>, planned: Result<Planned<CallResponse>, Error>) -> Decision {
     let planned = planned.and_then(|mut planned| {
         quota::update_lease_counts(view, &mut planned.txn, &mut SystemRandom)?;
-        Ok(planned)
+        Ok(planned.split())
     });
+
     match planned {
-        Ok(planned) if !planned.txn.is_empty() => Decision::Commit(Commit {
+        Ok((txn, success)) if !txn.is_empty() => Decision::Commit(Commit {
             reads: view.take_reads(),
-            txn: planned.txn,
-            response: Ok(planned.response),
+            txn,
+            response: Ok(success),
             spends_use: false,
         }),
         Err(error) if error.reason == DedupeError::Pending.reason() => Decision::AwaitOriginal,
-        planned => Decision::Respond(planned.map(|planned| planned.response)),
+        planned => Decision::Respond(planned.map(|(_, success)| success)),
     }
 }
 

@@ -15,7 +15,7 @@ use super::{
     Access, AnyCall, CallResponse, Context, Execution, Pipeline,
     attempt::{Expectation, Replan, StateSource},
     cpu_queues,
-    decide::{Commit, Decision},
+    decide::{Commit, Decision, Success},
     effect::AuthorizedBy,
     run_blocking,
 };
@@ -50,9 +50,7 @@ impl Pipeline {
             }
 
             // Audit the request, before it has any side effect.
-            let has_follow_up = running.external_results.has_follow_up();
-            self.audit_step(call, context, &decision, has_follow_up)
-                .await?;
+            self.audit_step(call, context, &decision).await?;
 
             // Commit, or obtain what the plan lacks.
             let step = match decision {
@@ -88,7 +86,7 @@ enum Step {
 
 /// The result of a call's last attempt.
 struct Outcome {
-    response: Result<CallResponse, Error>,
+    response: Result<Success, Error>,
     committed: Committed,
     authorized_by: AuthorizedBy,
 }
@@ -124,14 +122,14 @@ struct Attempt {
 impl Attempt {
     /// Ends an attempt whose result needs no commit. The result, even an error, is valid only if a
     /// quorum has confirmed the state.
-    fn respond(&self, response: Result<CallResponse, Error>) -> Step {
+    fn respond(&self, response: Result<Success, Error>) -> Step {
         match self.source {
             StateSource::Confirmed => self.finish(response, Committed::Nothing),
             StateSource::Latest | StateSource::Applied => Step::Replan(Replan::Unconfirmed),
         }
     }
 
-    fn finish(&self, response: Result<CallResponse, Error>, committed: Committed) -> Step {
+    fn finish(&self, response: Result<Success, Error>, committed: Committed) -> Step {
         Step::Finish(Outcome {
             response,
             committed,
@@ -300,18 +298,25 @@ impl<'a> RunningCall<'a> {
         let call = self.call;
         let context = self.context;
         let adjust = move |error| outcome.committed.adjust(error);
-        pipeline.count_login(&self.external_results, &outcome.response);
-        if let Some(warning) = self.external_results.take_failure_warning() {
+
+        let error = outcome.response.as_ref().err();
+        pipeline.count_login(&self.external_results, error);
+        if let Some(warning) = error.and_then(|error| error.log_warning.as_ref()) {
             tracing::warn!("{warning}");
         }
-        let mut response = outcome.response.map_err(adjust)?;
-        for warning in self.external_results.take_log_warnings() {
+
+        let Success {
+            mut response,
+            after_commit,
+        } = outcome.response.map_err(adjust)?;
+        for warning in after_commit.log_warnings {
             tracing::warn!("{warning}");
         }
-        if let Some(follow_up) = self.external_results.take_follow_up() {
+        if let Some(follow_up) = after_commit.follow_up {
             let completed = pipeline.follow_up(follow_up, (call, response), context);
             response = Box::pin(completed).await.map_err(adjust)?;
         }
+
         let effect = pipeline.run_effect(call, context, outcome.authorized_by, response);
         effect.await.map_err(adjust)
     }

@@ -96,12 +96,12 @@ impl ExternalWork {
             ExternalCall::Ldap(call) => {
                 let urls = call.server.urls.iter().map(ToString::to_string).collect();
                 let pool = self.directories.get(urls, DirectoryPool::new);
-                let slot = pool.enter(results.is_authorized(), context)?;
+                let slot = pool.enter(results.login.is_authorized(), context)?;
 
                 let turn = BindTurn::held_by(results);
                 if call.password.is_some()
                     && turn.is_none()
-                    && let Some(attempt) = results.limited_login_attempt()
+                    && let Some(attempt) = results.login.limited_attempt()
                 {
                     let turn = self.bind_turns.wait(attempt, &self.failed_logins, state);
                     results.guard = Some(Arc::new(slot.wait(turn, context.deadline).await?));

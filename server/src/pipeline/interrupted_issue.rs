@@ -39,10 +39,7 @@ pub(super) fn replace(
     let outcome = ChangeOutcome::Interrupted;
     let mut txn = credential::abandon(context, &old.lease, outcome, &mut SystemRandom)?;
     txn.append(retry.txn);
-    Ok(Planned {
-        txn,
-        response: retry.response,
-    })
+    Ok(Planned { txn, ..retry })
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use tenure_backends::{FailedLogins, LoginAttempt, external_call::ExternalCalls, 
 use tenure_core::types::UnixMillis;
 use tokio::time::Instant;
 
-use super::{CallResponse, Pipeline, bind_turns::BindTurn};
+use super::{Pipeline, bind_turns::BindTurn};
 use crate::{error::Error, random::SystemRandom, state::State};
 
 /// The timeout for committing a lockout. If the commit fails, the user is still locked, but only on
@@ -17,17 +17,13 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 impl Pipeline {
     /// Counts the outcome of a call, if it was a login. A resulting lockout is committed in the
     /// background, because the response time would otherwise reveal whether the user exists.
-    pub(super) fn count_login(
-        &self,
-        external_results: &ExternalCalls,
-        outcome: &Result<CallResponse, Error>,
-    ) {
-        let error_reason = outcome.as_ref().err().map(|error| error.reason);
+    pub(super) fn count_login(&self, external_results: &ExternalCalls, error: Option<&Error>) {
+        let error_reason = error.map(|error| error.reason);
         let now = UnixMillis::new(self.state.node.cluster_time_ms());
         if let Some(turn) = BindTurn::held_by(external_results) {
             turn.set_uncounted_failure(false);
         }
-        let Some(attempt) = external_results.record_outcome(error_reason, now) else {
+        let Some(attempt) = external_results.login.record_outcome(error_reason, now) else {
             return;
         };
 

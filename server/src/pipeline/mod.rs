@@ -50,6 +50,7 @@ mod lists;
 mod lockout;
 pub mod older_leader;
 mod parameters;
+mod planned;
 mod rate_limit;
 mod recheck;
 mod response;
@@ -67,7 +68,7 @@ pub use self::{
     all_pages::run_blocking,
     any_call::{AnyCall, AuthorizedCall, CallKind},
     call::{
-        Access, Call, Effect, EffectContext, ListOptions, Planned, Scope, ShareCharge,
+        Access, Call, Effect, EffectContext, ListOptions, Scope, ShareCharge,
         UnauthenticatedEndpoint, UnauthenticatedScope,
     },
     context::{CallOptions, Context, token_from_metadata},
@@ -75,6 +76,7 @@ pub use self::{
     external_work::ExternalWork,
     list_window::ListWindow,
     parameters::{CallParameters, RawParameters},
+    planned::{Planned, UnauthenticatedPlan},
     rate_limit::RateLimitExempt,
     response::CallResponse,
     wrap::WrapSettings,

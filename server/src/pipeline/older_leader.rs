@@ -74,7 +74,7 @@ impl Pipeline {
             external_results: &external_results,
         };
         if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {
-            return planned.map(drop);
+            return planned.result.map(drop);
         }
 
         let caller = token::identify(token_context, context.token()?)?;

@@ -132,10 +132,7 @@ impl ResponseWrapper {
             wrapped_accessor: rendered.accessor.clone(),
             ..wrap_info(created.response)
         };
-        Ok(Planned {
-            txn: created.txn,
-            response: CallResponse::wrapped(info),
-        })
+        Ok(Planned::new(created.txn, CallResponse::wrapped(info)))
     }
 }
 
@@ -189,6 +186,7 @@ impl Pipeline {
         Ok(Planned {
             txn,
             response: wrapped.response,
+            after_commit: planned.after_commit,
         })
     }
 

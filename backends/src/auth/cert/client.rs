@@ -122,7 +122,7 @@ impl<'a> Client<'a> {
     /// Checks the chain, the role's constraints, the CRLs and OCSP, in that order.
     pub fn verify(
         &self,
-        request: &Request<'_>,
+        request: &mut Request<'_>,
         role: &Role,
         crls: &Crls,
     ) -> Result<Result<Accepted, Rejection>, RequestError> {

@@ -53,8 +53,8 @@ struct Renewal {
 
 pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
     let config = Config::load(request)?;
-    let rejected = |rejection| login_error(request, &config, rejection);
-    let client = Client::from_request(request).map_err(rejected)?;
+    let client = Client::from_request(request)
+        .map_err(|rejection| login_error(request, &config, rejection))?;
 
     let name = request.text(&NAME)?.unwrap_or_default().to_lowercase();
     let roles = if name.is_empty() {
@@ -75,13 +75,13 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, RequestError> {
             }
             // A later role that does not check OCSP must not override this one.
             Err(rejection @ (Rejection::Ocsp(_) | Rejection::OcspRevoked)) => {
-                return Err(rejected(rejection));
+                return Err(login_error(request, &config, rejection));
             }
             Err(rejection) => most_specific = most_specific.max(rejection),
         }
     }
 
-    Err(rejected(most_specific))
+    Err(login_error(request, &config, most_specific))
 }
 
 /// Returns every role, ordered by name.
@@ -234,7 +234,7 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
 
 /// Checks whether the chain of a past login has been revoked.
 fn check_revocation(
-    request: &Request<'_>,
+    request: &mut Request<'_>,
     role: &Role,
     crls: &Crls,
     stored: &Renewal,

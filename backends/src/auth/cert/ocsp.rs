@@ -93,7 +93,7 @@ impl OcspSettings {
     /// or if the certificate is self-signed.
     pub fn status(
         &self,
-        request: &Request<'_>,
+        request: &mut Request<'_>,
         leaf: &Certificate<'_>,
         issuer: Option<&Certificate<'_>>,
     ) -> Result<Status, RequestError> {

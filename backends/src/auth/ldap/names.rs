@@ -64,8 +64,7 @@ pub(super) fn alias(
 
     let Some(name) = existing.or(names.first()).cloned() else {
         let problem = "the user's entry has no readable value for userattr";
-        request.log_failure(format!("LDAP login failed: {problem}"));
-        return Err(external_rejection(problem));
+        return Err(logged_rejection(problem));
     };
     Ok(Alias { name, is_disabled })
 }
@@ -110,11 +109,10 @@ pub(super) fn check_mfa_coverage(
             .keys()
             .any(|name| !own.contains_key(name))
         {
-            request.log_failure(format!(
+            return Err(LOGIN_DENIED.with_log_warning(format!(
                 "LDAP login failed: the alias {alias:?} would avoid a login enforcement of the \
                  same account's alias {other:?}; merge their entities, or rename the alias"
-            ));
-            return Err(LOGIN_DENIED);
+            )));
         }
     }
 
@@ -176,8 +174,7 @@ pub(super) fn mappings(
         let name = config.mapping_name(name);
         if !names.contains(&name) && request.get::<User>(name.as_str())?.is_some() {
             let problem = format!("userfilter matches several entries for users/{name}");
-            request.log_failure(format!("LDAP login failed: {problem}"));
-            return Err(external_rejection(&problem));
+            return Err(logged_rejection(&problem));
         }
     }
 
@@ -186,4 +183,8 @@ pub(super) fn mappings(
         mappings.extend(request.get::<User>(name.as_str())?);
     }
     Ok(mappings)
+}
+
+fn logged_rejection(problem: &str) -> RequestError {
+    external_rejection(problem).with_log_warning(format!("LDAP login failed: {problem}"))
 }

@@ -5,7 +5,7 @@ use tenure_core::{
     mount::UseSecrets,
     random::Random,
     request_error::RequestError,
-    state::{SecretChange, SecretEvent, SecretOperation, Txn},
+    state::{SecretChange, SecretEvent, SecretOperation},
     token::{CallerToken, Context, ErrorKind},
     types::{Path, UnixMillis},
 };
@@ -155,12 +155,8 @@ impl WatchTarget {
         let calls = ExternalCalls::default();
         let captures = captures(&self.name);
         let reply = (self.support.scan)(&mut Request {
-            scope: self.scope(context, &captures),
             page,
-            txn: Txn::default(),
-            random,
-            body: &body,
-            calls: &calls,
+            ..Request::new(self.scope(context, &captures), &body, random, &calls)
         });
 
         match reply {

@@ -8,21 +8,11 @@
 
 mod http;
 
-use std::{
-    any::Any,
-    cell::{Cell, RefCell},
-    sync::Arc,
-};
+use std::{any::Any, cell::RefCell, sync::Arc};
 
 pub use tenure_core::outbound::HttpsRequest;
 use tenure_core::{
-    barrier::NameHash,
-    cache::PrivateKeyCache,
-    dedupe::PendingRequest,
-    request_error::RequestError,
-    state::{IssueAttempt, Txn},
-    token::ErrorKind,
-    types::Secret,
+    cache::PrivateKeyCache, request_error::RequestError, token::ErrorKind, types::Secret,
 };
 use zeroize::Zeroizing;
 
@@ -31,11 +21,11 @@ use super::{
     aws::{AwsCall, AwsOutcome},
     database::{DatabaseCall, DatabaseOutcome},
     errors::UNREACHABLE,
-    failed_logins::{FailedLogins, LoginAttempt},
-    follow_up::FollowUp,
+    failed_logins::FailedLogins,
     google::GoogleIdentity,
     intent::IntentRecord,
     ldap::{LdapCall, LdapOutcome},
+    lockout::LoginTracker,
 };
 
 /// An operation that runs outside planning. Does not implement `Debug` because it may hold secrets.
@@ -215,30 +205,17 @@ pub struct ExternalCalls {
     pub(crate) remembered: RefCell<Vec<RememberedValue>>,
     /// See [`Self::confirm_revision`].
     pub(crate) confirmed_revision: Option<u64>,
-    /// Whether the request's endpoint needs no token.
-    pub(crate) is_unauthenticated: Cell<bool>,
-    /// The login attempt, if the request is a login with guessable credentials.
-    pub(crate) login_attempt: RefCell<Option<LoginAttempt>>,
-    /// The external work to run after the last plan's transaction commits.
-    follow_up: RefCell<Option<FollowUp>>,
-    /// The warnings to log if the last plan succeeds.
-    pub(crate) log_warnings: RefCell<Vec<String>>,
-    /// The warning to log if the last plan fails.
-    pub(crate) failure_warning: RefCell<Option<String>>,
-    /// The writes to commit if the last plan fails.
-    pub(crate) failure_writes: RefCell<Txn>,
     /// What the executor of the calls keeps until the request ends.
     pub guard: Option<Arc<dyn Any + Send + Sync>>,
-    /// The hash of the user name whose lockout the request clears.
-    pub(crate) unlocked_name: RefCell<Option<NameHash>>,
-    pub(crate) failed_logins: Arc<FailedLogins>,
+    /// The request's login state, which decides how its calls are queued.
+    pub login: LoginTracker,
 }
 
 impl ExternalCalls {
     /// Creates an empty set that uses the node's table of failed logins.
     pub fn new(failed_logins: Arc<FailedLogins>) -> Self {
         Self {
-            failed_logins,
+            login: LoginTracker::new(failed_logins),
             ..Self::default()
         }
     }
@@ -246,12 +223,7 @@ impl ExternalCalls {
     /// Plans the request once, with the results obtained so far. Returns the plan's value only if it
     /// did not stop at an external call.
     pub fn plan<T>(&mut self, plan: impl FnOnce(&Self) -> T) -> Planning<T> {
-        // These belong to the previous plan.
         *self.pending.get_mut() = None;
-        *self.follow_up.get_mut() = None;
-        self.log_warnings.get_mut().clear();
-        *self.failure_warning.get_mut() = None;
-        *self.failure_writes.get_mut() = Txn::default();
         let value = plan(self);
         match self.pending.get_mut().take() {
             Some(call) => Planning::Suspended(call),
@@ -294,89 +266,6 @@ impl ExternalCalls {
             ExternalCall::Database(call) => Some(&**call),
             _ => None,
         })
-    }
-
-    /// Schedules external work for after this plan's transaction commits.
-    pub fn follow_up(&self, follow_up: FollowUp) {
-        *self.follow_up.borrow_mut() = Some(follow_up);
-    }
-
-    /// Returns whether the last plan scheduled a follow-up: external work for after its commit.
-    pub fn has_follow_up(&self) -> bool {
-        self.follow_up.borrow().is_some()
-    }
-
-    /// Removes and returns the last plan's follow-up.
-    pub fn take_follow_up(&self) -> Option<FollowUp> {
-        self.follow_up.borrow_mut().take()
-    }
-
-    /// Removes and returns the warnings that the last plan left for the server's log.
-    pub fn take_log_warnings(&self) -> Vec<String> {
-        self.log_warnings.take()
-    }
-
-    /// Removes and returns the writes that must be committed before the caller learns that the last
-    /// plan has failed, such as the count of wrong MFA codes. Only a login has any.
-    pub fn take_failure_writes(&self) -> Txn {
-        self.failure_writes.take()
-    }
-
-    /// Removes and returns the cause of the last plan's failure, for the server's log.
-    pub fn take_failure_warning(&self) -> Option<String> {
-        self.failure_warning.take()
-    }
-
-    /// Returns whether the response is incomplete until the credential exists, because the external
-    /// system generates the secret.
-    pub fn is_completed_later(&self) -> bool {
-        matches!(&*self.follow_up.borrow(), Some(FollowUp::Issue(issue)) if issue.create.generates_secret_externally())
-    }
-
-    /// Identifies the last plan's attempt to create an external user, by Raft term, lease and user
-    /// name. Returns `None` if the plan creates no user.
-    pub fn issue_attempt(&self, term: u64) -> Option<IssueAttempt> {
-        let follow_up = self.follow_up.borrow();
-        let Some(FollowUp::Issue(issue)) = &*follow_up else {
-            return None;
-        };
-        Some(IssueAttempt {
-            term,
-            lease: issue.lease.clone(),
-            username: issue.create.username()?.to_owned(),
-        })
-    }
-
-    /// Defers the idempotency record until the follow-up completes, so that a retry cannot see the
-    /// response earlier. Returns false if the plan neither creates a credential nor rotates a
-    /// password.
-    pub fn defer_idempotency_record(&self, request: impl FnOnce() -> PendingRequest) -> bool {
-        match &mut *self.follow_up.borrow_mut() {
-            Some(FollowUp::Issue(issue)) => {
-                issue.request = Some(request());
-                true
-            }
-            Some(FollowUp::Rotate(rotation)) => {
-                rotation.request = Some(request());
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// Returns whether the request is a login with guessable credentials.
-    pub fn is_login_attempt(&self) -> bool {
-        self.login_attempt.borrow().is_some()
-    }
-
-    /// Returns whether the request's endpoint needs no token.
-    pub fn is_unauthenticated(&self) -> bool {
-        self.is_unauthenticated.get()
-    }
-
-    /// Returns whether the request has a valid token and is not a login.
-    pub fn is_authorized(&self) -> bool {
-        !self.is_login_attempt() && !self.is_unauthenticated()
     }
 
     /// Returns whether an earlier plan stopped at [`ExternalCall::SlowPlan`].

@@ -29,6 +29,14 @@ pub(crate) struct Challenge<'a> {
     factors: BTreeMap<&'a str, Factor>,
 }
 
+/// The result of checking a login's codes.
+pub(crate) struct CodeCheck {
+    /// The error for the caller, unless the codes satisfy every constraint.
+    pub denial: Option<RequestError>,
+    /// The warning for the server's log, if any code was wrong.
+    pub log_warning: Option<String>,
+}
+
 struct Factor {
     method: Method,
     enrollment: Option<Enrollment>,
@@ -124,16 +132,18 @@ impl<'a> Challenge<'a> {
         json!({ "mfa_request_id": request_id, "mfa_constraints": constraints })
     }
 
-    /// Checks the codes, and returns the denial unless they satisfy every constraint. The request's
-    /// writes must be committed in both cases: they count wrong codes, and spend the codes of a
-    /// success.
+    /// Checks the codes. The request's writes must be committed even after a denial: they count
+    /// wrong codes, and spend the codes of a success.
     pub fn verify(
         mut self,
         request: &mut Request<'_>,
         codes: &MfaCodes,
-    ) -> Result<Option<RequestError>, RequestError> {
+    ) -> Result<CodeCheck, RequestError> {
         if let Some(problem) = self.missing_enrollment() {
-            return Ok(Some(MFA_NOT_ENROLLED.with_message(problem)));
+            return Ok(CodeCheck {
+                denial: Some(MFA_NOT_ENROLLED.with_message(problem)),
+                log_warning: None,
+            });
         }
 
         for (id, factor) in &mut self.factors {
@@ -150,6 +160,7 @@ impl<'a> Challenge<'a> {
             .iter()
             .find_map(|(name, ids)| self.denial(name, ids));
 
+        let mut log_warning = None;
         for (id, factor) in &mut self.factors {
             let (Some(enrollment), Some(verdict)) = (&mut factor.enrollment, factor.verdict) else {
                 continue;
@@ -160,18 +171,17 @@ impl<'a> Challenge<'a> {
                 // The unchanged record is written too. Otherwise, a right guess would be confirmed
                 // without waiting for the wrong ones before it to be counted.
                 Verdict::Accepted { .. } => {}
-                Verdict::Wrong => request.log_failure(format!(
-                    "entity {} sent a wrong MFA code; if correct codes fail, check `tenure status` \
-                     for the problem cluster_time_off",
-                    self.entity
-                )),
+                Verdict::Wrong => log_warning = Some(wrong_code_warning(&self.entity)),
                 Verdict::Used | Verdict::Locked { .. } => continue,
             }
 
             request.put((id, &self.entity), enrollment)?;
         }
 
-        Ok(denial)
+        Ok(CodeCheck {
+            denial,
+            log_warning,
+        })
     }
 
     /// Returns why an enforcement is not satisfied, or `None` if it is.
@@ -204,6 +214,13 @@ impl<'a> Challenge<'a> {
             self.entity
         )))
     }
+}
+
+fn wrong_code_warning(entity: &str) -> String {
+    format!(
+        "entity {entity} sent a wrong MFA code; if correct codes fail, check `tenure status` for \
+         the problem cluster_time_off"
+    )
 }
 
 impl Factor {

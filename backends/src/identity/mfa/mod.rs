@@ -17,7 +17,10 @@ use tenure_core::{
 };
 
 pub(super) use self::enrollment::{delete_entity, enrolled_methods, merge_entities, method_ids};
-pub(crate) use self::{challenge::Challenge, pending::PendingLogin};
+pub(crate) use self::{
+    challenge::{Challenge, CodeCheck},
+    pending::PendingLogin,
+};
 use crate::{
     backend::{Backend, Endpoint, EndpointAuth, MountKind, Reply, Verb},
     fields::{Field, FieldKind},

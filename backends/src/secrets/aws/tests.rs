@@ -260,8 +260,8 @@ fn issue_user(cluster: &mut TestCluster) -> (Reply, Option<FollowUp>) {
         let permit =
             tenure_core::token::authorize_with(context, &caller, target.action(), &target)?;
         let planned = target.run(&permit, Default::default(), random, calls)?;
-        assert!(calls.is_completed_later());
-        *follow_up.borrow_mut() = calls.take_follow_up();
+        assert!(planned.after_commit.completes_response());
+        *follow_up.borrow_mut() = planned.after_commit.follow_up;
         Ok(Plan {
             txn: planned.txn,
             response: planned.reply,

@@ -92,8 +92,8 @@ fn rejection(request: &Request<'_>, action: &str, status: u16, body: &Value) -> 
         _ => exchange_error(action, status, body),
     };
     let mount = request.mount.path.as_str();
-    request.log_failure(format!("OIDC login at {mount} failed: {}", error.message));
-    error
+    let warning = format!("OIDC login at {mount} failed: {}", error.message);
+    error.with_log_warning(warning)
 }
 
 /// Requests a device code, and returns what the user and the client need. It writes nothing.

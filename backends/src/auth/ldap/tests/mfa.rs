@@ -44,13 +44,7 @@ fn join_enforced_group(has_token: bool) {
 
     directory.borrow_mut().groups = vec!["ops"];
     let outcome = cluster.log_in_with_mfa("auth/ldap/login/ann", json!({"password": "pw"}), &[]);
-    let mut validation: Value = outcome
-        .unwrap()
-        .unwrap_err()
-        .requirement
-        .unwrap()
-        .parse()
-        .unwrap();
+    let mut validation: Value = outcome.unwrap_err().requirement.unwrap().parse().unwrap();
 
     let entity = cluster.list("identity/entity/id").unwrap().remove(0);
     let enrollment = json!({"method_id": "app", "entity_id": entity});

@@ -111,7 +111,7 @@ impl Fixture {
         let headers = Vec::from_iter((!header.is_empty()).then(|| header.to_owned().into()));
         let outcome = self
             .cluster
-            .log_in_with_mfa(LOGIN, json!({"role_id": user}), &headers)?;
+            .log_in_with_mfa(LOGIN, json!({"role_id": user}), &headers);
 
         outcome.map_err(|rejection| rejection.error)
     }
@@ -126,13 +126,7 @@ impl Fixture {
         let outcome = self
             .cluster
             .log_in_with_mfa(LOGIN, json!({"role_id": user}), &[]);
-        outcome
-            .unwrap()
-            .unwrap_err()
-            .requirement
-            .unwrap()
-            .parse()
-            .unwrap()
+        outcome.unwrap_err().requirement.unwrap().parse().unwrap()
     }
 
     fn validate(&mut self, requirement: &Value, payload: Value) -> LoginResult {

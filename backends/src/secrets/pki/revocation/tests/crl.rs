@@ -18,7 +18,7 @@ fn plan_fetch(cluster: &mut TestCluster, calls: &ExternalCalls) -> Result<Crl, R
 fn fetch_is_slow_plan(cluster: &mut TestCluster) -> bool {
     let mut calls = ExternalCalls::default();
     let planning = calls.plan(|calls| plan_fetch(cluster, calls));
-    assert!(calls.is_unauthenticated());
+    assert!(!calls.login.is_authorized());
     matches!(planning, Planning::Suspended(ExternalCall::SlowPlan))
 }
 
