@@ -56,6 +56,8 @@ pub const MFA_CONSTRAINTS_BYTES_MAX: usize = 4 << 10;
 pub const MFA_PENDING_MS: u64 = 5 * 60 * 1_000;
 /// How many of an entity's latest logins can wait for a second factor.
 pub const MFA_PENDING_PER_ENTITY_MAX: usize = 64;
+/// Maximum number of enforced entities and groups that a first login reads without a slow plan.
+pub const MFA_MEMBERS_QUICK_MAX: usize = 250;
 /// The longest lock after wrong codes, unless the method's period is longer.
 pub const MFA_LOCK_SECONDS_MAX: u64 = 60 * 60;
 

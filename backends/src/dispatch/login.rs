@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use prost::bytes::Bytes;
 use tenure_core::{
-    identity::{self, MfaConstraints, ResolvedEntity},
+    identity::{self, MfaConstraints, ResolvedEntity, SpellingSearch, find_enforced_spelling},
     mount::{SharedMount, identity_mount, route},
     random::Random,
     request_error::RequestError,
@@ -22,12 +22,14 @@ use super::{
 use crate::{
     framework::{
         backend::Login,
-        external_call::{ExternalCalls, Planning},
+        errors::LOGIN_DENIED,
+        external_call::{ExternalCall, ExternalCalls, Planning},
         mfa::{MfaCodes, MfaValidation},
         request::{Request, Scope},
         values::Body,
     },
     identity::mfa::{Challenge, CodeCheck, PendingLogin},
+    limits::MFA_MEMBERS_QUICK_MAX,
 };
 
 const UNKNOWN_REQUEST: RequestError = RequestError::new(
@@ -128,8 +130,11 @@ impl LoginPlan<'_> {
                 .is_some()
         {
             match identity::read(context, &entity)? {
-                // An administrator needs the entity to enroll the user.
-                None => self.planned.txn.append(std::mem::take(&mut admission.txn)),
+                None => {
+                    self.check_other_cases(mount, &login.alias, &constraints)?;
+                    // An administrator needs the entity to enroll the user.
+                    self.planned.txn.append(std::mem::take(&mut admission.txn));
+                }
                 // A role that reports no groups needs a code to take the entity out of an enforced one.
                 Some(stored) if params.group_aliases.is_none() => {
                     let stored = ResolvedEntity::new(context, stored)?;
@@ -159,6 +164,37 @@ impl LoginPlan<'_> {
         self.verify_then(entity, &constraints, &codes, |plan| {
             plan.issue(admission, login.token_params, login.renewal)
         })
+    }
+
+    /// Fails if a new entity for `alias`, with the constraints `own`, would avoid an enforcement of an
+    /// alias that differs only in case.
+    fn check_other_cases(
+        &self,
+        mount: &MountRecord,
+        alias: &str,
+        own: &MfaConstraints,
+    ) -> Result<(), RequestError> {
+        let context = self.context;
+        let mut search = find_enforced_spelling(context, mount, alias, own, MFA_MEMBERS_QUICK_MAX)?;
+        if search == SpellingSearch::Incomplete {
+            self.calls.call(ExternalCall::SlowPlan)?;
+            search = find_enforced_spelling(context, mount, alias, own, usize::MAX)?;
+        }
+
+        match search {
+            SpellingSearch::NotFound => Ok(()),
+            SpellingSearch::Incomplete => Err(LOGIN_DENIED),
+            // The name is not logged, because an AppRole's alias is its role ID.
+            SpellingSearch::Found {
+                entity,
+                enforcement,
+            } => Err(LOGIN_DENIED.with_log_warning(format!(
+                "login at {} denied: its name differs only in case from the alias of entity \
+                 {entity}, and would avoid the login enforcement {enforcement:?}; enable \
+                 case_insensitive_aliases, or create an alias if it is another user",
+                mount.path.as_str()
+            ))),
+        }
     }
 
     /// Stores a login, and fails with its requirement.

@@ -21,7 +21,7 @@ use crate::{
 type KeyRange = (Bytes, Bytes);
 
 /// Returns up to `limit` rows of a range. One call of `read` may return fewer than it is asked for.
-fn read_rows<T: Table>(
+pub(super) fn read_rows<T: Table>(
     (mut start, end): KeyRange,
     limit: usize,
     read: impl Fn(KeyRange, usize) -> Result<Vec<Row<T>>, ReadError>,

@@ -1,38 +1,90 @@
 //! JWT logins under an MFA login enforcement.
 
-use tenure_core::state::Mounts;
+use tenure_core::{state::Mounts, token::CreatedToken};
 
 use super::*;
 
+const ENFORCEMENT: &str = "identity/mfa/login-enforcement/ops";
+
+/// A cluster whose role `staff` reports groups. Members of the external group `ops` need a code.
+struct Fixture {
+    cluster: TestCluster,
+    key: Key,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let mut f = Self {
+            cluster: new_cluster(),
+            key: Key::generate("P-256"),
+        };
+        let accessor = f.cluster.rows::<Mounts>()[0].value[0].accessor.clone();
+
+        f.write(CONFIG, json!({"jwt_validation_pubkeys": [f.key.pem()]}));
+        let role = json!({
+                "role_type": "jwt", "user_claim": "sub", "bound_audiences": "tenure",
+                "groups_claim": "teams", "claim_mappings": {"site": "site"},
+        });
+        f.write("auth/jwt/role/staff", role);
+
+        let group = f.write("identity/group", json!({"type": "external"}));
+        let alias = json!({"name": "ops", "mount_accessor": accessor, "canonical_id": group["id"]});
+        f.write("identity/group-alias", alias);
+
+        let method = json!({"issuer": "Shop", "method_name": "app"});
+        let method = f.write("identity/mfa/method/totp", method);
+        let enforcement =
+            json!({"mfa_method_ids": method["method_id"], "identity_group_ids": group["id"]});
+        f.write(ENFORCEMENT, enforcement);
+        f
+    }
+
+    fn write(&mut self, path: &str, data: Value) -> Value {
+        self.cluster.write(path, data).unwrap()
+    }
+
+    fn credentials(&self, role: &str, changes: Value) -> Value {
+        json!({"role": role, "jwt": self.key.sign(&claims(changes))})
+    }
+
+    fn log_in(&mut self, role: &str, changes: Value) -> Result<CreatedToken, RequestError> {
+        self.cluster
+            .log_in("auth/jwt/login", self.credentials(role, changes))
+    }
+}
+
 #[test]
 fn only_a_role_with_a_groups_claim_can_leave_an_enforced_group_without_a_code() {
-    let mut cluster = new_cluster();
-    let key = Key::generate("P-256");
-    let accessor = cluster.rows::<Mounts>()[0].value[0].accessor.clone();
-
-    let mut write = |path, data| cluster.write(path, data).unwrap();
-    write(CONFIG, json!({"jwt_validation_pubkeys": [key.pem()]}));
-    let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "tenure", "groups_claim": "teams"});
-    write("auth/jwt/role/staff", role);
-
-    let group = write("identity/group", json!({"type": "external"}));
-    let alias = json!({"name": "ops", "mount_accessor": accessor, "canonical_id": group["id"]});
-    write("identity/group-alias", alias);
-
-    let method = write("identity/mfa/method/totp", json!({"issuer": "Shop"}));
-    let enforcement =
-        json!({"mfa_method_ids": method["method_id"], "identity_group_ids": group["id"]});
-    write("identity/mfa/login-enforcement/ops", enforcement);
+    let mut f = Fixture::new();
 
     for (role, team, expected) in [
         ("staff", "ops", "MFA"),
         ("ci", "ops", "MFA"),
         ("staff", "sales", "OK"),
     ] {
-        let jwt = key.sign(&claims(json!({"teams": [team]})));
-        assert_outcome(
-            cluster.log_in("auth/jwt/login", json!({"role": role, "jwt": jwt})),
-            expected,
-        );
+        assert_outcome(f.log_in(role, json!({"teams": [team]})), expected);
     }
+}
+
+#[test]
+fn another_case_gets_an_entity_only_if_it_is_bound_as_firmly() {
+    let mut f = Fixture::new();
+    assert_outcome(
+        f.log_in("staff", json!({"sub": "ann", "teams": ["ops"]})),
+        "MFA",
+    );
+    let ann = f.cluster.list("identity/entity/id").unwrap();
+
+    assert_outcome(f.log_in("ci", json!({"sub": "Ann"})), "denied");
+    assert_outcome(
+        f.log_in("staff", json!({"sub": "Ann", "teams": ["ops"]})),
+        "MFA",
+    );
+
+    // The new entity could leave the group with its next login, while ann would still need a code.
+    f.write(ENFORCEMENT, json!({"identity_entity_ids": ann}));
+    assert_outcome(
+        f.log_in("staff", json!({"sub": "ANN", "teams": ["ops"]})),
+        "denied",
+    );
 }

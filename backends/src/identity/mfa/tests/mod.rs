@@ -3,6 +3,7 @@
 mod codes;
 mod configuration;
 mod entities;
+mod other_case;
 mod pending;
 
 use tenure_core::{request_error::RequestError, state::Mounts, token::CreatedToken};
