@@ -1,5 +1,7 @@
 //! An in-memory cluster for backend tests. Requests follow the same steps as in the pipeline.
 
+mod mfa;
+
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use prost::bytes::Bytes;
@@ -464,11 +466,14 @@ impl TestCluster {
             let caller = identify(context, token)?;
             let renewal = Renew(token::TokenTarget::Caller, TtlRequest::Default);
             let permit = authorize(context, &caller, renewal)?;
-            let params = match token::login_to_renew(&permit)? {
-                Some(login) => renew_login(context, &login, random, calls)?.params,
-                None => None,
+            let login = match token::login_to_renew(&permit)? {
+                Some(login) => renew_login(context, &login, random, calls)?,
+                None => Default::default(),
             };
-            Ok(token::renew(&permit, params, random)?)
+
+            let mut plan = token::renew(&permit, login.params, random)?;
+            plan.txn.append(login.txn);
+            Ok(plan)
         })
     }
 

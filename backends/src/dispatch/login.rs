@@ -28,14 +28,15 @@ use crate::{
         request::{Request, Scope},
         values::Body,
     },
-    identity::mfa::{Challenge, CodeCheck, PendingLogin},
+    identity::mfa::{Challenge, CodeCheck, PendingLogin, UserReport},
     limits::MFA_MEMBERS_QUICK_MAX,
 };
 
 const UNKNOWN_REQUEST: RequestError = RequestError::new(
     ErrorKind::InvalidArgument,
     "INVALID_MFA_REQUEST",
-    "invalid request ID: the MFA request is unknown, expired or already used; log in again",
+    "invalid request ID: the MFA request is unknown, expired or already used, or a later login or \
+     renewal has superseded it; log in again",
 );
 
 const OUTDATED_LOGIN: RequestError = RequestError::new(
@@ -145,7 +146,8 @@ impl LoginPlan<'_> {
         }
 
         if constraints.is_empty() {
-            let mut token = self.issue(admission, login.token_params, login.renewal)?;
+            let mut token =
+                self.issue(mount, admission, login.token_params, login.renewal, None)?;
             if !mfa_headers.is_empty() {
                 let warning = "the MFA code was not checked, because no login enforcement applies";
                 token.warnings.push(warning.to_owned());
@@ -162,7 +164,7 @@ impl LoginPlan<'_> {
 
         let codes = MfaCodes::from_headers(mfa_headers)?;
         self.verify_then(entity, &constraints, &codes, |plan| {
-            plan.issue(admission, login.token_params, login.renewal)
+            plan.issue(mount, admission, login.token_params, login.renewal, None)
         })
     }
 
@@ -283,7 +285,8 @@ impl LoginPlan<'_> {
         self.verify_then(entity, &constraints, &validation.codes, |plan| {
             plan.in_identity_mount(|request| request.delete_expiring(id, &pending))?;
 
-            let mut token = plan.issue(admission, params, login.renewal.expose().clone())?;
+            let renewal = login.renewal.expose().clone();
+            let mut token = plan.issue(&mount, admission, params, renewal, Some(id.as_str()))?;
             token.warnings.extend_from_slice(&pending.warnings);
             Ok(token)
         })
@@ -321,12 +324,24 @@ impl LoginPlan<'_> {
         Ok(mount)
     }
 
+    /// Issues the token and updates its entity. `request_id` is that of a login that has waited.
     fn issue(
         &mut self,
+        mount: &MountRecord,
         admission: Plan<AdmittedLogin<'_>>,
         params: TokenParams,
         renewal: Vec<u8>,
+        request_id: Option<&str>,
     ) -> Result<CreatedToken, RequestError> {
+        let report = UserReport {
+            mount,
+            entity: admission.response.entity_id(),
+            groups: params.group_aliases.as_deref().unwrap_or_default(),
+            alias_meta: Some(&params.alias_meta),
+            request_id,
+        };
+        self.in_identity_mount(|request| report.cancel_superseded_logins(request))?;
+
         let issued = admission.response.issue(params, renewal, self.random)?;
 
         self.planned.txn.append(admission.txn);

@@ -1,18 +1,23 @@
 //! Consults the auth method of a login again when its token is renewed.
 
 use tenure_core::{
+    identity::{self, EntityLookup},
+    mount::identity_mount,
     random::Random,
     request_error::RequestError,
-    state::LoginRecord,
+    state::{LoginRecord, Txn},
     token::{Context, TokenParams},
 };
 
-use crate::framework::{
-    backend::LoginSupport,
-    external_call::ExternalCalls,
-    follow_up::AfterCommit,
-    request::{Request, Scope},
-    values::Body,
+use crate::{
+    framework::{
+        backend::LoginSupport,
+        external_call::ExternalCalls,
+        follow_up::AfterCommit,
+        request::{Request, Scope},
+        values::Body,
+    },
+    identity::mfa::UserReport,
 };
 
 /// An auth method's part in the renewal of a token.
@@ -20,6 +25,8 @@ use crate::framework::{
 pub struct RenewedLogin {
     /// The token's current settings, or `None` if it has no auth method.
     pub params: Option<TokenParams>,
+    /// The writes to commit with the renewal.
+    pub txn: Txn,
     /// The work that follows the renewal's commit.
     pub after_commit: AfterCommit,
 }
@@ -45,9 +52,30 @@ pub fn renew_login(
     let body = Body::read(&[])?;
     let mut request = Request::new(Scope::for_mount(context, mount), &body, random, calls);
     let params = (logins.renew)(&mut request, login.renewal.expose())?.token_params;
+    let after_commit = request.after_commit;
+
+    let mut txn = Txn::default();
+    let alias = EntityLookup::Alias(&mount.accessor, &login.alias);
+    if let Some(groups) = &params.group_aliases
+        && let Some(entity) = identity::find(context, alias)?
+    {
+        let report = UserReport {
+            mount,
+            entity: entity.id,
+            groups,
+            alias_meta: None,
+            request_id: None,
+        };
+
+        let identity = identity_mount(context.view)?;
+        let mut request = Request::new(Scope::for_mount(context, &identity), &body, random, calls);
+        report.cancel_superseded_logins(&mut request)?;
+        txn = request.txn;
+    }
 
     Ok(RenewedLogin {
         params: Some(params),
-        after_commit: request.after_commit,
+        txn,
+        after_commit,
     })
 }

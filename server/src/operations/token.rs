@@ -154,7 +154,9 @@ macro_rules! renew {
                 scope: &Scope<'_>,
             ) -> Result<Planned<Self::Answer>, Error> {
                 let login = renew_login(permit, scope)?;
-                let plan = token::renew(permit, login.params, &mut SystemRandom)?;
+                let mut plan = token::renew(permit, login.params, &mut SystemRandom)?;
+                plan.txn.append(login.txn);
+
                 let renewed = plan.response;
                 let id = renewed.info.id.as_ref().map(|id| id.expose().to_owned());
                 let auth = v1::Auth {

@@ -6,6 +6,7 @@ mod enforcement;
 mod enrollment;
 mod method;
 mod pending;
+mod superseded;
 
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ pub(super) use self::enrollment::{delete_entity, enrolled_methods, merge_entitie
 pub(crate) use self::{
     challenge::{Challenge, CodeCheck},
     pending::PendingLogin,
+    superseded::UserReport,
 };
 use crate::{
     backend::{Backend, Endpoint, EndpointAuth, MountKind, Reply, Verb},

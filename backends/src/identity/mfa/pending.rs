@@ -64,7 +64,7 @@ impl Expiring for PendingLogin {
 #[prost(skip_debug)]
 pub(super) struct PendingIds {
     #[prost(string, repeated, tag = 1)]
-    ids: Vec<String>,
+    pub ids: Vec<String>,
 }
 
 impl Record for PendingIds {

@@ -39,6 +39,21 @@ impl Fixture {
         f
     }
 
+    /// Adds an enrolled member of `ops`, and requires a code from every login.
+    fn with_member() -> Self {
+        let mut f = Self::new();
+        f.write(ENFORCEMENT, json!({"auth_method_types": "jwt"}));
+
+        f.begin(json!({"teams": ["ops"]}));
+        f.cluster.enroll_only_entity();
+        f
+    }
+
+    fn begin(&mut self, changes: Value) -> Value {
+        self.cluster
+            .begin_login("auth/jwt/login", self.credentials("staff", changes))
+    }
+
     fn write(&mut self, path: &str, data: Value) -> Value {
         self.cluster.write(path, data).unwrap()
     }
@@ -87,4 +102,62 @@ fn another_case_gets_an_entity_only_if_it_is_bound_as_firmly() {
         f.log_in("staff", json!({"sub": "ANN", "teams": ["ops"]})),
         "denied",
     );
+}
+
+#[test]
+fn a_late_code_undoes_no_later_login() {
+    let forms: [fn(&mut Fixture, Value); 3] = [
+        |f, claims| {
+            let newer = f.begin(claims);
+            f.cluster.complete_login(&newer).unwrap();
+        },
+        |f, claims| {
+            let header = format!("app:{}", f.cluster.next_code());
+            let data = f.credentials("staff", claims);
+            let result = f
+                .cluster
+                .log_in_with_mfa("auth/jwt/login", data, &[header.into()]);
+            assert!(result.is_ok());
+        },
+        |f, claims| {
+            let enforcement = f.cluster.read(ENFORCEMENT).unwrap();
+            f.cluster.delete(ENFORCEMENT).unwrap();
+            f.log_in("staff", claims).unwrap();
+            f.write(ENFORCEMENT, enforcement);
+        },
+    ];
+
+    for log_in in forms {
+        for (older, newer) in [
+            (json!({"teams": ["ops"]}), json!({"teams": ["sales"]})),
+            // Here the newer login only confirms the stored groups.
+            (json!({"teams": ["sales"]}), json!({"teams": ["ops"]})),
+            (
+                json!({"teams": ["ops"], "site": "a"}),
+                json!({"teams": ["ops"], "site": "b"}),
+            ),
+        ] {
+            let mut f = Fixture::with_member();
+            let older = f.begin(older);
+            log_in(&mut f, newer);
+            let entity = f.cluster.only_entity();
+
+            assert_outcome(f.cluster.complete_login(&older), "superseded");
+            assert_eq!(f.cluster.only_entity(), entity);
+        }
+    }
+}
+
+#[test]
+fn waiting_logins_complete_in_order_or_if_they_agree() {
+    let mut f = Fixture::with_member();
+    let first = f.begin(json!({"teams": ["ops"]}));
+    let second = f.begin(json!({"teams": ["unmapped", "ops"]}));
+    let third = f.begin(json!({"teams": ["sales"]}));
+
+    for waiting in [second, first, third] {
+        f.cluster.complete_login(&waiting).unwrap();
+    }
+
+    assert_eq!(f.cluster.only_entity()["group_ids"], json!([]));
 }

@@ -3,7 +3,6 @@
 use tenure_core::state::Mounts;
 
 use super::*;
-use crate::secrets::totp;
 
 fn enforce(cluster: &mut TestCluster, field: &str, target: &Value) {
     let method = json!({"issuer": "Shop", "method_name": "app"});
@@ -13,6 +12,21 @@ fn enforce(cluster: &mut TestCluster, field: &str, target: &Value) {
     cluster
         .write("identity/mfa/login-enforcement/e", enforcement)
         .unwrap();
+}
+
+/// Creates the external group `ops`.
+fn add_ops_group(cluster: &mut TestCluster) -> Value {
+    let accessor = cluster.rows::<Mounts>()[0].value[0].accessor.clone();
+    let group = cluster
+        .write("identity/group", json!({"type": "external"}))
+        .unwrap();
+    let alias = json!({"name": "ops", "mount_accessor": accessor, "canonical_id": group["id"]});
+    cluster.write("identity/group-alias", alias).unwrap();
+    group
+}
+
+fn is_member(cluster: &mut TestCluster) -> bool {
+    cluster.only_entity()["group_ids"] != json!([])
 }
 
 #[test]
@@ -28,12 +42,7 @@ fn an_entity_with_tokens_joins_a_group_only_after_its_code() {
 fn join_enforced_group(has_token: bool) {
     let (mut cluster, directory) = setup(json!({"token_bound_cidrs": "10.0.0.0/8"}));
     cluster.remote = "10.0.0.1".parse().ok();
-    let accessor = cluster.rows::<Mounts>()[0].value[0].accessor.clone();
-    let group = cluster
-        .write("identity/group", json!({"type": "external"}))
-        .unwrap();
-    let alias = json!({"name": "ops", "mount_accessor": accessor, "canonical_id": group["id"]});
-    cluster.write("identity/group-alias", alias).unwrap();
+    let group = add_ops_group(&mut cluster);
     let parent = cluster.write("identity/group", json!({"member_group_ids": group["id"]}));
     enforce(&mut cluster, "identity_group_ids", &parent.unwrap()["id"]);
 
@@ -43,34 +52,18 @@ fn join_enforced_group(has_token: bool) {
     }
 
     directory.borrow_mut().groups = vec!["ops"];
-    let outcome = cluster.log_in_with_mfa("auth/ldap/login/ann", json!({"password": "pw"}), &[]);
-    let mut validation: Value = outcome.unwrap_err().requirement.unwrap().parse().unwrap();
-
-    let entity = cluster.list("identity/entity/id").unwrap().remove(0);
-    let enrollment = json!({"method_id": "app", "entity_id": entity});
-    let secret = cluster
-        .write("identity/mfa/method/totp/admin-generate", enrollment)
-        .unwrap();
-    cluster.mount("phone", &totp::BACKEND);
-    cluster.write("phone/keys/k", secret).unwrap();
-
-    let is_member = |cluster: &mut TestCluster| {
-        cluster
-            .read(&format!("identity/entity/id/{entity}"))
-            .unwrap()["group_ids"]
-            != json!([])
-    };
+    let waiting = cluster.begin_login("auth/ldap/login/ann", json!({"password": "pw"}));
+    cluster.enroll_only_entity();
     assert_eq!(is_member(&mut cluster), !has_token);
 
-    validation["mfa_payload"] = json!({"app": [cluster.read("phone/code/k").unwrap()["code"]]});
     cluster.remote = "192.0.2.1".parse().ok();
     assert_eq!(
-        reason(cluster.log_in("sys/mfa/validate", validation.clone())),
+        reason(cluster.complete_login(&waiting)),
         "INVALID_MFA_REQUEST"
     );
 
     cluster.remote = "10.0.0.2".parse().ok();
-    cluster.log_in("sys/mfa/validate", validation).unwrap();
+    cluster.complete_login(&waiting).unwrap();
     assert!(is_member(&mut cluster));
     assert_eq!(directory.borrow().calls.len(), 1);
 }
@@ -106,4 +99,27 @@ fn another_name_of_the_account_is_not_exempt() {
         );
     }
     assert!(log_in(&mut cluster, "ann lee ", "pw").is_err());
+}
+
+#[test]
+fn a_late_code_restores_no_group_that_a_renewal_removed() {
+    for (groups, expected) in [
+        (vec!["ops", "unmapped"], "OK"),
+        (vec![], "INVALID_MFA_REQUEST"),
+    ] {
+        let (mut cluster, directory) = setup(service_account());
+        add_ops_group(&mut cluster);
+        directory.borrow_mut().groups = vec!["ops"];
+        let token = log_in(&mut cluster, "ann", "pw").unwrap();
+
+        enforce(&mut cluster, "auth_method_types", &json!("ldap"));
+        cluster.enroll_only_entity();
+        let waiting = cluster.begin_login("auth/ldap/login/ann", json!({"password": "pw"}));
+
+        directory.borrow_mut().groups = groups;
+        cluster.renew(&token.id).unwrap();
+
+        assert_eq!(reason(cluster.complete_login(&waiting)), expected);
+        assert_eq!(is_member(&mut cluster), expected == "OK");
+    }
 }

@@ -124,10 +124,7 @@ impl Fixture {
 
     /// Logs in without a code, and returns the requirement.
     fn begin(&mut self, user: &str) -> Value {
-        let outcome = self
-            .cluster
-            .log_in_with_mfa(LOGIN, json!({"role_id": user}), &[]);
-        outcome.unwrap_err().requirement.unwrap().parse().unwrap()
+        self.cluster.begin_login(LOGIN, json!({"role_id": user}))
     }
 
     fn validate(&mut self, requirement: &Value, payload: Value) -> LoginResult {
