@@ -31,7 +31,7 @@ pub use dispatch::{
         credential_revocation, credential_ttls, renew_credential, revoke_local_credentials,
     },
     locked_users::{LockedUser, ManageLockedUsers, locked_users, unlock_user},
-    login_result::{FailedLogin, PlannedLogin},
+    login_result::{FailedLogin, LoginUser, MfaRequirement, PlannedLogin},
     names::find_name,
     periodic::{periodic_mounts, run_periodic},
     rehearsal::{Rehearsal, Rehearsed},

@@ -16,3 +16,5 @@ pub const WRONG_MOUNT_TYPE: &str = "WRONG_MOUNT_TYPE";
 pub const SYSTEM_UNREACHABLE: &str = "SYSTEM_UNREACHABLE";
 /// A token or lease has reached its expiry time, but an earlier renewal may still commit.
 pub const EXPIRY_PENDING: &str = "EXPIRY_PENDING";
+/// A login has valid credentials, and waits for its second factor.
+pub const MFA_REQUIRED: &str = "MFA_REQUIRED";

@@ -11,11 +11,11 @@ use tenure_core::{
     request_error::RequestError,
     state::{LoginRecord, MountRecord, Txn},
     token::{AdmittedLogin, Context, CreatedToken, ErrorKind, Plan, TokenError, TokenParams},
-    types::{EntityId, Path},
+    types::{DisplayName, EntityId, Path},
 };
 
 use super::{
-    login_result::{FailedLogin, PlannedLogin},
+    login_result::{FailedLogin, LoginUser, MfaRequirement, PlannedLogin},
     renewal::renew_login,
     route::{Planned, Target},
 };
@@ -159,7 +159,12 @@ impl LoginPlan<'_> {
             let warnings = &self.planned.reply.warnings;
             let pending =
                 PendingLogin::new(context, mount, path, &login, entity, &constraints, warnings)?;
-            return self.wait_for_codes(&pending, entity, &constraints);
+            let user = LoginUser {
+                display_name: DisplayName::for_login(mount.path.as_str(), &params.display_name),
+                entity,
+                meta: params.meta.clone(),
+            };
+            return self.wait_for_codes(&pending, user, &constraints);
         }
 
         let codes = MfaCodes::from_headers(mfa_headers)?;
@@ -203,17 +208,20 @@ impl LoginPlan<'_> {
     fn wait_for_codes(
         mut self,
         pending: &PendingLogin,
-        entity: EntityId,
+        user: LoginUser,
         constraints: &MfaConstraints,
     ) -> LoginResult {
         let challenge =
-            self.in_identity_mount(|request| Challenge::load(request, entity, constraints))?;
+            self.in_identity_mount(|request| Challenge::load(request, user.entity, constraints))?;
         let id = self.in_identity_mount(|request| pending.store(request))?;
 
         Err(Box::new(FailedLogin {
             error: challenge.required_error(self.context.wrap_ttl.is_some()),
             writes: self.planned.txn,
-            requirement: Some(challenge.requirement(&id).to_string()),
+            requirement: Some(MfaRequirement {
+                json: challenge.requirement(&id).to_string(),
+                user,
+            }),
         }))
     }
 

@@ -5,6 +5,7 @@ use tenure_core::{
     request_error::RequestError,
     state::{ReadError, Txn},
     token::{CreatedToken, TokenError},
+    types::{DisplayName, EntityId, Meta},
 };
 
 use super::route::Planned;
@@ -27,8 +28,40 @@ pub struct FailedLogin {
     pub error: RequestError,
     /// The writes to commit before the caller gets the error, such as the count of wrong codes.
     pub writes: Txn,
-    /// The `mfa_requirement` as JSON, if the writes store the login to wait for its codes.
-    pub requirement: Option<String>,
+    /// Set if the writes store the login to wait for its codes.
+    pub requirement: Option<MfaRequirement>,
+}
+
+/// A login that waits for its codes.
+pub struct MfaRequirement {
+    /// The `mfa_requirement` for the client. It contains the secret request ID.
+    pub json: String,
+    /// The user who passed the first factor.
+    pub user: LoginUser,
+}
+
+/// Identifies the user of a login in the audit log.
+#[derive(Clone)]
+pub struct LoginUser {
+    /// The display name of the login's token.
+    pub display_name: DisplayName,
+    /// The user's entity.
+    pub entity: EntityId,
+    /// The metadata of the login's token.
+    pub meta: Meta,
+}
+
+impl PlannedLogin {
+    /// Returns the user who gets the token, if the request is a login.
+    pub fn user(&self) -> Option<LoginUser> {
+        let info = &self.token.as_ref()?.info;
+
+        Some(LoginUser {
+            display_name: info.display_name.clone(),
+            entity: info.entity?,
+            meta: info.meta.clone(),
+        })
+    }
 }
 
 impl FailedLogin {

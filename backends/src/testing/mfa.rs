@@ -24,7 +24,7 @@ impl TestCluster {
     /// Logs in without a code, and returns the requirement.
     pub fn begin_login(&mut self, path: &str, data: Value) -> Value {
         let failure = self.log_in_with_mfa(path, data, &[]).unwrap_err();
-        failure.requirement.unwrap().parse().unwrap()
+        failure.requirement.unwrap().json.parse().unwrap()
     }
 
     /// Waits for an unused code, and returns it.

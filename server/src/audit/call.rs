@@ -5,7 +5,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use http::HeaderMap;
-use tenure_backends::AuditedFields;
+use tenure_backends::{AuditedFields, LoginUser};
 use tenure_core::{
     audit::CreatedRecords,
     barrier::Barrier,
@@ -33,6 +33,8 @@ pub struct AuditDetails {
     pub barrier: Option<Arc<Barrier>>,
     /// The authenticated caller.
     pub caller: Option<CallerToken>,
+    /// The user of a login that gets its token or waits for its codes.
+    pub login_user: Option<Arc<LoginUser>>,
     /// The logical path.
     pub path: String,
     /// The operation on that path.
@@ -150,6 +152,11 @@ impl AuditCollector {
     /// Sets the authenticated caller.
     pub fn set_caller(&self, caller: &CallerToken) {
         self.lock_details().caller = Some(caller.clone());
+    }
+
+    /// Sets the user of a login.
+    pub fn set_login_user(&self, user: Option<LoginUser>) {
+        self.lock_details().login_user = user.map(Arc::new);
     }
 
     /// Records the authorization result and the deciding rule.

@@ -323,6 +323,7 @@ fn run_unauthenticated(
 
     match target.run_login(scope.context, path, scope.mfa_headers, random, calls) {
         Ok(login) => {
+            let user = login.user();
             let auth = login.token.map(|token| v1::Auth {
                 client_token: token.id.expose().to_owned(),
                 warnings: token.warnings,
@@ -332,17 +333,21 @@ fn run_unauthenticated(
             UnauthenticatedPlan {
                 result: Ok(Planned::from(login.planned).map(|reply| (reply, auth))),
                 failure_writes: login.failure_writes,
+                user,
             }
         }
         Err(failure) => {
             let mut error = Error::from(failure.error);
+            let mut user = None;
             if let Some(requirement) = failure.requirement {
-                error.metadata = Some((MFA_REQUIREMENT, requirement));
+                error.metadata = Some((MFA_REQUIREMENT, requirement.json));
+                user = Some(requirement.user);
             }
 
             UnauthenticatedPlan {
                 result: Err(error),
                 failure_writes: failure.writes,
+                user,
             }
         }
     }

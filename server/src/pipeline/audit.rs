@@ -4,7 +4,7 @@
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
-use tenure_backends::external_call::ExternalCall;
+use tenure_backends::{LoginUser, external_call::ExternalCall};
 use tenure_core::{
     audit::CreatedRecords,
     policy::Operation,
@@ -180,19 +180,15 @@ impl Pipeline {
             .as_ref()
             .map(|json| AuditedResponse::from_json(json));
 
-        let error = match &response {
-            _ if details.is_forwarded => {
-                Some("this node is no longer the active node; the request was forwarded")
+        let user = details.login_user.take();
+        let outcome = if details.is_forwarded {
+            AuditedOutcome {
+                wrap_info: response.as_ref().ok().and_then(CallResponse::wrap_info),
+                error: Some("this node is no longer the active node; the request was forwarded"),
+                ..AuditedOutcome::default()
             }
-            // As in Vault, a missing secret is not recorded as an error.
-            Err(status) if has_reason(status, &[reason::SECRET_NOT_FOUND]) => None,
-            Err(status) => Some(status.message()),
-            Ok(_) => None,
-        };
-        let outcome = AuditedOutcome {
-            response: borrowed.or(parsed).unwrap_or_default(),
-            wrap_info: response.as_ref().ok().and_then(CallResponse::wrap_info),
-            error,
+        } else {
+            served_outcome(&response, borrowed.or(parsed), user.as_deref())
         };
         let is_forwarded = details.is_forwarded;
         let created = std::mem::take(&mut details.created);
@@ -301,6 +297,32 @@ impl Pipeline {
         self.audit
             .write(&|device| format_records(record, device, barrier, &request, outcome))
     }
+}
+
+/// Describes the result of a call that this node served. `content` holds the response's fields.
+fn served_outcome<'a>(
+    result: &'a Result<CallResponse, Status>,
+    content: Option<AuditedResponse<'a>>,
+    user: Option<&'a LoginUser>,
+) -> AuditedOutcome<'a> {
+    let mut outcome = AuditedOutcome {
+        response: content.unwrap_or_default(),
+        wrap_info: result.as_ref().ok().and_then(CallResponse::wrap_info),
+        error: None,
+    };
+
+    match (result, user) {
+        (Ok(_), Some(user)) => outcome.response.set_login_user(user),
+        (Ok(_), None) => {}
+        // As in Vault, neither an MFA requirement nor a missing secret is recorded as an error.
+        (Err(status), Some(user)) if has_reason(status, &[reason::MFA_REQUIRED]) => {
+            outcome.response = AuditedResponse::for_mfa_requirement(user, status.message());
+        }
+        (Err(status), _) if has_reason(status, &[reason::SECRET_NOT_FOUND]) => {}
+        (Err(status), _) => outcome.error = Some(status.message()),
+    }
+
+    outcome
 }
 
 /// Waits for the response record. If it cannot be written, the response is withheld, so the call's

@@ -195,6 +195,7 @@ impl Pipeline {
                 _ => Operation::Update,
             };
             context.audit.set_unauthenticated(operation);
+            context.audit.set_login_user(planned.user.clone());
         }
 
         // An unauthenticated read cannot be wrapped unless it writes, as an OIDC callback does.

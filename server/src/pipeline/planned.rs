@@ -2,7 +2,7 @@
 //! discarded plan leaves nothing behind.
 
 use tenure_backends::{
-    Reply,
+    LoginUser, Reply,
     follow_up::{AfterCommit, FollowUp},
 };
 use tenure_core::state::Txn;
@@ -66,6 +66,8 @@ pub struct UnauthenticatedPlan<A> {
     pub result: Result<Planned<A>, Error>,
     /// The writes to commit before the caller gets any error, including that of a later step.
     pub failure_writes: Txn,
+    /// The user of a login that gets its token or waits for its codes.
+    pub user: Option<LoginUser>,
 }
 
 impl<A> UnauthenticatedPlan<A> {
@@ -77,6 +79,7 @@ impl<A> UnauthenticatedPlan<A> {
         UnauthenticatedPlan {
             result: self.result.and_then(step),
             failure_writes: self.failure_writes,
+            user: self.user,
         }
     }
 
@@ -92,6 +95,7 @@ impl<A> From<Result<Planned<A>, Error>> for UnauthenticatedPlan<A> {
         Self {
             result,
             failure_writes: Txn::default(),
+            user: None,
         }
     }
 }

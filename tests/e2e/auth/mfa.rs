@@ -11,7 +11,7 @@ use tonic::metadata::MetadataMap;
 use tonic_types::StatusExt;
 
 use crate::http_client::{Http, HttpResponse};
-use crate::operations::audit::{audit_log_path, options_with_file_device};
+use crate::operations::audit::{audit_log_path, options_with_file_device, read_records};
 use crate::support::raw_grpc;
 use crate::{TestResult, run, start, three_nodes};
 
@@ -179,6 +179,62 @@ fn a_standby_serves_every_form_and_logs_no_secret() {
         }
         Ok(())
     });
+}
+
+#[test]
+#[ignore = "system: other programs"]
+fn a_requirement_is_audited_as_a_response_that_names_the_user() {
+    run(async |scenario| {
+        let mut cluster = start(scenario, options_with_file_device(2)?).await?;
+        let standby = cluster.standby().await?;
+        let mut admin = enable_userpass(&cluster).await?;
+        let ann = User::create(&mut admin, "ann").await?;
+        let bob = User::create(&mut admin, "bob").await?;
+
+        log_in_over_http(&mut Http::connect(&cluster, standby, "").await?, &ann).await?;
+        log_in_over_grpc(&cluster, standby, &bob).await?;
+
+        let mut records = read_records(&audit_log_path(&cluster, 0)?)?;
+        records.extend(read_records(&audit_log_path(&cluster, 1)?)?);
+        let logins: Vec<_> = records.iter().filter_map(describe_login).collect();
+
+        let expected = [
+            // Before the enforcements.
+            "token userpass-ann",
+            "token userpass-bob",
+            // HTTP, with a wrong password and a wrong code.
+            "error",
+            "token userpass-ann",
+            "requirement userpass-ann",
+            "error",
+            "wrapped userpass-ann",
+            // gRPC.
+            "token userpass-bob",
+            "requirement userpass-bob",
+            "token userpass-bob",
+        ];
+        ensure!(logins == expected, "{logins:?}");
+        Ok(())
+    });
+}
+
+/// Returns the outcome and the user in the response record of a login or a validation.
+fn describe_login(record: &Value) -> Option<String> {
+    let path = record["request"]["path"].as_str()?;
+    let is_login = path.starts_with("auth/userpass/login/") || path == "sys/mfa/validate";
+    if !is_login || record["type"] != "response" {
+        return None;
+    }
+
+    let auth = &record["auth"];
+    let words = [
+        record.get("error").map(|_| "error"),
+        record.pointer("/response/auth").map(|_| "token"),
+        record.pointer("/response/wrap_info").map(|_| "wrapped"),
+        auth.get("mfa_required").map(|_| "requirement"),
+        auth.get("entity_id").and(auth["display_name"].as_str()),
+    ];
+    Some(Vec::from_iter(words.into_iter().flatten()).join(" "))
 }
 
 /// Logs in with one request and with two, and returns the request ID.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tenure_backends::LoginUser;
 use tenure_core::{
     token::{CallerToken, TokenType},
     types::PolicyName,
@@ -42,6 +43,8 @@ pub(super) struct Auth<'a> {
     pub(super) token_ttl: Option<u64>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) token_issue_time: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) mfa_required: bool,
 }
 
 impl Auth<'_> {
@@ -107,6 +110,25 @@ pub(super) struct Rule<'a> {
     pub(super) policies: Vec<&'a str>,
 }
 
+/// A login whose response has no token, because it is wrapped or waits for its second factor.
+pub(super) struct AuditedLogin<'a> {
+    pub(super) user: &'a LoginUser,
+    pub(super) mfa_required: bool,
+}
+
+impl AuditedLogin<'_> {
+    pub(super) fn to_audited<'a>(&'a self, request: &AuditedRequest<'a>) -> Auth<'a> {
+        Auth {
+            display_name: self.user.display_name.as_str(),
+            metadata: self.user.meta.iter().collect(),
+            entity_id: self.user.entity.to_string(),
+            policy_results: Some(PolicyResults::new(true, request)),
+            mfa_required: self.mfa_required,
+            ..Auth::unauthenticated()
+        }
+    }
+}
+
 /// The `auth` object of an HTTP response: a token that the request issued or renewed.
 #[derive(Deserialize)]
 pub(super) struct RenderedAuth {
@@ -119,6 +141,9 @@ pub(super) struct RenderedAuth {
     pub(super) entity_id: Option<String>,
     pub(super) token_type: Option<String>,
     pub(super) lease_duration: Option<u64>,
+    /// Set for a login. The HTTP response does not have it.
+    #[serde(skip)]
+    pub(super) display_name: String,
 }
 
 impl RenderedAuth {
@@ -126,6 +151,7 @@ impl RenderedAuth {
         Auth {
             client_token: Some(hasher.key.hash(&self.client_token)),
             accessor: Some(hasher.hash_accessor(&self.accessor)),
+            display_name: &self.display_name,
             policies: self.policies.iter().map(String::as_str).collect(),
             token_policies: self
                 .token_policies
@@ -201,5 +227,6 @@ pub(super) fn auth<'a>(
         },
         token_ttl: record.creation_ttl.map(|ttl| ttl.as_seconds()),
         token_issue_time: timestamp(record.created).to_string(),
+        mfa_required: false,
     }
 }

@@ -131,9 +131,10 @@ pub fn format_records(
             .map(|(hasher, info)| WrapPart::new(hasher, info)),
     };
 
-    // For a login, the record describes the newly issued token.
-    let auth = match &issued {
-        Some(issued) if request.caller.is_none() => serialized(issued),
+    // For a login, the record describes the newly issued token, or else its user.
+    let auth = match (&issued, &parsed_response.login) {
+        (Some(issued), _) if request.caller.is_none() => serialized(issued),
+        (_, Some(login)) => serialized(&login.to_audited(request)),
         _ => auth,
     };
     push("response", &auth, Some(&response), error.as_deref());

@@ -4,9 +4,10 @@ use std::borrow::Cow;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use tenure_backends::LoginUser;
 use tenure_proto::{Rpc, v1};
 
-use super::auth::RenderedAuth;
+use super::auth::{AuditedLogin, RenderedAuth};
 use crate::pipeline::CallResponse;
 
 /// The audited fields of a response, as they appear in its HTTP form. It has no `Debug`, because it
@@ -18,6 +19,8 @@ pub struct AuditedResponse<'a> {
     pub(super) lease_id: Cow<'a, str>,
     pub(super) warnings: Vec<String>,
     pub(super) auth: Option<Box<RenderedAuth>>,
+    /// The user of a login whose response has no token.
+    pub(super) login: Option<AuditedLogin<'a>>,
 }
 
 /// Vault's response envelope.
@@ -39,6 +42,7 @@ impl<'a> AuditedResponse<'a> {
                 lease_id: envelope.lease_id.into(),
                 warnings: envelope.warnings.unwrap_or_default(),
                 auth: envelope.auth,
+                login: None,
             },
             Err(_) => Self {
                 data: str::from_utf8(body).ok(),
@@ -74,8 +78,33 @@ impl<'a> AuditedResponse<'a> {
             data: str::from_utf8(data).ok().filter(|data| !data.is_empty()),
             lease_id: lease_id.into(),
             warnings: warnings.clone(),
-            auth: None,
+            ..Self::default()
         })
+    }
+
+    /// Adds the user of a successful login, whose token may be wrapped.
+    pub fn set_login_user(&mut self, user: &'a LoginUser) {
+        match &mut self.auth {
+            Some(auth) => auth.display_name = user.display_name.as_str().to_owned(),
+            None => {
+                self.login = Some(AuditedLogin {
+                    user,
+                    mfa_required: false,
+                })
+            }
+        }
+    }
+
+    /// Creates the response of a login that waits for its second factor.
+    pub fn for_mfa_requirement(user: &'a LoginUser, warning: &str) -> Self {
+        Self {
+            warnings: vec![warning.to_owned()],
+            login: Some(AuditedLogin {
+                user,
+                mfa_required: true,
+            }),
+            ..Self::default()
+        }
     }
 }
 
