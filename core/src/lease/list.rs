@@ -4,16 +4,13 @@ use std::collections::BTreeMap;
 
 use super::{
     LeaseError, LeaseInfo, LeaseListScope, ListLeases, entry::validate_cached,
-    payload::is_readable, pending_revocation, token_lease,
+    list_prefixes::KeyPrefixes, payload::is_readable, pending_revocation, token_lease,
 };
 use crate::{
     barrier::NameChain,
-    state::{Leases, LeasesByToken, TokenLeases, key_of, range_of, successor},
-    token::{self, Permit, issues_tokens},
-    types::{
-        Path,
-        limits::{COUNT_ROWS_MAX, PAGE_ROWS_MAX},
-    },
+    state::{Leases, LeasesByToken, key_of, range_of, successor},
+    token::{Permit, issues_tokens},
+    types::limits::{COUNT_ROWS_MAX, PAGE_ROWS_MAX},
 };
 
 /// A page of leases.
@@ -65,23 +62,40 @@ pub fn list(
     after: Option<&NameChain>,
     limit: usize,
 ) -> Result<LeasePage, LeaseError> {
-    let mut leases = Vec::new();
+    page(
+        permit,
+        &KeyPrefixes::find(permit, after)?,
+        scope,
+        after,
+        limit,
+    )
+}
+
+/// Fills a page from one prefix after another.
+fn page(
+    permit: &Permit<'_, ListLeases>,
+    prefixes: &KeyPrefixes,
+    scope: LeaseListScope,
+    after: Option<&NameChain>,
+    limit: usize,
+) -> Result<LeasePage, LeaseError> {
     let limit = limit.clamp(1, PAGE_ROWS_MAX);
-    let next = match scope {
-        LeaseListScope::Managed => walk(permit, after, limit, |lease| leases.push(lease))?,
-        LeaseListScope::Readable => {
-            let acl = permit.caller.entry().acl(permit.context)?;
-            let prefix = key_prefix(permit, after)?;
-            walk_all(permit, &prefix, after, limit, ExtraEntries::None, |lease| {
-                if is_readable(&acl, &lease.id) {
-                    leases.push(LeaseInfo {
-                        owner_accessor: None,
-                        ..lease
-                    });
-                }
-            })?
+    let mut leases = Vec::new();
+    let mut next = None;
+
+    for prefix in prefixes.remaining(after) {
+        let after = after.filter(|after| after.starts_with(prefix));
+        next = match limit.saturating_sub(leases.len()) {
+            0 => Some(prefix.clone()),
+            rows => walk(permit, prefix, scope, after, rows, |lease| {
+                leases.push(lease)
+            })?,
+        };
+        if next.is_some() {
+            break;
         }
-    };
+    }
+
     Ok(LeasePage { leases, next })
 }
 
@@ -96,6 +110,7 @@ pub fn list_children(
 ) -> Result<LeasePage, LeaseError> {
     let prefix = permit.action.prefix();
     let depth = prefix.map_or(0, |prefix| prefix.segments().count());
+    let prefixes = KeyPrefixes::find(permit, after)?;
     let mut listing = LeasePage {
         leases: Vec::new(),
         next: after.cloned(),
@@ -105,7 +120,7 @@ pub fn list_children(
     let mut step = 1;
     while budget > 0 {
         let rows = step.min(budget);
-        let page = list(permit, scope, listing.next.as_ref(), rows)?;
+        let page = page(permit, &prefixes, scope, listing.next.as_ref(), rows)?;
         let path = page.leases.last().map(|lease| lease.id.path());
         let child = path
             .filter(|path| path.segments().count() > depth)
@@ -134,23 +149,31 @@ pub fn count(
     after: Option<&NameChain>,
     group_by: Option<CountBy>,
 ) -> Result<LeaseCountPage, LeaseError> {
+    let prefixes = KeyPrefixes::find(permit, after)?;
     let mut count = 0;
     let mut after = after.cloned();
     let mut groups = BTreeMap::<String, LeaseCountGroup>::new();
     let prefix = permit.action.prefix();
     let depth = prefix.map_or(0, |prefix| prefix.segments().count());
 
-    let mut visit = |lease: LeaseInfo| {
-        count += 1;
-        if let Some((key, name)) = group_by.map(|group_by| group_key(&lease, group_by, depth)) {
-            let group = groups.entry(key).or_default();
-            (group.name, group.count) = (name, group.count + 1);
-        }
-    };
-
     // Read in pages, so that the payloads are not all in memory at once.
     for _ in 0..COUNT_ROWS_MAX.div_ceil(PAGE_ROWS_MAX) {
-        after = walk(permit, after.as_ref(), PAGE_ROWS_MAX, &mut visit)?;
+        let page = page(
+            permit,
+            &prefixes,
+            LeaseListScope::Managed,
+            after.as_ref(),
+            PAGE_ROWS_MAX,
+        )?;
+        for lease in page.leases {
+            count += 1;
+            if let Some((key, name)) = group_by.map(|group_by| group_key(&lease, group_by, depth)) {
+                let group = groups.entry(key).or_default();
+                (group.name, group.count) = (name, group.count + 1);
+            }
+        }
+
+        after = page.next;
         if after.is_none() {
             break;
         }
@@ -190,11 +213,24 @@ fn group_key(lease: &LeaseInfo, group_by: CountBy, depth: usize) -> (String, Str
 /// Calls `visit` for each lease on one page, and returns the cursor for the next page.
 fn walk(
     permit: &Permit<'_, ListLeases>,
+    prefix: &NameChain,
+    scope: LeaseListScope,
     after: Option<&NameChain>,
     limit: usize,
-    visit: impl FnMut(LeaseInfo),
+    mut visit: impl FnMut(LeaseInfo),
 ) -> Result<Option<NameChain>, LeaseError> {
-    let prefix = key_prefix(permit, after)?;
+    if scope == LeaseListScope::Readable {
+        let acl = permit.caller.entry().acl(permit.context)?;
+        return walk_all(permit, prefix, after, limit, ExtraEntries::None, |lease| {
+            if is_readable(&acl, &lease.id) {
+                visit(LeaseInfo {
+                    owner_accessor: None,
+                    ..lease
+                });
+            }
+        });
+    }
+
     if permit.has_sudo() {
         // Include the leases that represent tokens only if the prefix is `auth` or under it. In a
         // listing of all leases, a million tokens could bury a few ordinary leases.
@@ -203,44 +239,9 @@ fn walk(
         } else {
             ExtraEntries::PendingRevocation
         };
-        walk_all(permit, &prefix, after, limit, extra, visit)
+        walk_all(permit, prefix, after, limit, extra, visit)
     } else {
-        walk_caller_leases(permit, &prefix, after, limit, visit)
-    }
-}
-
-/// Returns a prefix as it is stored. A username is in lower case, unless tokens from before cluster
-/// version 7 have the given spelling.
-fn stored_prefix(context: token::Context<'_>, prefix: &Path) -> Result<NameChain, LeaseError> {
-    let view = context.view;
-    let given = view.barrier().name_chain(prefix.segments());
-    let normalized = token::normalize_source_path(context, prefix.as_str())?;
-
-    if normalized == prefix.as_str()
-        || !view
-            .peek_keys::<TokenLeases>(range_of::<TokenLeases>(given.as_bytes()), 1)?
-            .is_empty()
-    {
-        return Ok(given);
-    }
-    Ok(view.barrier().name_chain(normalized.split('/')))
-}
-
-/// Returns the key prefix of the listing, after checking that the cursor is within it.
-fn key_prefix(
-    permit: &Permit<'_, ListLeases>,
-    after: Option<&NameChain>,
-) -> Result<NameChain, LeaseError> {
-    let prefix = match permit.action.prefix() {
-        Some(prefix) => stored_prefix(permit.context, prefix)?,
-        None => NameChain::default(),
-    };
-    match after {
-        Some(after) if !after.starts_with(&prefix) => Err(LeaseError::argument(
-            "page_token",
-            "does not belong to a listing of this prefix",
-        )),
-        _ => Ok(prefix),
+        walk_caller_leases(permit, prefix, after, limit, visit)
     }
 }
 

@@ -15,6 +15,7 @@ mod error;
 mod grant;
 mod info;
 mod list;
+mod list_prefixes;
 mod lookup;
 mod payload;
 mod pending_revocation;

@@ -6,8 +6,11 @@ use std::collections::BTreeMap;
 use super::{LeaseError, LeaseInfo, ListLeases};
 use crate::{
     barrier::NameChain,
-    state::{TokenLeases, key_of, range_of, successor},
-    token::{Permit, TokenEntry, find_by_hash, key_of_token_lease, lease_id_of},
+    state::{Row, TokenLeases, key_of, range_of, successor},
+    token::{
+        Permit, TokenEntry, find_by_hash, key_of_token_lease, lease_id_of, normalize_source_path,
+        token_spellings,
+    },
     types::LeaseId,
 };
 
@@ -15,9 +18,7 @@ use crate::{
 /// tokens, and those the caller may not manage, all produce the same error.
 pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<TokenEntry, LeaseError> {
     let context = permit.context;
-    let view = permit.context.view;
-    let key = view.barrier().name_chain(id.segments());
-    let Some(row) = view.get::<TokenLeases>(&key)? else {
+    let Some(row) = find_row(permit, id)? else {
         return Err(LeaseError::not_found(permit));
     };
     let caller = &permit.caller;
@@ -27,8 +28,32 @@ pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<TokenEn
     }
     let token = find_by_hash(context, &row.value)?;
     token
-        .filter(|token| permit.has_sudo() && is_indexed_at(permit, token, &key))
+        .filter(|token| permit.has_sudo() && is_indexed_at(permit, token, &row.key))
         .ok_or_else(|| LeaseError::not_found(permit))
+}
+
+/// Returns the index row of a lease ID. With `sudo`, its username can have any case, as in the
+/// listing from which a client builds the ID.
+fn find_row<A>(
+    permit: &Permit<'_, A>,
+    id: &LeaseId,
+) -> Result<Option<Row<TokenLeases>>, LeaseError> {
+    let view = permit.context.view;
+    let exact = view.get::<TokenLeases>(&view.barrier().name_chain(id.segments()))?;
+    if exact.is_some() || !permit.has_sudo() {
+        return Ok(exact);
+    }
+
+    let text = id.text();
+    let mut spellings = token_spellings(permit.context, &text)?;
+    spellings.insert(normalize_source_path(permit.context, &text)?);
+
+    for spelling in spellings {
+        if let Some(row) = view.get(&view.barrier().name_chain(spelling.split('/')))? {
+            return Ok(Some(row));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns whether the index row at `key` was written for this token.

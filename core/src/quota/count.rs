@@ -73,14 +73,27 @@ pub(crate) fn admit_lease(
     txn: &mut Txn,
     key: &NameChain,
 ) -> Result<(), LeaseCountError> {
+    admit(context, txn, key, None)
+}
+
+fn admit(
+    context: Context<'_>,
+    txn: &mut Txn,
+    key: &NameChain,
+    source_path: Option<&Path>,
+) -> Result<(), LeaseCountError> {
     let view = context.view;
     let Some(table) = context.cache.lease_quotas.singleton(view)? else {
         return Ok(());
     };
 
-    let mut is_counted = false;
-    for quota in table.quotas.iter().filter(|q| key.starts_with(&q.chain)) {
-        is_counted = true;
+    let mut admitted = Vec::new();
+    for quota in table
+        .quotas
+        .iter()
+        .filter(|quota| quota.covers(key, source_path))
+    {
+        admitted.push(quota.id);
         let added = view.get::<LeaseQuotaCreations>(&quota.id)?;
         let removals = view.peek_row::<LeaseQuotaRemovals>(&quota.id)?;
         if live_count(added.as_ref(), removals.as_ref()) >= quota.max {
@@ -92,10 +105,7 @@ pub(crate) fn admit_lease(
         }
     }
 
-    if is_counted {
-        txn.tally.added.push(key.clone());
-    }
-
+    txn.tally.added.extend(admitted);
     Ok(())
 }
 
@@ -108,7 +118,7 @@ pub(crate) fn admit_token(
     lease: &NameChain,
 ) -> Result<(), LeaseCountError> {
     match counted_path(path) {
-        Some(_) => admit_lease(context, txn, &lease.parent()),
+        Some(path) => admit(context, txn, &lease.parent(), Some(&path)),
         None => Ok(()),
     }
 }
@@ -143,20 +153,25 @@ pub fn update_lease_counts(
     };
 
     let barrier = view.barrier();
-    let removed: Vec<(Bytes, NameChain, u64)> = tally
+    let removed: Vec<Removal> = tally
         .removed
         .into_iter()
         .map(|(key, removed)| {
-            let chain = match removed.location {
-                CountedPath::Chain(chain) => chain,
-                CountedPath::Path(path) => barrier.name_chain(path.segments()),
+            let (chain, source_path) = match removed.location {
+                CountedPath::Chain(chain) => (chain, None),
+                CountedPath::Path(path) => (barrier.name_chain(path.segments()), Some(path)),
             };
-            (key, chain, removed.created)
+            Removal {
+                key,
+                chain,
+                source_path,
+                created: removed.created,
+            }
         })
         .collect();
 
     for quota in &row.value.quotas {
-        let added = tally.added.iter().filter(|at| at.starts_with(&quota.chain));
+        let added = tally.added.iter().filter(|id| **id == quota.id);
         let added = added.count() as u64;
         if added > 0
             && let Some(mut counter) = view.get::<LeaseQuotaCreations>(&quota.id)?
@@ -171,17 +186,26 @@ pub fn update_lease_counts(
     Ok(())
 }
 
+/// A removed lease, credential or token.
+struct Removal {
+    key: Bytes,
+    chain: NameChain,
+    /// Present for a token.
+    source_path: Option<Path>,
+    created: u64,
+}
+
 /// Adds the removed records that `quota` covers to its removal counter.
 fn count_removals(
     view: &View<'_>,
     txn: &mut Txn,
     quota: &LeaseQuotaRecord,
-    removed: &[(Bytes, NameChain, u64)],
+    removed: &[Removal],
     random: &mut dyn Random,
 ) -> Result<(), LeaseCountError> {
     let mut covered = removed
         .iter()
-        .filter(|(_, chain, _)| chain.starts_with(&quota.chain))
+        .filter(|removal| quota.covers(&removal.chain, removal.source_path.as_ref()))
         .peekable();
     if covered.peek().is_none() {
         return Ok(());
@@ -191,7 +215,7 @@ fn count_removals(
     };
 
     let mut removals = 0;
-    for (key, _, created) in covered {
+    for Removal { key, created, .. } in covered {
         // If another transaction removes the record first, that transaction counts the removal, and
         // this one fails its conflict check.
         view.depend_on_key(key);

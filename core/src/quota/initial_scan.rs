@@ -125,11 +125,8 @@ fn scan_tokens(
     let rows = view.peek::<Tokens>((from, end), limit)?;
 
     for row in &rows {
-        let covered = counted_path(&row.value.path).is_some_and(|path| {
-            barrier
-                .name_chain(path.segments())
-                .starts_with(&quota.chain)
-        });
+        let covered = counted_path(&row.value.path)
+            .is_some_and(|path| quota.covers(&barrier.name_chain(path.segments()), Some(&path)));
         if covered && row.create_revision <= counter.create_revision {
             counter.value.found += 1;
             // Make this step conflict with the token's removal but not with its renewal, by

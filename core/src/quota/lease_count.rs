@@ -3,19 +3,16 @@
 use super::{
     DeleteLeaseCount, ListLeaseCounts, QuotaError, QuotaPath, ReadLeaseCount, WriteLeaseCount,
     count::live_count,
+    coverage::Coverage,
     rate_limit::{check_name, paginate},
 };
 use crate::{
-    barrier::NameChain,
-    cluster_version::{self, ClusterVersion},
-    mount::mount_for_path,
-    policy::NameInPath,
     random::Random,
     state::{
         LeaseQuotaCreations, LeaseQuotaRecord, LeaseQuotaRemovalRecord, LeaseQuotaRemovals,
         LeaseQuotas, LeaseQuotasRecord, Leases, QuotaScan, ReadError, Row, Txn, View, range_of,
     },
-    token::{Context, Permit, Plan},
+    token::{Permit, Plan},
     types::{Path, limits::LEASE_QUOTAS_MAX},
 };
 
@@ -60,23 +57,9 @@ pub(super) fn store_quotas(
     Ok(())
 }
 
-/// Returns the chain of the lease IDs that a quota covers. They have a username in lower case,
-/// except that an LDAP name keeps the spelling of its alias before cluster version 7.
-fn covered_chain(context: Context<'_>, path: &QuotaPath) -> Result<NameChain, ReadError> {
-    let barrier = context.view.barrier();
-    let text = path.normalized();
-    if let Ok(parsed) = Path::parse(text)
-        && (cluster_version::is_at_least(context.view, ClusterVersion::V7)
-            || mount_for_path(context, &parsed)?.is_some_and(|mount| mount.backend == "userpass"))
-        && let Some(name) = NameInPath::find(context, text)?
-    {
-        return Ok(barrier.name_chain(name.normalize(text).split('/')));
-    }
-    Ok(barrier.name_chain(path.segments()))
-}
-
 /// Creates or updates a quota. The response is whether existing records still have to be counted.
-/// Changing the path restarts the count; changing only the maximum does not.
+/// Changing the path restarts the count; changing only the maximum does not, unless a quota from
+/// before cluster version 8 has missed tokens in another spelling of a username.
 ///
 /// # Errors
 /// A field is invalid, another quota has the same path, or the limit on quotas is reached.
@@ -94,7 +77,7 @@ pub fn write_lease_count(
 
     let view = permit.context().view;
     let barrier = view.barrier();
-    let chain = covered_chain(permit.context(), &path)?;
+    let coverage = Coverage::new(permit.context(), &path)?;
     let mut row = load_quotas(view)?;
     let mut txn = Txn::default();
     let record = &mut row.value;
@@ -103,7 +86,11 @@ pub fn write_lease_count(
         .quotas
         .iter()
         .filter(|quota| quota.name != action.name);
-    if others.clone().any(|quota| quota.chain == chain) {
+    let is_unmoved = record
+        .quotas
+        .iter()
+        .any(|quota| quota.name == action.name && quota.path.is_same(&path));
+    if !is_unmoved && others.clone().any(|quota| coverage.has_same_path(quota)) {
         return Err(QuotaError::argument(
             "path",
             "another lease count quota already has this path",
@@ -120,7 +107,8 @@ pub fn write_lease_count(
         .iter_mut()
         .find(|quota| quota.name == action.name);
     let counting = match existing {
-        Some(quota) if quota.chain == chain => {
+        Some(quota) if coverage.keeps_count(quota)? => {
+            quota.username_segment = coverage.username_segment;
             (quota.max, quota.path) = (action.max, path);
             quota.counting
         }
@@ -132,7 +120,8 @@ pub fn write_lease_count(
 
             let quota = LeaseQuotaRecord {
                 name: action.name.clone(),
-                chain,
+                chain: coverage.chain,
+                username_segment: coverage.username_segment,
                 path,
                 max: action.max,
                 id: record.next_id,

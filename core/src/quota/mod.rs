@@ -7,6 +7,7 @@
 
 mod action;
 mod count;
+mod coverage;
 mod error;
 mod initial_scan;
 mod lease_count;

@@ -36,6 +36,9 @@ pub struct LeaseQuotaRecord {
     pub path: QuotaPath,
     /// Hashes of the path's segments, which is the key prefix of the covered leases.
     pub chain: NameChain,
+    /// The index of the path segment at which a username starts, if the quota counts that user's
+    /// tokens in every spelling. Otherwise it counts only those under `chain`.
+    pub username_segment: Option<u32>,
     /// Maximum number of leases and tokens.
     pub max: u64,
     /// The key of the quota's counters. Never reused.
@@ -70,7 +73,7 @@ impl Table for LeaseQuotas {
             max_leases: quota.max,
             id: quota.id,
             counting: quota.counting,
-            username_segment: None,
+            username_segment: quota.username_segment,
             chain: quota.chain.as_bytes().to_vec(),
         });
         let plain = proto::LeaseQuotas {
@@ -90,6 +93,7 @@ impl Table for LeaseQuotas {
                 name: Path::parse(&quota.name).ok()?,
                 path: QuotaPath::parse(&quota.path).ok()?,
                 chain: NameChain::from_slice(&quota.chain)?,
+                username_segment: quota.username_segment,
                 max: quota.max_leases,
                 id: quota.id,
                 counting: quota.counting,

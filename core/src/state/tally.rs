@@ -13,7 +13,8 @@ use crate::{
 /// The leases and tokens that a transaction creates and removes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    pub(crate) added: Vec<NameChain>,
+    /// For each created record, the IDs of the quotas that admitted it.
+    pub(crate) added: Vec<u64>,
     /// Keyed by storage key, so a record that is removed twice in one transaction counts once.
     pub(crate) removed: BTreeMap<Bytes, RemovedRecord>,
 }

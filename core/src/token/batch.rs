@@ -9,6 +9,7 @@ use zeroize::Zeroizing;
 use super::{
     Context, TokenEntry, TokenError,
     entry::{ValidAncestry, find_by_hash, is_revoked_by_entity, is_revoked_by_path},
+    source_path::is_revoked_in_lower_case,
 };
 use crate::{
     barrier::{BATCH_OVERHEAD_BYTES, TokenHash},
@@ -128,6 +129,7 @@ pub(super) fn validate(
     if batch.expires <= context.now
         || context.view.has_expired(batch.expires, context.now)
         || is_revoked_by_path(context, (&batch.path, &hashes), batch.created_revision)?
+        || is_revoked_in_lower_case(context, &batch.path, batch.created_revision)?
         || is_revoked_by_entity(context, batch.entity, batch.created_revision)
     {
         return Ok(None);

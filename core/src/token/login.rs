@@ -134,7 +134,8 @@ impl<'a> AdmittedLogin<'a> {
 
         Ok(
             is_revoked_by_entity(context, Some(self.entity_id()), revision)
-                || is_revoked_by_path(context, (&source, &hashes), revision)?,
+                || is_revoked_by_path(context, (&source, &hashes), revision)?
+                || source_path::is_revoked_in_lower_case(context, &source, revision)?,
         )
     }
 

@@ -35,6 +35,7 @@ mod role_policies;
 mod self_init;
 mod source_path;
 mod spend;
+mod stored_spellings;
 mod tidy;
 mod token_lease;
 mod tree;
@@ -77,8 +78,11 @@ pub use role::{
 };
 pub use role_policies::matches_glob;
 pub use self_init::{has_self_init_root, self_init_root};
-pub(crate) use source_path::{normalize_source_path, source_path_spellings};
+pub(crate) use source_path::{
+    normalize_source_path, source_path_spellings, username_with_spellings,
+};
 pub use spend::spend_use;
+pub(crate) use stored_spellings::token_spellings;
 pub use tidy::{TidyAction, pending_cleanup_count};
 pub(crate) use token_lease::{key_of_token_lease, lease_id_of, revoke_entry as revoke_token_entry};
 pub use tree::{TokenTreePage, TreePosition, tree};

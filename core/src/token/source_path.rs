@@ -1,12 +1,16 @@
 //! The spelling of a source path that ends in a case-insensitive username, such as
 //! `auth/ldap/login/JDoe`. One prefix must reach all of the user's tokens, however it is written.
 
-use super::Context;
+use super::{
+    Context,
+    entry::is_revoked_by_path,
+    stored_spellings::{batch_lease_spellings, token_spellings},
+};
 use crate::{
     cluster_version::{self, ClusterVersion},
     identity::{self, EntityLookup},
     mount::mount_for_path,
-    policy::NameInPath,
+    policy::{NameInPath, has_capitals},
     state::ReadError,
     types::Path,
 };
@@ -35,27 +39,75 @@ fn has_quota(context: Context<'_>, path: &str) -> Result<bool, ReadError> {
     let chain = context.view.barrier().name_chain(path.split('/'));
     let record = context.cache.lease_quotas.singleton(context.view)?;
 
-    Ok(record.is_some_and(|record| record.quotas.iter().any(|quota| quota.chain == chain)))
+    Ok(record.is_some_and(|record| {
+        record
+            .quotas
+            .iter()
+            .any(|quota| quota.chain == chain && quota.username_segment.is_none())
+    }))
 }
 
 /// Returns a login's path with its username in lower case, and any other path unchanged.
 pub(crate) fn normalize_source_path(context: Context<'_>, path: &str) -> Result<String, ReadError> {
-    let name = if path.starts_with("auth/") && path.contains(LOGIN) {
-        NameInPath::find(context, path)?
+    Ok(username(context, path)?.map_or_else(|| path.to_owned(), |name| name.normalize(path)))
+}
+
+fn username(context: Context<'_>, path: &str) -> Result<Option<NameInPath>, ReadError> {
+    if path.starts_with("auth/") && path.contains(LOGIN) {
+        NameInPath::find(context, path)
     } else {
-        None
+        Ok(None)
+    }
+}
+
+/// Finds the username in a login's path, if tokens can be stored under several spellings of it.
+/// Userpass has always recorded names in lower case.
+pub(crate) fn username_with_spellings(
+    context: Context<'_>,
+    path: &str,
+) -> Result<Option<NameInPath>, ReadError> {
+    let Some(name) = username(context, path)? else {
+        return Ok(None);
     };
-    Ok(name.map_or_else(|| path.to_owned(), |name| name.normalize(path)))
+
+    if let Ok(path) = Path::parse(path)
+        && mount_for_path(context, &path)?.is_some_and(|mount| mount.backend == "userpass")
+    {
+        return Ok(None);
+    }
+    Ok(Some(name))
+}
+
+/// Returns whether a batch token or waiting login from revision `created`, with capitals in its
+/// username, is revoked under the name in lower case. A revocation cannot find their spellings.
+pub(super) fn is_revoked_in_lower_case(
+    context: Context<'_>,
+    path: &str,
+    created: u64,
+) -> Result<bool, ReadError> {
+    if !path
+        .split_once(LOGIN)
+        .is_some_and(|(_, name)| has_capitals(name))
+    {
+        return Ok(false);
+    }
+
+    let path = normalize_source_path(context, path)?;
+    let hashes = context.view.barrier().name_chain(path.split('/'));
+    is_revoked_by_path(context, (&path, &hashes), created)
 }
 
 /// Returns the distinct spellings under which the tokens of a prefix can be recorded: as given, in
-/// lower case, and as the user's alias has it.
+/// lower case, and as stored records have it. The alias's spelling is included for nodes of earlier
+/// releases, which match a batch token's path exactly.
 pub(crate) fn source_path_spellings(
     context: Context<'_>,
     prefix: &Path,
 ) -> Result<Vec<String>, ReadError> {
     let given = prefix.as_str();
     let mut spellings = vec![given.to_owned(), normalize_source_path(context, given)?];
+    spellings.extend(token_spellings(context, given)?);
+    spellings.extend(batch_lease_spellings(context, given)?);
 
     // The user's logins must not delay the revocation.
     let untracked_view = context.view.fork();

@@ -10,6 +10,7 @@ mod model;
 mod protected;
 pub(crate) mod races;
 mod scenarios;
+mod spellings;
 
 use crate::{
     barrier::{Barrier, Keyring, NameChain, TokenHash},
@@ -102,7 +103,7 @@ impl TestCluster {
             now,
             parameters: &(),
             remote: self.remote,
-            find_name: |_, _| Ok(None),
+            find_name: spellings::find_name,
             client_certificates: &[],
             wrap_ttl: None,
         };
@@ -144,7 +145,7 @@ impl TestCluster {
             now: self.now,
             parameters: &(),
             remote: self.remote,
-            find_name: |_, _| Ok(None),
+            find_name: spellings::find_name,
             client_certificates: &[],
             wrap_ttl: None,
         }

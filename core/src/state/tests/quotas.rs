@@ -33,6 +33,7 @@ fn lease_quotas() -> LeaseQuotasRecord {
             name: Path::parse("n").unwrap(),
             path: QuotaPath::parse("a/").unwrap(),
             chain: NameChain::from_slice(&[7; 16]).unwrap(),
+            username_segment: None,
             max: 2,
             id: 3,
             counting: true,
@@ -92,6 +93,19 @@ fn quota_encoding_is_stable() {
     ]
     .map(|text| text.replace(' ', ""));
     assert_eq!(actual, expected);
+}
+
+#[test]
+fn the_encoding_of_a_username_segment_is_stable() {
+    let mut record = lease_quotas();
+    record.quotas[0].username_segment = Some(3);
+
+    let expected = format!(
+        "080112210a016e1202612f1802200328013210{}38031804",
+        "07".repeat(16)
+    );
+    assert_eq!(hex::encode(&*LeaseQuotas::encode(&record)), expected);
+    assert_round_trip::<LeaseQuotas>(&(), &record);
 }
 
 /// A rate of 0 would reject every request, and an unknown scan stage would count nothing.

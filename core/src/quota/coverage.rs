@@ -1,0 +1,118 @@
+//! Decides which records a lease count quota counts. A user's tokens can be stored under several
+//! spellings of their name. A quota must never start to cover a stored token without counting it,
+//! because it would subtract that token's removal.
+
+use super::{QuotaPath, path::is_within};
+use crate::{
+    barrier::NameChain,
+    cluster_version::{self, ClusterVersion},
+    mount::mount_for_path,
+    policy::NameInPath,
+    state::{LeaseQuotaRecord, ReadError, TokenLeases, range_of},
+    token::{self, Context},
+    types::Path,
+};
+
+impl LeaseQuotaRecord {
+    /// Returns whether the quota counts a record under `chain`. Only a token has a source path.
+    pub(super) fn covers(&self, chain: &NameChain, source_path: Option<&Path>) -> bool {
+        let Some((segment, path)) = self.username_segment.zip(source_path) else {
+            return chain.starts_with(&self.chain);
+        };
+
+        let name = NameInPath {
+            segment: segment as usize,
+            is_rest: true,
+            is_ascii: false,
+        };
+        is_within(
+            &name.normalize(path.as_str()),
+            &name.normalize(self.path.normalized()),
+        )
+    }
+}
+
+/// What a quota covers if it is written now.
+pub(super) struct Coverage<'a> {
+    context: Context<'a>,
+    path: &'a QuotaPath,
+    username: Option<NameInPath>,
+    pub chain: NameChain,
+    pub username_segment: Option<u32>,
+}
+
+impl<'a> Coverage<'a> {
+    pub(super) fn new(context: Context<'a>, path: &'a QuotaPath) -> Result<Self, ReadError> {
+        let username = token::username_with_spellings(context, path.normalized())?
+            .filter(|_| cluster_version::is_at_least(context.view, ClusterVersion::V7));
+        let username_segment = username
+            .filter(|_| cluster_version::is_at_least(context.view, ClusterVersion::V8))
+            .and_then(|name| u32::try_from(name.segment).ok());
+
+        Ok(Self {
+            context,
+            path,
+            username,
+            chain: covered_chain(context, path)?,
+            username_segment,
+        })
+    }
+
+    /// Returns whether `quota` has this path, in any spelling of a username.
+    pub(super) fn has_same_path(&self, quota: &LeaseQuotaRecord) -> bool {
+        quota.chain == self.chain
+            || self.username.is_some_and(|name| {
+                name.normalize(quota.path.normalized()) == name.normalize(self.path.normalized())
+            })
+    }
+
+    /// Returns whether `quota` keeps its chain and its count when it is written with this path.
+    pub(super) fn keeps_count(&self, quota: &LeaseQuotaRecord) -> Result<bool, ReadError> {
+        if !self.has_same_path(quota) {
+            return Ok(false);
+        }
+
+        match (quota.username_segment, self.username_segment) {
+            (None, None) => Ok(quota.chain == self.chain || self.has_tokens(&quota.chain)?),
+            (None, Some(_)) => Ok(!self.has_uncounted_tokens(quota)?),
+            (stored, new) => Ok(stored == new),
+        }
+    }
+
+    /// Returns whether the user has tokens in another spelling than the one that `quota` counts.
+    fn has_uncounted_tokens(&self, quota: &LeaseQuotaRecord) -> Result<bool, ReadError> {
+        let barrier = self.context.view.barrier();
+        let spellings = token::token_spellings(self.context, self.path.normalized())?;
+        let stored = spellings
+            .iter()
+            .map(|spelling| barrier.name_chain(spelling.split('/')));
+
+        // Read the lower-case range even if it is empty, to conflict with a concurrent login.
+        for chain in stored.chain([self.chain.clone()]) {
+            if chain != quota.chain && self.has_tokens(&chain)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn has_tokens(&self, chain: &NameChain) -> Result<bool, ReadError> {
+        let range = range_of::<TokenLeases>(chain.as_bytes());
+        Ok(!self.context.view.scan::<TokenLeases>(range, 1)?.is_empty())
+    }
+}
+
+/// Returns the chain of the lease IDs that a quota covers. They have a username in lower case,
+/// except that an LDAP name keeps the spelling of its alias before cluster version 7.
+fn covered_chain(context: Context<'_>, path: &QuotaPath) -> Result<NameChain, ReadError> {
+    let barrier = context.view.barrier();
+    let text = path.normalized();
+    if let Ok(parsed) = Path::parse(text)
+        && (cluster_version::is_at_least(context.view, ClusterVersion::V7)
+            || mount_for_path(context, &parsed)?.is_some_and(|mount| mount.backend == "userpass"))
+        && let Some(name) = NameInPath::find(context, text)?
+    {
+        return Ok(barrier.name_chain(name.normalize(text).split('/')));
+    }
+    Ok(barrier.name_chain(path.segments()))
+}
