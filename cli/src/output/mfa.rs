@@ -8,13 +8,15 @@ use super::{Envelope, Report, columns, escape_controls, key_values, or_na, qr_co
 /// Builds the output of `mfa enroll` from the response's `url` and `barcode`.
 pub(crate) fn enrollment_report(
     data: Value,
+    owner: Option<String>,
     warnings: Vec<String>,
     request_id: Option<String>,
     is_terminal: bool,
 ) -> Report<Envelope<Value, ()>> {
     let url = data["url"].as_str().unwrap_or_default();
+    let heading = owner.map_or_else(String::new, |owner| format!("Enrolled {owner}.\n"));
     let table = format!(
-        "Add this secret to an authenticator app now. It cannot be displayed again.\n\n{}\n{}\n",
+        "{heading}Add this secret to an authenticator app now. It cannot be displayed again.\n\n{}\n{}\n",
         qr_code::render(url, is_terminal).unwrap_or_default(),
         escape_controls(url),
     );

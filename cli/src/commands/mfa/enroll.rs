@@ -3,10 +3,11 @@
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::{Value, json};
 use tenure_client::{
-    Client, Code,
+    Client, Code, Error,
     proto::{WriteRequest, WriteResponse},
 };
 
+use super::entity::{self, Entity};
 use crate::{
     commands::common::{CommonArgs, Context},
     failure::{Failure, code},
@@ -17,14 +18,8 @@ use crate::{
 pub(super) const HELP: &str = "The QR code and the URL contain the secret, which is returned only once. Enrolling yourself \
      needs update on identity/mfa/method/totp/generate. With -entity, you need update on \
      identity/mfa/method/totp/admin-generate, and for a name also read on \
-     identity/entity/name/NAME.";
-
-const ALREADY_ENROLLED: &str = "\
-Error: the entity is already enrolled in this MFA method, and its secret is unchanged.
-
-To replace the secret, an administrator must first destroy it:
-
-    tenure write identity/mfa/method/totp/admin-destroy method_id=METHOD entity_id=ID";
+     identity/entity/name/NAME. A login name also needs read on sys/auth and update on \
+     identity/lookup/entity.";
 
 /// Flags of `tenure mfa enroll`.
 #[derive(Args, Clone, Debug)]
@@ -33,7 +28,8 @@ pub(crate) struct EnrollArgs {
     #[arg(value_name = "METHOD")]
     method: String,
 
-    /// Entity to enroll. A UUID is taken as its ID. Default: the entity of your token
+    /// Entity to enroll: its ID, its name, or a login name such as a username. Default: the entity
+    /// of your token
     #[arg(long, value_name = "NAME_OR_ID", value_parser = NonEmptyStringValueParser::new())]
     entity: Option<String>,
 
@@ -47,10 +43,10 @@ pub(super) async fn run(args: EnrollArgs, context: &mut Context<'_>) -> Result<u
     output.format(context.env)?;
 
     let client = context.client(&args.common)?;
-    let response = generate(&client, &args).await?;
+    let (response, entity) = enroll(&client, &args).await?;
     let data: Value = serde_json::from_slice(&response.data).unwrap_or_default();
     if !data["url"].is_string() {
-        return Err(Failure::rejected(ALREADY_ENROLLED));
+        return Err(already_enrolled(entity.as_ref()));
     }
 
     // A method whose `qr_size` is 0 returns no barcode.
@@ -60,6 +56,7 @@ pub(super) async fn run(args: EnrollArgs, context: &mut Context<'_>) -> Result<u
     let is_terminal = context.console.is_terminal();
     let report = enrollment_report(
         data,
+        entity.map(|entity| entity.to_string()),
         response.warnings,
         client.last_request_id(),
         is_terminal,
@@ -68,11 +65,49 @@ pub(super) async fn run(args: EnrollArgs, context: &mut Context<'_>) -> Result<u
     Ok(code::OK)
 }
 
-async fn generate(client: &Client, args: &EnrollArgs) -> Result<WriteResponse, Failure> {
-    let mut data = json!({"method_id": args.method});
-    let endpoint = match &args.entity {
-        Some(entity) => {
-            data["entity_id"] = entity_id(&client.without_wrapping(), entity).await?;
+/// Generates the secret. Also returns the entity, if it had to be looked up.
+async fn enroll(
+    client: &Client,
+    args: &EnrollArgs,
+) -> Result<(WriteResponse, Option<Entity>), Failure> {
+    let Some(name) = &args.entity else {
+        let response = generate(client, &args.method, None).await;
+        return Ok((response.map_err(|error| failure(&error))?, None));
+    };
+
+    // An ID is not looked up, so that it needs no further permission.
+    if is_uuid(name) {
+        match generate(client, &args.method, Some(name)).await {
+            Ok(response) => return Ok((response, None)),
+            // Some identity providers use UUIDs as login names.
+            Err(error) if is_unknown_entity(&error) => {}
+            Err(error) => return Err(failure(&error)),
+        }
+    }
+
+    let entity = entity::find(&client.without_wrapping(), name)
+        .await
+        .map_err(|failure| {
+            if is_uuid(name) {
+                failure.with_note("No entity has this ID, so it was looked up as a name.")
+            } else {
+                failure
+            }
+        })?;
+
+    let response = generate(client, &args.method, Some(&entity.id)).await;
+    Ok((response.map_err(|error| failure(&error))?, Some(entity)))
+}
+
+async fn generate(
+    client: &Client,
+    method: &str,
+    entity_id: Option<&str>,
+) -> Result<WriteResponse, Error> {
+    let mut data = json!({"method_id": method});
+    let endpoint = match entity_id {
+        Some(id) => {
+            data["entity_id"] = id.into();
             "admin-generate"
         }
         None => "generate",
@@ -83,30 +118,26 @@ async fn generate(client: &Client, args: &EnrollArgs) -> Result<WriteResponse, F
         data: data.to_string().into_bytes(),
         request_id: String::new(),
     };
-    let response = client.write(request).await;
-    response.map_err(|error| Failure::call("enrolling", &error))
+    client.write(request).await
 }
 
-/// Returns the ID of an entity. An ID is not looked up, so that it needs no further permission.
-async fn entity_id(client: &Client, name_or_id: &str) -> Result<Value, Failure> {
-    if is_uuid(name_or_id) {
-        return Ok(name_or_id.into());
-    }
+fn failure(error: &Error) -> Failure {
+    Failure::call("enrolling", error)
+}
 
-    let path = format!("identity/entity/name/{name_or_id}");
-    let response = client
-        .read(&path, &[])
-        .await
-        .map_err(|error| match error.code() {
-            Code::NotFound => Failure::not_found(format!(
-                "Error: no entity is named {name_or_id:?}. An entity's name can differ from the \
-             username; run `tenure list identity/entity/name` to see the names"
-            )),
-            _ => Failure::call("looking up the entity", &error),
-        })?;
+fn already_enrolled(entity: Option<&Entity>) -> Failure {
+    let owner = entity.map_or_else(|| "the entity".to_owned(), ToString::to_string);
+    let id = entity.map_or("ID", |entity| &entity.id);
 
-    let entity: Value = serde_json::from_slice(&response.data).unwrap_or_default();
-    Ok(entity["id"].clone())
+    Failure::rejected(format!(
+        "Error: {owner} is already enrolled in this MFA method, and the secret is unchanged.\n\n\
+         To replace the secret, an administrator must first destroy it:\n\n    \
+         tenure write identity/mfa/method/totp/admin-destroy method_id=METHOD entity_id={id}"
+    ))
+}
+
+fn is_unknown_entity(error: &Error) -> bool {
+    error.code() == Code::InvalidArgument && error.message().contains("no entity has this ID")
 }
 
 fn is_uuid(text: &str) -> bool {

@@ -1,6 +1,7 @@
 //! `tenure mfa`, and the second factor of the commands that log in.
 
 mod enroll;
+mod entity;
 mod prompt;
 mod second_factor;
 

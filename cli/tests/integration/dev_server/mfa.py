@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import unittest
+import uuid
 from pathlib import Path
 
 from second_factor import code, on_terminal
@@ -28,6 +29,13 @@ def succeed(command: str, stdin: str = "", **variables: str) -> str:
 
 def admin(command: str) -> str:
     return succeed(command, TENURE_TOKEN=ROOT_TOKEN)
+
+
+def add_login(mount: str, name: str) -> str:
+    """Enables a JWT auth method with one alias, and returns the ID of the alias's entity."""
+    admin(f"tenure auth enable -path={mount} jwt")
+    accessor = json.loads(admin("tenure auth list -format=json"))[f"{mount}/"]["accessor"]
+    return admin(f"tenure write -field=canonical_id identity/entity-alias name='{name}' mount_accessor={accessor}")
 
 
 def setUpModule() -> None:
@@ -167,6 +175,37 @@ class MfaTest(unittest.TestCase):
 
         self.enforce("phone")
         self.assert_logs_in((PHONE, code(printed.split()[-1])))
+
+    def test_a_username_selects_the_entity(self) -> None:
+        printed = admin(f"tenure mfa enroll -entity={self.user.upper()} phone")
+        self.assertIn(f"Enrolled {self.user} at auth/userpass/", printed)
+
+        self.enforce("phone")
+        self.assert_logs_in((PHONE, code(printed.split()[-1])))
+
+    def test_a_login_can_look_like_an_id_or_a_path(self) -> None:
+        for index, name in enumerate([str(uuid.uuid4()), "spiffe://example.com/../ann", "auth0|Ann Lee"]):
+            entity = add_login(f"sso-{index}", name)
+            self.assertIn(entity, admin(f"tenure mfa enroll -entity='{name}' -field=url phone"))
+
+    def test_an_ambiguous_login_enrolls_nobody(self) -> None:
+        namesake = add_login("partners", self.user)
+
+        result = run(f"tenure mfa enroll -entity={self.user} phone", TENURE_TOKEN=ROOT_TOKEN)
+        self.assertEqual(result.returncode, 2)
+
+        for entity in (self.entity, namesake):
+            self.assertIn(entity, result.stderr)
+            admin(f"tenure mfa enroll -entity={entity} phone")
+
+    def test_a_denied_lookup_names_the_permissions(self) -> None:
+        policy = 'path "identity/entity/name/*" { capabilities = ["read"] }'
+        admin(f"echo '{policy}' | tenure policy write names -")
+        token = admin("tenure token create -policy=names -field=token")
+
+        result = run(f"tenure mfa enroll -entity={self.user} phone", TENURE_TOKEN=token)
+        self.assertEqual(result.returncode, 2)
+        self.assertIn("update on identity/lookup/entity", result.stderr)
 
 
 if __name__ == "__main__":
