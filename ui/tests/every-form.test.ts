@@ -54,7 +54,7 @@ interface Form {
 
 /** The API prefix, the prefix in the document and the console's path of each kind in the catalog. */
 function locate(kind: string): [prefix: string, documented: string, view: string] {
-  if (kind === "identity") return ["identity/", "/identity/", "identity"];
+  if (kind === "identity" || kind === "mfa") return ["identity/", "/identity/", kind];
   if (kind === "system" || kind === "tools") return ["sys/", "/sys/", "settings"];
   if (kind === "auth/token") return ["auth/token/", "/auth/token/", "auth/token/"];
   const documented = kind === "kv" ? "{kv_v2_mount_path}" : kind.replace(/\w+$/, "{$&_mount_path}");
@@ -188,10 +188,11 @@ async function checkForm(
   const lifts = await page.getByText("This change lifts").isVisible();
   await submit(page, "Save");
   if (lifts) await submit(page, "Lift and save");
+  else if (form.id.includes("login-enforcement")) await page.locator("dialog button[type=submit]").click();
 
   const outcome = page
     .locator(".toast, [role=alert], main :invalid")
-    .or(page.locator("dialog", { hasNotText: "Lift a restriction?" }))
+    .or(page.locator("dialog", { hasNotText: /Lift a restriction|Save the enforcement/ }))
     .first();
   await outcome.waitFor();
   assert.match(await outcome.innerText(), /^Saved/);

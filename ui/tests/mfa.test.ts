@@ -86,6 +86,8 @@ test("mfa: an administrator enrolls a user, who signs in with a code", { quick: 
   await t.inspect(page, "mfa-secret");
   const key = await copyKey(page);
   await submit(page, "Done");
+  await control(page.getByRole("definition"), "phone").waitFor();
+  await t.inspect(page, "mfa-entity");
   await control(page, "Sign out").click();
 
   const urls: string[] = [];
@@ -157,9 +159,10 @@ test("mfa: users enroll themselves without listing methods, and an administrator
   await see(admin.getByRole("alert"), "already enrolled");
   await t.inspect(admin, "mfa-manage");
   await submit(admin, "Remove secret");
-  await see(admin, "Remove the MFA secret of mfa-omar?");
+  await see(admin, "Remove the MFA secret of mfa-omar (omar)?");
   await submit(admin, "Remove secret");
   await see(admin, "now has no MFA secret for tablet");
+  await see(admin.getByRole("definition"), "Not enrolled");
 
   await enterPassword(page, "omar");
   await see(page.getByRole("alert"), "not enrolled in tablet");
@@ -250,6 +253,7 @@ test("mfa: generated forms keep a method's settings, and ask before an enforceme
   };
 
   await open("mfa/method/totp", method);
+  await page.getByText("More options").click();
   await fill(page, { Issuer: "Example", "Method name": "renamed" });
   await t.inspect(page, "mfa-method-form");
   await submit(page, "Save");

@@ -112,6 +112,55 @@ test("tokens: revoke-entity previews, revokes and reports the remaining access",
   await see(own, orphan.accessor);
 });
 
+test("tokens: a revocation names earlier entities, and its result disables the entity", {}, async (t) => {
+  const credentials = { password: "a password for the test" };
+  const loginPath = "auth/userpass/login/moved";
+  await t.cluster.write("auth/userpass/users/moved", credentials);
+  const first = (await t.cluster.write(loginPath, credentials)).auth;
+
+  // The login moves from its generated entity to a shared one, and then to its own.
+  const { accessor } = await t.cluster.read("sys/auth/userpass");
+  const alias = { name: "moved", mount_accessor: accessor };
+  const generated = (
+    await t.cluster.write<{ name: string }>("identity/lookup/entity", {
+      alias_name: "moved",
+      alias_mount_accessor: accessor,
+    })
+  ).data;
+  const shared = (await t.cluster.write("identity/entity", { name: "shared-desk" })).data;
+  const own = (await t.cluster.write<{ id: string; name: string }>("identity/entity")).data;
+  for (const { id } of [shared, own]) await t.cluster.write("identity/entity-alias", { ...alias, canonical_id: id });
+  await t.cluster.write("identity/entity-alias", { ...alias, name: "colleague", canonical_id: shared.id });
+
+  const page = await t.admin(`identity?tab=entities&item=${own.name}`);
+  const dialog = page.getByRole("dialog");
+  await control(page, "Revoke tokens").click();
+  await see(dialog, "Revoke the tokens of moved?");
+  await field(page, "Type revoke to confirm").fill("revoke");
+  await control(dialog, "Revoke").click();
+  await see(field(dialog, "Earlier entities whose tokens were also revoked"), generated.name);
+  await see(field(dialog, "Related entities that keep their tokens"), "shared-desk");
+  await control(dialog, "Disable").waitFor();
+  await t.inspect(page, "entity-earlier");
+  assert.doesNotMatch(await dialog.innerText(), /`|disabled=true/);
+  assert.equal(await isValid(t, first.client_token), false);
+
+  const meanwhile = (await t.cluster.write(loginPath, credentials)).auth;
+  await control(dialog, "Disable").click();
+  await see(dialog, "Disable moved?");
+  await page.route("**/RevokeEntity", (route) => route.abort());
+  await control(dialog, "Disable").click();
+  await see(dialog, "The entity is disabled, but revoking its tokens again failed");
+
+  await page.unroute("**/RevokeEntity");
+  await control(dialog, "Disable").click();
+  await see(dialog, "This entity is disabled");
+  await assert.rejects(t.cluster.write(loginPath, credentials));
+
+  await t.cluster.write(`identity/entity/id/${own.id}`, { disabled: false });
+  assert.equal(await isValid(t, meanwhile.client_token), false);
+});
+
 test("tokens: revocations, orphans, renewals and expiries appear live", {}, async (t) => {
   const top = await create(t, "top");
   const names = ["cut", "parent", "renewed"] as const;

@@ -38,15 +38,24 @@ export function kindOfField(name: string, owner?: IdentityKind): IdentityKind | 
     IdentityKind | undefined;
 }
 
-export const aliasNames = (identity?: Partial<Identity>): string =>
+type Named = { name: string; aliases?: readonly { name: string }[] | null };
+
+const isGenerated = (name: string): boolean => /^entity_[\da-f]{8}/.test(name);
+
+export const aliasNames = (identity?: Partial<Named>): string =>
   [...new Set(identity?.aliases?.map(({ name }) => name))].join(", ");
 
 /** Returns the name with the aliases. They come first if a login generated the name. */
-export function displayName(identity: Identity): string {
+export function displayName(identity: Named): string {
   const aliases = aliasNames(identity);
   if (aliases === "" || aliases === identity.name) return identity.name;
 
-  return /^entity_[\da-f]{8}/.test(identity.name) ? `${aliases} (${identity.name})` : `${identity.name} (${aliases})`;
+  return isGenerated(identity.name) ? `${aliases} (${identity.name})` : `${identity.name} (${aliases})`;
+}
+
+/** Like `displayName`, but leaves out a generated name if the entity has a login. */
+export function personName(entity: Named): string {
+  return (isGenerated(entity.name) && aliasNames(entity)) || displayName(entity);
 }
 
 /** Caches the names of one kind of identity. It sends no request until it is used. */

@@ -4,7 +4,7 @@ import type { Capability } from "../api/capabilities";
 import type { IconName } from "../components/icon";
 import type { Route } from "../lib/router";
 import { Cluster } from "./cluster";
-import { AuthMethods, Engines, Identity, System, Tools } from "./generated";
+import { AuthMethods, Engines, Identity, Mfa, System, Tools } from "./generated";
 import { Leases } from "./leases";
 import { Policies } from "./policies";
 import { Secrets } from "./secrets";
@@ -44,6 +44,17 @@ export const SCREENS: readonly Screen[] = [
       ["identity/group/name/", "list"],
       ["identity/oidc/role/", "list"],
       ["identity/oidc/key/", "list"],
+    ],
+  },
+  {
+    section: "mfa",
+    title: "MFA",
+    group: "Access",
+    icon: "phone",
+    component: Mfa,
+    needs: [
+      ["identity/mfa/login-enforcement/", "list"],
+      ["identity/mfa/method/totp/", "list"],
     ],
   },
 

@@ -18,6 +18,7 @@ export async function prepareFixtures(cluster: Cluster): Promise<Record<string, 
   const secureUrl = url.replace("http", "https");
   const create = async (path: string, body: Data = {}) =>
     (await cluster.write<Record<string, string>>(path, body)).data;
+  const method = (await create("identity/mfa/method/totp", { issuer: "Example" })).method_id;
   const root = (name: string) =>
     create("pki/root/generate/internal", { common_name: name, issuer_name: name, key_type: "ec" });
   const [first, second] = [await root("first"), await root("second")];
@@ -96,6 +97,11 @@ export async function prepareFixtures(cluster: Cluster): Promise<Record<string, 
     "identity group-alias/id/*": await alias("group", { name: "aliased", type: "external" }),
     "identity oidc/role/*": { seed: { key: "default" } },
     "identity oidc/config": { samples: { issuer: url } },
+    "mfa mfa/method/totp/*": { name: method, seed: { issuer: "Example" } },
+    "mfa mfa/login-enforcement/*": {
+      seed: { mfa_method_ids: [method], auth_method_types: ["github"] },
+      samples: { auth_method_types: ["ldap"] },
+    },
     "system quotas/rate-limit/*": { seed: { path: "totp/", rate: 1000 } },
     "system quotas/lease-count/*": { seed: { path: "totp/", max_leases: 5 }, samples: { max_leases: 6 } },
     "system policies/password/*": { seed: { policy: passwords(20) }, samples: { policy: passwords(30) } },

@@ -28,6 +28,8 @@ export interface Collection {
   columns?: string;
   /** Adds the aliases to a list of entities, or the entity or group to a list of aliases. */
   people?: "entities" | "aliases";
+  /** Shows MFA methods by name, or adds the people whom an enforcement covers. */
+  mfa?: "methods" | "enforcements";
   /** Where items are created and updated, if not at `item`. False if they cannot be. */
   create?: string | false;
   update?: string | false;
@@ -330,6 +332,26 @@ export const CATALOG: Record<string, Section[]> = {
       itemTasks: [{ title: "Rotate", path: "oidc/key/*/rotate" }],
     },
     { title: "Token issuer", settings: [{ title: "Token issuer", path: "oidc/config" }] },
+  ],
+  mfa: [
+    {
+      title: "Methods",
+      noun: "method",
+      list: "mfa/method/totp/",
+      item: "mfa/method/totp/*",
+      create: "mfa/method/totp",
+      fields: "method_name issuer",
+      columns: "issuer algorithm digits period",
+      mfa: "methods",
+    },
+    {
+      title: "Enforcements",
+      noun: "enforcement",
+      list: "mfa/login-enforcement/",
+      item: "mfa/login-enforcement/*",
+      fields: "mfa_method_ids auth_method_types auth_method_accessors identity_group_ids identity_entity_ids",
+      mfa: "enforcements",
+    },
   ],
   tools: [
     { title: "Wrap", tasks: [{ title: "Wrap", path: "wrapping/wrap", wraps: true }] },

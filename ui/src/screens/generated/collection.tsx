@@ -4,6 +4,7 @@ import { confirmBlindWrite } from "../../api/capabilities";
 import { ApiError, orElse } from "../../api/errors";
 import { list, read } from "../../api/http";
 import { Badge, Button, SearchBox } from "../../components/controls";
+import { Help } from "../../components/help";
 import { OpenByName } from "../../components/open-by-name";
 import { Page } from "../../components/page";
 import { Async, Empty, Loading, Notice } from "../../components/states";
@@ -12,12 +13,14 @@ import { plural } from "../../lib/format";
 import { useLoad } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
 import { useSearch } from "../../lib/search";
+import { checkNewMethod } from "../mfa/methods";
+import { useEnforcementColumns } from "../mfa/references";
 import { type Call, useAllowed } from "./access";
 import type { Collection } from "./catalog";
 import { Brief } from "./data-view";
 import { useDetails } from "./details";
+import type { Change } from "./edits";
 import { type Outcome, reportSaved } from "./execute";
-import { Help } from "./field-input";
 import { commandFor, label, plainText } from "./field-values";
 import { useIdentityRows } from "./identity-rows";
 import { OperationForm } from "./operation-form";
@@ -40,7 +43,9 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
   const { backend, link } = tab;
   const [created, setCreated] = useState<{ outcome: Outcome; name: string }>();
   // Most endpoints create or update, and this form must not overwrite.
-  const check = async ([name]: string[]) => {
+  const check = async ([name]: string[], changes: Change[]) => {
+    if (collection.mfa === "methods")
+      return checkNewMethod(changes.find(({ field }) => field.name === "method_name")?.after);
     if (name === undefined) return;
     const path = backend.prefix + collection.item.replace("*", () => name);
     const existing = await orElse(orElse(read(path), undefined, "not-found", "invalid"), "unknown", "denied");
@@ -48,7 +53,7 @@ export function NewItem({ tab, collection, operation }: Props & { operation: Ope
     else if (existing) throw new ApiError("invalid", `The ${collection.noun} ${name} already exists.`);
   };
   const finish = (outcome: Outcome) => {
-    const name = outcome.parameters[0] ?? plainText(outcome.response.data?.id);
+    const name = outcome.parameters[0] ?? plainText(outcome.response.data?.id ?? outcome.response.data?.method_id);
     reportSaved(outcome, `Saved the ${collection.noun}`);
     // A generated TOTP key is returned only once.
     if (outcome.response.data?.url) return setCreated({ outcome, name });
@@ -100,6 +105,8 @@ export function ItemList(props: Props) {
   );
   const { byName: details, loading, expected, missing } = rowDetails;
   const people = useIdentityRows(collection, rowDetails, searched);
+  const enforcementColumns = useEnforcementColumns(collection.mfa === "enforcements" ? details : undefined);
+  const methods = collection.mfa === "methods" ? details : undefined;
   const plainColumns = people.title ? columns.filter((column) => !["name", "canonical_id"].includes(column)) : columns;
 
   const names = useMemo(() => [...(listing.data?.keys ?? [])], [listing.data, details, people.revision]);
@@ -107,6 +114,7 @@ export function ItemList(props: Props) {
   const { search, setSearch, matches } = useSearch(names, (name) =>
     [
       name,
+      plainText(methods?.[name]?.name),
       status(name),
       people.searchText?.(name),
       ...columns.map((column) => plainText(details?.[name]?.[column])),
@@ -158,11 +166,12 @@ export function ItemList(props: Props) {
           title: label(collection.noun),
           cell: (name) => (
             <a class="name" href={link({ item: name })}>
-              {people.title?.(name) ?? name}
+              {people.title?.(name) ?? (plainText(methods?.[name]?.name) || name)}
             </a>
           ),
         },
         people.column ?? false,
+        ...enforcementColumns,
         ...(expected ? plainColumns : []).map((column, index) => ({
           title: label(column),
           optional: index > 0,

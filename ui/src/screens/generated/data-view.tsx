@@ -8,6 +8,7 @@ import { QrCode } from "../../components/qr-code";
 import { CopyButton, Countdown, download, Facts, SecretValue, Time } from "../../components/values";
 import { fromBase64 } from "../../lib/base64";
 import { isObject } from "../../lib/json";
+import { REFERENCE_FIELDS, ReferenceList } from "../mfa/references";
 import { durationText, isEmpty, isMasked, label, plainText } from "./field-values";
 import type { FieldSpec } from "./openapi";
 
@@ -141,12 +142,27 @@ function Value({
 const isAlias = (value: unknown): value is Alias & Record<string, unknown> =>
   isObject(value) && isIdentityId(value.id) && typeof value.name === "string";
 
-/** Renders a field that refers to entities, groups or aliases by their names. Returns undefined for other fields. */
+const isEnrollments = (key: string, { owner }: Display): boolean => owner === "entity" && key === "mfa_method_ids";
+
+/** Renders a field that refers to entities, groups, aliases or methods by name. Returns undefined for other fields. */
 function namedValue(key: string, value: unknown, display: Display, names: IdentityCaches): ComponentChildren {
   const { owner } = display;
-  if (isEmpty(value) || (!owner && key !== "entity_id")) return undefined;
+  if (isEmpty(value)) return isEnrollments(key, display) ? "Not enrolled" : undefined;
 
   const values = [value].flat();
+  if (display.declared && REFERENCE_FIELDS.includes(key))
+    return <ReferenceList field={key} ids={values.map(plainText)} />;
+  if (!owner && key !== "entity_id" && !(display.declared && key.startsWith("identity_"))) return undefined;
+
+  if (key === "earlier_entities")
+    return (
+      <IdentityList
+        label={label(key)}
+        ids={values.filter(isObject).map(({ id }) => plainText(id))}
+        names={names.entity}
+      />
+    );
+
   const kind = kindOfField(key, owner);
   if (kind && values.every(isIdentityId)) return <IdentityList label={label(key)} ids={values} names={names[kind]} />;
   if (!owner || !/^alias(es)?$/.test(key) || !values.every(isAlias)) return undefined;
@@ -176,7 +192,7 @@ export function DataView({
   const facts = Object.entries(data).map(
     ([key, value]) =>
       [
-        verbatim ? key : label(key),
+        verbatim ? key : isEnrollments(key, display) ? "MFA methods" : label(key),
         (!verbatim && namedValue(key, value, display, names)) || (
           <Value name={key} value={value} secret={isSecret(key, display, data)} display={display} />
         ),
@@ -208,6 +224,8 @@ export function SettingsView({
   const leading = first.split(" ").filter((name) => name in data);
   const keys = [...new Set([...leading, ...Object.keys(data)])];
   const isDefault = (key: string) => {
+    if (key === "earlier_entities_complete") return data[key] === true;
+
     const fallback = declared.find((field) => field.name === key)?.default;
     return fallback === undefined ? isEmpty(data[key]) || !data[key] : plainText(fallback) === plainText(data[key]);
   };

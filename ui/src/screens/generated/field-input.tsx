@@ -1,17 +1,13 @@
 // The control for one declared field. Its type comes from the declaration, never from its name.
 import { useState } from "preact/hooks";
 import { Checkbox, type Option, SelectField, TextField } from "../../components/controls";
+import { Help } from "../../components/help";
 import { ListField, PairsField } from "../../components/list-fields";
 import { useLoad } from "../../lib/hooks";
 import { ambiguousEntry, type Control, isMasked, label, listEntries, plainText, splitAtCommas } from "./field-values";
 import type { NameOf } from "./identity-fields";
 import type { FieldSpec } from "./openapi";
 import { suggest } from "./suggestions";
-
-/** Renders a help text, in which backticks mark code. */
-export function Help({ text }: { text: string }) {
-  return <>{text.split("`").map((part, index) => (index % 2 === 1 ? <code key={index}>{part}</code> : part))}</>;
-}
 
 interface Props {
   field: FieldSpec;

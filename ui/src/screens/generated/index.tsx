@@ -20,5 +20,11 @@ function builtIn(
 }
 
 export const Identity = builtIn("identity/", { kind: "identity", title: "Identity" });
+export const Mfa = builtIn("identity/", {
+  kind: "mfa",
+  title: "MFA",
+  description: "Create a method, enroll users in it, and then add an enforcement for the logins that need a code.",
+  withoutOperations: true,
+});
 export const Tools = builtIn("sys/", { kind: "tools", title: "Tools", withoutOperations: true });
 export const System = builtIn("sys/", { kind: "system", title: "Settings" });

@@ -2,21 +2,23 @@
 import { useState } from "preact/hooks";
 import { ApiError, orElse } from "../../api/errors";
 import { remove } from "../../api/http";
-import { kindOfPath } from "../../api/identities";
+import { kindOfPath, personName } from "../../api/identities";
 import { Badge, Button, Tabs } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
+import { Help } from "../../components/help";
 import { Card, Page } from "../../components/page";
 import { Async, Empty, Loading } from "../../components/states";
 import { toast } from "../../components/toast";
 import { useLoad } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
+import { toEnforcement } from "../mfa/coverage";
+import { CoverageCard } from "../mfa/coverage-view";
 import { EnrollmentDialog, ManageMfaButton } from "../mfa/enrollment";
 import { RevokeEntity, RevokeEntityButton } from "../tokens/revoke-entity";
 import { type Call, useAllowed } from "./access";
 import type { Collection, Task } from "./catalog";
 import { SettingsView } from "./data-view";
 import type { Data } from "./edits";
-import { Help } from "./field-input";
 import { commandFor, plainText } from "./field-values";
 import { ObjectForm, readObject } from "./object-form";
 import { slug, type TabContext } from "./tab-context";
@@ -27,6 +29,13 @@ function applies({ path }: Task, data: Data | undefined): boolean {
   if (path === "revoke") return !data?.revocation_time;
   if (/^(encrypt|decrypt|rewrap|datakey)\//.test(path)) return data?.supports_encryption !== false;
   return !path.startsWith("sign/") || data?.supports_signing !== false;
+}
+
+function titleOf({ people, mfa }: Collection, name: string, data?: Data): string {
+  if (people === "entities") return personName({ ...data, name });
+  if (people === "aliases") return plainText(data?.name ?? name);
+
+  return (mfa === "methods" && plainText(data?.method_name)) || name;
 }
 
 export function Item({ tab, collection, name }: { tab: TabContext; collection: Collection; name: string }) {
@@ -80,14 +89,17 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
   const details = (data: Data | null) => {
     if (!data) return <Empty icon="lock" title={`Your token cannot read this ${collection.noun}`} />;
     return (
-      <Card flush>
-        <SettingsView
-          data={data}
-          owner={kindOfPath(collection.item)}
-          declared={updater?.fields ?? []}
-          first={`${collection.columns ?? ""} ${collection.fields ?? ""}`}
-        />
-      </Card>
+      <>
+        <Card flush>
+          <SettingsView
+            data={data}
+            owner={kindOfPath(collection.item)}
+            declared={updater?.fields ?? []}
+            first={`${collection.columns ?? ""} ${collection.fields ?? ""} ${entityId ? "mfa_method_ids" : ""}`}
+          />
+        </Card>
+        {collection.mfa === "enforcements" && <CoverageCard enforcement={toEnforcement(data)} />}
+      </>
     );
   };
   const actions = !editing && !task && stored.data !== undefined && (
@@ -123,7 +135,7 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
       />
     );
   };
-  const title = collection.people === "aliases" ? plainText(lastRead?.name ?? name) : name;
+  const title = titleOf(collection, name, lastRead);
   const status = lastRead && collection.status?.(lastRead);
   const taskTab = (each: Task) => ({
     label: each.title,
@@ -146,9 +158,24 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
       )}
       {content()}
       {enrolling && entityId && (
-        <EnrollmentDialog entity={{ id: entityId, name }} onClose={() => setEnrolling(false)} />
+        <EnrollmentDialog
+          entity={{ id: entityId, name: title }}
+          onClose={() => {
+            setEnrolling(false);
+            stored.reload();
+          }}
+        />
       )}
-      {revoking && entityId && <RevokeEntity id={entityId} name={name} onClose={() => setRevoking(false)} />}
+      {revoking && entityId && (
+        <RevokeEntity
+          id={entityId}
+          name={title}
+          onClose={() => {
+            setRevoking(false);
+            stored.reload();
+          }}
+        />
+      )}
       {confirming && deleter && (
         <ConfirmDialog
           title={`Delete the ${collection.noun} ${title}?`}
@@ -161,6 +188,9 @@ export function Item({ tab, collection, name }: { tab: TabContext; collection: C
           <p>
             <Help text={deleter.summary} /> This cannot be undone.
           </p>
+          {collection.mfa === "enforcements" && (
+            <p>The logins that it covers will need no code, unless another enforcement applies.</p>
+          )}
         </ConfirmDialog>
       )}
     </Page>

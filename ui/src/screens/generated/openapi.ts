@@ -93,6 +93,11 @@ export interface Operation {
   object?: StoredObject;
 }
 
+/** The server declares only objects that have their name in their path. */
+const UNDECLARED_OBJECTS: Record<string, StoredObject> = {
+  "POST /identity/mfa/method/totp/{method_id}": { replaces: true, renamed: { name: "method_name" } },
+};
+
 const PARAMETER = /\{([^}]*)\}/g;
 
 function flatten({ properties = {}, required = [] }: Schema, prefix = ""): FieldSpec[] {
@@ -144,7 +149,7 @@ export function operations(document: OpenApi, prefix: string): Operation[] {
           fields: fields.filter(({ name }) => !parameters.includes(name)),
           freeform: body.additionalProperties === true && !body.properties,
           sudo: item["x-vault-sudo"] ?? false,
-          object: body["x-tenure-object"],
+          object: body["x-tenure-object"] ?? UNDECLARED_OBJECTS[`${method} ${path}`],
         },
       ];
     });

@@ -1,7 +1,9 @@
 // A form for any operation, built from its field declarations.
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { loadCan } from "../../api/capabilities";
 import { ApiError } from "../../api/errors";
+import { isIdentityId } from "../../api/identities";
 import { Button, Form, SelectField, TextField } from "../../components/controls";
 import { ConfirmDialog } from "../../components/dialog";
 import { LiftedNotice, type LiftedRestriction } from "../../components/lifted-notice";
@@ -12,12 +14,13 @@ import { useAction } from "../../lib/hooks";
 import { jsonProblem } from "../../lib/json";
 import { sameJson } from "../../lib/merge";
 import { useUnsavedWarning } from "../../lib/router";
+import { type Enforcement, TARGET_FIELDS, toEnforcement } from "../mfa/coverage";
 import type { Backend } from "./backend";
 import { type Change, type Data, findChanges, liftedByReset, liftedByWrite, planWrite, unchangedFields } from "./edits";
 import { execute, type Outcome } from "./execute";
 import { commandFor, type Control, type Entry, isSensitive, label, toBody, valueAt } from "./field-values";
 import { FormFields } from "./form-fields";
-import { useNamesInForm } from "./identity-fields";
+import { useNamesInForm, withNames } from "./identity-fields";
 import type { Operation } from "./openapi";
 import { FieldChanges, hasLosses, LossDialog, type Losses } from "./save-review";
 
@@ -50,7 +53,7 @@ interface Props {
   /** Set if the form stores an object, rather than running a task. */
   cancel?: string;
   /** Runs before the request, and throws to prevent it. */
-  check?: (parameters: string[]) => Promise<void> | void;
+  check?: (parameters: string[], changes: Change[]) => Promise<void> | void;
   /** Returns a CLI command that is more specific than `tenure write`. */
   command?: (parameters: string[], entries: Entry[]) => string;
   onDone: (outcome: Outcome) => void;
@@ -83,6 +86,29 @@ function findLifted({ operation, target }: Props, changes: Change[], stored?: Da
   return stored || unread ? liftedByWrite(operation, changes, stored) : [];
 }
 
+/** If the form saves a login enforcement, returns it as it would be stored. */
+async function findEnforcement(
+  { backend, operation, target }: Props,
+  values: string[],
+  merged: Data,
+): Promise<Enforcement | undefined> {
+  const path = backend.path(operation, values);
+  if (operation.method !== "POST" || !path.startsWith("identity/mfa/login-enforcement/")) return undefined;
+
+  const isReadable = target ? target.reread !== undefined : (await loadCan([path]))(path, "read");
+  const enforcement = toEnforcement(merged, !isReadable);
+  const hasTargets = TARGET_FIELDS.some((name) => enforcement[name].length > 0);
+  if (isReadable && (enforcement.mfa_method_ids.length === 0 || !hasTargets))
+    throw new ApiError("invalid", "An enforcement needs an MFA method, and at least one auth method, group or entity.");
+
+  const ids = [...enforcement.mfa_method_ids, ...enforcement.identity_group_ids, ...enforcement.identity_entity_ids];
+  const name = ids.find((id): boolean => !isIdentityId(id));
+  if (name !== undefined)
+    throw new ApiError("invalid", `${name} is not an ID. Type a name, and then select its suggestion.`);
+
+  return enforcement;
+}
+
 /** Rereads the object and sends the request, unless it would lose more than `accepted`. Returns those losses. */
 async function submit(
   props: Props,
@@ -92,7 +118,7 @@ async function submit(
 ): Promise<Losses | undefined> {
   const { backend, operation, target } = props;
   backend.checkParameters(operation, values);
-  await props.check?.(values);
+  await props.check?.(values, changes);
   const latest = await target?.reread?.();
   if (base && !latest)
     throw new ApiError(
@@ -111,7 +137,12 @@ async function submit(
       "invalid",
       `${label(redacted[0].name)} still has the *** with which the server hides credentials. Enter the complete value.`,
     );
-  const losses = { ...plan, blind: replaces && !target?.reread, lifted: findLifted(props, changes, latest) };
+  const losses = {
+    ...plan,
+    blind: replaces && !target?.reread,
+    lifted: findLifted(props, changes, latest),
+    enforcement: await findEnforcement(props, values, { ...latest, ...toBody(entries) }),
+  };
   if (hasLosses(losses) && !sameJson(losses, accepted)) return losses;
   const body = operation.freeform ? json : toBody([...fixedEntries(props), ...entries]);
   const result = await execute(operation, backend.path(operation, values), body, wrapTtl);
@@ -260,7 +291,7 @@ export function OperationForm(props: Props) {
           {wraps && wrapping}
         </FormFields>
         {stores && <FieldChanges title="Your changes" changes={changes} nameOf={nameOf} />}
-        <LiftedNotice lifted={findLifted(props, changes, input.base)} />
+        <LiftedNotice lifted={withNames(findLifted(props, changes, input.base), nameOf)} />
         <ErrorNotice error={action.error} />
         <div class="row">
           <Button

@@ -19,9 +19,10 @@ const VERBS = { GET: "Read", LIST: "List", POST: "Write", PATCH: "Patch", DELETE
 /** Writes that are confirmed first, like every delete. */
 const DESTRUCTIVE = /revoke|destroy|^seal$|step-down|remove-peer|rotate-root|trim|raise|restore/;
 
-/** Logins have their own page, and snapshots are too large for a form. */
+/** Logins have their own page, snapshots are too large for a form, and only TOTP methods are supported. */
 function isListed({ prefix }: Backend, { template }: Operation): boolean {
   if (prefix.startsWith("auth/")) return !/^(login|oidc)(\/|$)/.test(template);
+  if (prefix === "identity/") return !/^mfa\/method\/(duo|okta|pingid)/.test(template);
   return prefix !== "sys/" || !/^(storage\/raft\/snapshot|internal\/|mfa\/validate$)/.test(template);
 }
 

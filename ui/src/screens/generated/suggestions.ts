@@ -3,6 +3,7 @@ import { list } from "../../api/http";
 import { displayName, type IdentityKind, IdentityNames, kindOfField, kindOfPath } from "../../api/identities";
 import { visibleMounts } from "../../api/mounts";
 import type { Option } from "../../components/controls";
+import { loadLoginMounts, loadReferences, REFERENCE_FIELDS } from "../mfa/references";
 import type { FieldSpec } from "./openapi";
 
 const MAX_IDENTITY_SUGGESTIONS = 10_000;
@@ -39,7 +40,10 @@ export async function suggest(
   if (reference)
     return { options: await names(`${reference.startsWith("/") ? reference.slice(1) : prefix + reference}/`) };
   if (name === "default_role") return { options: await names(`${prefix}role/`) };
-  if (name === "mount_accessor" || name === "auth_method_accessors")
+  if (REFERENCE_FIELDS.includes(name)) return { options: await loadReferences(name, signal) };
+  if (name === "auth_method_types")
+    return { options: [...new Set((await loadLoginMounts(signal)).mounts.map(({ type }) => type))] };
+  if (name === "mount_accessor")
     return {
       options: (await visibleMounts(signal)).auth.flatMap(({ accessor, path }) =>
         accessor ? [[accessor, path] as const] : [],

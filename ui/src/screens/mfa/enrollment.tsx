@@ -2,41 +2,26 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
-import { ApiError, orElse } from "../../api/errors";
-import { list, write } from "../../api/http";
-import { Button, Form, type Option, SelectField, TextField } from "../../components/controls";
+import { ApiError } from "../../api/errors";
+import { write } from "../../api/http";
+import { Button, Form, SelectField, TextField } from "../../components/controls";
 import { ConfirmDialog, Dialog } from "../../components/dialog";
 import { Async, ErrorNotice, Notice } from "../../components/states";
 import { toast } from "../../components/toast";
 import { CliCommand } from "../../components/values";
 import { cli } from "../../lib/command";
 import { useAction, useLoad } from "../../lib/hooks";
-import { useUnsavedWarning } from "../../lib/router";
+import { href, useUnsavedWarning } from "../../lib/router";
+import { loadMethods, type MethodOption, METHODS_PATH } from "./methods";
 import { type TotpSecret, TotpSecretDialog } from "./secret";
 
-const METHODS_PATH = "identity/mfa/method/totp/";
-const ADMIN_ENROLL_PATH = `${METHODS_PATH}admin-generate`;
+export const ADMIN_ENROLL_PATH = `${METHODS_PATH}admin-generate`;
 const REMOVE_PATH = `${METHODS_PATH}admin-destroy`;
 export const SELF_ENROLL_PATH = `${METHODS_PATH}generate`;
 
 interface Entity {
   id: string;
   name: string;
-}
-
-type MethodOption = Exclude<Option, string>;
-
-/** Returns the ID and label of each method, or null if the token may not list them. */
-async function loadMethods(signal: AbortSignal): Promise<MethodOption[] | null> {
-  const listing = await orElse(list<{ name?: string; issuer?: string }>(METHODS_PATH, { signal }), null, "denied");
-  if (!listing) return null;
-
-  const options = listing.keys.map((id): MethodOption => {
-    const info = listing.key_info?.[id];
-    return [id, info?.name || `${info?.issuer ?? "TOTP"} (${id})`];
-  });
-
-  return options.sort(([, a], [, b]) => a.localeCompare(b));
 }
 
 const requestBody = (method: string, entity?: Entity): Record<string, string> =>
@@ -85,12 +70,19 @@ function RemovalDialog({ entity, method: [id, label], onClose }: RemovalProps): 
   );
 }
 
-/** Without an entity, it enrolls the signed-in user. */
-export function EnrollmentDialog({ entity, onClose }: { entity?: Entity; onClose: () => void }): ComponentChildren {
+interface EnrollmentProps {
+  /** By default, the signed-in user. */
+  entity?: Entity;
+  /** The ID of the method to select first. */
+  preferred?: string;
+  onClose: () => void;
+}
+
+export function EnrollmentDialog({ entity, preferred = "", onClose }: EnrollmentProps): ComponentChildren {
   const path = enrollPath(entity);
   const can = useCan([path, REMOVE_PATH]);
   const methods = useLoad(loadMethods, []);
-  const [input, setInput] = useState("");
+  const [input, setInput] = useState(preferred);
   const [secret, setSecret] = useState<TotpSecret>();
   const [removing, setRemoving] = useState(false);
   const action = useAction();
@@ -141,7 +133,8 @@ export function EnrollmentDialog({ entity, onClose }: { entity?: Entity; onClose
         {(options) =>
           options?.length === 0 ? (
             <Notice>
-              There are no MFA methods yet. To create one, write to <code>identity/mfa/method/totp</code>.
+              There are no MFA methods yet. Create one on the <a href={href("mfa", "", { tab: "methods" })}>MFA page</a>
+              .
             </Notice>
           ) : (
             form(options)

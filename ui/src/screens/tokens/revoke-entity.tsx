@@ -1,12 +1,16 @@
 // Confirms the revocation of an entity's tokens, and then reports the access that remains.
 import { useRef, useState } from "preact/hooks";
 import { useCan } from "../../api/capabilities";
-import { MAYBE_APPLIED } from "../../api/errors";
+import { ApiError, MAYBE_APPLIED, toApiError } from "../../api/errors";
 import { checkToken } from "../../api/grpc";
+import { write } from "../../api/http";
+import { personName } from "../../api/identities";
 import { session, signOut } from "../../api/session";
 import { tokenInfo } from "../../api/token";
 import { Button } from "../../components/controls";
 import { ConfirmDialog, Dialog } from "../../components/dialog";
+import { Help } from "../../components/help";
+import { IdentityList, useIdentityNames, useLoadedNames } from "../../components/identities";
 import { Loading, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import type { RevokeEntityResponse, TokenSummary } from "../../gen/tenure/v1/token_pb";
@@ -20,6 +24,8 @@ import { MAX_TOKENS, tokens } from "./model";
 
 const REVOKE_ENTITY_PATH = "auth/token/revoke-entity";
 const MAX_ORPHANS_IN_NOTICE = 10;
+/** The server's advice that the Disable button replaces. */
+const DISABLE_ADVICE = /; to prevent that, run `.*/;
 
 /** Returns the dry run's first page, with the tokens of all pages. `nextPageToken` is set if there are too many. */
 async function preview(entity: string, signal: AbortSignal): Promise<RevokeEntityResponse> {
@@ -60,7 +66,7 @@ function signOutNotice(result: RevokeEntityResponse): string {
     ...listed.map((orphan) => `- ${orphan.displayName} (${orphan.accessor})`),
     ...(omitted > 0 ? [`- ${omitted} more; to list them, run ${dryRun}`] : []),
     "Remaining access:",
-    ...result.remaining.map((line) => `- ${line}`),
+    ...result.remaining.map((line) => `- ${line.replaceAll("`", "")}`),
   ].join("\n");
 }
 
@@ -85,17 +91,96 @@ function Orphans({ orphans }: { orphans: readonly TokenSummary[] }) {
   );
 }
 
-function RevocationResult({ result, onClose }: { result: RevokeEntityResponse; onClose: () => void }) {
+/** Lists the other entities that had one of the person's logins. */
+function RelatedEntities({ response, isPreview }: { response: RevokeEntityResponse; isPreview?: boolean }) {
+  const names = useIdentityNames().entity;
+  const lists = [
+    [`Earlier entities whose tokens ${isPreview ? "are" : "were"} also revoked`, response.earlierEntityIds],
+    ["Related entities that keep their tokens", response.remainingEntityIds],
+  ] as const;
+
   return (
-    <Dialog title={`Revoked the tokens of ${result.entityName || result.entityIds[0]}`} wide onClose={onClose}>
+    <>
+      {lists.map(
+        ([title, ids]) =>
+          ids.length > 0 && (
+            <section key={title} aria-label={title}>
+              <h3>{title}</h3>
+              <IdentityList label={title} ids={ids} names={names} />
+            </section>
+          ),
+      )}
+      {response.earlierEntitiesComplete === undefined && (
+        <Notice tone="warning">
+          This node is too old to find earlier entities. If a login was moved here from another entity, that one keeps
+          its tokens.
+        </Notice>
+      )}
+    </>
+  );
+}
+
+interface ResultProps {
+  result: RevokeEntityResponse;
+  name: string;
+  revoke: () => Promise<void>;
+  onClose: () => void;
+}
+
+/** The second revocation covers the logins since the first, whose tokens would work again if the entity were enabled. */
+async function disableAndRevoke(path: string, revoke: () => Promise<void>): Promise<void> {
+  await write(path, { disabled: true }, { idempotent: true });
+
+  try {
+    await revoke();
+  } catch (cause) {
+    const { kind, message } = toApiError(cause);
+    throw new ApiError(kind, `The entity is disabled, but revoking its tokens again failed: ${message}`);
+  }
+}
+
+function RevocationResult({ result, name, revoke, onClose }: ResultProps) {
+  const [id = ""] = result.entityIds;
+  const path = `identity/entity/id/${id}`;
+  const can = useCan([path]);
+  const mayDisable = result.canLogIn && result.entityName !== "" && can(path, "update");
+  const [disabling, setDisabling] = useState(false);
+
+  if (disabling)
+    return (
+      <ConfirmDialog
+        title={`Disable ${name}?`}
+        action="Disable"
+        danger
+        command={`${cli("write", {}, path, "disabled=true")} && ${cli("token revoke", { entity: id })}`}
+        run={() => disableAndRevoke(path, revoke)}
+        onClose={() => setDisabling(false)}
+      >
+        <p>
+          The entity cannot log in until you enable it again. Any tokens that it got since the revocation are revoked
+          too.
+        </p>
+      </ConfirmDialog>
+    );
+
+  return (
+    <Dialog title={`Revoked the tokens of ${name}`} wide onClose={onClose}>
       <p>Their leases are being revoked in the background.</p>
-      <Notice tone={result.canLogIn ? "warning" : "neutral"}>{describeLogin(result)}</Notice>
+      <Notice
+        tone={result.canLogIn ? "warning" : "neutral"}
+        actions={mayDisable && <Button onClick={() => setDisabling(true)}>Disable</Button>}
+      >
+        {describeLogin(result)}
+      </Notice>
+      <RelatedEntities response={result} />
       <p>{describeOrphans(result)}</p>
       <Orphans orphans={result.orphans} />
       <h3>Remaining access</h3>
       <ul class="remaining-access">
         {result.remaining.map((line) => (
-          <li key={line}>{line}</li>
+          <li key={line}>
+            <Help text={mayDisable ? line.replace(DISABLE_ADVICE, "") : line} />
+          </li>
         ))}
       </ul>
       <div class="row end">
@@ -125,7 +210,7 @@ function ConfirmRevocation({ id, name, run, onClose }: EntityDialogProps & { run
 
   return (
     <ConfirmDialog
-      title={`Revoke the tokens of ${found?.entityName || name || id}?`}
+      title={`Revoke the tokens of ${name || found?.entityName || id}?`}
       action="Revoke"
       danger
       wide
@@ -151,6 +236,7 @@ function ConfirmRevocation({ id, name, run, onClose }: EntityDialogProps & { run
             revoked too.
           </p>
           <Impact title="Tokens" names={found.tokens.map((each) => each.displayName)} />
+          <RelatedEntities response={found} isPreview />
         </>
       )}
     </ConfirmDialog>
@@ -171,6 +257,11 @@ export function RevokeEntity({ id, name, onClose, onDone = onClose }: EntityDial
   // `ConfirmDialog` also calls `onClose` after a success, when the result must stay open.
   const revoked = useRef(false);
 
+  const names = useIdentityNames().entity;
+  useLoadedNames(names, name ? [] : [id]);
+  const entity = names.known.get(id);
+  const person = name ?? (entity && personName(entity));
+
   const revoke = async () => {
     const current = session.value;
     const response = await tokens.revokeEntity({ entity: id });
@@ -183,6 +274,9 @@ export function RevokeEntity({ id, name, onClose, onDone = onClose }: EntityDial
     if (isOwnRevoked && (session.value ?? current) === current) signOut(signOutNotice(response));
   };
 
-  if (result) return <RevocationResult result={result} onClose={onDone} />;
-  return <ConfirmRevocation id={id} name={name} run={revoke} onClose={() => revoked.current || onClose()} />;
+  if (result)
+    return (
+      <RevocationResult result={result} name={person || result.entityName || id} revoke={revoke} onClose={onDone} />
+    );
+  return <ConfirmRevocation id={id} name={person} run={revoke} onClose={() => revoked.current || onClose()} />;
 }
