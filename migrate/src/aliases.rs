@@ -1,6 +1,7 @@
 //! Copies the aliases of entities and groups.
 
-use serde_json::{Value, json};
+use serde_json::json;
+use tenure_access_model::response::aliases;
 
 use crate::{
     compare::{Fields, select, text},
@@ -14,7 +15,12 @@ use crate::{
 
 /// Returns the report's name for an alias. Its own name is not reported, since it can be a role ID.
 pub(crate) fn alias_name(owner: &str, alias: &Fields) -> String {
-    format!("identity/{owner}-alias/id/{}", text(alias, "id"))
+    alias_path(owner, text(alias, "id"))
+}
+
+/// Like [`alias_name`], for the alias with this ID.
+pub(crate) fn alias_path(owner: &str, id: &str) -> String {
+    format!("identity/{owner}-alias/id/{id}")
 }
 
 /// Returns the auth method of an alias, if it was copied.
@@ -72,16 +78,6 @@ pub(crate) async fn copy_aliases(
         let copy = copy_alias(migration, owner, &name, &alias, &new_id);
         migration.copy(Kind::Aliases, &name, copy).await;
     }
-}
-
-/// Returns an entity's aliases, or a group's alias.
-pub(crate) fn aliases(object: &Fields) -> impl Iterator<Item = &Fields> {
-    let list = object.get("aliases").and_then(Value::as_array);
-    list.into_iter()
-        .flatten()
-        .chain(object.get("alias"))
-        .filter_map(Value::as_object)
-        .filter(|alias| !text(alias, "id").is_empty())
 }
 
 async fn copy_alias(

@@ -2,33 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, value::RawValue};
+use serde_json::{Value, value::RawValue};
+pub(crate) use tenure_access_model::response::{Fields, strings, text};
 use tenure_core::types::duration::parse_rounded;
 use zeroize::Zeroizing;
 
 /// The longest duration that is compared by its value, in seconds (about 10,000 years).
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
-/// The fields of a role, policy or other object that is not a secret.
-pub(crate) type Fields = Map<String, Value>;
-
 /// The deepest nesting that Tenure accepts.
 const JSON_DEPTH_MAX: usize = 64;
-
-/// Returns a string field, or the empty string.
-pub(crate) fn text<'a>(fields: &'a Fields, name: &str) -> &'a str {
-    fields.get(name).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// Returns the strings in a list field.
-pub(crate) fn strings<'a>(fields: &'a Fields, name: &str) -> impl Iterator<Item = &'a str> {
-    fields
-        .get(name)
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-}
 
 /// Returns whether a field is present and not empty.
 pub(crate) fn is_set(fields: &Fields, name: &str) -> bool {

@@ -6,13 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
-    compare::{Fields, is_set, strings, text},
-    error::Error,
-    migration::Migration,
-    mounts::Mount,
-    policies::ACL,
-};
+use tenure_access_model::{policy_name, role_policies};
+
+use crate::{compare::Fields, error::Error, migration::Migration, mounts::Mount, policies::ACL};
 
 /// Returns the error for an object that depends on the step `name`, if that step has failed.
 pub(crate) fn on(migration: &Migration, name: &str) -> Option<Error> {
@@ -64,24 +60,4 @@ pub(crate) fn for_role(migration: &Migration, mount: &Mount, role: &Fields) -> O
     };
     let policy = on_policies(migration, policies.iter().map(String::as_str));
     worst(blocked.into_iter().chain(policy))
-}
-
-/// Returns the policies of the tokens that a role, a user or a GitHub mapping gives out.
-pub(crate) fn role_policies(role: &Fields) -> BTreeSet<String> {
-    let lists = ["token_policies", "policies", "allowed_policies", "value"];
-    let names = lists
-        .into_iter()
-        .flat_map(|list| strings(role, list))
-        .chain(text(role, "value").split(','));
-    let default = (!is_set(role, "token_no_default_policy")).then_some("default");
-    names
-        .chain(default)
-        .map(policy_name)
-        .filter(|name| !name.is_empty())
-        .collect()
-}
-
-/// Returns the name under which the servers store a policy.
-pub(crate) fn policy_name(name: &str) -> String {
-    name.trim().to_lowercase()
 }

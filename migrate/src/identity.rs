@@ -6,10 +6,11 @@ use std::{
 };
 
 use serde_json::json;
+use tenure_access_model::{Directory, response::aliases};
 use tenure_core::types::Path;
 
 use crate::{
-    aliases::{alias_name, aliases, copy_aliases, mount_of},
+    aliases::{alias_name, copy_aliases, mount_of},
     compare::{Fields, is_set, select, strings, text},
     dependencies,
     error::{Error, Result},
@@ -30,6 +31,8 @@ pub(crate) struct Identities {
     /// The IDs of the entities that an earlier run disabled, and that have not been copied yet.
     withdrawn: HashSet<String>,
     groups: HashMap<String, Fields>,
+    /// The same groups, with their memberships resolved.
+    hierarchy: Directory,
 }
 
 pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities {
@@ -71,6 +74,7 @@ pub(crate) async fn copy(migration: &Migration, mounts: &[Mount]) -> Identities 
         entities,
         withdrawn,
         groups: by_id.collect(),
+        hierarchy: Directory::from_responses([], &groups),
     };
 
     while !groups.is_empty() {
@@ -191,11 +195,12 @@ impl Identities {
         migration: &Migration,
         ids: impl IntoIterator<Item = &'a str>,
     ) -> Option<Error> {
-        let groups = with_ancestors(&self.groups, ids).into_iter();
-        let errors = groups.flat_map(|group| {
-            let policies = dependencies::on_policies(migration, strings(group, "policies"));
+        let groups = self.hierarchy.effective_groups(ids).into_iter();
+        let errors = groups.flat_map(|(_, group)| {
+            let policies = group.profile.policies.iter().map(String::as_str);
+            let policies = dependencies::on_policies(migration, policies);
             [
-                dependencies::on(migration, &name_of("group", group)),
+                dependencies::on(migration, &owner_path("group", &group.profile.name)),
                 policies,
             ]
         });
@@ -203,26 +208,14 @@ impl Identities {
     }
 }
 
-/// Returns the groups with these IDs, and all groups that contain one of them.
-pub(crate) fn with_ancestors<'a>(
-    groups: &'a HashMap<String, Fields>,
-    ids: impl IntoIterator<Item = &'a str>,
-) -> Vec<&'a Fields> {
-    let mut found = Vec::new();
-    let mut seen = HashSet::new();
-    let mut pending = Vec::from_iter(ids);
-    while let Some(id) = pending.pop() {
-        if let Some(group) = groups.get(id).filter(|_| seen.insert(id)) {
-            pending.extend(strings(group, "parent_group_ids"));
-            found.push(group);
-        }
-    }
-    found
-}
-
 /// Returns the report's name for an `entity` or `group`.
 pub(crate) fn name_of(owner: &str, object: &Fields) -> String {
-    format!("identity/{owner}/name/{}", text(object, "name"))
+    owner_path(owner, text(object, "name"))
+}
+
+/// Like [`name_of`], for the `entity` or `group` with this name.
+pub(crate) fn owner_path(owner: &str, name: &str) -> String {
+    format!("identity/{owner}/name/{name}")
 }
 
 /// Reads every `entity` or `group` of the source.

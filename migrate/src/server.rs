@@ -1,8 +1,19 @@
 //! Reads either server, for the checks that compare both.
 
-use std::{cell::RefCell, collections::HashMap};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, HashMap},
+};
 
-use crate::{compare::Fields, error::Result, migration::Migration, source::Source, target::Target};
+use tenure_access_model::{AuthMethod, Directory, Enforcement};
+
+use crate::{
+    compare::Fields,
+    error::{Error, Result},
+    migration::Migration,
+    source::Source,
+    target::Target,
+};
 
 /// One of the two servers.
 #[derive(Clone, Copy)]
@@ -24,6 +35,41 @@ impl Server<'_> {
         !matches!(self, Self::Source(source) if !source.is_tenure)
     }
 
+    /// Reads the auth methods, by their full path.
+    pub async fn read_auth_methods(self) -> Result<BTreeMap<String, AuthMethod>> {
+        let table = self.read("sys/auth").await?.ok_or_else(Error::malformed)?;
+
+        Ok(table
+            .iter()
+            .map(|(path, entry)| (format!("auth/{path}"), AuthMethod::from_response(entry)))
+            .collect())
+    }
+
+    /// Reads the entities and groups. Only an optional path may be unreadable.
+    pub async fn read_identities(
+        self,
+        migration: &Migration,
+        is_optional: impl Fn(&str) -> bool,
+    ) -> Result<Directory> {
+        let entities = self
+            .read_directory(migration, "identity/entity/id/", &is_optional)
+            .await?;
+        let groups = self
+            .read_directory(migration, "identity/group/id/", &is_optional)
+            .await?;
+
+        Ok(Directory::from_responses(
+            entities.values(),
+            groups.values(),
+        ))
+    }
+
+    /// Reads a login enforcement. A missing one covers nothing.
+    pub async fn read_enforcement(self, path: &str) -> Result<Enforcement> {
+        let fields = self.read(path).await?.unwrap_or_default();
+        Ok(Enforcement::from_response(&fields))
+    }
+
     /// Reads the objects in a directory, by name. An excluded one may be unreadable.
     pub async fn read_all(
         self,
@@ -35,7 +81,7 @@ impl Server<'_> {
     }
 
     /// Reads the objects in a directory, by name. Only an optional path may be unreadable.
-    pub async fn read_directory(
+    async fn read_directory(
         self,
         migration: &Migration,
         directory: &str,

@@ -35,7 +35,7 @@ mod tests;
 
 pub use alias::{AliasChange, auth_mount, delete_alias, find_alias, write_alias};
 pub(crate) use alias::{find_or_create, log_in, renew_login};
-pub use enforcement::{MfaConstraints, mfa_constraints};
+pub use enforcement::{MfaConstraints, MfaTargets, mfa_constraints};
 pub use entity::{EntityChange, WrittenEntity, delete, write};
 pub use group::{GroupChange, GroupLookup, WrittenGroup, delete_group, find_group, write_group};
 pub use group_alias::{GroupAliasChange, delete_group_alias, write_group_alias};

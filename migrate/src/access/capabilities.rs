@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use tenure_access_model::Subject;
 use tenure_core::{
     policy::{self, Acl, DifferenceKind, Identity, NameRoute, PathClasses, Policy},
     types::UnixMillis,
@@ -9,7 +10,7 @@ use tenure_core::{
 
 use super::{
     paths::{IdPairs, names_identity},
-    snapshot::{Snapshot, Subject},
+    snapshot::Snapshot,
 };
 
 /// The paths on which the built-in `default` policies differ, because only some servers have them.
@@ -51,7 +52,8 @@ pub(super) struct Comparer<'a> {
     pub servers: [&'a Snapshot; 2],
     pub ids: &'a IdPairs,
     pub names: &'a [NameRoute],
-    pub subjects: [Subject; 2],
+    /// `None` for the tokens of a role, whichever entity they have.
+    pub subjects: [Option<Subject<'a>>; 2],
     /// Whether a policy has the same rules for both subjects, by name.
     pub is_same: HashMap<String, bool>,
     pub findings: Findings,
@@ -62,7 +64,12 @@ impl Comparer<'_> {
     pub fn add(&mut self, role_policies: [&BTreeSet<String>; 2]) {
         let names = [0, 1].map(|side| {
             role_policies[side]
-                .union(&self.subjects[side].policies)
+                .iter()
+                .chain(
+                    self.subjects[side]
+                        .iter()
+                        .flat_map(|subject| subject.policies()),
+                )
                 .filter(|name| self.servers[side].policies.contains_key(*name))
                 .cloned()
                 .collect::<BTreeSet<_>>()
@@ -96,7 +103,7 @@ impl Comparer<'_> {
     }
 
     fn identity(&self, side: usize) -> Option<&Identity> {
-        self.subjects[side].identity.as_ref()
+        Some(&self.subjects[side].as_ref()?.identity)
     }
 
     /// Returns why the source's policy cannot be evaluated for this subject.

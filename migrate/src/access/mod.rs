@@ -11,19 +11,18 @@ mod snapshot;
 
 use std::collections::{BTreeSet, HashMap};
 
+use tenure_access_model::{Alias, AliasOwners, Entity, Profile, Subject, alias_owners};
 use tenure_core::policy::NameRoute;
 
 use self::{
     capabilities::{Comparer, Difference},
     paths::IdPairs,
-    snapshot::{Snapshot, Subject},
+    snapshot::Snapshot,
 };
 use crate::{
-    aliases::aliases,
-    compare::{Fields, is_set, strings, text},
     error::Result,
     id_map::uuids,
-    identity::name_of,
+    identity::owner_path,
     mfa::method_ids,
     migration::Migration,
     mounts::Mount,
@@ -86,8 +85,8 @@ struct Comparison<'a> {
     ids: IdPairs,
     /// The paths with case-insensitive names.
     names: Vec<NameRoute>,
-    /// The entity and the alias that a login finds in Tenure, by [`Self::login_key`].
-    logins: HashMap<(&'a str, String), (&'a Fields, &'a Fields)>,
+    /// The entity that each login finds in Tenure.
+    logins: AliasOwners,
     /// The policies of the roles that both servers have, by auth method and alias name.
     roles: HashMap<(&'a str, Option<&'a str>), BTreeSet<RolePolicies<'a>>>,
 }
@@ -103,7 +102,7 @@ impl<'a> Comparison<'a> {
         target: &'a Snapshot,
         ids: IdPairs,
     ) -> Self {
-        let logins = HashMap::new();
+        let logins = alias_owners(target.methods.values(), target.directory.entity_profiles());
         let roles = HashMap::new();
         let mut this = Self {
             migration,
@@ -115,15 +114,6 @@ impl<'a> Comparison<'a> {
             logins,
             roles,
         };
-
-        for entity in target.entities.values() {
-            for alias in aliases(entity) {
-                if let Some(method) = target.method_of(alias) {
-                    this.logins
-                        .insert(this.login_key(method, text(alias, "name")), (entity, alias));
-                }
-            }
-        }
 
         for (path, role) in &source.roles {
             if let Some(copy) = target.roles.get(path).filter(|_| this.is_comparable(path)) {
@@ -150,52 +140,60 @@ impl<'a> Comparison<'a> {
             }
         }
 
-        for (old, new) in [
-            (&source.entities, &target.entities),
-            (&source.groups, &target.groups),
-        ] {
-            let key = |object: &Fields| text(object, "name").to_lowercase();
-            let by_name: HashMap<_, _> = new.iter().map(|(id, object)| (key(object), id)).collect();
-            for (id, object) in old {
-                if let Some(new_id) = by_name.get(&key(object)) {
-                    self.ids.insert(id, new_id);
-                }
-            }
-        }
+        self.pair_by_name(
+            source.directory.entity_profiles(),
+            target.directory.entity_profiles(),
+        );
+        self.pair_by_name(
+            source.directory.group_profiles(),
+            target.directory.group_profiles(),
+        );
 
-        for alias in source.entities.values().flat_map(aliases) {
-            let key = source
-                .method_of(alias)
-                .and_then(|method| self.source_login_key(method, alias));
-            if let Some((_, copy)) = key.and_then(|key| self.logins.get(&key)) {
-                self.ids.insert(text(alias, "id"), text(copy, "id"));
-            }
-        }
-    }
-
-    /// Returns the key under which Tenure's auth method finds an alias.
-    fn login_key(&self, method: &'a str, name: &str) -> (&'a str, String) {
-        if self
-            .target
-            .methods
-            .get(method)
-            .is_some_and(|method| method.ignores_case)
+        for alias in source
+            .directory
+            .entity_profiles()
+            .flat_map(|entity| &entity.aliases)
         {
-            (method, name.to_lowercase())
-        } else {
-            (method, name.to_owned())
+            if let Some(method) = source.method_of(alias)
+                && let Some((_, copy)) = self.find_login(method, alias)
+            {
+                self.ids.insert(&alias.details.id, &copy.details.id);
+            }
         }
     }
 
-    /// Like [`Self::login_key`], for an alias of the source. Returns `None` if no login finds it.
-    fn source_login_key(&self, method: &'a str, alias: &Fields) -> Option<(&'a str, String)> {
-        let name = text(alias, "name");
-        Some(
-            match self.mounts.iter().find(|mount| mount.path == method) {
-                Some(mount) => self.login_key(method, &mount.entity_alias_name(name)?),
-                None => self.login_key(method, name),
-            },
-        )
+    fn pair_by_name(
+        &mut self,
+        originals: impl Iterator<Item = &'a Profile>,
+        copies: impl Iterator<Item = &'a Profile>,
+    ) {
+        let by_name: HashMap<_, _> = copies
+            .map(|copy| (copy.name.to_lowercase(), &copy.id))
+            .collect();
+
+        for original in originals {
+            if let Some(id) = by_name.get(&original.name.to_lowercase()) {
+                self.ids.insert(&original.id, id);
+            }
+        }
+    }
+
+    /// Returns the name in Tenure of one of the source's aliases, or `None` if no login finds it.
+    fn login_name(&self, method: &str, alias: &Alias) -> Option<String> {
+        match self.mounts.iter().find(|mount| mount.path == method) {
+            Some(mount) => mount.entity_alias_name(alias.name()),
+            None => Some(alias.name().to_owned()),
+        }
+    }
+
+    /// Returns the entity and the alias that a login with one of the source's aliases finds in Tenure.
+    fn find_login(&self, method: &str, alias: &Alias) -> Option<(&'a Entity, &'a Alias)> {
+        let name = self.login_name(method, alias)?;
+        let method = self.target.methods.get(method)?;
+
+        let id = self.logins.get(&method.alias_key(&name))?;
+        let entity = self.target.directory.entities.get(id)?;
+        Some((entity, entity.profile.alias_at(&method.accessor)?))
     }
 
     fn is_comparable(&self, name: &str) -> bool {
@@ -245,15 +243,15 @@ impl<'a> Comparison<'a> {
             }
         }
 
-        for entity in self.source.entities.values() {
-            let name = name_of("entity", entity);
+        for entity in self.source.directory.entities.values() {
+            let name = owner_path("entity", &entity.profile.name);
             if self.is_comparable(&name) && self.compare_entity(&name, entity) {
                 self.migration.count_compared();
             }
         }
     }
 
-    fn comparer(&self, subjects: [Subject; 2]) -> Comparer<'_> {
+    fn comparer<'s>(&'s self, subjects: [Option<Subject<'s>>; 2]) -> Comparer<'s> {
         Comparer {
             servers: [self.source, self.target],
             ids: &self.ids,
@@ -265,23 +263,23 @@ impl<'a> Comparison<'a> {
     }
 
     /// Compares each login of an entity. Returns whether there was anything to compare.
-    fn compare_entity(&self, name: &str, entity: &'a Fields) -> bool {
+    fn compare_entity(&self, name: &str, entity: &'a Entity) -> bool {
         let source = self.source;
         let target = self.target;
-        let old = || source.subject(entity, strings(entity, "direct_group_ids"));
+        let profile = &entity.profile;
         let default = BTreeSet::from(["default".to_owned()]);
 
-        if aliases(entity).next().is_none() {
+        if profile.aliases.is_empty() {
             let copy = self
                 .ids
-                .target_id(text(entity, "id"))
-                .and_then(|id| target.entities.get(id));
+                .target_id(&profile.id)
+                .and_then(|id| target.directory.entities.get(id));
             if let Some(copy) =
-                copy.filter(|copy| self.are_enabled(name, "Its tokens", entity, copy))
+                copy.filter(|copy| self.are_enabled(name, "Its tokens", entity, Some(copy)))
             {
                 let mut comparer = self.comparer([
-                    old(),
-                    target.subject(copy, strings(copy, "direct_group_ids")),
+                    Some(source.directory.subject(&profile.id)),
+                    Some(target.directory.subject(&copy.profile.id)),
                 ]);
                 comparer.add([&default, &default]);
                 self.report(name, "Its tokens", comparer);
@@ -289,21 +287,24 @@ impl<'a> Comparison<'a> {
             return copy.is_some();
         }
 
-        let logins: Vec<_> = aliases(entity)
+        let logins: Vec<_> = profile
+            .aliases
+            .iter()
             .filter_map(|alias| Some((source.method_of(alias)?, alias)))
             .filter(|(method, _)| self.is_copied(method))
-            .filter(|(method, alias)| self.source_login_key(method, alias).is_some())
+            .filter(|(method, alias)| self.login_name(method, alias).is_some())
             .collect();
 
         for &(method, alias) in &logins {
             let tokens = format!("Its tokens from {method}");
             let (copy, new) = self.log_in(method, entity, alias);
-            if !self.are_enabled(name, &tokens, entity, &copy) {
+            if !self.are_enabled(name, &tokens, entity, copy) {
                 continue;
             }
 
-            let mut comparer = self.comparer([old(), new]);
-            let alias_name = text(alias, "name").to_lowercase();
+            let mut comparer =
+                self.comparer([Some(source.directory.subject(&profile.id)), Some(new)]);
+            let alias_name = alias.name().to_lowercase();
             let roles =
                 [None, Some(alias_name.as_str())].map(|alias| self.roles.get(&(method, alias)));
             for policies in roles
@@ -322,48 +323,56 @@ impl<'a> Comparison<'a> {
 
     /// Returns Tenure's entity and subject after a login with one of the source's aliases. The auth
     /// method is assumed to report the same metadata and groups as it last did to the source.
-    fn log_in(&self, method: &'a str, entity: &Fields, alias: &Fields) -> (Fields, Subject) {
-        let source = self.source;
-        let target = self.target;
-        let key = self.source_login_key(method, alias);
-        let copy = key
-            .and_then(|key| self.logins.get(&key))
-            .map(|(copy, _)| (*copy).clone())
-            .unwrap_or_default();
-
-        let kept = strings(&copy, "direct_group_ids")
-            .filter(|id| target.method_of_group(id) != Some(method));
-        let reported = strings(entity, "direct_group_ids")
-            .filter(|id| source.method_of_group(id) == Some(method));
-        let group_alias = |server: &Snapshot, id: &str| {
-            let alias = aliases(server.groups.get(id)?).next()?;
-            (server.method_of(alias) == Some(method)).then(|| text(alias, "name").to_lowercase())
+    fn log_in(
+        &self,
+        method: &str,
+        entity: &Entity,
+        alias: &Alias,
+    ) -> (Option<&Entity>, Subject<'_>) {
+        let target = &self.target.directory;
+        let Some(accessor) = self.target.methods.get(method).map(|one| &one.accessor) else {
+            return (None, Subject::default());
         };
-        let joined = reported.filter_map(|id| {
-            let copy = self.ids.target_id(id)?;
-            (group_alias(source, id) == group_alias(target, copy)).then_some(copy)
-        });
-        let mut subject = target.subject(&copy, kept.chain(joined));
+        let copy = self.find_login(method, alias).map(|(copy, _)| copy);
+        let id = copy.map(|copy| copy.profile.id.as_str());
 
-        let old = source.subject(entity, []).identity.unwrap_or_default();
-        if let Some((identity, method)) = subject.identity.as_mut().zip(target.methods.get(method))
-        {
-            let login = identity.aliases.entry(method.accessor.clone()).or_default();
-            if login.name.is_empty() {
-                text(alias, "name").clone_into(&mut login.name);
-            }
-            let reported = old.aliases.get(text(alias, "mount_accessor"));
-            login.metadata = reported
-                .map(|alias| alias.metadata.clone())
-                .unwrap_or_default();
+        let reported = self
+            .source
+            .directory
+            .reported_groups(&entity.profile.id, &alias.accessor);
+        let joined = reported.into_iter().filter_map(|(group, original)| {
+            let group = self.ids.target_id(group)?;
+            let name = target.group_alias(group, accessor)?.name();
+            (name.to_lowercase() == original.name().to_lowercase()).then_some(group)
+        });
+        let mut subject =
+            target.subject_with_groups(id, target.groups_after_login(id, accessor, joined));
+
+        let login = subject
+            .identity
+            .aliases
+            .entry(accessor.clone())
+            .or_default();
+        if login.name.is_empty() {
+            alias.name().clone_into(&mut login.name);
         }
+        login.metadata.clone_from(&alias.details.metadata);
 
         (copy, subject)
     }
 
     /// Returns whether an entity is enabled on both servers, and reports if it is on only one.
-    fn are_enabled(&self, name: &str, tokens: &str, entity: &Fields, copy: &Fields) -> bool {
-        let (level, state) = match (is_set(entity, "disabled"), is_set(copy, "disabled")) {
+    fn are_enabled(
+        &self,
+        name: &str,
+        tokens: &str,
+        entity: &Entity,
+        copy: Option<&Entity>,
+    ) -> bool {
+        let (level, state) = match (
+            entity.is_disabled,
+            copy.is_some_and(|copy| copy.is_disabled),
+        ) {
             (true, false) => (
                 Level::MoreAccess,
                 "work in Tenure, although it is disabled on the source",
@@ -399,8 +408,8 @@ impl<'a> Comparison<'a> {
                 let accessor = &server.methods.get(&mount.path)?.accessor;
                 Some(
                     subject
-                        .identity
                         .as_ref()?
+                        .identity
                         .aliases
                         .get(accessor)?
                         .name

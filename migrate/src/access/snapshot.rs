@@ -2,17 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use serde_json::Value;
-use tenure_core::policy::{self, Alias, Group, Identity, Policy};
+use tenure_access_model::{Alias, AuthMethod, Directory, role_policies};
+use tenure_core::policy::{self, Policy};
 
 use crate::{
-    aliases::aliases,
-    compare::{Fields, is_set, strings, text},
-    dependencies::{policy_name, role_policies},
-    error::{Error, Result},
-    identity::with_ancestors,
+    compare::{Fields, is_set, text},
+    error::Result,
     migration::Migration,
-    mounts::{ALIAS_CASE, Mount},
+    mounts::Mount,
     policies::{ACL, ALLOW_SLASHES, template_options},
     server::Server,
 };
@@ -36,12 +33,6 @@ pub(super) struct Role {
     pub policies: BTreeSet<String>,
 }
 
-/// An auth method.
-pub(super) struct AuthMethod {
-    pub accessor: String,
-    pub ignores_case: bool,
-}
-
 /// The access configuration of one server.
 #[derive(Default)]
 pub(super) struct Snapshot {
@@ -51,25 +42,16 @@ pub(super) struct Snapshot {
     pub policies: HashMap<String, StoredPolicy>,
     /// By path.
     pub roles: BTreeMap<String, Role>,
-    /// By ID.
-    pub entities: HashMap<String, Fields>,
-    /// By ID.
-    pub groups: HashMap<String, Fields>,
-}
-
-/// The policies that a login gets from its entity, and the values for templates.
-#[derive(Default)]
-pub(super) struct Subject {
-    pub policies: BTreeSet<String>,
-    pub identity: Option<Identity>,
+    pub directory: Directory,
 }
 
 impl Snapshot {
     /// Reads a server. `mounts` are the source's, and select the auth methods whose roles are read.
     pub async fn read(migration: &Migration, server: Server<'_>, mounts: &[Mount]) -> Result<Self> {
         let mut snapshot = Self {
-            entities: server.read_all(migration, "identity/entity/id/").await?,
-            groups: server.read_all(migration, "identity/group/id/").await?,
+            directory: server
+                .read_identities(migration, |path| migration.skips(path))
+                .await?,
             ..Self::default()
         };
 
@@ -79,18 +61,9 @@ impl Snapshot {
                 .insert(name, StoredPolicy::new(&fields, server.is_tenure()));
         }
 
-        let table = server
-            .read("sys/auth")
-            .await?
-            .ok_or_else(Error::malformed)?;
-        for (path, entry) in table {
-            let method = AuthMethod {
-                accessor: entry["accessor"].as_str().unwrap_or_default().to_owned(),
-                ignores_case: !server.is_tenure()
-                    || path == "token/"
-                    || entry["config"][ALIAS_CASE] == true,
-            };
-            snapshot.methods.insert(format!("auth/{path}"), method);
+        snapshot.methods = server.read_auth_methods().await?;
+        for (path, method) in &mut snapshot.methods {
+            method.ignores_case |= !server.is_tenure() || path == "auth/token/";
         }
 
         for mount in mounts.iter().filter(|mount| mount.is_ready) {
@@ -152,56 +125,11 @@ impl Snapshot {
     }
 
     /// Returns the path of the auth method of an alias.
-    pub fn method_of(&self, alias: &Fields) -> Option<&str> {
+    pub fn method_of(&self, alias: &Alias) -> Option<&str> {
         let mut methods = self.methods.iter();
         methods
-            .find(|(_, method)| method.accessor == text(alias, "mount_accessor"))
+            .find(|(_, method)| method.accessor == alias.accessor)
             .map(|(path, _)| path.as_str())
-    }
-
-    /// Returns the path of the auth method that determines the members of an external group.
-    pub fn method_of_group(&self, id: &str) -> Option<&str> {
-        self.method_of(aliases(self.groups.get(id)?).next()?)
-    }
-
-    /// Returns the subject of an entity that is a direct member of these groups.
-    pub fn subject<'a>(
-        &'a self,
-        entity: &Fields,
-        groups: impl IntoIterator<Item = &'a str>,
-    ) -> Subject {
-        let groups = with_ancestors(&self.groups, groups);
-        let policies = groups
-            .iter()
-            .copied()
-            .chain([entity])
-            .flat_map(|owner| strings(owner, "policies"));
-
-        let alias = |alias: &Fields| {
-            let values = Alias {
-                id: text(alias, "id").to_owned(),
-                name: text(alias, "name").to_owned(),
-                metadata: string_map(alias, "metadata"),
-                custom_metadata: string_map(alias, "custom_metadata"),
-            };
-            (text(alias, "mount_accessor").to_owned(), values)
-        };
-        let group = |group: &&Fields| Group {
-            id: text(group, "id").to_owned(),
-            name: text(group, "name").to_owned(),
-            metadata: string_map(group, "metadata"),
-        };
-
-        Subject {
-            policies: policies.map(policy_name).collect(),
-            identity: Some(Identity {
-                id: text(entity, "id").to_owned(),
-                name: text(entity, "name").to_owned(),
-                metadata: string_map(entity, "metadata"),
-                aliases: aliases(entity).map(alias).collect(),
-                groups: groups.iter().map(group).collect(),
-            }),
-        }
     }
 }
 
@@ -234,14 +162,4 @@ impl StoredPolicy {
             special_characters: special.map(|(character, _)| character).collect(),
         }
     }
-}
-
-fn string_map(fields: &Fields, name: &str) -> BTreeMap<String, String> {
-    let entries = fields
-        .get(name)
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten();
-    let entry = |(key, value): (&String, &Value)| Some((key.clone(), value.as_str()?.to_owned()));
-    entries.filter_map(entry).collect()
 }

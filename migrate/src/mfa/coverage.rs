@@ -1,25 +1,18 @@
-//! Finds the logins that an enforcement covers on the source.
+//! Relates the logins that an enforcement covers on the source to the mounts that are copied.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use tenure_access_model::{Alias, Directory, Enforcement, Members, Profile};
 
-use super::{
-    ACCESSORS, TYPES,
-    directory::{Directory, Members, is_external},
-};
-use crate::{
-    aliases::aliases,
-    compare::{Fields, strings, text},
-    mounts::Mount,
-};
+use crate::mounts::Mount;
 
 /// The logins to one auth method that resolve to an entity, or that join an external group.
 pub(super) struct Login<'a> {
     pub mount: &'a Mount,
     /// The entity or group.
-    pub owner: &'a Fields,
-    pub alias: &'a Fields,
+    pub owner: &'a Profile,
+    pub alias: &'a Alias,
 }
 
 /// The logins that an enforcement covers.
@@ -33,41 +26,16 @@ pub(super) struct Coverage<'a> {
 }
 
 impl<'a> Coverage<'a> {
-    pub fn new(enforcement: &Fields, mounts: &[&'a Mount], directory: &'a Directory) -> Self {
+    pub fn new(enforcement: &Enforcement, mounts: &[&'a Mount], directory: &'a Directory) -> Self {
         let (mounts, others): (Vec<&Mount>, Vec<&Mount>) = mounts
             .iter()
-            .partition(|mount| matches_mount(enforcement, &mount.accessor, mount.exact_type()));
+            .partition(|mount| enforcement.covers_mount(&mount.accessor, mount.exact_type()));
         let members = directory.members(enforcement);
-
-        let logins_of = |id: &str| {
-            let entity = directory.entities.get(id);
-            entity.map_or_else(Vec::new, |entity| logins(entity, &others))
-        };
-        let mut entity_logins: Vec<Login<'a>> = members
-            .entities
-            .iter()
-            .copied()
-            .flat_map(logins_of)
-            .collect();
-        let mut group_logins = Vec::new();
-
-        for group in members.groups.values().filter(|group| is_external(group)) {
-            group_logins.extend(logins(group, &others));
-
-            // A membership also applies to the member's logins through other auth methods.
-            let accessor = aliases(group)
-                .next()
-                .map(|alias| text(alias, "mount_accessor"));
-            let elsewhere = strings(group, "member_entity_ids")
-                .flat_map(logins_of)
-                .filter(|login| Some(login.mount.accessor.as_str()) != accessor);
-            entity_logins.extend(elsewhere);
-        }
 
         Self {
             mounts,
-            entity_logins,
-            group_logins,
+            entity_logins: at_mounts(members.entity_aliases(), &others),
+            group_logins: at_mounts(members.group_aliases(), &others),
             members,
         }
     }
@@ -84,38 +52,37 @@ impl<'a> Coverage<'a> {
             .iter()
             .chain(&self.group_logins)
             .filter(|login| login.mount.path == mount.path)
-            .map(|login| [text(login.owner, "name"), text(login.alias, "name")])
+            .map(|login| [login.owner.name.as_str(), login.alias.name()])
             .collect();
 
         let groups = self.members.groups.values().map(|group| {
-            let members: BTreeSet<&str> = strings(group, "member_entity_ids")
-                .filter(|_| !is_external(group))
-                .chain(strings(group, "member_group_ids"))
-                .collect();
-            json!([text(group, "name"), members])
+            let entities = group.entities.iter().filter(|_| !group.is_external);
+            let members: BTreeSet<&String> = entities.chain(&group.subgroups).collect();
+            json!([group.profile.name, members])
         });
 
         (!logins.is_empty()).then(|| json!([logins, Vec::from_iter(groups)]))
     }
 }
 
-/// Returns whether an enforcement covers every login to an auth method.
-pub(super) fn matches_mount(enforcement: &Fields, accessor: &str, exact_type: &str) -> bool {
-    strings(enforcement, ACCESSORS).any(|listed| listed == accessor)
-        || strings(enforcement, TYPES).any(|listed| listed == exact_type)
+/// Returns the logins of an entity or group to these auth methods.
+pub(super) fn logins<'a>(owner: &'a Profile, mounts: &[&'a Mount]) -> Vec<Login<'a>> {
+    at_mounts(owner.aliases.iter().map(|alias| (owner, alias)), mounts)
 }
 
-/// Returns the logins of an entity or group to these auth methods.
-pub(super) fn logins<'a>(owner: &'a Fields, mounts: &[&'a Mount]) -> Vec<Login<'a>> {
-    let login = |alias: &'a Fields| {
-        let accessor = text(alias, "mount_accessor");
-        let mount = mounts.iter().find(|mount| mount.accessor == accessor)?;
-        Some(Login {
-            mount,
-            owner,
-            alias,
+fn at_mounts<'a>(
+    aliases: impl IntoIterator<Item = (&'a Profile, &'a Alias)>,
+    mounts: &[&'a Mount],
+) -> Vec<Login<'a>> {
+    aliases
+        .into_iter()
+        .filter_map(|(owner, alias)| {
+            let mount = mounts.iter().find(|one| one.accessor == alias.accessor)?;
+            Some(Login {
+                mount,
+                owner,
+                alias,
+            })
         })
-    };
-
-    aliases(owner).filter_map(login).collect()
+        .collect()
 }

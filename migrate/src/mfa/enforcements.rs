@@ -1,31 +1,31 @@
 //! Translates the methods and targets of a login enforcement, and copies it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
+
+use tenure_access_model::{Enforcement, Profile};
 
 use super::{
-    ACCESSORS, ENTITY_IDS, Enforcement, GROUP_IDS, LoginMfa, METHOD_IDS, TYPES, coverage::Coverage,
-    hold, methods, retention, view::TargetView,
+    EnforcementPair, LoginMfa, coverage::Coverage, hold, methods, retention, view::TargetView,
 };
 use crate::{
-    compare::{Fields, is_set, strings, text},
     error::Result,
-    identity::name_of,
+    identity::owner_path,
     mounts::is_login_type,
     record::Record,
     report::{Kind, Outcome},
     server::Server,
 };
 
-/// Copies an enforcement. Returns the value for [`Enforcement::copy`].
+/// Copies an enforcement. Returns the value for [`EnforcementPair::copy`].
 pub(super) async fn copy(
     mfa: &LoginMfa<'_>,
     view: &TargetView<'_>,
-    enforcement: &Enforcement,
-) -> Fields {
+    enforcement: &EnforcementPair,
+) -> Enforcement {
     let migration = mfa.migration;
     let path = &enforcement.path;
     let server = Server::Target(&migration.target);
-    let mut planned = Fields::new();
+    let mut planned = Enforcement::default();
 
     let step = async {
         if !migration.target.supports_mfa {
@@ -40,13 +40,14 @@ pub(super) async fn copy(
             view,
             enforcement,
             coverage: mfa.coverage(enforcement),
-            current: server.read(path).await?.unwrap_or_default(),
+            current: server.read_enforcement(path).await?,
         };
-        let Some(fields) = translator.translate() else {
+        let Some(copy) = translator.translate() else {
             return Ok(Outcome::Skipped);
         };
 
-        planned.clone_from(&fields);
+        let fields = copy.to_request();
+        planned = copy;
         Result::Ok(Record::at(path, fields).copy(migration).await?.0)
     };
     let outcome = migration.copy(Kind::Settings, path, step).await;
@@ -54,10 +55,10 @@ pub(super) async fn copy(
     if migration.options.dry_run && outcome.is_some_and(Outcome::is_write) {
         planned
     } else if migration.is_stopped() || path == hold::PATH {
-        Fields::new()
+        Enforcement::default()
     } else {
         // An enforcement that cannot be read counts as missing.
-        server.read(path).await.ok().flatten().unwrap_or_default()
+        server.read_enforcement(path).await.unwrap_or_default()
     }
 }
 
@@ -65,35 +66,27 @@ pub(super) async fn copy(
 struct Translator<'a> {
     mfa: &'a LoginMfa<'a>,
     view: &'a TargetView<'a>,
-    enforcement: &'a Enforcement,
+    enforcement: &'a EnforcementPair,
     coverage: Coverage<'a>,
     /// Tenure's enforcement before the write.
-    current: Fields,
+    current: Enforcement,
 }
 
 impl Translator<'_> {
-    /// Returns the fields to write, or reports why there are none.
-    fn translate(&self) -> Option<Fields> {
-        let mut fields = Fields::new();
-        fields.insert(METHOD_IDS.into(), self.methods()?.into_iter().collect());
-        fields.insert(TYPES.into(), self.types().into_iter().collect());
+    /// Returns the enforcement to write, or reports why there is none.
+    fn translate(&self) -> Option<Enforcement> {
+        let mut copy = Enforcement {
+            methods: self.methods()?,
+            types: self.types(),
+            ..Enforcement::default()
+        };
+        copy.mounts = self.accessors(&copy);
+        copy.groups = self.groups();
+        copy.entities = self.entities();
 
-        let lists = [
-            (ACCESSORS, self.accessors(&fields)),
-            (GROUP_IDS, self.groups()),
-            (ENTITY_IDS, self.entities()),
-        ];
-        for (list, ids) in lists {
-            fields.insert(list.into(), ids.into_iter().collect());
-        }
-
-        self.keep_dropped_members(&mut fields);
-
-        if [TYPES, ACCESSORS, GROUP_IDS, ENTITY_IDS]
-            .iter()
-            .any(|list| is_set(&fields, list))
-        {
-            return Some(fields);
+        self.keep_dropped_members(&mut copy);
+        if copy.has_targets() {
+            return Some(copy);
         }
 
         self.not_copied(
@@ -104,8 +97,11 @@ impl Translator<'_> {
     }
 
     fn methods(&self) -> Option<BTreeSet<String>> {
-        let ids = || strings(&self.enforcement.fields, METHOD_IDS);
-        let copied: BTreeSet<String> = ids().filter_map(|id| self.view.translate(id)).collect();
+        let ids = &self.enforcement.original.methods;
+        let copied: BTreeSet<String> = ids
+            .iter()
+            .filter_map(|id| self.view.translate(id))
+            .collect();
 
         if copied.is_empty() {
             self.not_copied(
@@ -116,7 +112,7 @@ impl Translator<'_> {
             return None;
         }
 
-        for id in ids().filter(|id| self.view.translate(id).is_none()) {
+        for id in ids.iter().filter(|id| self.view.translate(id).is_none()) {
             self.mfa.migration.differs(
                 &self.enforcement.path,
                 &format!("It accepts only its copied TOTP methods, and not the method {id}."),
@@ -127,9 +123,14 @@ impl Translator<'_> {
         Some(copied)
     }
 
-    fn types(&self) -> BTreeSet<&str> {
-        let (supported, others): (BTreeSet<&str>, BTreeSet<&str>) =
-            strings(&self.enforcement.fields, TYPES).partition(|name| is_login_type(name));
+    fn types(&self) -> BTreeSet<String> {
+        let (supported, others): (BTreeSet<String>, BTreeSet<String>) = self
+            .enforcement
+            .original
+            .types
+            .iter()
+            .cloned()
+            .partition(|name| is_login_type(name));
 
         for name in others {
             self.report_omitted(&format!("the auth type {name}"));
@@ -139,16 +140,15 @@ impl Translator<'_> {
     }
 
     /// `by_type` is the copy with only its types as targets.
-    fn accessors(&self, by_type: &Fields) -> BTreeSet<String> {
+    fn accessors(&self, by_type: &Enforcement) -> BTreeSet<String> {
         let mut accessors = self.retained_mounts(by_type);
 
         for mount in &self.coverage.mounts {
-            let is_named =
-                strings(&self.enforcement.fields, ACCESSORS).any(|id| id == mount.accessor);
+            let is_named = self.enforcement.original.mounts.contains(&mount.accessor);
 
             match self.view.mount(mount) {
                 // An existing mount can have the type jwt where the source's has oidc.
-                Some(copy) if is_named || !copy.is_covered_by(by_type) => {
+                Some(copy) if is_named || !by_type.covers_method(copy) => {
                     accessors.insert(copy.accessor.clone());
                 }
                 None if is_named => self.report_omitted(&mount.path),
@@ -160,45 +160,56 @@ impl Translator<'_> {
     }
 
     /// Returns the covered auth methods that only Tenure has, unless their type still covers them.
-    fn retained_mounts(&self, by_type: &Fields) -> BTreeSet<String> {
-        let uncovered =
-            self.view.mounts.values().filter(|mount| {
-                mount.is_covered_by(&self.current) && !mount.is_covered_by(by_type)
-            });
-        let targets =
-            strings(&self.current, ACCESSORS).chain(uncovered.map(|mount| mount.accessor.as_str()));
+    fn retained_mounts(&self, by_type: &Enforcement) -> BTreeSet<String> {
+        let uncovered = self
+            .view
+            .mounts
+            .values()
+            .filter(|mount| self.current.covers_method(mount) && !by_type.covers_method(mount));
+        let targets = self
+            .current
+            .mounts
+            .iter()
+            .chain(uncovered.map(|mount| &mount.accessor));
         let originals = self.mfa.mounts.iter().map(|mount| &mount.accessor);
 
         self.retained(targets, originals, &self.view.mounts)
     }
 
     /// Adds the entities that left a covered group, and that only Tenure has, as direct targets.
-    fn keep_dropped_members(&self, fields: &mut Fields) {
-        let mut ids = retention::dropped_members(self.mfa, self.view, self.enforcement, fields);
+    fn keep_dropped_members(&self, copy: &mut Enforcement) {
+        let ids = retention::dropped_members(self.mfa, self.view, self.enforcement, copy);
         self.report_retained(&ids);
 
-        ids.extend(strings(fields, ENTITY_IDS).map(str::to_owned));
-        fields.insert(ENTITY_IDS.into(), ids.into_iter().collect());
+        copy.entities.extend(ids);
     }
 
     fn groups(&self) -> BTreeSet<String> {
-        let originals = &self.mfa.directory.groups;
-        let copies = &self.view.directory.groups;
-        let named = strings(&self.enforcement.fields, GROUP_IDS).filter_map(|id| originals.get(id));
+        let originals = self.mfa.directory.groups();
+        let copies = self.view.directory.groups();
+        let named = self
+            .enforcement
+            .original
+            .groups
+            .iter()
+            .filter_map(|id| originals.get(id));
 
-        let mut ids = self.retained(strings(&self.current, GROUP_IDS), originals.keys(), copies);
-        ids.extend(named.filter_map(|group| self.copy_id("group", group, copies)));
+        let mut ids = self.retained(self.current.groups.iter(), originals.keys(), copies);
+        ids.extend(named.filter_map(|group| self.copy_id("group", &group.profile, copies)));
         ids
     }
 
     fn entities(&self) -> BTreeSet<String> {
         let originals = &self.mfa.directory.entities;
         let copies = &self.view.directory.entities;
-        let named = self.mfa.directory.named_entities(&self.enforcement.fields);
+        let named = self
+            .mfa
+            .directory
+            .named_entities(&self.enforcement.original);
         let named = named.into_iter().filter_map(|id| originals.get(id));
 
-        let mut ids = self.retained(strings(&self.current, ENTITY_IDS), originals.keys(), copies);
-        ids.extend(named.filter_map(|entity| self.copy_id("entity", entity, copies)));
+        let mut ids = self.retained(self.current.entities.iter(), originals.keys(), copies);
+        ids.extend(named.filter_map(|entity| self.copy_id("entity", &entity.profile, copies)));
 
         // Memberships of external groups cannot be copied.
         for login in &self.coverage.entity_logins {
@@ -206,7 +217,7 @@ impl Translator<'_> {
                 .coverage
                 .members
                 .entities
-                .contains(text(login.owner, "id"))
+                .contains(login.owner.id.as_str())
                 && self.view.mount(login.mount).is_some()
                 && let Some(id) = self.copy_id("entity", login.owner, copies)
             {
@@ -222,13 +233,13 @@ impl Translator<'_> {
     /// must not remove the second factor from its copy.
     fn retained<'i, T>(
         &self,
-        targets: impl Iterator<Item = &'i str>,
+        targets: impl Iterator<Item = &'i String>,
         originals: impl Iterator<Item = &'i String>,
-        existing: &HashMap<String, T>,
+        existing: &BTreeMap<String, T>,
     ) -> BTreeSet<String> {
         let mut ids: BTreeSet<String> = targets
             .filter(|id| existing.contains_key(*id))
-            .map(str::to_owned)
+            .cloned()
             .collect();
 
         for copy in originals.filter_map(|id| self.view.translate(id)) {
@@ -240,18 +251,18 @@ impl Translator<'_> {
     }
 
     /// Returns Tenure's ID for an `entity` or `group`, or reports that it has no copy.
-    fn copy_id(
+    fn copy_id<T>(
         &self,
         kind: &str,
-        original: &Fields,
-        copies: &HashMap<String, Fields>,
+        original: &Profile,
+        copies: &BTreeMap<String, T>,
     ) -> Option<String> {
         let id = self
             .view
-            .translate(text(original, "id"))
+            .translate(&original.id)
             .filter(|id| copies.contains_key(id));
         if id.is_none() {
-            self.report_omitted(&name_of(kind, original));
+            self.report_omitted(&owner_path(kind, &original.name));
         }
 
         id
@@ -267,9 +278,9 @@ impl Translator<'_> {
         }
     }
 
-    fn report_added(&self, entity: &Fields) {
+    fn report_added(&self, entity: &Profile) {
         self.mfa.migration.differs(
-            &name_of("entity", entity),
+            &owner_path("entity", &entity.name),
             &format!(
                 "It is a direct target of {} in Tenure, because its membership of an external \
                  group cannot be copied, and it can log in through another auth method.",

@@ -1,39 +1,31 @@
-//! Lists who must enroll in Tenure. No server reveals who is enrolled, so that is everyone covered.
+//! Lists who must enroll in Tenure. Vault does not reveal who is enrolled, so that is everyone covered.
 
 use std::collections::{BTreeSet, HashSet};
 
+use tenure_access_model::Profile;
+
 use super::{
-    Enforcement, LoginMfa, METHOD_IDS, METHODS,
+    EnforcementPair, LoginMfa, METHODS,
     coverage::{Coverage, Login, logins},
 };
-use crate::{
-    compare::{Fields, is_set, strings, text},
-    identity::name_of,
-    mounts::Mount,
-};
+use crate::{identity::owner_path, mounts::Mount};
 
-pub(super) fn report(mfa: &LoginMfa<'_>, enforcement: &Enforcement) {
-    let Some(method) = strings(&enforcement.copy, METHOD_IDS).next() else {
+pub(super) fn report(mfa: &LoginMfa<'_>, enforcement: &EnforcementPair) {
+    let Some(method) = enforcement.copy.methods.first() else {
         return;
     };
 
     let coverage = mfa.coverage(enforcement);
-    let members: HashSet<&str> = coverage
-        .members
-        .groups
-        .values()
-        .flat_map(|group| strings(group, "member_entity_ids"))
-        .chain(coverage.members.entities.iter().copied())
-        .collect();
+    let members = coverage.members.current_entities();
 
     for (id, entity) in &mfa.directory.entities {
         let is_covered = members.contains(id.as_str())
-            || logins(entity, &coverage.mounts)
+            || logins(&entity.profile, &coverage.mounts)
                 .iter()
                 .any(|login| login.mount.is_ready);
 
-        if is_covered && !is_set(entity, "disabled") {
-            report_entity(mfa, entity, method);
+        if is_covered && !entity.is_disabled {
+            report_entity(mfa, &entity.profile, method);
         }
     }
 
@@ -46,9 +38,9 @@ pub(super) fn report(mfa: &LoginMfa<'_>, enforcement: &Enforcement) {
     }
 }
 
-fn report_entity(mfa: &LoginMfa<'_>, entity: &Fields, method: &str) {
+fn report_entity(mfa: &LoginMfa<'_>, entity: &Profile, method: &str) {
     let migration = mfa.migration;
-    let Some(id) = migration.ids.borrow().get(text(entity, "id")) else {
+    let Some(id) = migration.ids.borrow().get(&entity.id) else {
         return;
     };
 
@@ -67,7 +59,7 @@ fn report_entity(mfa: &LoginMfa<'_>, entity: &Fields, method: &str) {
     };
 
     migration.not_copied(
-        &name_of("entity", entity),
+        &owner_path("entity", &entity.name),
         &format!("TOTP secrets cannot be read, so {person} must enroll again."),
         &format!("Unless that is done, run `tenure write {METHODS}admin-generate {arguments}`."),
     );
@@ -77,7 +69,7 @@ fn login_name(login: &Login<'_>) -> String {
     let name = match login.mount.backend.as_str() {
         // The alias's name is a role ID, which is a credential.
         "approle" => "an AppRole",
-        _ => text(login.alias, "name"),
+        _ => login.alias.name(),
     };
 
     format!("{name} ({})", login.mount.path)
@@ -104,8 +96,8 @@ fn users_without_entities(mfa: &LoginMfa<'_>, mount: &Mount) -> Vec<String> {
         .entities
         .iter()
         .filter(|(id, _)| migration.ids.borrow().get(id).is_some())
-        .flat_map(|(_, entity)| logins(entity, &[mount]))
-        .map(|login| text(login.alias, "name").to_lowercase())
+        .flat_map(|(_, entity)| logins(&entity.profile, &[mount]))
+        .map(|login| login.alias.name().to_lowercase())
         .collect();
 
     let directory = format!("{}users/", mount.path);

@@ -9,12 +9,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{
-    ACCESSORS, LoginMfa, METHOD_IDS, METHODS, REMEDY, coverage::matches_mount, methods,
-    view::TargetView,
-};
+use super::{LoginMfa, METHODS, REMEDY, methods, view::TargetView};
 use crate::{
-    compare::{is_set, strings},
+    compare::is_set,
     error::{Error, Result},
     ldap,
     migration::Migration,
@@ -88,10 +85,11 @@ fn stays_covered(mfa: &LoginMfa<'_>, view: &TargetView<'_>, mount: &Mount) -> bo
 
     relevant.peek().is_some()
         && relevant.all(|one| {
-            matches_mount(&one.fields, &mount.accessor, mount.exact_type())
+            one.original
+                .covers_mount(&mount.accessor, mount.exact_type())
                 && view
                     .mount(mount)
-                    .is_some_and(|copy| copy.is_covered_by(&one.copy))
+                    .is_some_and(|copy| one.copy.covers_method(copy))
         })
 }
 
@@ -262,12 +260,8 @@ fn report_open(migration: &Migration, mount: &Mount, is_held: bool) {
 
 /// Returns the accessors of the suspended auth methods.
 async fn read(migration: &Migration) -> Result<BTreeSet<String>> {
-    let hold = Server::Target(&migration.target)
-        .read(PATH)
-        .await?
-        .unwrap_or_default();
-
-    Ok(strings(&hold, ACCESSORS).map(str::to_owned).collect())
+    let server = Server::Target(&migration.target);
+    Ok(server.read_enforcement(PATH).await?.mounts)
 }
 
 async fn write(migration: &Migration, accessors: &BTreeSet<String>) -> Result<()> {
@@ -284,7 +278,7 @@ async fn write(migration: &Migration, accessors: &BTreeSet<String>) -> Result<()
         .await?
         .ok_or_else(Error::malformed)?;
 
-    let hold = json!({ METHOD_IDS: [id], ACCESSORS: accessors });
+    let hold = json!({ "mfa_method_ids": [id], "auth_method_accessors": accessors });
     migration.target.write(PATH, &hold).await.map(drop)
 }
 

@@ -5,7 +5,6 @@
 //! aliases and groups (`view`). So failures, exclusions and changes in Tenure are all handled alike.
 
 mod coverage;
-mod directory;
 mod enforcements;
 mod enrollment;
 mod hold;
@@ -15,10 +14,12 @@ mod view;
 
 use std::collections::{BTreeSet, HashMap};
 
-use self::{coverage::Coverage, directory::Directory, view::TargetView};
+use tenure_access_model::{Directory, Enforcement};
+
+use self::{coverage::Coverage, view::TargetView};
 pub(crate) use self::{methods::method_ids, retention::covers_retained_mount};
 use crate::{
-    compare::{Fields, is_set, text},
+    compare::Fields,
     dependencies,
     error::{Error, Result},
     migration::Migration,
@@ -32,22 +33,18 @@ pub(crate) const METHODS: &str = "identity/mfa/method/totp/";
 /// The name of the step that fails if it is unknown which logins need MFA.
 const CHECK: &str = "The check of login MFA";
 
-const METHOD_IDS: &str = "mfa_method_ids";
-const ACCESSORS: &str = "auth_method_accessors";
-const TYPES: &str = "auth_method_types";
-const GROUP_IDS: &str = "identity_group_ids";
-const ENTITY_IDS: &str = "identity_entity_ids";
-
 const REMEDY: &str = "Copy the enforcement with its groups, entities and aliases, or write one with \
     that name and a TOTP method to Tenure, and run the migration again. To allow these logins \
     without a second factor, use -allow-missing-mfa.";
 
-/// One of the source's login enforcements.
-struct Enforcement {
+/// One of the source's login enforcements, and its copy.
+struct EnforcementPair {
     path: String,
+    /// The source's response, whose fingerprint is in the state file.
     fields: Fields,
+    original: Enforcement,
     /// Tenure's enforcement of that name or, in a dry run, the planned one. Empty if there is none.
-    copy: Fields,
+    copy: Enforcement,
 }
 
 /// The MFA stages of one run. Call its methods in the order of their definitions.
@@ -55,7 +52,7 @@ pub(crate) struct LoginMfa<'a> {
     migration: &'a Migration,
     /// The source's auth methods that have logins.
     mounts: Vec<&'a Mount>,
-    enforcements: Vec<Enforcement>,
+    enforcements: Vec<EnforcementPair>,
     /// The source's entities and groups.
     directory: Directory,
     /// Whether this run has suspended logins.
@@ -161,7 +158,8 @@ impl<'a> LoginMfa<'a> {
             return Ok(());
         }
 
-        match Directory::read(migration, Server::Source(&migration.source)).await {
+        let source = Server::Source(&migration.source);
+        match source.read_identities(migration, |_| false).await {
             Ok(directory) => self.directory = directory,
             Err(error) if self.targets_identities() => {
                 return Err(("the source's entities and groups", error));
@@ -205,7 +203,7 @@ impl<'a> LoginMfa<'a> {
 
         for enforcement in &mut self.enforcements {
             if paths.contains(&enforcement.path) {
-                enforcement.copy = server.read(&enforcement.path).await?.unwrap_or_default();
+                enforcement.copy = server.read_enforcement(&enforcement.path).await?;
                 retention::record_members(migration, view, enforcement)?;
             }
         }
@@ -214,13 +212,13 @@ impl<'a> LoginMfa<'a> {
     }
 
     fn targets_identities(&self) -> bool {
-        self.enforcements.iter().any(|enforcement| {
-            is_set(&enforcement.fields, GROUP_IDS) || is_set(&enforcement.fields, ENTITY_IDS)
-        })
+        self.enforcements
+            .iter()
+            .any(|enforcement| enforcement.original.targets_identities())
     }
 
-    fn coverage(&self, enforcement: &Enforcement) -> Coverage<'_> {
-        Coverage::new(&enforcement.fields, &self.mounts, &self.directory)
+    fn coverage(&self, enforcement: &EnforcementPair) -> Coverage<'_> {
+        Coverage::new(&enforcement.original, &self.mounts, &self.directory)
     }
 
     fn unprotected_entities(&self, view: &TargetView<'_>) -> HashMap<String, Error> {
@@ -230,7 +228,7 @@ impl<'a> LoginMfa<'a> {
             let coverage = self.coverage(enforcement);
             for login in view.unmatched_entities(&coverage, &enforcement.copy) {
                 if let Some(error) = self.report_gap(enforcement, &login.mount.path) {
-                    blockers.insert(text(login.owner, "id").to_owned(), error);
+                    blockers.insert(login.owner.id.clone(), error);
                 }
             }
         }
@@ -239,7 +237,7 @@ impl<'a> LoginMfa<'a> {
     }
 
     /// Reports that logins to a mount lack an enforcement. Returns their error, unless it is waived.
-    fn report_gap(&self, enforcement: &Enforcement, mount: &str) -> Option<Error> {
+    fn report_gap(&self, enforcement: &EnforcementPair, mount: &str) -> Option<Error> {
         let migration = self.migration;
         let path = &enforcement.path;
 
@@ -294,7 +292,7 @@ impl<'a> LoginMfa<'a> {
     }
 }
 
-async fn read_enforcements(migration: &Migration) -> Result<Vec<Enforcement>> {
+async fn read_enforcements(migration: &Migration) -> Result<Vec<EnforcementPair>> {
     let names = match migration.source.list(ENFORCEMENTS).await {
         // The source has no MFA API.
         Err(error) if matches!(error.status, Some(405 | 501)) => Vec::new(),
@@ -304,9 +302,12 @@ async fn read_enforcements(migration: &Migration) -> Result<Vec<Enforcement>> {
     let mut enforcements = Vec::new();
     for name in names {
         let path = format!("{ENFORCEMENTS}{name}");
-        enforcements.push(Enforcement {
-            fields: migration.source.fields(&path).await?,
-            copy: Fields::new(),
+        let fields = migration.source.fields(&path).await?;
+
+        enforcements.push(EnforcementPair {
+            original: Enforcement::from_response(&fields),
+            copy: Enforcement::default(),
+            fields,
             path,
         });
     }

@@ -2,20 +2,15 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use tenure_access_model::Enforcement;
+
 use super::{
-    Enforcement, LoginMfa,
-    directory::Directory,
+    EnforcementPair, LoginMfa,
     view::{TargetView, read_mounts},
 };
 use crate::{
-    aliases::aliases,
-    compare::{Fields, text},
-    error::Result,
-    identity::name_of,
-    migration::Migration,
-    mounts::Mount,
-    report::Level,
-    server::Server,
+    compare::Fields, error::Result, identity::owner_path, migration::Migration, mounts::Mount,
+    report::Level, server::Server,
 };
 
 /// Returns whether Tenure's enforcement covers a login to an auth method that the source lacks.
@@ -32,19 +27,21 @@ pub(crate) async fn covers_retained_mount(
         }
     }
 
-    if mounts.values().any(|mount| mount.is_covered_by(copy)) {
+    let copy = Enforcement::from_response(copy);
+    if mounts.values().any(|mount| copy.covers_method(mount)) {
         return Ok(true);
     }
 
-    let directory = Directory::read(migration, server).await?;
-    let members = directory.members(copy);
+    let directory = server.read_identities(migration, |_| false).await?;
+    let members = directory.members(&copy);
     Ok(members
         .entities
         .iter()
         .filter_map(|id| directory.entities.get(*id))
-        .chain(members.groups.values().copied())
-        .flat_map(aliases)
-        .any(|alias| mounts.contains_key(text(alias, "mount_accessor"))))
+        .map(|entity| &entity.profile)
+        .chain(members.groups.values().map(|group| &group.profile))
+        .flat_map(|owner| &owner.aliases)
+        .any(|alias| mounts.contains_key(&alias.accessor)))
 }
 
 /// Records the entities that an enforcement's copy covers before any group is updated. They are
@@ -52,7 +49,7 @@ pub(crate) async fn covers_retained_mount(
 pub(super) fn record_members(
     migration: &Migration,
     view: &TargetView<'_>,
-    enforcement: &Enforcement,
+    enforcement: &EnforcementPair,
 ) -> Result<()> {
     let members = view.directory.members(&enforcement.copy).entities;
     let mut ids = load(migration, enforcement);
@@ -65,8 +62,8 @@ pub(super) fn record_members(
 pub(super) fn dropped_members(
     mfa: &LoginMfa<'_>,
     view: &TargetView<'_>,
-    enforcement: &Enforcement,
-    copy: &Fields,
+    enforcement: &EnforcementPair,
+    copy: &Enforcement,
 ) -> BTreeSet<String> {
     let originals = mfa.directory.entities.keys();
     let copies: HashSet<String> = originals.filter_map(|id| view.translate(id)).collect();
@@ -75,7 +72,7 @@ pub(super) fn dropped_members(
     let mut ids = load(mfa.migration, enforcement);
     ids.retain(|id| {
         let entity = view.directory.entities.get(id);
-        let has_alias = entity.is_some_and(|entity| aliases(entity).next().is_some());
+        let has_alias = entity.is_some_and(|entity| !entity.profile.aliases.is_empty());
         has_alias && !copies.contains(id) && !covered.contains(id.as_str())
     });
     ids
@@ -85,7 +82,7 @@ pub(super) fn dropped_members(
 pub(super) fn settle_members(
     mfa: &LoginMfa<'_>,
     view: &TargetView<'_>,
-    enforcement: &Enforcement,
+    enforcement: &EnforcementPair,
 ) -> Result<()> {
     let migration = mfa.migration;
     let path = &enforcement.path;
@@ -99,7 +96,7 @@ pub(super) fn settle_members(
     for entity in ids.iter().filter_map(|id| view.directory.entities.get(id)) {
         migration.note_even_if_excluded(
             level,
-            &name_of("entity", entity),
+            &owner_path("entity", &entity.profile.name),
             &format!("It exists only in Tenure, where {path} no longer targets it."),
             "Add it to the enforcement, or delete its users and the entity.",
         );
@@ -108,18 +105,22 @@ pub(super) fn settle_members(
     store(migration, enforcement, ids)
 }
 
-fn entry_name(enforcement: &Enforcement) -> String {
+fn entry_name(enforcement: &EnforcementPair) -> String {
     format!("MFA members {}", enforcement.path)
 }
 
-fn load(migration: &Migration, enforcement: &Enforcement) -> BTreeSet<String> {
+fn load(migration: &Migration, enforcement: &EnforcementPair) -> BTreeSet<String> {
     let entry = migration.state.get(&entry_name(enforcement));
     let ids = entry.unwrap_or_default().target;
 
     ids.split_whitespace().map(str::to_owned).collect()
 }
 
-fn store(migration: &Migration, enforcement: &Enforcement, ids: BTreeSet<String>) -> Result<()> {
+fn store(
+    migration: &Migration,
+    enforcement: &EnforcementPair,
+    ids: BTreeSet<String>,
+) -> Result<()> {
     let ids = Vec::from_iter(ids).join(" ");
     migration.remember(&entry_name(enforcement), "", &ids, None)
 }

@@ -1,55 +1,28 @@
 //! Determines which of the source's logins an enforcement matches in Tenure.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
+
+use tenure_access_model::{
+    AliasKey, AliasOwners, AuthMethod, Directory, Enforcement, Group, Profile, alias_owners,
+};
 
 use super::{
     LoginMfa,
-    coverage::{Coverage, Login, logins, matches_mount},
-    directory::Directory,
+    coverage::{Coverage, Login, logins},
 };
 use crate::{
-    aliases::{alias_name, aliases},
-    compare::{Fields, is_set, select, strings, text},
-    error::{Error, Result},
-    identity::name_of,
-    migration::Migration,
-    mounts::{ALIAS_CASE, Mount},
+    aliases::alias_path, error::Result, identity::owner_path, migration::Migration, mounts::Mount,
     server::Server,
 };
-
-/// One of Tenure's auth methods.
-pub(super) struct TargetMount {
-    pub accessor: String,
-    exact_type: String,
-    ignores_case: bool,
-}
-
-/// `entity` or `group`, a mount accessor, and an alias name as that mount compares it.
-type AliasKey = (&'static str, String, String);
 
 /// Tenure's auth methods and identities. In a dry run, they include the planned writes.
 pub(super) struct TargetView<'a> {
     migration: &'a Migration,
     /// By accessor.
-    pub mounts: HashMap<String, TargetMount>,
+    pub mounts: BTreeMap<String, AuthMethod>,
     pub directory: Directory,
-    /// The ID of each alias's entity or group.
-    owners: HashMap<AliasKey, String>,
-}
-
-impl TargetMount {
-    pub fn is_covered_by(&self, enforcement: &Fields) -> bool {
-        matches_mount(enforcement, &self.accessor, &self.exact_type)
-    }
-
-    fn alias_key(&self, kind: &'static str, name: &str) -> AliasKey {
-        let name = if self.ignores_case {
-            name.to_lowercase()
-        } else {
-            name.to_owned()
-        };
-        (kind, self.accessor.clone(), name)
-    }
+    entity_aliases: AliasOwners,
+    group_aliases: AliasOwners,
 }
 
 impl<'a> TargetView<'a> {
@@ -59,14 +32,18 @@ impl<'a> TargetView<'a> {
         let mut view = Self {
             migration,
             mounts: read_mounts(server).await?,
-            directory: Directory::read(migration, server).await?,
-            owners: HashMap::new(),
+            directory: server.read_identities(migration, |_| false).await?,
+            entity_aliases: AliasOwners::new(),
+            group_aliases: AliasOwners::new(),
         };
 
         if migration.options.dry_run {
             view.plan_mounts(&mfa.mounts);
         }
-        view.index_aliases();
+
+        view.entity_aliases = alias_owners(view.mounts.values(), view.directory.entity_profiles());
+        view.group_aliases = alias_owners(view.mounts.values(), view.directory.group_profiles());
+
         if migration.options.dry_run {
             view.plan_entities(&mfa.directory);
             view.plan_groups(&mfa.directory);
@@ -77,7 +54,7 @@ impl<'a> TargetView<'a> {
     }
 
     /// Returns Tenure's auth method for one of the source's.
-    pub fn mount(&self, mount: &Mount) -> Option<&TargetMount> {
+    pub fn mount(&self, mount: &Mount) -> Option<&AuthMethod> {
         self.mounts.get(&self.translate(&mount.accessor)?)
     }
 
@@ -89,11 +66,11 @@ impl<'a> TargetView<'a> {
     pub fn unmatched_entities<'c>(
         &self,
         coverage: &'c Coverage<'c>,
-        copy: &Fields,
+        copy: &Enforcement,
     ) -> Vec<&'c Login<'c>> {
         let members = self.directory.members(copy);
         let is_unmatched = |login: &&Login<'_>| {
-            let id = self.translate(text(login.owner, "id"));
+            let id = self.translate(&login.owner.id);
             self.is_open(login.mount, copy)
                 && id.is_some_and(|id| !members.entities.contains(id.as_str()))
         };
@@ -102,14 +79,11 @@ impl<'a> TargetView<'a> {
     }
 
     /// Returns the paths of the auth methods in which a covered login would succeed without `copy`.
-    pub fn exposed_mounts(&self, coverage: &Coverage<'_>, copy: &Fields) -> BTreeSet<String> {
+    pub fn exposed_mounts(&self, coverage: &Coverage<'_>, copy: &Enforcement) -> BTreeSet<String> {
         let members = self.directory.members(copy);
 
         let entities = coverage.entity_logins.iter().filter(|login| {
-            let is_in_use = login
-                .mount
-                .entity_alias_name(text(login.alias, "name"))
-                .is_some();
+            let is_in_use = login.mount.entity_alias_name(login.alias.name()).is_some();
             let is_protected = self
                 .owner("entity", login)
                 .is_some_and(|id| members.entities.contains(id) || self.is_disabled(id));
@@ -130,14 +104,14 @@ impl<'a> TargetView<'a> {
     }
 
     /// Returns whether Tenure has an auth method, and `copy` does not cover all of it.
-    fn is_open(&self, mount: &Mount, copy: &Fields) -> bool {
+    fn is_open(&self, mount: &Mount, copy: &Enforcement) -> bool {
         self.mount(mount)
-            .is_some_and(|mount| !mount.is_covered_by(copy))
+            .is_some_and(|mount| !copy.covers_method(mount))
     }
 
     fn is_disabled(&self, id: &str) -> bool {
         let entity = self.directory.entities.get(id);
-        entity.is_some_and(|entity| is_set(entity, "disabled"))
+        entity.is_some_and(|entity| entity.is_disabled)
     }
 
     /// Returns the ID of the `entity` or `group` that a login is certain to get in Tenure.
@@ -148,30 +122,23 @@ impl<'a> TargetView<'a> {
             return None;
         }
 
-        self.owners
+        let owners = match kind {
+            "entity" => &self.entity_aliases,
+            _ => &self.group_aliases,
+        };
+        owners
             .get(&self.login_key(kind, login)?)
             .map(String::as_str)
     }
 
     fn login_key(&self, kind: &'static str, login: &Login<'_>) -> Option<AliasKey> {
-        let name = text(login.alias, "name");
+        let name = login.alias.name();
         let name = match kind {
             "entity" => login.mount.entity_alias_name(name)?,
             _ => name.to_owned(),
         };
 
-        Some(self.mount(login.mount)?.alias_key(kind, &name))
-    }
-
-    fn index_aliases(&mut self) {
-        for (kind, id, owner) in all_owners(&self.directory) {
-            for alias in aliases(owner) {
-                if let Some(mount) = self.mounts.get(text(alias, "mount_accessor")) {
-                    let key = mount.alias_key(kind, text(alias, "name"));
-                    self.owners.insert(key, id.clone());
-                }
-            }
-        }
+        Some(self.mount(login.mount)?.alias_key(&name))
     }
 
     fn plan_mounts(&mut self, mounts: &[&Mount]) {
@@ -180,7 +147,7 @@ impl<'a> TargetView<'a> {
                 continue;
             };
 
-            let planned = self.mounts.entry(accessor.clone()).or_insert(TargetMount {
+            let planned = self.mounts.entry(accessor.clone()).or_insert(AuthMethod {
                 accessor,
                 exact_type: mount.exact_type().to_owned(),
                 ignores_case: false,
@@ -196,69 +163,71 @@ impl<'a> TargetView<'a> {
 
     fn plan_entities(&mut self, source: &Directory) {
         for (id, entity) in &source.entities {
-            let name = name_of("entity", entity);
+            let name = owner_path("entity", &entity.profile.name);
             let is_withdrawn = self.migration.withdrawn.borrow().contains(&name);
 
             if let Some(id) = self.translate(id)
                 && (is_withdrawn || self.migration.has_written(&name))
             {
-                let is_disabled = is_withdrawn || is_set(entity, "disabled");
                 let planned = self.directory.entities.entry(id).or_default();
-                planned.insert("disabled".into(), is_disabled.into());
+                planned.is_disabled = is_withdrawn || entity.is_disabled;
             }
         }
     }
 
     fn plan_groups(&mut self, source: &Directory) {
-        for (id, group) in &source.groups {
+        for (id, group) in source.groups() {
             if let Some(id) = self.translate(id)
-                && self.migration.has_written(&name_of("group", group))
+                && self
+                    .migration
+                    .has_written(&owner_path("group", &group.profile.name))
             {
-                let mut planned = select(group.clone(), &["type"]);
-                for list in ["member_entity_ids", "member_group_ids"] {
-                    let members = strings(group, list).filter_map(|id| self.translate(id));
-                    planned.insert(list.into(), members.collect());
-                }
-                self.directory.groups.insert(id, planned);
+                let planned = Group {
+                    is_external: group.is_external,
+                    entities: self.translate_all(&group.entities),
+                    subgroups: self.translate_all(&group.subgroups),
+                    ..Group::default()
+                };
+                self.directory.insert_group(id, planned);
             }
         }
+    }
+
+    fn translate_all(&self, ids: &[String]) -> Vec<String> {
+        ids.iter().filter_map(|id| self.translate(id)).collect()
     }
 
     fn plan_aliases(&mut self, mfa: &LoginMfa<'_>) {
-        for (kind, id, owner) in all_owners(&mfa.directory) {
-            for login in logins(owner, &mfa.mounts) {
-                if self.migration.has_written(&alias_name(kind, login.alias)) {
-                    let planned = self.login_key(kind, &login).zip(self.translate(id));
-                    self.owners.extend(planned);
-                }
-            }
+        for entity in mfa.directory.entity_profiles() {
+            let written = self.written_aliases("entity", entity, &mfa.mounts);
+            self.entity_aliases.extend(written);
         }
+
+        for group in mfa.directory.group_profiles() {
+            let written = self.written_aliases("group", group, &mfa.mounts);
+            self.group_aliases.extend(written);
+        }
+    }
+
+    fn written_aliases(
+        &self,
+        kind: &'static str,
+        owner: &Profile,
+        mounts: &[&Mount],
+    ) -> AliasOwners {
+        logins(owner, mounts)
+            .iter()
+            .filter(|login| {
+                self.migration
+                    .has_written(&alias_path(kind, &login.alias.details.id))
+            })
+            .filter_map(|login| self.login_key(kind, login).zip(self.translate(&owner.id)))
+            .collect()
     }
 }
 
-/// Returns each `entity` and `group`, with its ID.
-fn all_owners(directory: &Directory) -> impl Iterator<Item = (&'static str, &String, &Fields)> {
-    [
-        ("entity", &directory.entities),
-        ("group", &directory.groups),
-    ]
-    .into_iter()
-    .flat_map(|(kind, owners)| owners.iter().map(move |(id, owner)| (kind, id, owner)))
-}
-
-pub(super) async fn read_mounts(server: Server<'_>) -> Result<HashMap<String, TargetMount>> {
-    let table = server
-        .read("sys/auth")
-        .await?
-        .ok_or_else(Error::malformed)?;
-
-    let mounts = table.values().map(|entry| TargetMount {
-        accessor: entry["accessor"].as_str().unwrap_or_default().to_owned(),
-        exact_type: entry["type"].as_str().unwrap_or_default().to_owned(),
-        ignores_case: entry["config"][ALIAS_CASE] == true,
-    });
-
-    Ok(mounts
-        .map(|mount| (mount.accessor.clone(), mount))
-        .collect())
+/// Reads the auth methods, by accessor.
+pub(super) async fn read_mounts(server: Server<'_>) -> Result<BTreeMap<String, AuthMethod>> {
+    let methods = server.read_auth_methods().await?.into_values();
+    Ok(methods.map(|one| (one.accessor.clone(), one)).collect())
 }

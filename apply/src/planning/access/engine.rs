@@ -203,11 +203,7 @@ impl<'a> Engine<'a> {
     }
 
     pub(super) fn token(&self, world: &World<'_>, principal: &Principal) -> Option<Token> {
-        Issuer {
-            world,
-            names: &self.names,
-        }
-        .token(principal)
+        Issuer { world }.token(principal)
     }
 
     pub(super) fn policy(&self, world: &World<'_>, name: &str) -> Option<Rc<Parsed>> {

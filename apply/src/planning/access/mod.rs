@@ -10,6 +10,7 @@ mod admission;
 mod bindings;
 mod compare;
 mod direction;
+mod directory;
 mod engine;
 mod engines;
 mod exercised;

@@ -2,19 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tenure_access_model::{Subject, login_policies};
 use tenure_core::policy::{Alias, Group, Identity};
 
 use super::{
     DEFAULT,
     principals::{Principal, Role, is_user, issues, lists_policy},
     unify::Assignment,
-    world::{Entry, World, group_alias_key, is_approle},
+    world::{Entry, World, group_alias_key},
 };
 use crate::model::{
     address::{Address, auth_method},
-    names::{Names, alias_for_role},
-    system::string_map,
-    value::{names, text},
+    names::alias_for_role,
+    value::names,
 };
 
 /// Stands for the name of an AppRole's alias, which is a credential.
@@ -28,6 +28,8 @@ pub(super) struct Token {
     pub identity: Identity,
     /// The key of the entity.
     pub entity: Option<String>,
+    /// The keys of the entity and of all groups.
+    pub holders: Vec<String>,
     /// Whether the token is known to have this entity, or a new one if there is none.
     is_identified: bool,
     pub is_disabled: bool,
@@ -85,6 +87,7 @@ impl Token {
             (self.entity, self.is_identified) = (other.entity.clone(), true);
         }
         self.identity.groups.extend(identity.groups);
+        self.holders.extend_from_slice(&other.holders);
         self.is_disabled |= other.is_disabled;
         self
     }
@@ -207,8 +210,6 @@ pub(super) fn value(identity: &Identity, variable: &str) -> Option<String> {
 /// Builds the tokens of one world.
 pub(super) struct Issuer<'w> {
     pub world: &'w World<'w>,
-    /// The IDs, including stand-ins for those of new objects.
-    pub names: &'w Names,
 }
 
 impl Issuer<'_> {
@@ -263,11 +264,12 @@ impl Issuer<'_> {
             _ => Some(own?),
         };
 
-        for entry in own.iter().chain(&settings) {
+        let listed = own.iter().flat_map(Entry::policies);
+        let no_default =
+            settings.is_some_and(|entry| entry.values.contains_key("token_no_default_policy"));
+        token.attach(login_policies(listed, no_default), &address.path());
+        if let Some(entry) = settings {
             token.attach(entry.policies(), &entry.address.path());
-        }
-        if !settings.is_some_and(|entry| entry.values.contains_key("token_no_default_policy")) {
-            token.attach([DEFAULT.to_owned()], &address.path());
         }
         if let Some(role) = own {
             token
@@ -311,10 +313,7 @@ impl Issuer<'_> {
                     name,
                     ..Alias::default()
                 };
-                token
-                    .identity
-                    .aliases
-                    .insert(self.id(&Address::for_mount(mount)), alias);
+                token.identity.aliases.insert(world.accessor(mount), alias);
                 token.is_identified = true;
             }
         }
@@ -346,94 +345,32 @@ impl Issuer<'_> {
     /// Adds an entity and its groups, apart from the direct groups in `left`.
     fn add_entity(&self, token: &mut Token, entity: Entry<'_>, left: &[&String]) {
         let key = entity.address.key();
-        token.attach(entity.policies(), &entity.address.to_string());
-        token.identity.id = self.id(entity.address);
-        token.identity.name.clone_from(
-            &entity
-                .stored
-                .map_or(entity.address, |stored| &stored.address)
-                .name,
-        );
-        token.identity.metadata = entity.map("metadata");
+        let directory = &self.world.directory;
+        let groups = directory
+            .parents(&key)
+            .filter(|group| !left.contains(group));
+        let subject = directory.subject_with_groups(Some(&key), groups.map(String::as_str));
 
-        // An alias outlives its auth method, and still fills templates.
-        let stored = entity
-            .stored
-            .and_then(|stored| stored.data["aliases"].as_array());
-        for alias in stored.into_iter().flatten() {
-            let accessor = text(&alias["mount_accessor"]);
-            if self
-                .world
-                .mount(text(&alias["mount_path"]).trim_end_matches('/'))
-                .is_none()
-            {
-                let details = Alias {
-                    id: text(&alias["id"]).to_owned(),
-                    name: if is_approle(accessor) {
-                        ROLE_ID
-                    } else {
-                        text(&alias["name"])
-                    }
-                    .to_owned(),
-                    metadata: string_map(&alias["metadata"]),
-                    custom_metadata: string_map(&alias["custom_metadata"]),
-                };
-                token.identity.aliases.insert(accessor.to_owned(), details);
-            }
-        }
-
-        for ((mount, _), alias) in self.world.aliases.get(&key).into_iter().flatten() {
-            let metadata = alias
-                .unchanged_alias()
-                .map(|stored| string_map(&stored.data["metadata"]));
-            let is_role_id = self.world.is_role_id(*alias);
-            let details = Alias {
-                id: alias
-                    .stored
-                    .map(|stored| stored.id.clone())
-                    .unwrap_or_default(),
-                name: if is_role_id {
-                    ROLE_ID
-                } else {
-                    alias.text("name")
-                }
-                .to_owned(),
-                metadata: metadata.unwrap_or_default(),
-                custom_metadata: alias.map("custom_metadata"),
-            };
-            token
-                .identity
-                .aliases
-                .insert(self.id(&Address::for_mount(mount)), details);
-        }
-
-        self.add_groups(
-            token,
-            self.world
-                .parents(&key)
-                .filter(|group| !left.contains(group)),
-        );
-
+        self.add_holders(token, &subject);
+        token.identity = subject.identity;
         token.is_disabled = entity.values.contains_key("disabled");
         (token.entity, token.is_identified) = (Some(key), true);
     }
 
     fn add_groups<'k>(&'k self, token: &mut Token, keys: impl IntoIterator<Item = &'k String>) {
-        for group in self.world.with_ancestors(keys) {
-            token.attach(group.policies(), &group.address.to_string());
-            token.identity.groups.push(Group {
-                id: self.id(group.address),
-                name: group
-                    .stored
-                    .map_or(group.address, |stored| &stored.address)
-                    .name
-                    .clone(),
-                metadata: group.map("metadata"),
-            });
-        }
+        let keys = keys.into_iter().map(String::as_str);
+        let subject = self.world.directory.subject_with_groups(None, keys);
+
+        self.add_holders(token, &subject);
+        token.identity.groups.extend(subject.identity.groups);
     }
 
-    fn id(&self, address: &Address) -> String {
-        self.names.id_or_sample(address)
+    fn add_holders(&self, token: &mut Token, subject: &Subject<'_>) {
+        for &(key, holder) in &subject.holders {
+            if let Some(entry) = self.world.objects.get(key) {
+                token.attach(holder.policies.iter().cloned(), &entry.address.to_string());
+                token.holders.push(key.to_owned());
+            }
+        }
     }
 }

@@ -1,7 +1,11 @@
 //! The objects of a cluster at one time, with the indexes that a login uses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+pub(super) use tenure_access_model::{AliasKey, group_alias_key};
+use tenure_access_model::{AliasOwners, Directory, alias_key, policy_name};
+
+use super::directory;
 use crate::{
     model::{
         address::Address,
@@ -38,7 +42,7 @@ impl<'a> Entry<'a> {
             Kind::Entity | Kind::Group => "policies",
             _ => self.address.r#type.resource.policies_field,
         };
-        names(self.values, field).map(str::to_lowercase)
+        names(self.values, field).map(policy_name)
     }
 
     /// Returns the stored alias, unless it now stands for another login or external group.
@@ -49,22 +53,18 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// An auth method's path, and a name that its logins report, in normal form.
-pub(super) type AliasKey = (String, String);
-
-/// The objects of a cluster at one time.
+/// The objects of a cluster at one time. Its [`AliasKey`]s have the path of their auth method.
 pub(super) struct World<'a> {
     pub snapshot: &'a Snapshot,
     pub objects: BTreeMap<String, Entry<'a>>,
     pub policies: BTreeMap<&'a str, &'a Values>,
-    /// The keys of the groups that directly contain each entity or group.
-    parents: BTreeMap<String, Vec<String>>,
+    pub directory: Directory,
     /// The aliases of each entity and group, by its key.
     pub aliases: BTreeMap<String, Vec<(AliasKey, Entry<'a>)>>,
     /// The key of each alias's entity.
-    pub entities: BTreeMap<AliasKey, String>,
+    pub entities: AliasOwners,
     /// The key of each alias's external group.
-    pub external_groups: BTreeMap<AliasKey, String>,
+    pub external_groups: AliasOwners,
 }
 
 impl<'a> World<'a> {
@@ -113,45 +113,26 @@ impl<'a> World<'a> {
             snapshot,
             objects,
             policies: BTreeMap::new(),
-            parents: BTreeMap::new(),
+            directory: Directory::default(),
             aliases: BTreeMap::new(),
             entities: BTreeMap::new(),
             external_groups: BTreeMap::new(),
         };
 
-        let mut groups = Vec::new();
         for entry in Vec::from_iter(world.objects.values().copied()) {
             match entry.address.kind() {
                 Kind::Policy => drop(world.policies.insert(&entry.address.name, entry.values)),
-                Kind::Group => groups.push(entry),
                 _ => world.add_alias(entry),
             }
         }
 
-        // A member that files cannot name is listed by its ID.
-        let unmanaged =
-            BTreeMap::from_iter(snapshot.unmanaged.iter().map(|one| (&one.id, &one.address)));
-        for group in groups {
-            for member in [names_of_members(group), world.external_members(group)].concat() {
-                let key = unmanaged
-                    .get(&member.name)
-                    .copied()
-                    .unwrap_or(&member)
-                    .key();
-                world
-                    .parents
-                    .entry(key)
-                    .or_default()
-                    .push(group.address.key());
-            }
-        }
-
+        world.directory = directory::build(&world);
         world
     }
 
     /// Returns the members that logins have given an external group. A member leaves when its alias
     /// or the group's changes, but not when their auth method is disabled.
-    fn external_members(&self, group: Entry<'_>) -> Vec<Address> {
+    pub fn external_members(&self, group: Entry<'_>) -> Vec<Address> {
         let Some(stored) = group.stored else {
             return Vec::new();
         };
@@ -214,6 +195,11 @@ impl<'a> World<'a> {
         self.get(&Address::for_mount(path))
     }
 
+    /// Returns the accessor of an auth method, or a stand-in if the method is new.
+    pub fn accessor(&self, path: &str) -> String {
+        self.snapshot.names.id_or_sample(&Address::for_mount(path))
+    }
+
     /// Returns the type of an auth method.
     pub fn method_type(&self, path: &str) -> &'a str {
         self.mount(path).map_or("", |mount| mount.text("type"))
@@ -239,16 +225,13 @@ impl<'a> World<'a> {
             entry.values.contains_key("case_insensitive_aliases")
                 || (entry.text("type") == "ldap" && !self.keeps_case(mount))
         });
-        if ignores_case {
-            group_alias_key(mount, name)
-        } else {
-            (mount.to_owned(), name.to_owned())
-        }
+
+        alias_key(mount, name, ignores_case)
     }
 
     /// Returns the keys of the groups that directly contain an entity or a group.
     pub fn parents(&self, key: &str) -> impl Iterator<Item = &String> + use<'_> {
-        self.parents.get(key).into_iter().flatten()
+        self.directory.parents(key)
     }
 
     /// Returns the groups with these keys, and those that contain them, directly or through others.
@@ -256,13 +239,11 @@ impl<'a> World<'a> {
         &'k self,
         keys: impl IntoIterator<Item = &'k String>,
     ) -> Vec<Entry<'a>> {
-        let mut found = BTreeSet::new();
-        let mut pending = Vec::from_iter(keys);
-        while let Some(key) = pending.pop() {
-            if found.insert(key) {
-                pending.extend(self.parents(key));
-            }
-        }
+        let mut found = self
+            .directory
+            .with_ancestors(keys.into_iter().map(String::as_str));
+        found.sort_unstable();
+
         found
             .into_iter()
             .filter_map(|key| self.objects.get(key).copied())
@@ -272,10 +253,6 @@ impl<'a> World<'a> {
 
 pub(super) fn is_approle(accessor: &str) -> bool {
     accessor.starts_with("auth_approle_")
-}
-
-pub(super) fn group_alias_key(mount: &str, name: &str) -> AliasKey {
-    (mount.to_owned(), name.to_lowercase())
 }
 
 /// Returns the members that an internal group lists.

@@ -1,17 +1,21 @@
 //! Finds the login enforcements that apply to each auth method, group, entity and alias.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use tenure_access_model::{Enforcement, LoginScope};
 use tenure_backends::MountKind;
 
 use crate::{
     model::{
-        address::Address,
-        mfa::{self, AUTH_TYPES},
+        address::{Address, TOKEN_METHOD},
+        mfa::{self, AUTH_TYPES, IdList},
         schema::Kind,
         value::{Values, names},
     },
-    planning::access::world::{AliasKey, Entry, World, group_alias_key},
+    planning::access::{
+        token::Token,
+        world::{AliasKey, Entry, World, group_alias_key},
+    },
 };
 
 /// Identifies a set of logins in any world.
@@ -34,38 +38,94 @@ pub(super) struct Logins {
     pub mount: Option<(String, String)>,
 }
 
+/// An enforcement of one world.
+pub(super) struct Enforced<'w> {
+    pub entry: Entry<'w>,
+    pub rule: Enforcement,
+}
+
+/// A code that a login needs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::planning::access) struct Requirement {
+    /// The name of the enforcement.
+    pub enforcement: String,
+    /// The names of the MFA methods, one of which must supply the code.
+    pub methods: BTreeSet<String>,
+}
+
 /// The enforcements of one world.
-pub(super) struct Coverage<'w> {
-    pub world: &'w World<'w>,
-    by_target: BTreeMap<LoginSet, Vec<Entry<'w>>>,
+pub(in crate::planning::access) struct Coverage<'w> {
+    pub(super) world: &'w World<'w>,
+    all: Vec<Enforced<'w>>,
 }
 
 impl<'w> Coverage<'w> {
     pub fn new(world: &'w World<'w>) -> Self {
-        let mut by_target = BTreeMap::<_, Vec<_>>::new();
-        for enforcement in enforcements(world) {
-            for target in targets(world, enforcement.values) {
-                by_target.entry(target).or_default().push(enforcement);
-            }
-        }
+        let all = enforcements(world)
+            .map(|entry| Enforced {
+                entry,
+                rule: rule(world, entry.values),
+            })
+            .collect();
 
-        Self { world, by_target }
+        Self { world, all }
     }
 
-    /// Returns the sets of logins that an enforcement may apply to.
-    pub fn all_logins(&self) -> Vec<Logins> {
-        if self.by_target.is_empty() {
+    /// Returns the codes that every login with the entity and the groups of `token` needs at the
+    /// auth method `mount`. Without a mount, only the entity and the groups count.
+    pub fn required(&self, mount: Option<&str>, token: &Token) -> Vec<Requirement> {
+        if mount == Some(TOKEN_METHOD) {
             return Vec::new();
         }
 
+        let entity = token.entity.as_deref();
+        let holders = token.holders.iter().map(String::as_str);
+        let groups = holders.filter(|key| Some(*key) != entity);
+
+        self.for_login(mount, entity, groups.collect())
+            .into_iter()
+            .map(|enforced| Requirement {
+                enforcement: enforced.entry.address.name.clone(),
+                methods: enforced.rule.methods.clone(),
+            })
+            .collect()
+    }
+
+    /// Returns the enforcements on a login with this entity and exactly these direct groups.
+    pub(super) fn for_login(
+        &self,
+        mount: Option<&str>,
+        entity: Option<&str>,
+        groups: Vec<&str>,
+    ) -> Vec<&Enforced<'w>> {
+        let mount = mount.map(|path| (path, self.world.method_type(path)));
+        self.covering(&self.world.directory.login_scope(mount, entity, groups))
+    }
+
+    fn covering(&self, scope: &LoginScope<'_>) -> Vec<&Enforced<'w>> {
+        self.all
+            .iter()
+            .filter(|enforced| enforced.rule.covers(scope))
+            .collect()
+    }
+
+    /// Returns the sets of logins that an enforcement may apply to.
+    pub(super) fn all_logins(&self) -> Vec<Logins> {
         let mut all = Vec::new();
-        for target in self.by_target.keys() {
-            let label = match target {
-                LoginSet::AuthType(name) => format!("every auth method of type {name}"),
-                LoginSet::Id(id) => format!("the target {id}"),
-                _ => continue,
-            };
-            all.push(self.logins(target.clone(), label, ""));
+        if self.all.is_empty() {
+            return all;
+        }
+
+        for Enforced { rule, .. } in &self.all {
+            for name in &rule.types {
+                let label = format!("every auth method of type {name}");
+                all.push(self.logins(LoginSet::AuthType(name.clone()), label, ""));
+            }
+
+            let identities = rule.entities.iter().chain(&rule.groups);
+            for id in identities.filter(|key| !self.world.objects.contains_key(*key)) {
+                all.push(self.logins(LoginSet::Id(id.clone()), format!("the target {id}"), ""));
+            }
         }
 
         for entry in self.world.objects.values() {
@@ -88,7 +148,7 @@ impl<'w> Coverage<'w> {
         all
     }
 
-    pub fn object_logins(&self, address: &Address) -> Logins {
+    pub(super) fn object_logins(&self, address: &Address) -> Logins {
         let label = match address.kind() {
             Kind::Plain => address.path(),
             _ => address.to_string(),
@@ -104,10 +164,11 @@ impl<'w> Coverage<'w> {
         Logins { set, label, mount }
     }
 
-    /// Returns the sets that contain all of `logins`, including their own.
-    pub fn supersets(&self, logins: &Logins) -> BTreeSet<LoginSet> {
+    /// Returns the keys of the objects that all logins of a set have.
+    fn owners<'s>(&'s self, set: &'s LoginSet) -> Vec<&'s String> {
         let world = self.world;
-        let owners: Vec<&String> = match &logins.set {
+
+        match set {
             LoginSet::EntityAlias(alias) => Vec::from_iter(world.entities.get(alias)),
             LoginSet::GroupAlias(alias) => Vec::from_iter(world.external_groups.get(alias)),
             LoginSet::Object(key) => match world.objects.get(key) {
@@ -117,11 +178,15 @@ impl<'w> Coverage<'w> {
                     .collect(),
                 None => Vec::new(),
             },
-            LoginSet::AuthType(_) | LoginSet::Id(_) => Vec::new(),
-        };
+            LoginSet::Id(id) => vec![id],
+            LoginSet::AuthType(_) => Vec::new(),
+        }
+    }
 
+    /// Returns the sets that contain all of `logins`, including their own.
+    pub(super) fn supersets(&self, logins: &Logins) -> BTreeSet<LoginSet> {
         let mut sets = BTreeSet::from([logins.set.clone()]);
-        for owner in world.with_ancestors(owners) {
+        for owner in self.world.with_ancestors(self.owners(&logins.set)) {
             sets.insert(LoginSet::Object(owner.address.key()));
         }
 
@@ -134,29 +199,35 @@ impl<'w> Coverage<'w> {
     }
 
     /// Returns the enforcements that apply to all of `logins`.
-    pub fn matching(&self, logins: &Logins) -> Vec<Entry<'w>> {
-        self.supersets(logins)
-            .iter()
-            .filter_map(|set| self.by_target.get(set))
-            .flatten()
-            .copied()
-            .collect()
+    pub(super) fn matching(&self, logins: &Logins) -> Vec<&Enforced<'w>> {
+        let mount = match (&logins.set, &logins.mount) {
+            (LoginSet::AuthType(name), _) => Some(("", name.as_str())),
+            (_, Some((path, name))) => Some((path.as_str(), name.as_str())),
+            (_, None) => None,
+        };
+
+        // Entities and groups share no key, so an owner can be tried as both.
+        let owners = self.owners(&logins.set);
+        let entity = owners.last().map(|key| key.as_str());
+        let groups = owners.iter().map(|key| key.as_str());
+
+        self.covering(&self.world.directory.login_scope(mount, entity, groups))
     }
 
-    /// Returns whether `logins` need a code that would also satisfy `enforcement`.
-    pub fn implies(&self, logins: &Logins, enforcement: Entry<'_>) -> bool {
-        let accepted = methods(enforcement.values);
-
+    /// Returns whether `logins` need a code that would also satisfy `rule`.
+    pub(super) fn implies(&self, logins: &Logins, rule: &Enforcement) -> bool {
         self.matching(logins)
             .iter()
-            .any(|own| methods(own.values).is_subset(&accepted))
+            .any(|own| own.rule.implies(rule))
     }
 
     /// Returns the enforcements on `logins` that have no equivalent in `other`.
-    pub fn missing_from(&self, other: &Coverage<'_>, logins: &Logins) -> Vec<Entry<'w>> {
-        let mut missing = self.matching(logins);
-        missing.retain(|enforcement| !other.implies(logins, *enforcement));
-        missing
+    pub(super) fn missing_from(&self, other: &Coverage<'_>, logins: &Logins) -> Vec<Entry<'w>> {
+        self.matching(logins)
+            .into_iter()
+            .filter(|enforced| !other.implies(logins, &enforced.rule))
+            .map(|enforced| enforced.entry)
+            .collect()
     }
 }
 
@@ -169,31 +240,41 @@ pub(super) fn methods(enforcement: &Values) -> BTreeSet<&str> {
     names(enforcement, mfa::METHODS.field).collect()
 }
 
-/// Returns the targets of an enforcement, apart from those that do not exist in `world`.
-pub(super) fn targets(world: &World<'_>, enforcement: &Values) -> BTreeSet<LoginSet> {
-    let mut targets: BTreeSet<LoginSet> = names(enforcement, AUTH_TYPES)
-        .map(|name| LoginSet::AuthType(name.to_owned()))
-        .collect();
-
-    for list in mfa::TARGET_LISTS {
-        for entry in names(enforcement, list.field) {
-            targets.extend(match world.get(&(list.to_address)(entry)) {
-                Some(object) => Some(LoginSet::Object(object.address.key())),
-                None => mfa::id_in_entry(entry).and_then(|id| target_by_id(world, id)),
-            });
-        }
+/// Converts an enforcement to the shared model, without the targets that do not exist in `world`.
+/// The key of an MFA method is its name, and that of an auth method is its path.
+pub(super) fn rule(world: &World<'_>, enforcement: &Values) -> Enforcement {
+    Enforcement {
+        methods: methods(enforcement)
+            .into_iter()
+            .map(str::to_owned)
+            .collect(),
+        types: names(enforcement, AUTH_TYPES).map(str::to_owned).collect(),
+        mounts: names(enforcement, mfa::MOUNTS.field)
+            .filter_map(|name| world.get(&(mfa::MOUNTS.to_address)(name)))
+            .map(|mount| mount.address.mount.clone())
+            .collect(),
+        groups: identity_keys(world, enforcement, mfa::GROUPS),
+        entities: identity_keys(world, enforcement, mfa::ENTITIES),
     }
-
-    targets
 }
 
-fn target_by_id(world: &World<'_>, id: &str) -> Option<LoginSet> {
+fn identity_keys(world: &World<'_>, enforcement: &Values, list: IdList) -> BTreeSet<String> {
+    names(enforcement, list.field)
+        .filter_map(|entry| match world.get(&(list.to_address)(entry)) {
+            Some(object) => Some(object.address.key()),
+            None => key_for_id(world, mfa::id_in_entry(entry)?),
+        })
+        .collect()
+}
+
+/// A target that could not be read has its ID as its key.
+fn key_for_id(world: &World<'_>, id: &str) -> Option<String> {
     let snapshot = world.snapshot;
 
     match snapshot.unmanaged.iter().find(|stored| stored.id == id) {
-        Some(stored) => Some(LoginSet::Object(stored.address.key())),
+        Some(stored) => Some(stored.address.key()),
         None if snapshot.names.stale.contains(id) => None,
-        None => Some(LoginSet::Id(id.to_owned())),
+        None => Some(id.to_owned()),
     }
 }
 

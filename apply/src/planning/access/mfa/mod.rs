@@ -8,7 +8,8 @@ use std::{cmp::Ordering, collections::BTreeSet};
 
 use tenure_backends::{MountKind, fields::Field};
 
-use self::coverage::{Coverage, LoginSet, Logins, enforcements, methods};
+pub(super) use self::coverage::{Coverage, Requirement};
+use self::coverage::{LoginSet, Logins, enforcements, methods, rule};
 pub(crate) use self::order::{MfaStep, mfa_steps};
 use super::{
     Effect,
@@ -160,7 +161,7 @@ fn recreated_mount_lines(change: &Change, engine: &Engine<'_>, after: &Coverage<
                 .stored
                 .is_some_and(|stored| strings(&stored.data[mfa::MOUNTS.api_field]).any(is_replaced))
         })
-        .filter(|enforcement| !after.implies(&logins, *enforcement))
+        .filter(|enforcement| !after.implies(&logins, &rule(&engine.before, enforcement.values)))
         .map(|enforcement| requirement_line(Effect::Unknown, verb, enforcement))
         .collect()
 }

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, collections::BTreeSet};
 
 use super::{
     changed_strength,
-    coverage::{Coverage, enforcements, methods, targets},
+    coverage::{Coverage, enforcements, rule},
 };
 use crate::{
     model::{address::Address, schema::Kind},
@@ -99,14 +99,12 @@ fn enforcement_step(change: &Change, engine: &Engine<'_>) -> MfaStep {
         return MfaStep::Tightens;
     };
 
-    let old_targets = targets(&engine.before, &before.values);
-    let new_targets = targets(&engine.after, &change.after);
-    let old_methods = methods(&before.values);
-    let new_methods = methods(&change.after);
+    let old = rule(&engine.before, &before.values);
+    let new = rule(&engine.after, &change.after);
 
-    if old_targets.is_subset(&new_targets) && new_methods.is_subset(&old_methods) {
+    if new.is_as_strict_as(&old) {
         MfaStep::Tightens
-    } else if new_targets.is_subset(&old_targets) && old_methods.is_subset(&new_methods) {
+    } else if old.is_as_strict_as(&new) {
         MfaStep::Loosens
     } else {
         MfaStep::Shifts
