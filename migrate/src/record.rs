@@ -17,10 +17,12 @@ use crate::{
 /// The start of Tenure's warning about fields that it does not know.
 const IGNORED_FIELDS: &str = "these fields were ignored: ";
 /// The fields of identity objects that change when a related object is written.
-const DERIVED_FIELDS: [&str; 8] = [
+const DERIVED_FIELDS: [&str; 10] = [
     "alias",
     "aliases",
     "direct_group_ids",
+    "earlier_entities",
+    "earlier_entities_complete",
     "group_ids",
     "inherited_group_ids",
     "last_update_time",
@@ -375,6 +377,12 @@ pub(crate) fn fingerprint(migration: &Migration, name: &str, data: &Data) -> Res
     }
     let mut fields: Fields = data.parse()?;
     fields.retain(|name, _| !DERIVED_FIELDS.contains(&name.as_str()));
+
+    // Enrolling is not an edit of the entity. In an enforcement, this field is a setting.
+    if name.starts_with("identity/entity/") {
+        fields.retain(|name, _| name != "mfa_method_ids");
+    }
+
     // Logins maintain an alias's metadata and an external group's members.
     if fields.contains_key("canonical_id") {
         fields.remove("metadata");
@@ -382,6 +390,7 @@ pub(crate) fn fingerprint(migration: &Migration, name: &str, data: &Data) -> Res
     if text(&fields, "type") == "external" {
         fields.remove("member_entity_ids");
     }
+
     Ok(migration
         .state
         .fingerprint(name, &Value::from(fields).to_string()))

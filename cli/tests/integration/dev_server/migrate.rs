@@ -67,3 +67,25 @@ fn an_ldap_users_group_keeps_the_commas_of_its_dn() {
     let groups = target.run("tenure read -format=json -field=group_list auth/ldap/users/ann");
     assert_eq!(groups, r#"["cn=a,dc=b"]"#);
 }
+
+#[test]
+fn an_enrollment_in_tenure_does_not_count_as_an_edit_of_the_entity() {
+    let source = DevServer::start();
+    let target = DevServer::start();
+    let migrate = format!(
+        "VAULT_TOKEN={ROOT_TOKEN} VAULT_ADDR={} tenure migrate",
+        source.address
+    );
+    source.run("tenure write identity/entity name=ann");
+    target.run(&migrate);
+    target.run(
+        "tenure write identity/mfa/method/totp method_name=phone issuer=Example
+         tenure mfa enroll -entity=$(tenure read -field=id identity/entity/name/ann) -field=url phone",
+    );
+
+    source.run("tenure write identity/entity/name/ann disabled=true");
+    target.run(&migrate);
+
+    let disabled = target.run("tenure read -field=disabled identity/entity/name/ann");
+    assert_eq!(disabled.trim(), "true");
+}
