@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     api::{Api, concurrently, key_info},
-    cluster::{BoxFuture, Method},
+    cluster::{BoxFuture, Method, Request},
     snapshot::Snapshot,
 };
 use crate::{
@@ -15,22 +15,28 @@ use crate::{
         address::{Address, join},
         mfa::{self, ENFORCEMENTS_PATH, IdList, METHODS_PATH},
         object::Objects,
-        value::strings,
+        value::{strings, text},
     },
 };
+
+/// The major and minor version of the first release with login MFA.
+const FIRST_RELEASE: (u64, u64) = (0, 5);
 
 /// Objects, each with the data of its read response.
 type Found = Vec<(Address, Value)>;
 
 impl Snapshot {
-    /// Reads login MFA, after all other objects. Returns the reason if it is denied or unsupported,
-    /// which is an error only if an MFA object is `declared`.
+    /// Reads login MFA, after all other objects. Returns the reason if it cannot be read. A server
+    /// without MFA has nothing to read. Either is an error only if an MFA object is `declared`.
     pub async fn read_mfa(&mut self, api: Api<'_>, declared: &Objects) -> Result<Option<String>> {
         let first = declared.values().find(|object| object.address.is_mfa());
         let found = match (read_all(api).await, first) {
             (Ok(found), _) => found,
             (Err(error), _) if !matches!(error.status, Some(403..=405 | 501)) => return Err(error),
-            (Err(error), None) => return Ok(Some(error.to_string())),
+            (Err(error), None) => {
+                self.is_mfa_unknown = error.status != Some(404) && !predates_mfa(api).await;
+                return Ok(self.is_mfa_unknown.then(|| error.to_string()));
+            }
             (Err(error), Some(object)) => {
                 return Err(object.error(&format!(
                     "needs a server with login MFA, and permission to list and read it: {error}"
@@ -105,6 +111,24 @@ impl Snapshot {
             .filter(|id| !self.names.has_id(id))
             .collect()
     }
+}
+
+/// Returns whether the server is known to have no MFA. It checks policies before it looks for a
+/// path, so a denial does not show that.
+async fn predates_mfa(api: Api<'_>) -> bool {
+    release(api)
+        .await
+        .is_some_and(|release| release < FIRST_RELEASE)
+}
+
+/// Returns the server's major and minor version, which every caller can read.
+async fn release(api: Api<'_>) -> Option<(u64, u64)> {
+    let request = Request::new(Method::Get, "sys/seal-status", String::new());
+    let response = api.0.send(request).await.ok()?;
+    let status: Value = serde_json::from_slice(&response.body).ok()?;
+
+    let mut parts = text(&status["tenure_version"]).split('.');
+    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
 async fn read_all(api: Api<'_>) -> Result<Found> {

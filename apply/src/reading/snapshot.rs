@@ -46,6 +46,8 @@ pub(crate) struct Snapshot {
     pub access_gaps: Vec<String>,
     /// The paths at which such objects were listed.
     pub(super) access_lists: Vec<String>,
+    /// Whether the server may have MFA methods and enforcements that could not be read.
+    pub is_mfa_unknown: bool,
     /// The entities and groups that files cannot name, and their aliases.
     pub unmanaged: Vec<Stored>,
     /// Empty unless they were read separately.

@@ -10,7 +10,9 @@ use super::{
     token::ROLE_ID,
     world::{Entry, World, is_approle, names_of_members},
 };
-use crate::model::{address::Address, names::sample_id, schema::Kind, system::string_map};
+use crate::model::{
+    address::Address, names::sample_id, schema::Kind, system::string_map, value::strings,
+};
 
 /// Returns the directory of a world whose aliases are already indexed.
 pub(super) fn build(world: &World<'_>) -> Directory {
@@ -39,10 +41,15 @@ fn entity(world: &World<'_>, key: &str, entry: Entry<'_>) -> Entity {
     let mut profile = profile(world, key, entry);
     profile.aliases.splice(..0, retired_aliases(world, entry));
 
+    let merged = entry
+        .stored
+        .into_iter()
+        .flat_map(|stored| strings(&stored.data["merged_entity_ids"]));
+
     Entity {
         profile,
         is_disabled: entry.values.contains_key("disabled"),
-        merged: Vec::new(),
+        merged: merged.map(str::to_owned).collect(),
     }
 }
 

@@ -2,6 +2,7 @@
 //! change causes it.
 
 mod coverage;
+mod enrollment;
 mod order;
 
 use std::{cmp::Ordering, collections::BTreeSet};
@@ -35,7 +36,7 @@ pub(super) fn changed(engine: &Engine<'_>) -> LabeledLines {
     let before = Coverage::new(&engine.before);
     let after = Coverage::new(&engine.after);
 
-    let mut lines = LabeledLines::new();
+    let mut lines = enrollment::losses(engine, &before, &after);
     for (from, to, effect, verb) in [
         (&before, &after, Effect::Gain, "no longer needs"),
         (&after, &before, Effect::Loss, "now needs"),

@@ -1,6 +1,7 @@
 //! MFA methods and login enforcements in files.
 
 mod access;
+mod enrollment;
 mod order;
 
 use serde_json::{Value, json};
@@ -202,18 +203,22 @@ fn a_denied_read_is_an_error_only_if_the_files_declare_mfa() {
     }
 }
 
-/// A server whose MFA paths fail with a status and a message.
-struct FailingMfa<'a>(&'a DevServer, u16, &'a str);
+/// A server that reports a release, and whose MFA paths fail with a status.
+struct FailingMfa<'a> {
+    server: &'a DevServer,
+    release: &'a str,
+    status: u16,
+}
 
 impl Cluster for FailingMfa<'_> {
     fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>> {
-        let mut response = faults::send(self.0, &request);
+        let mut response = faults::send(self.server, &request);
         if request.path.starts_with("identity/mfa/") {
-            response.status = self.1;
-            response.body = json!({ "errors": [self.2] })
-                .to_string()
-                .into_bytes()
-                .into();
+            response.status = self.status;
+            response.body = br#"{"errors": ["the reason"]}"#.to_vec().into();
+        } else if request.path == "sys/seal-status" {
+            let status = json!({ "tenure_version": self.release });
+            response.body = status.to_string().into_bytes().into();
         }
 
         Box::pin(async { Ok(response) })
@@ -221,23 +226,34 @@ impl Cluster for FailingMfa<'_> {
 }
 
 #[tokio::test]
-async fn an_older_server_only_warns_but_an_outage_fails() {
+async fn a_server_without_mfa_needs_no_warning_but_an_outage_fails() {
     let server = DevServer::start_empty();
 
-    for (files, status, message, is_ok) in [
-        (PEOPLE, 404, "unsupported path", true),
-        (PEOPLE, 404, "no such path", true),
-        (PHONE, 404, "unsupported path", false),
-        (PEOPLE, 503, "no leader", false),
+    for (files, release, status, is_ok, is_reported) in [
+        (PEOPLE, "0.4.0", 404, true, false),
+        (PEOPLE, "0.4.0", 403, true, false),
+        (PEOPLE, "0.5.0", 403, true, true),
+        (PEOPLE, "0.10.0", 405, true, true),
+        (PEOPLE, "", 403, true, true),
+        (PHONE, "0.4.0", 404, false, true),
+        (PEOPLE, "0.5.0", 503, false, true),
     ] {
         server.write("a.hcl", files);
         let config = Config::load(&[server.home.path().join("a.hcl")]).unwrap();
-        let cluster = FailingMfa(&server, status, message);
+        let cluster = FailingMfa {
+            server: &server,
+            release,
+            status,
+        };
 
         let result = tenure_apply::plan(&config, &cluster, &Options::default()).await;
         assert_eq!(result.is_ok(), is_ok, "{files}");
 
         let output = result.map_or_else(|error| error.to_string(), |plan| plan.to_string());
-        assert_contains(&output, &[message]);
+        assert_eq!(
+            output.contains("the reason"),
+            is_reported,
+            "{release} {status}: {output}"
+        );
     }
 }
