@@ -75,6 +75,7 @@ pub(crate) struct Auth {
     pub policies: Vec<String>,
     pub metadata: BTreeMap<String, String>,
     pub policy_results: PolicyResults,
+    pub mfa_required: bool,
     pub token_issue_time: Option<AuditTime>,
 }
 
@@ -102,6 +103,7 @@ pub(crate) struct RequestPart {
     pub path: String,
     pub mount_point: String,
     pub mount_type: String,
+    pub mount_accessor: String,
     /// The token that the client presented, valid or not.
     pub client_token: String,
     pub remote_address: String,
@@ -132,6 +134,15 @@ impl Record {
         // A prefix can contain braces, and a log shipper can reorder the fields.
         let parse_from = |start| serde_json::from_str(line.get(line.find(start)?..)?).ok();
         parse_from("{").or_else(|| parse_from("{\"time\":"))
+    }
+
+    /// Returns whether a login's credentials were accepted, and it waits for a one-time code. Older
+    /// servers record that as an error.
+    pub fn is_mfa_requirement(&self) -> bool {
+        self.auth.mfa_required
+            || self
+                .error
+                .starts_with("the login is subject to MFA validation")
     }
 
     pub fn is_allowed(&self) -> bool {

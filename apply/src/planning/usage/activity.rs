@@ -26,7 +26,7 @@ pub struct Activity {
     pub entity_id: String,
     /// The hash of the token, if the caller has no entity.
     pub token_hash: String,
-    /// `ok`, `wrapped`, `no data`, `returned data`, `no response`, `denied` or `failed`.
+    /// `ok`, `wrapped`, `no data`, `returned data`, `no response`, `code required`, `denied` or `failed`.
     pub result: &'static str,
     #[serde(skip)]
     pub(super) section: Section,
@@ -87,7 +87,9 @@ fn section(record: &Record) -> Section {
     let is_lookup =
         request.path.starts_with("sys/internal/ui/") || request.path == "auth/token/lookup-self";
 
-    if !record.error.is_empty() {
+    if record.is_mfa_requirement() {
+        Section::Changes
+    } else if !record.error.is_empty() {
         Section::Failures
     } else if request.is_directory_watch() {
         Section::Reads
@@ -128,6 +130,7 @@ fn result(record: &Record, section: Section) -> &'static str {
     match section {
         Section::Failures if record.error.starts_with("permission denied") => "denied",
         Section::Failures => "failed",
+        _ if record.is_mfa_requirement() => "code required",
         _ if record.r#type == RecordType::Request => "no response",
         _ if response.wrap_info.is_some() => "wrapped",
         Section::Changes if has_data && record.request.mount_type != "kv" => "returned data",

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::{activity::only_hash, subject::ResolvedSubject};
+use super::{activity::only_hash, person::Person, subject::ResolvedSubject};
 use crate::{
     model::audit_record::{AuditTime, Auth, Record, RecordType, RequestPart, sanitized},
     reading::audit_files::{AuditFiles, Coverage},
@@ -51,7 +51,16 @@ impl Lineage {
 
     /// Returns a number that grows whenever more records may match.
     pub fn size(&self) -> usize {
-        self.subject.tokens.len() + self.subject.entity_ids.len()
+        self.subject.tokens.len() + self.subject.person.as_ref().map_or(0, Person::size)
+    }
+
+    pub fn entity_ids(&self) -> Vec<String> {
+        let ids = self
+            .subject
+            .person
+            .iter()
+            .flat_map(|person| &person.entity_ids);
+        ids.map(|id| sanitized(id)).collect()
     }
 
     /// Adds the tokens that a record reveals, and returns whether its caller is in the lineage.
@@ -67,11 +76,12 @@ impl Lineage {
             self.add_token(&auth.client_token, &auth.accessor);
             self.issued = self.issued.into_iter().chain(auth.token_issue_time).min();
         }
-        if !auth.entity_id.is_empty() && self.has_name(auth) {
-            self.subject.entity_ids.insert(auth.entity_id.clone());
-        }
 
-        let is_entity = self.subject.entity_ids.contains(&auth.entity_id);
+        let is_entity = self
+            .subject
+            .person
+            .as_mut()
+            .is_some_and(|person| person.follow(record));
         let is_caller = is_entity || self.subject.tokens.contains(&request.client_token);
         self.is_seen |= is_entity
             || self.has_token(auth)
@@ -104,19 +114,6 @@ impl Lineage {
     fn has_token(&self, auth: &Auth) -> bool {
         self.subject.tokens.contains(&auth.client_token)
             || self.subject.tokens.contains(&auth.accessor)
-    }
-
-    fn has_name(&self, auth: &Auth) -> bool {
-        let Some(wanted) = &self.subject.entity_name else {
-            return false;
-        };
-
-        let names = ["username", "role_name"]
-            .into_iter()
-            .filter_map(|key| auth.metadata.get(key));
-        names
-            .chain([&auth.display_name])
-            .any(|name| name.to_lowercase() == *wanted)
     }
 
     fn add_token(&mut self, hash: &str, accessor: &str) {
@@ -160,6 +157,9 @@ impl Lineage {
         let gaps = self.gaps(coverage.start().filter(|_| files.since.is_none()));
         coverage.incomplete.extend(self.subject.incomplete);
         coverage.incomplete.extend(gaps);
+        if let Some(person) = &self.subject.person {
+            person.add_limits(coverage);
+        }
 
         coverage.not_covered.extend(self.subject.not_covered);
         coverage.not_covered.extend([
@@ -177,7 +177,7 @@ impl Lineage {
         let mut gaps = Vec::new();
 
         if !self.is_seen {
-            gaps.push(if self.subject.entity_name.is_some() {
+            gaps.push(if self.subject.person.is_some() {
                 "the entity never appears in these files".to_owned()
             } else {
                 "the token never appears in these files as a valid token; check the period, the nodes \

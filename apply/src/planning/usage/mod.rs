@@ -6,7 +6,11 @@
 
 mod activity;
 mod lineage;
+mod login_trace;
 mod path_filter;
+mod person;
+#[cfg(test)]
+mod person_tests;
 mod subject;
 mod tally;
 #[cfg(test)]
@@ -40,6 +44,8 @@ pub struct Usage {
     pub failures: Vec<UsageRow>,
     /// The tokens that the subject or its descendants created or unwrapped, at any time.
     pub tokens: Vec<CreatedToken>,
+    /// The IDs of an entity, including merged and earlier ones, whose requests are reported.
+    pub entity_ids: Vec<String>,
     /// The files and their limits.
     #[serde(flatten)]
     pub coverage: Coverage,
@@ -95,6 +101,7 @@ pub fn used(
         ]);
     }
     if let Some(lineage) = lineage {
+        usage.entity_ids = lineage.entity_ids();
         usage.tokens = lineage.finish(files, &mut usage.coverage);
     }
 

@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::activity::is_hash;
+use super::{
+    activity::is_hash,
+    person::{Person, is_id},
+};
 use crate::{
     error::{Error, Result},
-    model::value::{strings, text},
+    model::value::text,
     reading::{
         api::{Api, key_info},
         cluster::{Cluster, Method},
@@ -30,9 +33,7 @@ pub enum Subject<'a> {
 pub struct ResolvedSubject {
     /// Token hashes, accessors and accessor hashes.
     pub(super) tokens: BTreeSet<String>,
-    pub(super) entity_ids: BTreeSet<String>,
-    /// The name to look for in tokens' metadata, which outlasts a deleted entity.
-    pub(super) entity_name: Option<String>,
+    pub(super) person: Option<Person>,
     pub(super) incomplete: Vec<String>,
     pub(super) not_covered: Vec<&'static str>,
 }
@@ -80,7 +81,7 @@ impl Subject<'_> {
                 }
                 resolved.tokens.insert(accessor.to_owned());
             }
-            Self::Entity(name) => resolved.set_entity(name, entity_ids(api, name).await),
+            Self::Entity(name) => resolved.set_entity(name, read_entities(api, name).await),
         }
 
         Ok(resolved)
@@ -88,21 +89,25 @@ impl Subject<'_> {
 }
 
 impl ResolvedSubject {
-    fn set_entity(&mut self, name: &str, found: Result<BTreeSet<String>>) {
-        let is_id = name.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
+    fn set_entity(&mut self, name: &str, found: Result<(Vec<Value>, Value)>) {
+        let problem = match &found {
+            Ok((entities, _)) if entities.is_empty() => {
+                Some("the server has no such entity or alias".to_owned())
+            }
+            Ok(_) => None,
+            Err(error) => Some(error.to_string()),
+        };
 
-        match found {
-            Ok(ids) => self.entity_ids = ids,
-            Err(_) if is_id => self.not_covered.push("entities that were merged with this ID, because no server returned the entity"),
-            Err(error) => self.incomplete.push(format!(
-                "only the user and role names in the records were searched; pass the entity ID ({error})"
+        match problem {
+            None => {}
+            Some(_) if is_id(name) => self.not_covered.push("entities that were merged with this ID, because no server returned the entity"),
+            Some(problem) => self.incomplete.push(format!(
+                "only the user and role names in the records were searched; pass the entity ID ({problem})"
             )),
         }
 
-        if is_id {
-            self.entity_ids.insert(name.to_lowercase());
-        }
-        self.entity_name = Some(name.to_lowercase());
+        let (entities, listing) = found.unwrap_or_default();
+        self.person = Some(Person::new(name, &entities, &listing));
     }
 }
 
@@ -126,25 +131,23 @@ async fn hashes(api: Result<Api<'_>>, value: &str) -> Result<BTreeSet<String>> {
     Ok(hashes)
 }
 
-/// Returns the current and merged IDs of all entities with this ID, name or alias.
-async fn entity_ids(api: Result<Api<'_>>, name: &str) -> Result<BTreeSet<String>> {
+/// Returns the reads of all entities with this ID, name or alias, and the list of entities.
+async fn read_entities(api: Result<Api<'_>>, name: &str) -> Result<(Vec<Value>, Value)> {
     let api = api?;
     let listing = api.list("identity/entity/id").await?;
     let name = name.to_lowercase();
     let has_name = |object: &Value| text(&object["name"]).to_lowercase() == name;
 
-    let mut ids = BTreeSet::new();
+    let mut entities = Vec::new();
     for (id, entity) in key_info(&listing) {
         let mut aliases = entity["aliases"].as_array().into_iter().flatten();
         if *id == name || has_name(entity) || aliases.any(has_name) {
-            let entity = api.get(&format!("identity/entity/id/{id}")).await?;
-            ids.insert(id.clone());
-            ids.extend(strings(&entity["merged_entity_ids"]).map(str::to_owned));
+            entities.extend(
+                api.find(Method::Get, &format!("identity/entity/id/{id}"))
+                    .await?,
+            );
         }
     }
 
-    if ids.is_empty() {
-        return Err(Error::new("the server has no such entity or alias"));
-    }
-    Ok(ids)
+    Ok((entities, listing))
 }

@@ -42,6 +42,18 @@ fn gzip(text: &str) -> Vec<u8> {
 }
 
 fn report(contents: &[impl AsRef<[u8]>], path: Option<&str>, token: Option<u8>) -> Usage {
+    let subject = token.map(|token| ResolvedSubject {
+        tokens: [hash(token)].into(),
+        ..ResolvedSubject::default()
+    });
+    report_on(contents, path, subject)
+}
+
+pub(super) fn report_on(
+    contents: &[impl AsRef<[u8]>],
+    path: Option<&str>,
+    subject: Option<ResolvedSubject>,
+) -> Usage {
     let directory = tempfile::tempdir().unwrap();
     for (index, content) in contents.iter().enumerate() {
         std::fs::write(directory.path().join(index.to_string()), content).unwrap();
@@ -51,14 +63,10 @@ fn report(contents: &[impl AsRef<[u8]>], path: Option<&str>, token: Option<u8>) 
         paths: vec![directory.path().to_owned()],
         ..AuditFiles::default()
     };
-    let subject = token.map(|token| ResolvedSubject {
-        tokens: [hash(token)].into(),
-        ..ResolvedSubject::default()
-    });
     used(&files, path, subject).unwrap()
 }
 
-fn paths(usage: &Usage) -> Vec<&str> {
+pub(super) fn paths(usage: &Usage) -> Vec<&str> {
     usage
         .reads
         .iter()
@@ -179,4 +187,23 @@ fn a_path_includes_the_payloads_of_its_leases() {
         paths(&report(&[record], Some("app/creds"), None)),
         [payload]
     );
+}
+
+#[test]
+fn a_login_that_waits_for_a_code_is_not_a_failure() {
+    let login = line(1, "update", "auth/jwt/login", json!({}));
+
+    for record in [
+        login.replace(r#""auth":{"#, r#""auth":{"mfa_required":true,"#),
+        login.replacen(
+            '{',
+            r#"{"error":"the login is subject to MFA validation: send a code","#,
+            1,
+        ),
+    ] {
+        let usage = report(&[record], None, None);
+
+        assert!(usage.failures.is_empty());
+        assert_eq!(usage.changes[0].activity.result, "code required");
+    }
 }

@@ -44,6 +44,14 @@ pub(super) fn used(usage: &Usage) -> String {
         ],
         usage.tokens.iter().map(token_row),
     );
+
+    if usage.entity_ids.len() > 1 {
+        text += &format!(
+            "Entities, including merged and earlier ones:\n  {}\n\n",
+            usage.entity_ids.join("\n  ")
+        );
+    }
+
     text + &footer(&usage.coverage)
 }
 

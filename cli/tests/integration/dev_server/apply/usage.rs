@@ -145,3 +145,37 @@ fn only_grants_that_nobody_exercised_are_unused() {
         assert_contains(&column(grants, "holders"), &["auth/userpass/users/ann"]);
     }
 }
+
+#[test]
+fn a_login_is_followed_through_a_deleted_entity_a_moved_mount_and_a_moved_alias() {
+    let server = DevServer::start();
+    server.write("policy.hcl", POLICY);
+    server.run(
+        r#"mkdir logs
+        tenure audit enable file file_path="$PWD/logs/audit.log"
+        tenure policy write one policy.hcl
+        tenure auth enable approle
+        tenure write auth/approle/role/web role_id=id bind_secret_id=false token_bound_cidrs=127.0.0.0/8 policies=one
+        use() {
+          tenure kv put secret/app/$2 a=b
+          token=$(tenure write -field=token auth/$1/login role_id=id)
+          TENURE_TOKEN=$token tenure kv get secret/app/$2
+        }
+
+        use approle deleted
+        tenure delete identity/entity/id/$(TENURE_TOKEN=$token tenure read -field=entity_id auth/token/lookup-self)
+        tenure auth move approle apps
+        use apps moved
+        tenure write identity/entity-alias name=id mount_accessor=$(tenure read -field=accessor sys/auth/apps) \
+          canonical_id=$(tenure write -field=id identity/entity name=shop)
+        use apps current"#,
+    );
+
+    let usage = report(&server, "used -entity=shop");
+
+    assert_contains(
+        &column(&usage["reads"], "path"),
+        &["app/deleted", "app/moved", "app/current"],
+    );
+    assert_eq!(usage["entity_ids"].as_array().unwrap().len(), 3);
+}

@@ -1,0 +1,235 @@
+//! Finds the entities that one person's logins have had. The server lists the moves that it
+//! recorded. Older moves and deleted entities show only in audit records, and an entity that those
+//! neither confirm nor rule out makes the report incomplete.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::login_trace::{AliasPattern, Fit, LoginTrace, best_fit};
+use crate::{
+    limits::PROBLEMS_SHOWN_MAX,
+    model::{
+        audit_record::{Auth, Record, sanitized},
+        value::{strings, text},
+    },
+    reading::{api::key_info, audit_files::Coverage},
+};
+
+/// The entities that a report is about, extended by those that were found so far.
+#[derive(Default)]
+pub(super) struct Person {
+    pub entity_ids: BTreeSet<String>,
+    /// The name or the ID that was asked for, in lower case.
+    name: String,
+    /// The entities that the server has under that name.
+    current_ids: BTreeSet<String>,
+    /// Their aliases, and the name at any auth method.
+    aliases: Vec<AliasPattern>,
+    /// Whether the server recorded all moves of those aliases.
+    is_history_complete: bool,
+    /// The logins that the entities used, but that fit none of the aliases exactly.
+    other_logins: BTreeSet<LoginTrace>,
+    /// The aliases of all other entities on the server, by entity ID.
+    others: BTreeMap<String, Vec<AliasPattern>>,
+    /// The display names that identify those aliases.
+    others_display_names: BTreeSet<String>,
+    /// The entities that may have had one of the logins, each with a token's display name.
+    undecided: BTreeMap<String, String>,
+    /// For each entity that is deleted or has no alias, whether any record shows a login of it.
+    shows_login: BTreeMap<String, bool>,
+}
+
+impl Person {
+    /// `entities` are the reads of the entities with this name or ID, and `listing` lists all.
+    pub fn new(name: &str, entities: &[Value], listing: &Value) -> Self {
+        let mut person = Self {
+            name: name.to_lowercase(),
+            aliases: vec![AliasPattern::for_names(&[name])],
+            is_history_complete: entities
+                .iter()
+                .all(|entity| entity["earlier_entities_complete"] == true),
+            ..Self::default()
+        };
+        person
+            .entity_ids
+            .extend(is_id(name).then(|| name.to_lowercase()));
+
+        for entity in entities {
+            person.current_ids.insert(text(&entity["id"]).to_owned());
+            person.aliases.extend(aliases(entity));
+
+            let earlier = entity["earlier_entities"].as_array().into_iter().flatten();
+            for one in earlier.chain([entity]) {
+                let ids = strings(&one["merged_entity_ids"]).chain(one["id"].as_str());
+                person.entity_ids.extend(ids.map(str::to_owned));
+            }
+        }
+
+        for (id, entity) in key_info(listing).filter(|(id, _)| !person.current_ids.contains(*id)) {
+            let aliases = aliases(entity);
+            let names = aliases.iter().flat_map(|alias| &alias.display_names);
+
+            person.others_display_names.extend(names.cloned());
+            person.others.insert(id.clone(), aliases);
+        }
+
+        person
+    }
+
+    /// Returns a number that grows whenever more records may match.
+    pub fn size(&self) -> usize {
+        let mounts: usize = self.aliases.iter().map(|alias| alias.prefixes.len()).sum();
+        self.entity_ids.len() + self.other_logins.len() + mounts
+    }
+
+    /// Learns from a record, and returns whether its caller has one of the entities.
+    pub fn follow(&mut self, record: &Record) -> bool {
+        let Record { auth, request, .. } = record;
+
+        // An auth method keeps its accessor when it moves.
+        for alias in &mut self.aliases {
+            if !alias.accessor.is_empty() && alias.accessor == request.mount_accessor {
+                alias.add_mount(&request.mount_point);
+            }
+        }
+
+        if let Some(issued) = &record.response.auth
+            && request.creates_token()
+            && request.parameter("entity_alias").is_some()
+            && issued.entity_id != auth.entity_id
+        {
+            self.shows_login.insert(issued.entity_id.clone(), true);
+        }
+
+        if auth.entity_id.is_empty() {
+            return false;
+        }
+        if self.has_name(auth) {
+            self.entity_ids.insert(auth.entity_id.clone());
+        }
+        if !auth.display_name.is_empty() {
+            self.examine(auth);
+        }
+
+        self.entity_ids.contains(&auth.entity_id)
+    }
+
+    /// Returns whether a token has the name of a person whom the server does not know.
+    fn has_name(&self, auth: &Auth) -> bool {
+        self.current_ids.is_empty()
+            && (auth.display_name.to_lowercase() == self.name
+                || best_fit(&self.aliases, &LoginTrace::new(auth)) > Fit::None)
+    }
+
+    fn examine(&mut self, auth: &Auth) {
+        let id = &auth.entity_id;
+        let trace = LoginTrace::new(auth);
+        let mut fit = best_fit(&self.aliases, &trace);
+
+        if self.entity_ids.contains(id) {
+            if fit < Fit::Exact && !trace.is_created() && !self.current_ids.is_empty() {
+                self.other_logins.insert(trace);
+            }
+            return;
+        }
+
+        self.note_origin(id, &trace);
+
+        // Nothing is known about the aliases of an ID that no server returned.
+        let has_any_alias = self.current_ids.is_empty() && is_id(&self.name);
+        if has_any_alias || self.other_logins.contains(&trace) {
+            fit = fit.max(Fit::OtherMount);
+        }
+        if fit == Fit::None || self.is_somebody_else(id, &trace, fit) {
+            return;
+        }
+
+        if fit == Fit::Exact {
+            self.entity_ids.insert(id.clone());
+        } else {
+            self.undecided.insert(id.clone(), auth.display_name.clone());
+        }
+    }
+
+    /// A created token does not show its creator's login, which can be older than the files.
+    fn note_origin(&mut self, id: &str, trace: &LoginTrace) {
+        if self.others.get(id).is_none_or(Vec::is_empty) && !self.current_ids.is_empty() {
+            *self.shows_login.entry(id.to_owned()).or_default() |= !trace.is_created();
+        }
+    }
+
+    /// Returns whether another person's alias accounts for a token of the entity `id`.
+    fn is_somebody_else(&self, id: &str, trace: &LoginTrace, fit: Fit) -> bool {
+        let aliases = self.others.get(id).map_or(&[][..], Vec::as_slice);
+        let mut other_fit = best_fit(aliases, trace);
+        if trace.is_created() && !aliases.is_empty() {
+            // A token of any alias can create tokens.
+            other_fit = other_fit.max(Fit::SameMount);
+        }
+
+        other_fit > fit
+            || (other_fit == fit && (fit == Fit::Exact || self.is_history_complete))
+            || (fit < Fit::Exact && self.others_display_names.contains(&trace.display_name))
+    }
+
+    /// Adds the limits of the search to `coverage`.
+    pub fn add_limits(&self, coverage: &mut Coverage) {
+        let mut gaps = Vec::new();
+
+        for id in &self.entity_ids {
+            let has_other_logins = self
+                .others
+                .get(id)
+                .is_some_and(|aliases| !aliases.is_empty());
+            if has_other_logins && !self.current_ids.is_empty() {
+                gaps.push(format!(
+                    "the earlier entity {id} is included, but has other logins, so its requests may be somebody else's"
+                ));
+            }
+        }
+
+        let reason = if self.current_ids.is_empty() {
+            "no server returned the aliases of the given ID"
+        } else {
+            "its records do not identify its alias"
+        };
+        let mut undecided = BTreeMap::new();
+        for (id, _) in self.shows_login.iter().filter(|(_, is_shown)| !**is_shown) {
+            undecided.insert(id, "token");
+        }
+        undecided.extend(
+            self.undecided
+                .iter()
+                .map(|(id, caller)| (id, caller.as_str())),
+        );
+
+        for (id, caller) in undecided {
+            if !self.entity_ids.contains(id) {
+                gaps.push(format!(
+                    "entity {id} ({caller}) is not included, but may have had the same login: {reason}; check it with -entity"
+                ));
+            }
+        }
+
+        let hidden = gaps.len().saturating_sub(PROBLEMS_SHOWN_MAX);
+        gaps.truncate(PROBLEMS_SHOWN_MAX);
+        gaps.extend((hidden > 0).then(|| format!("and likewise {hidden} more entities")));
+        coverage
+            .incomplete
+            .extend(gaps.iter().map(|gap| sanitized(gap)));
+
+        coverage
+            .not_covered
+            .push("an earlier entity that the server does not list, if it shows only other logins");
+    }
+}
+
+pub(super) fn is_id(name: &str) -> bool {
+    name.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+}
+
+fn aliases(entity: &Value) -> Vec<AliasPattern> {
+    let aliases = entity["aliases"].as_array().into_iter().flatten();
+    aliases.map(AliasPattern::new).collect()
+}
