@@ -9,10 +9,11 @@ use super::{diff::Change, order};
 use crate::{
     error::Error,
     model::{
-        address::Address,
+        address::{Address, TOKEN_METHOD},
         issuer, mfa,
         object::Objects,
         schema::{Kind, Mounts},
+        system::ALIAS_CASE,
         value::{Values, names, text},
     },
     reading::snapshot::Snapshot,
@@ -41,7 +42,10 @@ pub(crate) fn check(objects: &Objects, backends: &Mounts, snapshot: &Snapshot, e
             }
             Kind::MfaEnforcement => new_id_entry(key, &object.values, snapshot),
             Kind::EntityAlias | Kind::GroupAlias => {
-                let other = aliases.insert(alias_key(address, &object.values), address);
+                let other = aliases.insert(
+                    login_key(address, &object.values, objects, snapshot),
+                    address,
+                );
                 other.map(|other| format!("name: is also that of {other}"))
             }
             Kind::Issuer
@@ -105,6 +109,23 @@ fn alias_key(address: &Address, values: &Values) -> String {
     }
 }
 
+/// Like [`alias_key`], but ignores case if the alias's auth method does.
+fn login_key(address: &Address, values: &Values, objects: &Objects, snapshot: &Snapshot) -> String {
+    let mount = Address::for_mount(&address.mount).key();
+    let declared = objects.get(&mount).map(|object| &object.values);
+    let settings = declared.or(snapshot.objects.get(&mount).map(|stored| &stored.values));
+
+    let key = alias_key(address, values);
+    if address.mount == TOKEN_METHOD
+        || settings.is_some_and(|values| values.contains_key(ALIAS_CASE))
+    {
+        // Mount paths can differ only in case.
+        mount + &key.to_lowercase()
+    } else {
+        key
+    }
+}
+
 /// Returns a string that is equal for two aliases or quotas that may be unable to exist together.
 pub(crate) fn unique_value(address: &Address, values: &Values) -> Option<String> {
     if address.owner().is_some() {
@@ -159,9 +180,17 @@ pub(crate) fn find_displaced_aliases(
 ) {
     let taken: BTreeMap<_, _> = snapshot
         .objects
-        .iter()
-        .filter(|(key, stored)| stored.address.owner().is_some() && !objects.contains_key(*key))
-        .map(|(_, alias)| (alias_key(&alias.address, &alias.values), &alias.address))
+        .values()
+        .chain(&snapshot.unmanaged)
+        .filter(|stored| {
+            stored.address.owner().is_some() && !objects.contains_key(&stored.address.key())
+        })
+        .map(|alias| {
+            (
+                login_key(&alias.address, &alias.values, objects, snapshot),
+                &alias.address,
+            )
+        })
         .collect();
 
     for change in changes
@@ -169,7 +198,12 @@ pub(crate) fn find_displaced_aliases(
         .filter(|change| change.address.owner().is_some())
     {
         let (Some(other), Some(object)) = (
-            taken.get(&alias_key(&change.address, &change.after)),
+            taken.get(&login_key(
+                &change.address,
+                &change.after,
+                objects,
+                snapshot,
+            )),
             &change.object,
         ) else {
             continue;

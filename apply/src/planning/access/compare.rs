@@ -12,6 +12,7 @@ use super::{
     DEFAULT, Effect,
     bindings::Binding,
     engine::{Engine, Resolved},
+    links::NewLinks,
     principals::{Principal, Principals, Role, is_built_in_default},
     report::Line,
     similar::Similar,
@@ -170,6 +171,7 @@ impl<'e> Comparison<'e> {
                 .extend(lines);
         }
 
+        NewLinks::report_logins(self, &mut all);
         all
     }
 

@@ -15,6 +15,8 @@ mod engine;
 mod engines;
 mod exercised;
 mod existing;
+mod links;
+mod methods;
 mod mfa;
 mod principals;
 mod query;

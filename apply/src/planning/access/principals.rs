@@ -339,6 +339,21 @@ fn login_names(world: &World<'_>, key: &str) -> Vec<(String, String)> {
     names.collect()
 }
 
+/// Returns the label of the login or the external group that an alias stands for.
+pub(super) fn alias_label(world: &World<'_>, (mount, name): &AliasKey, alias: Entry<'_>) -> String {
+    if world.is_role_id(alias) {
+        // A role ID is a credential.
+        role_of_alias(name).map_or_else(
+            || alias.address.to_string(),
+            |role| format!("{mount}/role/{role}"),
+        )
+    } else if alias.address.kind() == Kind::EntityAlias {
+        format!("the login {name:?} of {mount}")
+    } else {
+        format!("the external group {name:?} of {mount}")
+    }
+}
+
 /// Adds the aliases of `world` that have another owner, or none, in one of `worlds`.
 fn add_moved_aliases(found: &mut Found, world: &World<'_>, worlds: &[&World<'_>]) {
     for (owner, aliases) in &world.aliases {
@@ -364,18 +379,7 @@ fn add_moved_aliases(found: &mut Found, world: &World<'_>, worlds: &[&World<'_>]
                         Role::GroupAlias
                     },
                     address: entry.address.clone(),
-                    label: match world.method_type(mount) {
-                        // Its name is a credential.
-                        "approle" => entry.address.to_string(),
-                        _ => format!(
-                            "{} {name:?} of {mount}",
-                            if is_entity {
-                                "the login"
-                            } else {
-                                "the external group"
-                            }
-                        ),
-                    },
+                    label: alias_label(world, alias, *entry),
                     policy: String::new(),
                     aliases: BTreeSet::from([alias.clone()]),
                     login_names: Vec::new(),

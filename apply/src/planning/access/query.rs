@@ -225,6 +225,39 @@ impl Engine<'_> {
     }
 }
 
+/// Combines a holder's rows for the stored alias metadata with those for any metadata.
+pub(super) fn with_next_login(
+    holder: &Holder,
+    mut rows: Vec<Access>,
+    next: Vec<Access>,
+) -> Vec<Access> {
+    if !holder.token.is_existing {
+        for row in rows.iter_mut().filter(|row| !is_among(row, &next)) {
+            row.conditions
+                .push("with the metadata of the last login".to_owned());
+        }
+    }
+
+    let added = Vec::from_iter(next.into_iter().filter(|row| !is_among(row, &rows)));
+    for mut row in added {
+        row.conditions
+            .push("after a login with other metadata".to_owned());
+        rows.push(row);
+    }
+
+    rows
+}
+
+fn is_among(row: &Access, rows: &[Access]) -> bool {
+    rows.iter().any(|other| {
+        other.rule == row.rule
+            && row
+                .capabilities
+                .iter()
+                .all(|name| other.capabilities.contains(name))
+    })
+}
+
 fn merge(access: Vec<Access>) -> Vec<Access> {
     // Lists and other operations are evaluated apart, but usually have the same rule.
     let mut merged = BTreeMap::<_, Access>::new();

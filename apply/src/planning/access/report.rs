@@ -8,8 +8,8 @@ use tenure_core::{
 };
 
 use super::{
-    Effect, bindings, compare::Comparison, engine::Engine, engines, mfa, unify::placeholders,
-    world::World,
+    Effect, bindings, compare::Comparison, engine::Engine, engines, links::NewLinks, mfa,
+    unify::placeholders, world::World,
 };
 use crate::model::address::affects_access;
 
@@ -128,6 +128,7 @@ impl Engine<'_> {
             lines.entry(label).or_default().insert(line);
         }
 
+        NewLinks::report_tokens(&comparison, &mut lines);
         if let Some(reason) = self.snapshot.tokens.unlisted {
             comparison.add_possible_tokens(&mut lines);
             return Report {

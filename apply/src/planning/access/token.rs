@@ -7,6 +7,7 @@ use tenure_core::policy::{Alias, Group, Identity};
 
 use super::{
     DEFAULT,
+    methods::fixed_metadata,
     principals::{Principal, Role, is_user, issues, lists_policy},
     unify::Assignment,
     world::{Entry, World, group_alias_key},
@@ -37,6 +38,10 @@ pub(super) struct Token {
     pub is_existing: bool,
     /// The values that are tried in place of some placeholders.
     tried_values: Assignment,
+    /// The metadata that every login gives an alias, by accessor, if logins can change the rest.
+    fixed_metadata: BTreeMap<String, BTreeMap<String, String>>,
+    /// Whether the rest has been removed, to be filled with placeholders.
+    is_after_next_login: bool,
 }
 
 impl Token {
@@ -56,21 +61,27 @@ impl Token {
     }
 
     /// Returns the token with these values in place of its placeholders. A new login also replaces
-    /// the metadata of the last one.
+    /// the metadata of the last one, even for the entity's existing tokens.
     pub fn with_values(&self, values: &Assignment) -> Self {
         let mut token = self.clone();
         token.tried_values.clone_from(values);
+        token.is_after_next_login = true;
 
-        for alias in token.identity.aliases.values_mut() {
+        for (accessor, alias) in &mut token.identity.aliases {
             if let Some(role_id) = values.get(ROLE_ID).filter(|_| alias.name == ROLE_ID) {
                 alias.name.clone_from(role_id);
             }
-            if !self.is_existing {
-                alias.metadata.clear();
+            if let Some(fixed) = self.fixed_metadata.get(accessor) {
+                alias.metadata.clone_from(fixed);
             }
         }
 
         token
+    }
+
+    /// Returns the token with placeholders for the metadata that each login replaces, if it has any.
+    pub fn after_next_login(&self) -> Option<Self> {
+        (!self.fixed_metadata.is_empty()).then(|| self.with_values(&Assignment::new()))
     }
 
     /// Returns the token that has both parts.
@@ -85,6 +96,7 @@ impl Token {
         if other.is_identified {
             std::mem::swap(&mut self.identity, &mut identity);
             (self.entity, self.is_identified) = (other.entity.clone(), true);
+            self.fixed_metadata.clone_from(&other.fixed_metadata);
         }
         self.identity.groups.extend(identity.groups);
         self.holders.extend_from_slice(&other.holders);
@@ -128,11 +140,19 @@ impl Token {
     pub fn identity_for<'v>(&self, variables: impl Iterator<Item = &'v String>) -> Identity {
         let mut identity = self.identity.clone();
         let variables = variables
-            .filter(|variable| !self.is_existing && value(&self.identity, variable).is_none());
+            .filter(|variable| self.is_open(variable) && value(&self.identity, variable).is_none());
         for variable in variables {
             self.add_placeholder(&mut identity, variable);
         }
         identity
+    }
+
+    /// Returns whether a login can still give a variable its value.
+    fn is_open(&self, variable: &str) -> bool {
+        !self.is_existing
+            || (self.is_after_next_login
+                && metadata_accessor(variable)
+                    .is_some_and(|accessor| self.fixed_metadata.contains_key(accessor)))
     }
 
     fn add_placeholder(&self, identity: &mut Identity, variable: &str) -> Option<()> {
@@ -207,6 +227,14 @@ pub(super) fn value(identity: &Identity, variable: &str) -> Option<String> {
     identity.fill(&["{{", variable, "}}"].concat(), |_| true)
 }
 
+/// Returns the accessor of the alias whose login metadata a variable names.
+pub(super) fn metadata_accessor(variable: &str) -> Option<&str> {
+    let (accessor, field) = variable
+        .strip_prefix("identity.entity.aliases.")?
+        .split_once('.')?;
+    field.starts_with("metadata.").then_some(accessor)
+}
+
 /// Builds the tokens of one world.
 pub(super) struct Issuer<'w> {
     pub world: &'w World<'w>,
@@ -221,7 +249,7 @@ impl Issuer<'_> {
         let alias = principal.aliases.first();
 
         match principal.role {
-            Role::Login => return self.log_in(address),
+            Role::Login => token = self.log_in(address)?,
             Role::Request => {
                 let is_issued = issues(world.get(address)?.values, &principal.policy);
                 (is_issued && world.policies.contains_key(principal.policy.as_str()))
@@ -236,6 +264,10 @@ impl Issuer<'_> {
                     .and_then(|key| world.objects.get(key))
                 {
                     self.add_entity(&mut token, *entity, &[]);
+                } else if let Some((mount, name)) = alias
+                    && world.mount(mount).is_some()
+                {
+                    self.add_new_entity(&mut token, mount, name);
                 }
             }
             Role::Group => self.add_groups(&mut token, [&world.get(address)?.address.key()]),
@@ -243,7 +275,31 @@ impl Issuer<'_> {
             Role::Mapping => self.add_mapping(&mut token, &address.path()),
         }
 
+        let aliases = token.entity.as_ref().and_then(|key| world.aliases.get(key));
+        for ((mount, _), alias) in aliases.into_iter().flatten() {
+            if let Some(fixed) = fixed_metadata(world, *alias) {
+                token
+                    .fixed_metadata
+                    .insert(self.world.accessor(mount), fixed);
+            }
+        }
+
         Some(token)
+    }
+
+    /// Adds the entity that a first login creates, which has only that login's alias.
+    fn add_new_entity(&self, token: &mut Token, mount: &str, name: &str) {
+        let is_role_id = self.world.method_type(mount) == "approle";
+        let alias = Alias {
+            name: if is_role_id { ROLE_ID } else { name }.to_owned(),
+            ..Alias::default()
+        };
+
+        token
+            .identity
+            .aliases
+            .insert(self.world.accessor(mount), alias);
+        token.is_identified = true;
     }
 
     fn log_in(&self, address: &Address) -> Option<Token> {
@@ -303,19 +359,7 @@ impl Issuer<'_> {
                     .filter_map(external);
                 self.add_entity(&mut token, *entity, &Vec::from_iter(old));
             }
-            None => {
-                let name = if method == "approle" {
-                    ROLE_ID.to_owned()
-                } else {
-                    alias
-                };
-                let alias = Alias {
-                    name,
-                    ..Alias::default()
-                };
-                token.identity.aliases.insert(world.accessor(mount), alias);
-                token.is_identified = true;
-            }
+            None => self.add_new_entity(&mut token, mount, &alias),
         }
 
         for group in own.iter().flat_map(|user| names(user.values, "groups")) {

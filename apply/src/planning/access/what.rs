@@ -8,7 +8,7 @@ use super::{
     engine::{Engine, Resolved},
     existing::is_issued_by,
     principals::{Principal, Role},
-    query::{Access, AccessReview, Holder, Holders},
+    query::{Access, AccessReview, Holder, Holders, with_next_login},
 };
 
 /// Returns what the principals with this path, ID or name can do, or `None` if there are none.
@@ -76,11 +76,24 @@ fn rules(engine: &Engine<'_>, holder: &Holder) -> Vec<Access> {
         return vec![engine.root_access(holder, "*")];
     }
 
-    let sides = [
-        Resolved::default(),
-        engine.resolve(&engine.before, &holder.token),
-    ];
-    let [Some(nothing), Some(acl)] = sides.map(|side| engine.compile(&side, engine.now)) else {
+    let last = engine.resolve(&engine.before, &holder.token);
+    let rows = deciding_rules(engine, holder, &last);
+
+    let next = holder
+        .token
+        .after_next_login()
+        .map(|token| engine.resolve(&engine.before, &token));
+    match next {
+        Some(next) if next.changed(&last).next().is_some() => {
+            with_next_login(holder, rows, deciding_rules(engine, holder, &next))
+        }
+        _ => rows,
+    }
+}
+
+fn deciding_rules(engine: &Engine<'_>, holder: &Holder, policies: &Resolved) -> Vec<Access> {
+    let sides = [&Resolved::default(), policies];
+    let [Some(nothing), Some(acl)] = sides.map(|side| engine.compile(side, engine.now)) else {
         return Vec::new();
     };
 

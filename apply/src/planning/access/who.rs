@@ -12,9 +12,9 @@ use tenure_core::policy::{Acl, Permissions, is_sudo_path};
 use super::{
     compare::head,
     engine::{Engine, Parsed},
-    query::{Access, AccessReview, Holder, Holders},
+    query::{Access, AccessReview, Holder, Holders, with_next_login},
     token::{self, Token},
-    unify::{Assignment, assignments, placeholders},
+    unify::{assignments, placeholders},
 };
 use crate::{
     error::printable,
@@ -138,37 +138,25 @@ impl<'e> Search<'e> {
 
         let mut found = Vec::new();
         for (index, holder) in self.holders.all.iter().enumerate() {
-            // The next login can have other metadata than the last.
-            if holder
-                .token
-                .identity
-                .aliases
-                .values()
-                .any(|alias| !alias.metadata.is_empty())
-            {
-                let next = self.evaluate(&holder.token.with_values(&Assignment::new()));
-                let grants = next.iter().flat_map(|next| next.grants.values());
-                found.extend(
-                    grants
-                        .filter(|grant| grant.is_conditional)
-                        .map(|grant| self.row(holder, grant)),
-                );
-            }
-
             let Some(own) = self
                 .evaluate(&holder.token)
                 .filter(|own| !own.grants.is_empty())
             else {
+                found.extend(self.add_next_login(holder, Vec::new()));
                 continue;
             };
 
             let mut reductions = self.reductions(index, &own, &deciders);
+            let mut rows = Vec::new();
             for (rule, grant) in &own.grants {
                 let mut row = self.row(holder, grant);
                 row.conditions
                     .extend(reductions.remove(rule).into_iter().flatten());
-                found.push(row);
+                rows.push(row);
             }
+
+            let own_rules = BTreeSet::from_iter(rows.iter().map(|row| row.rule.clone()));
+            found.extend(self.add_next_login(holder, rows));
 
             if own
                 .grants
@@ -183,13 +171,8 @@ impl<'e> Search<'e> {
                 .take_while(|_| self.engine.spend(1))
                 .filter_map(|other| self.holders.pair(index, *other));
             for pair in pairs {
-                let both = self.evaluate(&pair.token);
-                let grants = both.iter().flat_map(|both| &both.grants);
-                found.extend(
-                    grants
-                        .filter(|(rule, _)| !own.grants.contains_key(*rule))
-                        .map(|(_, grant)| self.row(&pair, grant)),
-                );
+                let rows = self.rows(&pair).into_iter();
+                found.extend(rows.filter(|row| !own_rules.contains(&row.rule)));
             }
         }
 
@@ -330,7 +313,29 @@ impl<'e> Search<'e> {
     }
 
     fn rows(&self, holder: &Holder) -> Vec<Access> {
-        let evaluation = self.evaluate(&holder.token);
+        self.add_next_login(holder, self.token_rows(holder, &holder.token))
+    }
+
+    /// The next login can have other metadata than the last.
+    fn add_next_login(&self, holder: &Holder, rows: Vec<Access>) -> Vec<Access> {
+        let policies = holder
+            .token
+            .policies
+            .keys()
+            .filter_map(|name| self.policies.get(name.as_str()));
+        let uses_metadata = policies
+            .flat_map(|parsed| &parsed.variables)
+            .any(|variable| token::metadata_accessor(variable).is_some());
+
+        if uses_metadata && let Some(next) = holder.token.after_next_login() {
+            with_next_login(holder, rows, self.token_rows(holder, &next))
+        } else {
+            rows
+        }
+    }
+
+    fn token_rows(&self, holder: &Holder, token: &Token) -> Vec<Access> {
+        let evaluation = self.evaluate(token);
         evaluation
             .iter()
             .flat_map(|one| one.grants.values())

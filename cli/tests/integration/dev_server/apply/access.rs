@@ -149,3 +149,16 @@ fn token_roles_and_ldap_groups_are_followed() {
         super::assert_contains(&server.plan("", &config.replace(old, new)), &[expected]);
     }
 }
+
+#[test]
+fn an_alias_moves_in_any_spelling_that_its_auth_method_accepts() {
+    let server = DevServer::start_empty();
+    let config = r#"
+        auth "jwt" { case_insensitive_aliases = true }
+        entity "old" { alias "jwt" { name = "ann" } }"#;
+    server.apply("", config);
+
+    let output = server.apply("", r#"entity "new" { alias "jwt" { name = "Ann" } }"#);
+
+    super::assert_contains(&output, &["moves from entity \"old\""]);
+}

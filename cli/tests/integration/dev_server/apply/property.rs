@@ -1,6 +1,7 @@
 //! Compares access reports with the truth: random configurations and changes, and real logins.
 
 mod existing;
+mod links;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -258,3 +258,45 @@ fn removing_a_rule_that_overrides_a_template_may_be_a_gain() {
         assert_eq!(output.status.code(), Some(1));
     }
 }
+
+#[test]
+fn metadata_that_each_login_replaces_is_a_placeholder() {
+    let server = DevServer::start_empty();
+    let [region, role] = ["region", "role_name"].map(|key| {
+        [
+            "{{identity.entity.aliases.accessor(approle).metadata.",
+            key,
+            "}}",
+        ]
+        .concat()
+    });
+    let rules = format!("keys/{region}=read peers/*=read peers/{region}=deny roles/{role}=read");
+    let config = r#"auth "approle" {}
+        resource "auth/approle/role/fleet" { token_policies = "fleet" }
+    "#;
+    server.apply("", &(config.to_owned() + &policy("fleet", &rules)));
+    server.run(
+        r#"role=auth/approle/role/fleet
+        secret=$(tenure write -field=secret_id $role/secret-id metadata='{"region":"us"}')
+        tenure write auth/approle/login role_id=$(tenure read -field=role_id $role/role-id) secret_id=$secret"#,
+    );
+
+    assert_contains(
+        &answer(&server, "what fleet").join("\n"),
+        &[
+            "[read] keys/<identity.",
+            "[read] keys/us [fleet] [auth/approle/role/fleet] [with the metadata of the last login]",
+        ],
+    );
+    for path in ["peers/us", "keys/eu"] {
+        assert_contains(
+            &server.run(&format!("tenure access who {path}")),
+            &[
+                "auth/approle/role/fleet",
+                "1 existing token of entity",
+                "after a login with other metadata",
+            ],
+        );
+    }
+    assert_eq!(answer(&server, "who roles/other"), [""; 0]);
+}
