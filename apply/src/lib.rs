@@ -25,7 +25,7 @@ pub use error::Error;
 pub use model::audit_record::AuditTime;
 pub use planning::{
     access::unused::{Grants, UnusedGrant, UnusedGrants},
-    access::{Access, AccessReview},
+    access::{Access, AccessReview, CodeRequired, SecondFactor},
     export::{Export, export},
     options::Options,
     plan::{Plan, plan},

@@ -12,6 +12,7 @@ use crate::{
     error::{Error, Result, printable},
     model::{
         address::join,
+        mfa::ENFORCEMENTS_PATH,
         object::Objects,
         schema::{IDENTITY, KV_SECRET_ROUTES, Mounts},
     },
@@ -148,6 +149,12 @@ pub(super) async fn read(api: Api<'_>) -> Result<(Snapshot, Mounts)> {
         .0
         .retain(|path, _| path.starts_with("auth/") || path == IDENTITY);
     snapshot.read_objects(api, &Objects::new()).await?;
+
+    let mfa = snapshot.read_mfa(api, &Objects::new()).await;
+    snapshot.unknown_mfa = mfa.unwrap_or_else(|error| Some(error.to_string()));
+    if snapshot.unknown_mfa.is_none() {
+        snapshot.access_lists.push(ENFORCEMENTS_PATH.to_owned());
+    }
 
     match api.get("auth/token/lookup-self").await {
         Err(error) if error.status == Some(403) => {}

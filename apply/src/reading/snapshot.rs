@@ -45,7 +45,7 @@ pub(crate) struct Snapshot {
     /// The reasons for which objects that decide on access may be missing.
     pub access_gaps: Vec<String>,
     /// The paths at which such objects were listed.
-    pub(super) access_lists: Vec<String>,
+    pub access_lists: Vec<String>,
     /// Whether the server may have MFA methods and enforcements that could not be read.
     pub is_mfa_unknown: bool,
     /// The entities and groups that files cannot name, and their aliases.
@@ -54,6 +54,8 @@ pub(crate) struct Snapshot {
     pub tokens: ExistingTokens,
     /// The error of a denied read of a role ID, if there was one.
     pub role_id_denial: Option<String>,
+    /// The reason for which a review could not read login MFA.
+    pub unknown_mfa: Option<String>,
 }
 
 impl Snapshot {

@@ -22,6 +22,7 @@ mod principals;
 mod query;
 mod report;
 mod restrictions;
+mod second_factor;
 mod similar;
 mod templates;
 mod token;
@@ -32,7 +33,6 @@ mod what;
 mod who;
 mod world;
 
-pub use self::query::{Access, AccessReview};
 pub(crate) use self::{
     direction::{Direction, directions},
     engine::Engine,
@@ -40,6 +40,10 @@ pub(crate) use self::{
     principals::Role,
     report::Report,
     restrictions::{Attachment, Membership, RestrictionFinder},
+};
+pub use self::{
+    query::{Access, AccessReview},
+    second_factor::{CodeRequired, SecondFactor},
 };
 pub(crate) use self::{
     what::{what, what_tokens},

@@ -10,6 +10,7 @@ use super::{
     engine::Engine,
     existing,
     principals::{Principals, Role},
+    second_factor::{SecondFactor, SecondFactors},
     token::Token,
 };
 use crate::{
@@ -60,6 +61,8 @@ pub struct Access {
     pub through: Vec<String>,
     /// What limits the access, or what it depends on.
     pub conditions: Vec<String>,
+    /// Whether the logins need a one-time code. `None` for existing tokens.
+    pub mfa: Option<SecondFactor>,
 }
 
 /// A token, with its description.
@@ -69,6 +72,7 @@ pub(super) struct Holder {
     aliases: Vec<String>,
     /// What it takes to get the token.
     conditions: Vec<String>,
+    mfa: Option<SecondFactor>,
     pub token: Token,
     pub is_root: bool,
 }
@@ -80,6 +84,7 @@ pub(super) struct Holders<'e> {
     /// In the order of the principals.
     pub all: Vec<Holder>,
     pub entities: BTreeMap<&'e str, usize>,
+    second_factors: SecondFactors<'e>,
 }
 
 impl<'e> Holders<'e> {
@@ -92,9 +97,16 @@ impl<'e> Holders<'e> {
             ..Holder::default()
         });
 
+        let mut all = Vec::from_iter(all);
+        let second_factors = SecondFactors::new(engine, &principals.all, &all);
+        for (principal, holder) in principals.all.iter().zip(&mut all) {
+            holder.mfa = Some(second_factors.describe(principal, &holder.token));
+        }
+
         Self {
             engine,
-            all: all.collect(),
+            all,
+            second_factors,
             entities: principals.entities_by_id(&engine.before),
             principals,
         }
@@ -112,11 +124,13 @@ impl<'e> Holders<'e> {
             Vec::new()
         };
 
+        let token = self.all[one].token.clone().with(&self.all[other].token);
         Some(Holder {
             label: self.principals.label(&[one, other]),
             aliases: [first.logins(), second.logins()].concat(),
             conditions,
-            token: self.all[one].token.clone().with(&self.all[other].token),
+            mfa: Some(self.second_factors.describe(first, &token)),
+            token,
             is_root: false,
         })
     }
@@ -153,6 +167,7 @@ impl<'e> Holders<'e> {
                         group.entity_id
                     )
                 })),
+                mfa: None,
                 is_root: group.is_root() && !token.is_disabled,
                 token,
             }
@@ -205,6 +220,7 @@ impl Engine<'_> {
                 .map(|source| printable(source))
                 .collect(),
             policies,
+            mfa: holder.mfa.clone(),
             conditions: constraints
                 .into_iter()
                 .chain(holder.conditions.iter().map(String::as_str))
@@ -215,11 +231,19 @@ impl Engine<'_> {
 
     pub(super) fn review(&self, access: Vec<Access>, tokens: Vec<Access>) -> AccessReview {
         let unlisted = self.snapshot.tokens.unlisted;
+        let mut warnings = Vec::from_iter(unlisted.map(str::to_owned));
+        if let Some(reason) = &self.snapshot.unknown_mfa
+            && !access.is_empty()
+        {
+            warnings.push(printable(&format!(
+                "cannot tell which logins need a code: {reason}"
+            )));
+        }
 
         AccessReview {
             access: merge(access),
             tokens: unlisted.is_none().then(|| merge(tokens)),
-            warnings: Vec::from_iter(unlisted.map(str::to_owned)),
+            warnings,
             incomplete: self.gaps().iter().map(|gap| printable(gap)).collect(),
         }
     }

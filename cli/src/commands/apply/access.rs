@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use tenure_apply::{Access, AccessReview};
+use tenure_apply::{Access, AccessReview, CodeRequired, SecondFactor};
 
 use super::{
     failure,
@@ -17,7 +17,7 @@ use crate::{
 
 const HELP: &str = "Exits 0 if the answer is complete, 2 if it is incomplete, and 1 on error. A complete \
      answer needs list and read on all auth methods, policies, entities and groups. Existing tokens are \
-     included with list and sudo on auth/token/accessors.";
+     included with list and sudo on auth/token/accessors. The MFA column needs list and read on identity/mfa/*.";
 
 /// The exit code of an incomplete answer.
 const INCOMPLETE: u8 = 2;
@@ -165,6 +165,7 @@ fn table(review: &AccessReview, is_what: bool) -> String {
             one.rule.clone(),
             policies,
             through,
+            one.mfa.as_ref().map_or_else(|| "n/a".to_owned(), mfa_cell),
             conditions,
         ]
     };
@@ -176,6 +177,7 @@ fn table(review: &AccessReview, is_what: bool) -> String {
         "Rule",
         "Policy",
         "Through",
+        "MFA",
         "Conditions",
     ];
 
@@ -225,6 +227,18 @@ fn table(review: &AccessReview, is_what: bool) -> String {
     )
 }
 
+fn mfa_cell(mfa: &SecondFactor) -> String {
+    let required = mfa.required.as_str();
+    let [enforcements, mounts] = [&mfa.enforcements, &mfa.unenforced_at]
+        .map(|names| Vec::from_iter(names.iter().map(String::as_str)).join(", "));
+
+    match mfa.required {
+        CodeRequired::Yes => format!("{required} ({enforcements})"),
+        CodeRequired::Some => format!("{required} ({enforcements}; not all at {mounts})"),
+        CodeRequired::No | CodeRequired::Unknown => required.to_owned(),
+    }
+}
+
 fn document(review: &AccessReview) -> Value {
     let entry = |one: &Access| {
         json!({
@@ -236,6 +250,7 @@ fn document(review: &AccessReview) -> Value {
             "policies": one.policies,
             "through": one.through,
             "conditions": one.conditions,
+            "mfa": one.mfa,
         })
     };
     json!({

@@ -3,6 +3,7 @@
 mod access;
 mod enrollment;
 mod order;
+mod review;
 
 use serde_json::{Value, json};
 use tenure_apply::{BoxFuture, Cluster, Config, Method, Options, Request, Response};
