@@ -9,7 +9,7 @@ use std::{cmp::Ordering, collections::BTreeSet};
 
 use tenure_backends::{MountKind, fields::Field};
 
-pub(super) use self::coverage::{Coverage, Requirement};
+pub(super) use self::coverage::Coverage;
 use self::coverage::{LoginSet, Logins, enforcements, methods, rule};
 pub(crate) use self::order::{MfaStep, mfa_steps};
 use super::{
