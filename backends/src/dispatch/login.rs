@@ -112,7 +112,6 @@ impl LoginPlan<'_> {
         mount: &MountRecord,
         path: &str,
         login: Login,
-
         mfa_headers: &[Bytes],
     ) -> LoginResult {
         let context = self.context;
@@ -181,16 +180,19 @@ impl LoginPlan<'_> {
         alias: &str,
         own: &MfaConstraints,
     ) -> Result<(), RequestError> {
-        let context = self.context;
-        let mut search = find_enforced_spelling(context, mount, alias, own, MFA_MEMBERS_QUICK_MAX)?;
-        if search == SpellingSearch::Incomplete {
-            self.calls.call(ExternalCall::SlowPlan)?;
-            search = find_enforced_spelling(context, mount, alias, own, usize::MAX)?;
-        }
+        let members_max = if self.calls.has_slow_plan() {
+            usize::MAX
+        } else {
+            MFA_MEMBERS_QUICK_MAX
+        };
 
-        match search {
+        match find_enforced_spelling(self.context, mount, alias, own, members_max)? {
             SpellingSearch::NotFound => Ok(()),
-            SpellingSearch::Incomplete => Err(LOGIN_DENIED),
+            SpellingSearch::Incomplete => {
+                // This stops the plan. The next one searches without a limit.
+                self.calls.call(ExternalCall::SlowPlan)?;
+                Err(LOGIN_DENIED)
+            }
             // The name is not logged, because an AppRole's alias is its role ID.
             SpellingSearch::Found {
                 entity,
@@ -357,7 +359,7 @@ impl LoginPlan<'_> {
         Ok(issued.response)
     }
 
-    /// Runs a step on the records of the identity mount, and adds its writes to the login's.
+    /// Runs a step on the records of the identity mount, and adds its results to the login's.
     fn in_identity_mount<T>(
         &mut self,
         step: impl FnOnce(&mut Request<'_>) -> Result<T, RequestError>,
@@ -371,7 +373,10 @@ impl LoginPlan<'_> {
             self.calls,
         );
 
+        request.after_commit = std::mem::take(&mut self.planned.after_commit);
         let result = step(&mut request)?;
+
+        self.planned.after_commit = request.after_commit;
         self.planned.txn.append(request.txn);
         Ok(result)
     }

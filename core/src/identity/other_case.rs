@@ -1,7 +1,8 @@
 //! Keeps a first login from avoiding an MFA enforcement by spelling a name in another case.
 //!
 //! Aliases are indexed by a hash of their exact name, so no lookup finds the other spellings. Only
-//! those of enforced entities matter, so the search starts from the enforcements' targets.
+//! those of enforced entities matter, so the search starts from the enforcements' targets. A mount
+//! with `case_insensitive_aliases` needs it too, because its lookup only converts to lower case.
 
 use std::collections::BTreeSet;
 
@@ -44,11 +45,6 @@ pub fn find_enforced_spelling(
     own: &MfaConstraints,
     members_max: usize,
 ) -> Result<SpellingSearch, ReadError> {
-    // The login's own lookup has already tried every case of such a name.
-    if mount.case_insensitive_aliases && name.is_ascii() {
-        return Ok(SpellingSearch::NotFound);
-    }
-
     let all = context
         .cache
         .mfa_enforcements

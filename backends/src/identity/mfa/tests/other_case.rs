@@ -1,6 +1,11 @@
 //! First logins whose name differs only in case from an enforced alias.
 
-use tenure_core::{state::Entities, types::ClusterVersion};
+use tenure_core::{
+    mount::{ManageMounts, MountChange, tune},
+    state::Entities,
+    token::{authorize, identify},
+    types::{ClusterVersion, Path},
+};
 
 use super::*;
 use crate::limits::MFA_MEMBERS_QUICK_MAX;
@@ -48,6 +53,35 @@ fn any_other_case_is_denied_in_both_forms_and_creates_nothing() {
         }
 
         assert_eq!(f.cluster.rows::<Entities>().len(), entities);
+    }
+}
+
+#[test]
+fn a_case_insensitive_mount_denies_the_cases_that_it_does_not_match() {
+    let mut f = Fixture::unenforced();
+    let root = f.cluster.root.clone();
+    let path = Path::parse("auth/staff").unwrap();
+    let tuned = f.cluster.commit(|context, random| {
+        let caller = identify(context, &root)?;
+        let permit = authorize(context, &caller, ManageMounts::Tune(path.clone()))?;
+        let change = MountChange {
+            case_insensitive_aliases: Some(true),
+            ..MountChange::default()
+        };
+        tune(&permit, &path, change, random)
+    });
+    tuned.unwrap();
+
+    for (stored, sent, expected) in [
+        ("Eve", "EVE", "MFA_REQUIRED"),
+        ("yıldız", "YILDIZ", DENIED),
+        ("İrem", "irem", DENIED),
+        ("straße", "STRASSE", DENIED),
+    ] {
+        let entity = f.add_alias(stored);
+        f.enforce("one", json!({"identity_entity_ids": entity}));
+
+        assert_eq!(reason(f.log_in_as(sent, "")), expected, "{sent}");
     }
 }
 
