@@ -34,8 +34,9 @@ impl Snapshot {
             (Ok(found), _) => found,
             (Err(error), _) if !matches!(error.status, Some(403..=405 | 501)) => return Err(error),
             (Err(error), None) => {
-                self.is_mfa_unknown = error.status != Some(404) && !predates_mfa(api).await;
-                return Ok(self.is_mfa_unknown.then(|| error.to_string()));
+                let may_have_mfa = error.status != Some(404) && !predates_mfa(api).await;
+                self.unknown_mfa = may_have_mfa.then(|| error.to_string());
+                return Ok(self.unknown_mfa.clone());
             }
             (Err(error), Some(object)) => {
                 return Err(object.error(&format!(

@@ -46,15 +46,13 @@ pub(crate) struct Snapshot {
     pub access_gaps: Vec<String>,
     /// The paths at which such objects were listed.
     pub access_lists: Vec<String>,
-    /// Whether the server may have MFA methods and enforcements that could not be read.
-    pub is_mfa_unknown: bool,
     /// The entities and groups that files cannot name, and their aliases.
     pub unmanaged: Vec<Stored>,
     /// Empty unless they were read separately.
     pub tokens: ExistingTokens,
     /// The error of a denied read of a role ID, if there was one.
     pub role_id_denial: Option<String>,
-    /// The reason for which a review could not read login MFA.
+    /// The reason for which login MFA could not be read.
     pub unknown_mfa: Option<String>,
 }
 

@@ -173,9 +173,6 @@ impl<'e> SecondFactors<'e> {
 
     fn enforcements(&self, mount: Option<&str>, token: &Token) -> Vec<String> {
         let required = self.coverage.required(mount, token);
-        required
-            .iter()
-            .map(|one| printable(&one.enforcement))
-            .collect()
+        required.into_iter().map(printable).collect()
     }
 }

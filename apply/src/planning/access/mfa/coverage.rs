@@ -44,15 +44,6 @@ pub(super) struct Enforced<'w> {
     pub rule: Enforcement,
 }
 
-/// A code that a login needs.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::planning::access) struct Requirement {
-    /// The name of the enforcement.
-    pub enforcement: String,
-    /// The names of the MFA methods, one of which must supply the code.
-    pub methods: BTreeSet<String>,
-}
-
 /// The enforcements of one world.
 pub(in crate::planning::access) struct Coverage<'w> {
     pub(super) world: &'w World<'w>,
@@ -71,9 +62,9 @@ impl<'w> Coverage<'w> {
         Self { world, all }
     }
 
-    /// Returns the codes that every login with the entity and the groups of `token` needs at the
-    /// auth method `mount`. Without a mount, only the entity and the groups count.
-    pub fn required(&self, mount: Option<&str>, token: &Token) -> Vec<Requirement> {
+    /// Returns the names of the enforcements on every login with the entity and groups of `token` at
+    /// the auth method `mount`. Without a mount, only the entity and the groups count.
+    pub fn required(&self, mount: Option<&str>, token: &Token) -> Vec<&str> {
         if mount == Some(TOKEN_METHOD) {
             return Vec::new();
         }
@@ -84,10 +75,7 @@ impl<'w> Coverage<'w> {
 
         self.for_login(mount, entity, groups.collect())
             .into_iter()
-            .map(|enforced| Requirement {
-                enforcement: enforced.entry.address.name.clone(),
-                methods: enforced.rule.methods.clone(),
-            })
+            .map(|enforced| enforced.entry.address.name.as_str())
             .collect()
     }
 

@@ -69,7 +69,8 @@ pub(super) fn losses(
     after: &Coverage<'_>,
 ) -> LabeledLines {
     let mut objects = engine.before.objects.values();
-    if !engine.snapshot.is_mfa_unknown && !objects.any(|one| one.address.kind() == Kind::MfaMethod)
+    if engine.snapshot.unknown_mfa.is_none()
+        && !objects.any(|one| one.address.kind() == Kind::MfaMethod)
     {
         return Vec::new();
     }
@@ -182,6 +183,12 @@ impl<'a> LossFinder<'a> {
             ));
         };
 
+        if self.may_follow_rename(login) {
+            let cause = "the alias is renamed and the login may still report this name";
+            let destroyed = self.destroyed_secrets(login.entity, enrolled);
+            return Some(destroyed.unwrap_or_else(|| possible_loss_text(enrolled, cause)));
+        }
+
         let usable = login
             .next_entity
             .and_then(|entity| enrolled_methods(self.before.world, entity))
@@ -194,16 +201,14 @@ impl<'a> LossFinder<'a> {
         } else if let Some(text) = self.destroyed_secrets(login.entity, enrolled) {
             text
         } else if let Some(unmet) = unmet.filter(|_| could_log_in) {
-            loss_text(
-                enrolled,
-                &format!("{} does not accept it", unmet.entry.address),
-            )
+            let enforcement = unmet.entry.address;
+            if new.iter().any(|one| one.rule.accepts_any(enrolled)) {
+                format!("lacks the second factor of {enforcement}")
+            } else {
+                loss_text(enrolled, &format!("{enforcement} does not accept it"))
+            }
         } else {
-            let cause = self.naming_change(login)?;
-            format!(
-                "may lose the second factor {}, because {cause}",
-                quoted(enrolled, " and ")
-            )
+            possible_loss_text(enrolled, &self.naming_change(login)?)
         };
 
         if let Some(unmet) = unmet {
@@ -247,6 +252,16 @@ impl<'a> LossFinder<'a> {
         };
 
         Some(cause.to_owned())
+    }
+
+    /// Returns whether an alias is renamed at an auth method whose names can change outside the plan.
+    fn may_follow_rename(&self, login: &Login<'_>) -> bool {
+        let world = self.after.world;
+
+        login.next_entity.is_none()
+            && world.get(login.alias.address).is_some()
+            && world.objects.contains_key(login.entity)
+            && world.method_type(&login.alias.address.mount) != "userpass"
     }
 
     fn naming_change(&self, login: &Login<'_>) -> Option<String> {
@@ -411,6 +426,13 @@ fn can_take_factor(change: &Change) -> bool {
 fn loss_text(methods: &Methods, cause: &str) -> String {
     format!(
         "loses the second factor {}, because {cause}",
+        quoted(methods, " and ")
+    )
+}
+
+fn possible_loss_text(methods: &Methods, cause: &str) -> String {
+    format!(
+        "may lose the second factor {}, because {cause}",
         quoted(methods, " and ")
     )
 }

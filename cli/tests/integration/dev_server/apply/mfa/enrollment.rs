@@ -177,6 +177,23 @@ fn another_source_of_alias_names_may_lose_the_entity() {
             "may lose the second factor \"phone\", because the new user_claim",
         ],
     );
+
+    let plan = server.plan("", &files.replace("ann@", "anne@"));
+    assert_contains(
+        &plan,
+        &["may lose the second factor \"phone\", because the alias is renamed"],
+    );
+}
+
+#[test]
+fn an_additional_method_locks_out_without_a_loss() {
+    let (server, files) = start(ENTITY);
+    let additional = enforcement("x", USERPASS).replace("phone", "spare");
+
+    let output = server.apply("", &(files + &additional));
+
+    assert_contains(&output, &[LOGIN, "lacks the second factor", LOCKED_OUT]);
+    assert!(is_locked_out(&server));
 }
 
 #[test]
