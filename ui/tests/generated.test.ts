@@ -409,6 +409,7 @@ test("forms: every tab of every backend opens", {}, async (t) => {
   for (const path of [
     "settings",
     "identity",
+    "mfa",
     "tools",
     "auth/token/",
     ...mounts.map(([, section, type]) => `${section}/tour-${type}/`),
@@ -427,7 +428,9 @@ test("forms: every tab of every backend opens", {}, async (t) => {
 });
 
 test("forms: the catalog names only endpoints and fields that the server declares", { quick: true }, async (t) => {
-  const types = Object.keys(CATALOG).filter((kind) => !["identity", "tools", "system", "auth/token"].includes(kind));
+  const types = Object.keys(CATALOG).filter(
+    (kind) => !["identity", "mfa", "tools", "system", "auth/token"].includes(kind),
+  );
   const table = (kind: string) =>
     kind.startsWith("auth/") ? `sys/auth/catalog-${kind.slice(5)}` : `sys/mounts/catalog-${kind}`;
   for (const kind of types)
@@ -438,6 +441,7 @@ test("forms: the catalog names only endpoints and fields that the server declare
   for (const kind of types) await t.cluster.send("DELETE", table(kind));
   const fixed: Record<string, string> = {
     identity: "identity",
+    mfa: "identity",
     tools: "sys",
     system: "sys",
     "auth/token": "auth/token",

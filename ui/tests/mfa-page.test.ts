@@ -128,6 +128,13 @@ testAlone("the review lists exactly the users whose logins then fail", async (t,
     staff: ["plain", "enrolled", "other-method", "disabled", "deleted"],
     guests: ["nested", "merged", "exempt"],
   };
+
+  // A declared alias can have another case than the login.
+  await cluster.write("identity/entity-alias", {
+    name: "Enrolled",
+    mount_accessor: await accessorOf(cluster, "staff"),
+  });
+
   const ids: Record<string, string> = {};
   for (const [mount, names] of Object.entries(users))
     for (const name of names) ids[name] = (await addUser(cluster, mount, name)).entity_id;
@@ -204,7 +211,7 @@ testAlone("administrators enroll themselves before they save an enforcement", as
   await submit(page, "Enroll");
   await see(page, "MFA secret of ada");
   await submit(page, "Done");
-  await see(page, "Every covered user who can log in is enrolled.");
+  await see(page, "No user that your token can list is locked out.");
   await assert.rejects(cluster.read(STAFF));
 
   await submit(page, "Save enforcement");
@@ -225,17 +232,23 @@ testAlone("the review reports what it could not read", async (t, cluster, phone)
   const group = await create(cluster, "identity/group", { member_entity_ids: [entity_id] });
   await cluster.write(`${TOTP}/admin-generate`, { method_id: phone, entity_id });
 
-  const cases: [path: string, capability: string, report: string][] = [
+  const cases: [path: string, capability: string, report: string, option?: string][] = [
     ["sys/auth", "deny", "cannot read sys/auth"],
     ["auth/staff/*", "deny", "cannot list auth/staff/users"],
     ["identity/group/*", "deny", "The members of 1 group could not be read"],
     ["identity/entity/*", "read", "cannot list identity/entity/id"],
     ["identity/entity/*", "deny", "1 entity could not be read"],
     [STAFF, "update", "cannot read the enforcement"],
+    [
+      "identity/entity/id/*",
+      "list",
+      "limited hides names",
+      'list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"',
+    ],
   ];
 
-  for (const [path, capability, report] of cases) {
-    const policy = `path "*" { capabilities = ["read", "update", "list"] }\npath "${path}" { capabilities = ["${capability}"] }`;
+  for (const [path, capability, report, option = ""] of cases) {
+    const policy = `path "*" { capabilities = ["read", "update", "list"] }\npath "${path}" { capabilities = ["${capability}"]\n${option} }`;
     const page = await t.signIn(await cluster.tokenWith("limited", policy), NEW_ENFORCEMENT, cluster.nodes[0]);
     await fill(page, {
       Name: "staff",
@@ -247,7 +260,7 @@ testAlone("the review reports what it could not read", async (t, cluster, phone)
 
     await see(page, report);
     await control(page, "Save anyway").waitFor();
-    assert.doesNotMatch(await page.getByRole("dialog").innerText(), /Every covered user|covered but not enrolled/);
+    assert.doesNotMatch(await page.getByRole("dialog").innerText(), /No user that|covered but not enrolled/);
   }
 });
 

@@ -38,7 +38,7 @@ export function kindOfField(name: string, owner?: IdentityKind): IdentityKind | 
     IdentityKind | undefined;
 }
 
-type Named = { name: string; aliases?: readonly { name: string }[] | null };
+type Named = { name: string; aliases?: readonly { name: string; mount_type?: string }[] | null };
 
 const isGenerated = (name: string): boolean => /^entity_[\da-f]{8}/.test(name);
 
@@ -53,8 +53,13 @@ export function displayName(identity: Named): string {
   return isGenerated(identity.name) ? `${aliases} (${identity.name})` : `${identity.name} (${aliases})`;
 }
 
-/** Like `displayName`, but leaves out a generated name if the entity has a login. */
-export function personName(entity: Named): string {
+/**
+ * Like `displayName`, but leaves out a generated name if the entity has a login. It also leaves out role IDs, because
+ * a page's title enters the browser's history.
+ */
+export function personName({ name, aliases }: Named): string {
+  const entity = { name, aliases: aliases?.filter((alias) => alias.mount_type !== "approle") };
+
   return (isGenerated(entity.name) && aliasNames(entity)) || displayName(entity);
 }
 

@@ -22,6 +22,20 @@ struct Alias {
     name: String,
     /// Empty if the auth method was disabled.
     mount_path: String,
+    mount_type: String,
+}
+
+impl Alias {
+    fn describe(&self) -> String {
+        // An AppRole's alias is its role ID, which is a credential.
+        let name = if self.mount_type == "approle" {
+            "an AppRole"
+        } else {
+            &self.name
+        };
+
+        format!("{name} at {}", self.mount_path)
+    }
 }
 
 impl fmt::Display for Entity {
@@ -30,7 +44,7 @@ impl fmt::Display for Entity {
             .aliases
             .iter()
             .filter(|alias| !alias.mount_path.is_empty())
-            .map(|alias| format!("{} at {}", alias.name, alias.mount_path))
+            .map(Alias::describe)
             .collect();
 
         let text = if logins.is_empty() {

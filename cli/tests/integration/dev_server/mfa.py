@@ -31,9 +31,9 @@ def admin(command: str) -> str:
     return succeed(command, TENURE_TOKEN=ROOT_TOKEN)
 
 
-def add_login(mount: str, name: str) -> str:
-    """Enables a JWT auth method with one alias, and returns the ID of the alias's entity."""
-    admin(f"tenure auth enable -path={mount} jwt")
+def add_login(mount: str, name: str, kind: str = "jwt") -> str:
+    """Enables an auth method with one alias, and returns the ID of the alias's entity."""
+    admin(f"tenure auth enable -path={mount} {kind}")
     accessor = json.loads(admin("tenure auth list -format=json"))[f"{mount}/"]["accessor"]
     return admin(f"tenure write -field=canonical_id identity/entity-alias name='{name}' mount_accessor={accessor}")
 
@@ -187,6 +187,12 @@ class MfaTest(unittest.TestCase):
         for index, name in enumerate([str(uuid.uuid4()), "spiffe://example.com/../ann", "auth0|Ann Lee"]):
             entity = add_login(f"sso-{index}", name)
             self.assertIn(entity, admin(f"tenure mfa enroll -entity='{name}' -field=url phone"))
+
+    def test_a_role_id_is_not_printed(self) -> None:
+        entity = add_login("machines", "the-role-id", "approle")
+        admin(f"tenure write identity/entity/id/{entity} name=robot")
+
+        self.assertIn("Enrolled an AppRole at auth/machines/", admin("tenure mfa enroll -entity=robot phone"))
 
     def test_an_ambiguous_login_enrolls_nobody(self) -> None:
         namesake = add_login("partners", self.user)

@@ -72,9 +72,9 @@ function Summary({ rows, gaps }: Coverage) {
     );
 
   if (gaps.length > 0) return null;
-  if (rows.length === 0) return <Notice>This enforcement covers nobody yet.</Notice>;
+  if (rows.length === 0) return <Notice>This enforcement covers no user that your token can list.</Notice>;
 
-  return <Notice tone="success">Every covered user who can log in is enrolled.</Notice>;
+  return <Notice tone="success">No user that your token can list is locked out.</Notice>;
 }
 
 function People({ rows, onEnroll }: { rows: Row[]; onEnroll: (row: Row) => void }) {

@@ -79,7 +79,7 @@ export function coversMount(
   return enforcement.auth_method_accessors.includes(accessor) || enforcement.auth_method_types.includes(type);
 }
 
-/** Userpass ignores case. */
+/** The server stores a userpass alias in lower case, unless the mount matches aliases in any case. */
 const userKey = (login: Login): string => `${login.mount_accessor} ${login.name.toLowerCase()}`;
 
 function statusOf(entity: Entity, methods: string[], logins: Login[], hasUser: boolean): Status {

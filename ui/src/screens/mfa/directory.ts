@@ -56,6 +56,7 @@ export class LoadedDirectory implements Directory {
     await directory.readMounts();
     await directory.readGroups();
     await directory.readEntities();
+    await directory.checkListFilters();
     directory.checkEntityTargets();
 
     return directory;
@@ -166,6 +167,24 @@ export class LoadedDirectory implements Directory {
     if (unread > 0) this.reportUnread("entity", plural(unread, "entity", "entities"));
     if ([...this.entities.values()].some((entity) => !entity.mfa_method_ids))
       this.gaps.push("The node is too old to report enrollments.");
+  }
+
+  /** A filtered list looks complete, so only the token's policies can reveal it. */
+  private async checkListFilters(): Promise<void> {
+    const { signal } = this;
+    const lookup = read<{ policies?: string[]; identity_policies?: string[] }>("auth/token/lookup-self", { signal });
+    const token = await orElse(lookup, undefined, "denied");
+    const names = new Set([...(token?.policies ?? []), ...(token?.identity_policies ?? [])]);
+    if (names.has("root")) return;
+
+    await mapLimited([...names], CONCURRENT_READS, async (name) => {
+      const request = read<{ policy: string }>(`sys/policies/acl/${name}`, { signal });
+      const stored = await orElse(request, undefined, "denied", "not-found");
+      if (!stored?.policy.includes("list_scan_response_keys_filter_path")) return;
+
+      this.hasAllEntities = false;
+      this.gaps.push(`Your policy ${name} hides names from some lists, so users may be missing.`);
+    });
   }
 
   /** Reports the entity targets that are neither an entity nor merged into one. */
