@@ -12,6 +12,8 @@ mod private_keys;
 mod rows;
 mod sized_lru;
 
+use std::sync::Arc;
+
 pub(crate) use derived::DerivedCache;
 pub(crate) use heap_size::{HeapSize, allocation_bytes};
 pub use private_keys::PrivateKeyCache;
@@ -25,9 +27,13 @@ use crate::{
     identity::ResolvedEntity,
     policy::AclCache,
     state::{AuditedHeaders, Entities, Groups, LeaseQuotas, MfaEnforcements, Mounts},
+    token::CapitalizedNames,
     types::{
         EntityId,
-        limits::{ENTITY_CACHE_BYTES_MAX, GROUP_CACHE_BYTES_MAX, MEMBERSHIP_CACHE_BYTES_MAX},
+        limits::{
+            ENTITY_CACHE_BYTES_MAX, GROUP_CACHE_BYTES_MAX, MEMBERSHIP_CACHE_BYTES_MAX,
+            SPELLING_CACHE_BYTES_MAX,
+        },
     },
 };
 
@@ -48,6 +54,8 @@ pub struct Cache {
     pub(crate) groups: RowCache<Groups>,
     /// Entities with all their groups, by the ID that tokens store.
     pub(crate) memberships: DerivedCache<EntityId, Option<ResolvedEntity>>,
+    /// The spellings of usernames under a login path, and when they were found, in Unix milliseconds.
+    pub(crate) spellings: DerivedCache<String, (u64, Arc<CapitalizedNames>)>,
     /// The lease count quotas, without their counters.
     pub(crate) lease_quotas: SingletonCache<LeaseQuotas>,
     /// Request headers to include in audit records.
@@ -83,6 +91,7 @@ impl Default for Cache {
             entities: RowCache::new(ENTITY_CACHE_BYTES_MAX),
             groups: RowCache::new(GROUP_CACHE_BYTES_MAX),
             memberships: DerivedCache::new(MEMBERSHIP_CACHE_BYTES_MAX),
+            spellings: DerivedCache::new(SPELLING_CACHE_BYTES_MAX),
             lease_quotas: SingletonCache::default(),
             mfa_enforcements: SingletonCache::default(),
             private_keys: PrivateKeyCache::default(),

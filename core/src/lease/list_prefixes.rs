@@ -39,7 +39,7 @@ impl KeyPrefixes {
         // Only a caller with `sudo` sees tokens.
         let mut spellings = BTreeSet::from([normalized]);
         if permit.has_sudo() {
-            spellings.extend(token::token_spellings(context, prefix.as_str())?);
+            spellings.extend(token::cached_token_spellings(context, prefix.as_str())?);
         }
 
         Ok(Self(

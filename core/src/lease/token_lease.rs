@@ -8,8 +8,8 @@ use crate::{
     barrier::NameChain,
     state::{Row, TokenLeases, key_of, range_of, successor},
     token::{
-        Permit, TokenEntry, find_by_hash, key_of_token_lease, lease_id_of, normalize_source_path,
-        token_spellings,
+        Permit, TokenEntry, cached_token_spellings, find_by_hash, key_of_token_lease, lease_id_of,
+        normalize_source_path,
     },
     types::LeaseId,
 };
@@ -45,7 +45,7 @@ fn find_row<A>(
     }
 
     let text = id.text();
-    let mut spellings = token_spellings(permit.context, &text)?;
+    let mut spellings = cached_token_spellings(permit.context, &text)?;
     spellings.insert(normalize_source_path(permit.context, &text)?);
 
     for spelling in spellings {

@@ -82,7 +82,7 @@ pub(crate) use source_path::{
     normalize_source_path, source_path_spellings, username_with_spellings,
 };
 pub use spend::spend_use;
-pub(crate) use stored_spellings::token_spellings;
+pub(crate) use stored_spellings::{CapitalizedNames, cached_token_spellings, token_spellings};
 pub use tidy::{TidyAction, pending_cleanup_count};
 pub(crate) use token_lease::{key_of_token_lease, lease_id_of, revoke_entry as revoke_token_entry};
 pub use tree::{TokenTreePage, TreePosition, tree};

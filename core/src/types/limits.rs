@@ -125,6 +125,10 @@ pub const EXPLAINED_PATHS_MAX: usize = 256;
 /// that are checked for being overridden by a more specific rule. Each check may scan all rules, so
 /// further rules are assumed to grant access.
 pub const ACL_SHADOW_CHECKS_MAX: usize = 32;
+/// Maximum memory of the cached spellings of usernames.
+pub const SPELLING_CACHE_BYTES_MAX: usize = 16 << 20;
+/// Maximum age of those spellings. A login in flight during the raise to cluster version 7 can add one.
+pub const SPELLING_CACHE_AGE_MS_MAX: u64 = 60_000;
 /// Maximum memory of the cached entities.
 pub const ENTITY_CACHE_BYTES_MAX: usize = 16 << 20;
 /// Maximum memory of the cached groups.

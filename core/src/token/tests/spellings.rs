@@ -298,3 +298,16 @@ fn older_quotas_for_two_spellings_stay_writable_but_a_third_is_rejected() {
 
     assert_eq!(["one", "other"].map(|quota| fixture.count(quota)), [1, 1]);
 }
+
+#[test]
+fn a_repeated_listing_finds_a_spelling_that_an_older_quota_has_added() {
+    let mut fixture = Fixture::new();
+    fixture.write_quota("q", "JDoe", 9).unwrap();
+    fixture.log_in("jdoe/Admin");
+    fixture.raise(ClusterVersion::V8);
+    assert_eq!(fixture.list("JDOE/admin", 10).len(), 1);
+
+    fixture.log_in("jdoe");
+
+    assert_eq!(fixture.list("jdoe", 10).len(), 2);
+}
