@@ -20,8 +20,8 @@ use crate::{
     },
 };
 
-/// Returns a copy of an entity whose history can be examined or extended. A record without a history
-/// has a complete, empty one if it was never rewritten.
+/// Returns a copy of an entity whose history can be extended. A record without a history
+/// has lost no alias if it was never rewritten. Another entity may still have had its login.
 pub(super) fn with_history(
     context: Context<'_>,
     entity: &EntityRecord,
@@ -32,7 +32,7 @@ pub(super) fn with_history(
         && let Some(row) = context.view.get::<Entities>(&entity.id)?
         && row.create_revision == row.mod_revision
     {
-        entity.alias_history = AliasHistory::complete();
+        entity.alias_history.has_all_former_aliases = true;
     }
 
     Ok(entity)
@@ -77,11 +77,6 @@ impl EntityRecord {
             .map(|alias| (alias.id, &*alias.mount, &*alias.name));
 
         current.chain(former)
-    }
-
-    /// Returns whether this entity has the alias, or had it when it was deleted.
-    pub(super) fn owns_alias(&self, alias: AliasId) -> bool {
-        self.own_logins().any(|(id, _, _)| id == alias)
     }
 }
 

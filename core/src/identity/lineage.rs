@@ -6,16 +6,12 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    EntityLookup, alias_case, find,
-    history::{login_key, with_history},
-    table::read_or_merged,
-};
+use super::{EntityLookup, alias_case, find, history::login_key, table::read_or_merged};
 use crate::{
     mount::is_token_accessor,
-    state::{EntityRecord, FormerAliases, ReadError, range_of},
+    state::{EntityRecord, FormerAlias, FormerAliases, ReadError, range_of},
     token::Context,
-    types::{EntityId, limits::ALIAS_ORIGINS_MAX},
+    types::{AliasId, EntityId, limits::ALIAS_ORIGINS_MAX},
 };
 
 /// The entities that had one of an entity's logins before.
@@ -58,7 +54,6 @@ pub enum Succession {
 /// # Errors
 /// Fails if storage cannot be read.
 pub fn lineage(context: Context<'_>, entity: &EntityRecord) -> Result<Lineage, ReadError> {
-    let entity = with_history(context, entity)?;
     let history = &entity.alias_history;
     let mut ids: BTreeSet<_> = history.origins.iter().map(|origin| origin.entity).collect();
     let mut is_complete = history.has_all_origins && history.has_all_former_aliases;
@@ -70,7 +65,7 @@ pub fn lineage(context: Context<'_>, entity: &EntityRecord) -> Result<Lineage, R
 
     let mut earlier = BTreeMap::new();
     for id in ids {
-        let found = earlier_entity(context, id, &entity)?;
+        let found = earlier_entity(context, id, entity)?;
         earlier.insert(found.id, found);
     }
     earlier.remove(&entity.id);
@@ -102,11 +97,17 @@ fn add_former_owners(
             continue;
         };
         let history = &owner.alias_history;
-        let mut former = history.former_aliases.iter();
+        let aliases = history
+            .former_aliases
+            .iter()
+            .filter(|alias| alias.is_login(mount, name) && (ignores_case || alias.name == name));
 
-        let is_match =
-            ignores_case || former.any(|alias| alias.mount == mount && alias.name == name);
-        if is_match && ids.insert(id) {
+        for alias in aliases {
+            let origins = history
+                .origins
+                .iter()
+                .filter(|origin| origin.alias == alias.id);
+            ids.extend(origins.map(|origin| origin.entity).chain([id]));
             is_complete &= history.has_all_origins;
         }
     }
@@ -132,7 +133,7 @@ fn earlier_entity(
     let have_moved = history
         .former_aliases
         .iter()
-        .all(|alias| later.owns_alias(alias.id));
+        .all(|alias| has_moved(alias.id, &entity, later));
     let succession = if !entity.aliases.is_empty() || !have_moved {
         Succession::Partial
     } else if history.has_all_former_aliases {
@@ -147,6 +148,26 @@ fn earlier_entity(
         merged_ids: entity.merged_ids.clone(),
         succession,
     })
+}
+
+/// Returns whether `later` got the alias under a name that `earlier` had. An alias that gets another
+/// entity and another name at once is reused for somebody else.
+fn has_moved(alias: AliasId, earlier: &EntityRecord, later: &EntityRecord) -> bool {
+    let former = &earlier.alias_history.former_aliases;
+
+    later.own_logins().any(|(id, mount, name)| {
+        id == alias
+            && former
+                .iter()
+                .any(|one| one.id == alias && one.is_login(mount, name))
+    })
+}
+
+impl FormerAlias {
+    /// Returns whether the alias had this mount, and this name in any case.
+    fn is_login(&self, mount: &str, name: &str) -> bool {
+        self.mount == mount && self.name.to_lowercase() == name.to_lowercase()
+    }
 }
 
 /// Returns the other entities that now have a former alias of `entity`, or its login.

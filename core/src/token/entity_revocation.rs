@@ -15,18 +15,28 @@ use crate::{
     identity::{self, EntityLookup, GroupLookup},
     mount::token_mount,
     random::Random,
-    state::{CleanupQueue, CleanupTask, EntityRecord, EntityTombstones, MountRecord, Txn, Urgency},
+    state::{
+        CleanupQueue, CleanupTask, EntityRecord, EntityTombstones, MountRecord, RunVersions, Txn,
+        Urgency,
+    },
     types::{AliasId, EntityId, GroupId},
 };
 
 const FIELD: &str = "entity";
 
 /// What no revocation by entity ends or can list.
-const ALWAYS_REMAINING: [&str; 3] = [
+const ALWAYS_REMAINING: [&str; 2] = [
     "certificates, identity tokens, AppRole secret IDs, wrapped responses and AWS STS credentials \
      stay valid until they expire or are revoked separately",
-    "orphan tokens cannot be attributed to their creator if they are batch tokens, are older \
-     than cluster version 7, or lost their parent through revoke-orphan",
+    "orphan tokens cannot be attributed to their creator if they are batch tokens, or lost their \
+     parent through revoke-orphan",
+];
+
+/// What the records of earlier releases do not show.
+const REMAINING_AFTER_UPGRADE: [&str; 3] = [
+    "an entity that lost one of this entity's logins before cluster version 8 cannot be known, and \
+     keeps its tokens",
+    "orphan tokens from before cluster version 7 cannot be attributed to their creator",
     "leases that batch tokens obtained before cluster version 7 may remain until they expire",
 ];
 
@@ -120,6 +130,9 @@ impl<'a> EntityRevocation<'a> {
             )
         }));
         remaining.extend(ALWAYS_REMAINING.map(str::to_owned));
+        if may_predate_version_8(untracked)? {
+            remaining.extend(REMAINING_AFTER_UPGRADE.map(str::to_owned));
+        }
 
         Ok(Self {
             context,
@@ -174,6 +187,18 @@ impl<'a> EntityRevocation<'a> {
 
         Ok(EntityPreview { tokens, next })
     }
+}
+
+/// Returns whether the cluster may have run a release before 0.6.0.
+fn may_predate_version_8(context: Context<'_>) -> Result<bool, TokenError> {
+    let history = context.view.get::<RunVersions>(&())?;
+    let first_release = history.and_then(|row| {
+        let mut numbers = row.value.first()?.version.split('.').map(str::parse::<u32>);
+        Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+    });
+
+    Ok(first_release.is_none_or(|release| release < (0, 6))
+        || !cluster_version::is_at_least(context.view, ClusterVersion::V8))
 }
 
 type EntitiesById = BTreeMap<EntityId, Arc<EntityRecord>>;

@@ -203,6 +203,8 @@ fn renaming_or_deleting_a_moved_alias_keeps_its_origin() {
     fixture.rename(&early, "anna");
     fixture.delete_alias(&early);
 
+    let recreated = fixture.log_in(0, "anna").entity;
+    fixture.assert_only_names(recreated, &early);
     fixture.assert_ends(ann, &[&early]);
 }
 
@@ -225,6 +227,24 @@ fn an_entity_that_had_the_same_login_under_another_alias_is_named() {
 
     let another_case = fixture.log_in(0, "Ann").entity;
     assert!(!fixture.revoke(another_case).contains("-entity="));
+}
+
+#[test]
+fn an_alias_that_is_reused_for_another_name_and_entity_revokes_nobody_else() {
+    let mut fixture = Fixture::new();
+    let first = fixture.log_in(0, "ann");
+    fixture.move_to_new(&first);
+    let second = fixture.log_in(0, "ann");
+
+    let bob = fixture.declare();
+    let change = alias_at(&fixture.mounts[0], "bob", Some(bob));
+    fixture
+        .cluster
+        .write_alias(Some(first.alias), change)
+        .unwrap();
+
+    fixture.assert_only_names(bob, &first);
+    fixture.assert_only_names(bob, &second);
 }
 
 #[test]
@@ -301,7 +321,7 @@ fn moves_before_version_8_are_not_stored_and_are_reported_as_unknown() {
 }
 
 #[test]
-fn an_older_entity_that_was_never_rewritten_has_a_known_past() {
+fn an_older_entity_that_was_never_rewritten_has_lost_no_alias() {
     let mut fixture = Fixture::new();
     fixture
         .cluster
@@ -320,7 +340,7 @@ fn an_older_entity_that_was_never_rewritten_has_a_known_past() {
     let ann = fixture.move_to_new(&early);
 
     fixture.assert_ends(ann, &[&early]);
-    assert!(!fixture.revoke(ann).contains(UNKNOWN));
+    assert!(fixture.revoke(ann).contains(UNKNOWN));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     identity::{self, EntityChange},
-    state::{CleanupQueue, EntityTombstones, Leases, OrphansByCreator},
+    state::{CleanupQueue, EntityTombstones, Leases, OrphansByCreator, RunVersion, RunVersions},
     types::{ClusterVersion, EntityId},
 };
 
@@ -265,4 +265,26 @@ fn the_entity_must_be_unambiguous_and_the_result_says_whether_it_can_log_in() {
         .commit(|context, _| identity::delete(context, &id))
         .unwrap();
     assert!(notes(&mut cluster).contains("no entity has this ID"));
+}
+
+#[test]
+fn only_an_upgraded_cluster_describes_what_earlier_releases_did_not_record() {
+    for (first_release, is_described) in [("0.5.0", true), ("0.6.0", false), ("0.10.1", false)] {
+        let (mut cluster, root, mount) = TestCluster::with_auth_method(7);
+        cluster
+            .log_in(&mount, "ann", TokenParams::default())
+            .unwrap();
+
+        let history = vec![RunVersion {
+            version: first_release.to_owned(),
+            first_active: cluster.now,
+        }];
+        let mut txn = Txn::default();
+        txn.insert::<RunVersions>(&cluster.barrier, &(), &history, &mut cluster.random)
+            .unwrap();
+        cluster.apply(txn);
+
+        let (_, notes) = cluster.revoke_entity(&root, "ann").unwrap();
+        assert_eq!(notes.contains("cluster version"), is_described, "{notes}");
+    }
 }
