@@ -27,7 +27,7 @@ pub(super) struct LoginTrace {
     /// The type of auth method, if the metadata shows it.
     method: &'static str,
     /// The names that the metadata has for the client.
-    names: Vec<String>,
+    pub names: Vec<String>,
 }
 
 impl LoginTrace {
@@ -178,6 +178,23 @@ impl AliasPattern {
             _ if has_name => Fit::Exact,
             _ => Fit::SameMount,
         }
+    }
+
+    /// Returns whether a token has the alias's display name, in which dashes replace non-ASCII letters.
+    pub fn is_obscured_in(&self, trace: &LoginTrace) -> bool {
+        self.display_names.contains(&trace.display_name)
+            && self
+                .names
+                .iter()
+                .any(|name| !name.is_ascii() && !trace.names.contains(&name.to_lowercase()))
+    }
+
+    /// Returns whether the auth method is disabled, and another of its type has the same alias.
+    pub fn is_replaced_by(&self, aliases: &[Self]) -> bool {
+        self.prefixes.is_empty()
+            && aliases.iter().any(|other| {
+                other.method == self.method && other.names.first() == self.names.first()
+            })
     }
 
     fn is_named_in_metadata(&self) -> bool {

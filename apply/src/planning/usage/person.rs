@@ -117,9 +117,16 @@ impl Person {
 
     /// Returns whether a token has the name of a person whom the server does not know.
     fn has_name(&self, auth: &Auth) -> bool {
-        self.current_ids.is_empty()
-            && (auth.display_name.to_lowercase() == self.name
-                || best_fit(&self.aliases, &LoginTrace::new(auth)) > Fit::None)
+        if !self.current_ids.is_empty() {
+            return false;
+        }
+
+        let trace = LoginTrace::new(auth);
+        let has_suffix = trace.names.is_empty()
+            && !self.others_display_names.contains(&trace.display_name)
+            && best_fit(&self.aliases, &trace) > Fit::None;
+
+        has_suffix || trace.display_name == self.name || trace.names.contains(&self.name)
     }
 
     fn examine(&mut self, auth: &Auth) {
@@ -145,7 +152,14 @@ impl Person {
             return;
         }
 
-        if fit == Fit::Exact {
+        // Two people can have one display name.
+        let is_ambiguous = self.others_display_names.contains(&trace.display_name)
+            || self
+                .aliases
+                .iter()
+                .any(|alias| alias.is_obscured_in(&trace));
+
+        if fit == Fit::Exact && !is_ambiguous {
             self.entity_ids.insert(id.clone());
         } else {
             self.undecided.insert(id.clone(), auth.display_name.clone());
@@ -154,7 +168,12 @@ impl Person {
 
     /// A created token does not show its creator's login, which can be older than the files.
     fn note_origin(&mut self, id: &str, trace: &LoginTrace) {
-        if self.others.get(id).is_none_or(Vec::is_empty) && !self.current_ids.is_empty() {
+        let may_be_unlisted = self
+            .others
+            .get(id)
+            .is_none_or(|aliases| aliases.is_empty() && !self.is_history_complete);
+
+        if may_be_unlisted && !self.current_ids.is_empty() {
             *self.shows_login.entry(id.to_owned()).or_default() |= !trace.is_created();
         }
     }
@@ -178,10 +197,11 @@ impl Person {
         let mut gaps = Vec::new();
 
         for id in &self.entity_ids {
-            let has_other_logins = self
-                .others
-                .get(id)
-                .is_some_and(|aliases| !aliases.is_empty());
+            let has_other_logins = self.others.get(id).is_some_and(|aliases| {
+                aliases
+                    .iter()
+                    .any(|alias| !alias.is_replaced_by(&self.aliases))
+            });
             if has_other_logins && !self.current_ids.is_empty() {
                 gaps.push(format!(
                     "the earlier entity {id} is included, but has other logins, so its requests may be somebody else's"
@@ -190,7 +210,7 @@ impl Person {
         }
 
         let reason = if self.current_ids.is_empty() {
-            "no server returned the aliases of the given ID"
+            "no server returned the aliases to compare it with"
         } else {
             "its records do not identify its alias"
         };
@@ -221,7 +241,7 @@ impl Person {
 
         coverage
             .not_covered
-            .push("an earlier entity that the server does not list, if it shows only other logins");
+            .push("an earlier entity that the server does not list, if the files show no token from the login itself");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the search for earlier entities, with the records of each auth method.
 
+use futures_util::FutureExt;
 use serde_json::{Value, json};
 
 use super::{
@@ -7,6 +8,7 @@ use super::{
     person::Person,
     tests::{paths, report_on},
 };
+use crate::{BoxFuture, Cluster, Method, Request, Response, Subject};
 
 const ID: &str = "00000000-0000-0000-0000-000000000001";
 
@@ -71,8 +73,8 @@ fn logins() -> Vec<(Value, &'static str, Value)> {
             json!({ "role": "r" }),
         ),
         (
-            alias("oidc", "İpek Zoë"),
-            "--pek-Zo",
+            alias("oidc", "Ann Smith"),
+            "-Ann-Smith",
             json!({ "role": "r" }),
         ),
         (
@@ -139,6 +141,7 @@ fn a_token_that_does_not_identify_its_alias_is_reported() {
             json!({ "common_name": "" }),
         ),
         (alias("ldap", "ann"), "corp-a.smith@example.com", json!({})),
+        (alias("jwt", "Zoë"), "corp-Zo", json!({})),
         (alias("jwt", "ann"), "token-child", json!({})),
     ] {
         let usage = report(
@@ -174,6 +177,53 @@ fn other_people_with_similar_names_are_left_out() {
 
     assert_eq!(paths(&usage), [ID]);
     assert_eq!(usage.coverage.incomplete, [""; 0]);
+}
+
+#[test]
+fn a_display_name_that_two_people_have_is_reported() {
+    let others = json!({ "upper": { "aliases": [alias("jwt", "Ann")] }, "old": {} });
+
+    let usage = report(
+        person(&alias("jwt", "ann"), &others),
+        &[read("old", "corp-Ann", &json!({}))],
+    );
+
+    assert_eq!(paths(&usage), [ID]);
+    assert!(usage.coverage.incomplete[0].contains("entity old"));
+}
+
+#[test]
+fn an_unknown_name_does_not_match_the_end_of_another_user_name() {
+    let records = ["ann", "mary-ann"]
+        .map(|name| read(name, &format!("corp-{name}"), &json!({ "username": name })));
+
+    let usage = report(Person::new("ann", &[], &Value::Null), &records);
+
+    assert_eq!(paths(&usage), ["ann"]);
+}
+
+/// A server whose list of entities is too large for details.
+struct LargeCluster;
+
+impl Cluster for LargeCluster {
+    fn send(&self, request: Request) -> BoxFuture<'_, Result<Response, String>> {
+        let data = match request.method {
+            Method::List => json!({ "keys": [ID] }),
+            _ => json!({ "id": ID, "name": "ann" }),
+        };
+        let body = json!({ "data": data }).to_string().into_bytes().into();
+
+        Box::pin(std::future::ready(Ok(Response { status: 200, body })))
+    }
+}
+
+#[test]
+fn an_entity_is_found_in_a_list_without_details() {
+    let lookup = Subject::Entity("ann").resolve(Ok(&LargeCluster));
+
+    let subject = lookup.now_or_never().unwrap().unwrap();
+
+    assert!(subject.person.unwrap().entity_ids.contains(ID));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::{
     activity::is_hash,
@@ -10,10 +10,10 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    model::value::text,
+    model::value::{strings, text},
     reading::{
-        api::{Api, key_info},
-        cluster::{Cluster, Method},
+        api::{Api, concurrently, key_info},
+        cluster::{BoxFuture, Cluster, Method},
     },
 };
 
@@ -134,14 +134,15 @@ async fn hashes(api: Result<Api<'_>>, value: &str) -> Result<BTreeSet<String>> {
 /// Returns the reads of all entities with this ID, name or alias, and the list of entities.
 async fn read_entities(api: Result<Api<'_>>, name: &str) -> Result<(Vec<Value>, Value)> {
     let api = api?;
-    let listing = api.list("identity/entity/id").await?;
+    let listing = list_entities(api).await?;
     let name = name.to_lowercase();
     let has_name = |object: &Value| text(&object["name"]).to_lowercase() == name;
 
     let mut entities = Vec::new();
     for (id, entity) in key_info(&listing) {
         let mut aliases = entity["aliases"].as_array().into_iter().flatten();
-        if *id == name || has_name(entity) || aliases.any(has_name) {
+        let mut ids = strings(&entity["merged_entity_ids"]).chain([id.as_str()]);
+        if ids.any(|id| id == name) || has_name(entity) || aliases.any(has_name) {
             entities.extend(
                 api.find(Method::Get, &format!("identity/entity/id/{id}"))
                     .await?,
@@ -150,4 +151,24 @@ async fn read_entities(api: Result<Api<'_>>, name: &str) -> Result<(Vec<Value>, 
     }
 
     Ok((entities, listing))
+}
+
+/// Lists all entities with their details, which the server omits from a very large list.
+async fn list_entities(api: Api<'_>) -> Result<Value> {
+    let listing = api.list("identity/entity/id").await?;
+    if key_info(&listing).next().is_some() {
+        return Ok(listing);
+    }
+
+    let mut reads: Vec<BoxFuture<'_, Result<Option<Value>>>> = Vec::new();
+    for id in strings(&listing["keys"]) {
+        let path = format!("identity/entity/id/{id}");
+        reads.push(Box::pin(async move { api.find(Method::Get, &path).await }));
+    }
+
+    let mut details = Map::new();
+    for entity in concurrently(reads).await? {
+        details.extend(entity?.map(|entity| (text(&entity["id"]).to_owned(), entity)));
+    }
+    Ok(json!({ "key_info": details }))
 }
