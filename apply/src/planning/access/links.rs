@@ -144,7 +144,28 @@ impl<'c> NewLinks<'c> {
         }
     }
 
-    fn finish(self, lines: &mut Lines) {
+    /// Keeps one link for each auth method, with only the policies that all of its holders have.
+    fn merge_holders(&mut self) {
+        let mut merged = BTreeMap::<_, (Link<'c>, Vec<String>)>::new();
+
+        for (link, labels) in std::mem::take(&mut self.holders) {
+            let key = (link.mount, link.is_replacement);
+            if let Some((common, all)) = merged.get_mut(&key) {
+                common.held.retain(|name| link.held.contains(name));
+                all.extend(labels);
+            } else {
+                merged.insert(key, (link, labels));
+            }
+        }
+
+        self.holders = merged.into_values().collect();
+    }
+
+    fn finish(mut self, lines: &mut Lines) {
+        if self.holders.values().map(Vec::len).sum::<usize>() > NAMED_HOLDERS_MAX {
+            self.merge_holders();
+        }
+
         for (link, labels) in &self.holders {
             let mut own = self.group_lines(link);
             own.extend(self.template_lines(link));

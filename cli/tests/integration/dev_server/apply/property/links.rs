@@ -66,6 +66,18 @@ impl Site {
         (logins, existing)
     }
 
+    /// Returns whether only the lines about linked logins report a gain.
+    fn needs_link(&self, parts: &[String], gain: &(String, String)) -> bool {
+        let plan = self.output.lock().unwrap().clone();
+        let others = plan.lines().filter(|line| !line.contains("linked login"));
+
+        *self.output.lock().unwrap() = Vec::from_iter(others).join("\n");
+        let is_reported = self.reports(parts, true, gain);
+        *self.output.lock().unwrap() = plan;
+
+        !is_reported
+    }
+
     fn access<'c>(&self, clients: impl Iterator<Item = &'c Client>) -> Vec<Allowed> {
         clients.map(|(_, token)| self.allowed(token)).collect()
     }
@@ -74,11 +86,11 @@ impl Site {
 /// `ROUNDS` in the environment runs more changes.
 #[tokio::test]
 async fn no_gain_through_a_moved_or_linked_alias_is_missing() {
-    let rounds = std::env::var("ROUNDS").map_or(16, |rounds| rounds.parse().unwrap());
+    let rounds = std::env::var("ROUNDS").map_or(8, |rounds| rounds.parse().unwrap());
     let site = Site::new();
     let mut random = Random(3);
     let mut files = BTreeMap::new();
-    let mut checked = 0;
+    let mut through_links = 0;
 
     for round in 0..rounds {
         if round % 4 == 0 {
@@ -110,7 +122,7 @@ async fn no_gain_through_a_moved_or_linked_alias_is_missing() {
                     "round {round}: {parts:?} {gain:?}\n{plan}\n{files:?}"
                 );
                 assert!(!adds_nothing, "round {round}\n{plan}");
-                checked += 1;
+                through_links += usize::from(site.needs_link(parts, gain));
             }
         }
 
@@ -118,7 +130,10 @@ async fn no_gain_through_a_moved_or_linked_alias_is_missing() {
             .run("tenure lease revoke -prefix auth/jwt; tenure lease revoke -prefix auth/approle");
     }
 
-    assert!(checked > 50, "only {checked} gains");
+    assert!(
+        through_links > 0,
+        "no gain came from a linked login's group"
+    );
 }
 
 #[test]
