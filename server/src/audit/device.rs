@@ -18,7 +18,6 @@ use tenure_platform::parking::{Unparker, spawn_parking_worker};
 use tokio::{sync::oneshot, task::yield_now, time::timeout};
 
 use self::writer::Writer;
-use super::sink::Sink;
 use crate::{
     config::AuditDevice,
     limits::{AUDIT_QUEUED_BYTES_MAX, AUDIT_WRITE_MS_MAX},
@@ -74,12 +73,14 @@ struct DeviceHealth {
 
 #[derive(Default)]
 struct IoStatus {
-    /// When the current open or write started.
+    /// When the current open or write started, or last made progress.
     busy_since: Option<Instant>,
     /// When the oldest record that a collector has not received was queued.
     waiting_since: Option<Instant>,
     /// The error from the last open or write, if it failed.
     error: Option<String>,
+    /// Whether the collector throttles or discards records.
+    awaits_collector: bool,
 }
 
 impl Device {
@@ -95,7 +96,7 @@ impl Device {
         health.lock_status().error = old.and_then(Self::problem);
 
         let (jobs, receiver) = channel();
-        let writer = Writer::new(Sink::new(&config), receiver, Arc::clone(&health));
+        let writer = Writer::new(&config, receiver, Arc::clone(&health));
         let started = spawn_parking_worker("audit", |parker| writer.run(parker));
         if let Err(error) = &started {
             health.lock_status().error = Some(error.to_string());
@@ -184,6 +185,11 @@ impl Device {
             is_behind.then(|| "records arrive faster than the collector accepts them".to_owned());
 
         status.error.clone().or(backlog)
+    }
+
+    /// Returns whether the device waits for its collector to stop throttling or discarding records.
+    pub(super) fn awaits_collector(&self) -> bool {
+        self.health.lock_status().awaits_collector
     }
 
     /// Returns whether the device's writes succeed, even if it is behind.

@@ -7,7 +7,9 @@ use serde::de::IgnoredAny;
 use tenure_backends::{AuditVisibility, Content};
 use tenure_core::barrier::AuditKey;
 
-use super::json_text::{compact, end_of_value, is_portable_string, unescaped};
+use super::json_text::{
+    compact, end_of_value, escape_line_separators, is_portable_string, unescaped,
+};
 use crate::limits::{
     AUDIT_LEVELS_MAX, AUDIT_NAME_BYTES_MAX, AUDIT_VALUES_BYTES_MAX, AUDIT_VALUES_MAX,
 };
@@ -185,7 +187,7 @@ impl<'a> JsonHasher<'a> {
     fn push_screened(&mut self, raw: &str, content: Content, depth_left: usize) {
         let bytes_left = AUDIT_VALUES_BYTES_MAX.saturating_sub(self.out.len());
 
-        match compact(raw, depth_left) {
+        match compact(raw, depth_left).map(escape_line_separators) {
             Some(text) if text.len() <= bytes_left && !has_secret(content, &text) => {
                 self.out.push_str(&text);
             }

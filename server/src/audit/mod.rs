@@ -103,12 +103,12 @@ impl Audit {
         self.configure(config).await;
     }
 
-    /// Waits up to three seconds until the working devices have written their queued records.
+    /// Waits up to three seconds until the working or retrying devices have written their queues.
     pub async fn flush(&self) {
         let active = self.active.load_full();
         let mut writes = Vec::new();
         for device in &active.devices {
-            if device.is_working() {
+            if device.is_working() || device.awaits_collector() {
                 writes.push(device.can_open());
             }
         }
@@ -334,6 +334,17 @@ impl ActiveDevices {
     /// works, returns the old device and the error.
     async fn open_replacement(&self, new: AuditDevice) -> (Arc<Device>, Option<String>) {
         let old = self.find(&new.path);
+
+        // A replacement would lack the records to retry, and would trust a peer that discards
+        // them. A failing device reads its certificates and credentials again by itself.
+        if let Some(old) = old
+            && old.config == new
+            && old.awaits_collector()
+            && !old.is_working()
+        {
+            return (Arc::clone(old), None);
+        }
+
         let old_is_working = old.is_some_and(|old| old.is_working());
         let device = Arc::new(Device::start(new, old.map(Arc::as_ref)));
 

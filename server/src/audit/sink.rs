@@ -3,7 +3,10 @@
 use std::{io, time::Duration};
 
 use super::{collector::CollectorSink, file::FileSink};
-use crate::config::AuditDevice;
+use crate::{config::AuditDevice, limits::AUDIT_BATCH_BYTES};
+
+/// Called at each response of an HTTP collector, because one write can take many requests.
+pub(super) type OnProgress = Box<dyn Fn() + Send>;
 
 /// Why a write did not complete.
 #[derive(Debug)]
@@ -37,9 +40,13 @@ pub(super) enum Sink {
 }
 
 impl Sink {
-    pub(super) fn new(device: &AuditDevice) -> Self {
+    pub(super) fn new(device: &AuditDevice, on_progress: OnProgress) -> Self {
         match &device.collector {
-            Some(config) => Self::Collector(Box::new(CollectorSink::new(config, &device.prefix))),
+            Some(config) => Self::Collector(Box::new(CollectorSink::new(
+                config,
+                &device.prefix,
+                on_progress,
+            ))),
             None => Self::File(FileSink::new(device.file.clone())),
         }
     }
@@ -77,11 +84,16 @@ impl Sink {
         matches!(self, Self::Collector(_))
     }
 
-    /// Returns whether the records of several requests should share a write.
-    pub(super) fn accepts_batches(&self) -> bool {
+    /// Returns whether the collector is known to discard records.
+    pub(super) fn is_discarding(&self) -> bool {
+        matches!(self, Self::Collector(collector) if collector.is_discarding())
+    }
+
+    /// Returns the size at which a batch is full, or `None` if requests should not share a write.
+    pub(super) fn batch_bytes(&self) -> Option<usize> {
         match self {
-            Self::File(_) => true,
-            Self::Collector(collector) => collector.accepts_batches(),
+            Self::File(_) => Some(AUDIT_BATCH_BYTES),
+            Self::Collector(collector) => collector.batch_bytes(),
         }
     }
 

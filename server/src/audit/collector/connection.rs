@@ -73,6 +73,16 @@ impl Connection {
         }
     }
 
+    /// Returns whether the connection has closed, or does so within [`SETTLE_TIME`].
+    pub(super) async fn closes_soon(self) -> bool {
+        match self {
+            Self::Stream(mut stream) => timeout(SETTLE_TIME, wait_for_close(&mut stream))
+                .await
+                .is_ok(),
+            Self::Udp(_) | Self::UnixDatagram(..) => false,
+        }
+    }
+
     /// Sends messages in order. On a datagram socket, each is one datagram.
     pub(super) async fn send(&mut self, messages: &[Vec<u8>]) -> io::Result<()> {
         match self {

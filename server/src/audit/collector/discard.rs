@@ -5,11 +5,16 @@
 //! one, so a close starts a trial: the device reconnects, and keeps the connection busy with test
 //! records. A restarting collector refuses that connection or keeps it, and no idle timeout applies
 //! to it. A peer that discards records closes it again.
+//!
+//! Another restart would close it too, so the device opens a silent witness connection slightly
+//! later. A restart closes both at once, whereas a proxy gives up on each in turn.
 
 #[cfg(test)]
 mod tests;
 
 use std::time::{Duration, Instant};
+
+use tenure_backoff::jitter;
 
 /// The longest time for which a proxy is assumed to try its backends. HAProxy's usual settings
 /// take 20 seconds for a backend that drops packets.
@@ -18,6 +23,9 @@ const GIVE_UP_TIME_MAX: Duration = Duration::from_secs(30);
 const TRIAL_TIME_MIN: Duration = Duration::from_secs(5);
 /// The shortest interval between test records.
 const TEST_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// The shortest time from a trial's connection to its witness. It is varied, so that the witness
+/// does not reach an idle timeout each time that a proxy gives up.
+const WITNESS_DELAY: Duration = Duration::from_millis(200);
 /// The number of consecutive failed trials at which the device fails.
 const FAILED_TRIALS_MAX: u32 = 2;
 /// How long an idle timeout is trusted. A proxy could take equally long to give up.
@@ -48,7 +56,10 @@ struct Activity {
     longest_pause: Duration,
     /// Whether it carried more than a trial's test records.
     has_records: bool,
+    /// When it last carried a large record that exceeded all earlier ones.
     large_record_at: Option<Instant>,
+    largest_record_bytes: usize,
+    witness_due_at: Option<Instant>,
 }
 
 struct Trial {
@@ -89,6 +100,8 @@ impl DiscardDetector {
             longest_pause: Duration::ZERO,
             has_records: false,
             large_record_at: None,
+            largest_record_bytes: 0,
+            witness_due_at: Some(now + WITNESS_DELAY + jitter(WITNESS_DELAY)),
         });
     }
 
@@ -107,7 +120,8 @@ impl DiscardDetector {
         };
 
         connection.has_records = true;
-        if bytes > LARGE_RECORD_BYTES {
+        if bytes > LARGE_RECORD_BYTES.max(connection.largest_record_bytes) {
+            connection.largest_record_bytes = bytes;
             connection.large_record_at = Some(connection.written_at);
         }
     }
@@ -168,6 +182,22 @@ impl DiscardDetector {
         self.needs_connection = true;
     }
 
+    /// Cancels the trial, because the peer closed its connection together with the witness.
+    pub(super) fn note_restart(&mut self) {
+        // A failed device must still pass a trial.
+        if !self.is_discarding() {
+            self.trial = None;
+        }
+    }
+
+    /// Returns true once in each trial, when the witness should be opened.
+    pub(super) fn take_witness_request(&mut self, now: Instant) -> bool {
+        match (&self.trial, &mut self.connection) {
+            (Some(_), Some(open)) => open.witness_due_at.take_if(|at| *at <= now).is_some(),
+            _ => false,
+        }
+    }
+
     fn is_idle_close(&self, connection: &Activity, now: Instant) -> bool {
         let idle_time = now - connection.written_at;
         let matches_timeout = self.idle_timeout.is_some_and(|(timeout, confirmed_at)| {
@@ -177,6 +207,10 @@ impl DiscardDetector {
         let is_longest_pause = idle_time > connection.longest_pause + IDLE_TOLERANCE;
 
         idle_time >= GIVE_UP_TIME_MAX || (matches_timeout && is_longest_pause)
+    }
+
+    pub(super) fn has_trial(&self) -> bool {
+        self.trial.is_some()
     }
 
     /// Returns whether the open connection carried records.

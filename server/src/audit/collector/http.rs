@@ -10,11 +10,11 @@ use tenure_outbound::{
 };
 use zeroize::Zeroizing;
 
-use super::{records, truncate::fit_record};
+use super::{BATCH_BYTES, records, truncate::fit_record};
 use crate::{
     audit::{
         record::test_line,
-        sink::{Throttled, WriteError},
+        sink::{OnProgress, Throttled, WriteError},
     },
     config::HttpCollector,
     limits::AUDIT_MESSAGE_BYTES_MIN,
@@ -26,6 +26,7 @@ const REREAD_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct HttpSender {
     config: HttpCollector,
     prefix: String,
+    on_progress: OnProgress,
     endpoint: Option<Endpoint>,
     /// Whether the collector acknowledged the last request.
     is_working: bool,
@@ -48,17 +49,20 @@ struct Body {
 }
 
 impl HttpSender {
-    pub(super) fn new(config: HttpCollector, prefix: &str) -> Self {
+    pub(super) fn new(config: HttpCollector, prefix: &str, on_progress: OnProgress) -> Self {
         Self {
             config,
             prefix: prefix.to_owned(),
+            on_progress,
             endpoint: None,
             is_working: false,
         }
     }
 
-    pub(super) fn accepts_batches(&self) -> bool {
-        self.config.batch
+    pub(super) fn batch_bytes(&self) -> Option<usize> {
+        self.config
+            .batch
+            .then_some(self.config.message_bytes_max.min(BATCH_BYTES))
     }
 
     /// Posts the lines. Without any, it posts a test record unless the collector is known to work.
@@ -146,6 +150,7 @@ impl HttpSender {
             .await
             .map_err(|error| error.problem)?;
 
+        (self.on_progress)();
         self.is_working = response.status().is_success();
         Ok(response.map(drop))
     }

@@ -20,9 +20,11 @@ use tokio::{
 };
 
 use self::{http::HttpSender, socket::SocketSender};
-use super::sink::WriteError;
+use super::sink::{OnProgress, WriteError};
 use crate::config::CollectorConfig;
 
+/// The size at which a batch is full.
+const BATCH_BYTES: usize = 512 << 10;
 /// Minimum time from a failure to the next attempt, so that a busy node does not flood a failing
 /// collector with connections.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -42,13 +44,13 @@ enum Sender {
 }
 
 impl CollectorSink {
-    pub(super) fn new(config: &CollectorConfig, prefix: &str) -> Self {
+    pub(super) fn new(config: &CollectorConfig, prefix: &str, on_progress: OnProgress) -> Self {
         let sender = match config.clone() {
             CollectorConfig::Socket(config) => {
                 Sender::Socket(Box::new(SocketSender::new(config, prefix)))
             }
             CollectorConfig::Http(config) => {
-                Sender::Http(Box::new(HttpSender::new(config, prefix)))
+                Sender::Http(Box::new(HttpSender::new(config, prefix, on_progress)))
             }
         };
 
@@ -101,11 +103,15 @@ impl CollectorSink {
         })
     }
 
-    pub(super) fn accepts_batches(&self) -> bool {
+    pub(super) fn batch_bytes(&self) -> Option<usize> {
         match &self.sender {
-            Sender::Socket(_) => true,
-            Sender::Http(sender) => sender.accepts_batches(),
+            Sender::Socket(_) => Some(BATCH_BYTES),
+            Sender::Http(sender) => sender.batch_bytes(),
         }
+    }
+
+    pub(super) fn is_discarding(&self) -> bool {
+        matches!(&self.sender, Sender::Socket(sender) if sender.is_discarding())
     }
 
     pub(super) fn take_loss(&mut self) -> bool {

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::time::{self, error::Elapsed, timeout_at};
+use tokio::time::{self, error::Elapsed, timeout, timeout_at};
 
 use super::{connection::Connection, discard::DiscardDetector, framing::frame_records};
 use crate::{audit::record::test_line, config::SocketCollector};
@@ -18,6 +18,8 @@ pub(super) struct SocketSender {
     config: SocketCollector,
     prefix: String,
     connection: Option<Connection>,
+    /// A trial's second connection, which carries nothing.
+    witness: Option<Connection>,
     sent_at: Instant,
     detector: DiscardDetector,
     /// The timeout that closed the last connection, until a write reports it.
@@ -39,6 +41,7 @@ impl SocketSender {
             config,
             prefix: prefix.to_owned(),
             connection: None,
+            witness: None,
             sent_at: Instant::now(),
             detector: DiscardDetector::default(),
             stall: None,
@@ -52,7 +55,7 @@ impl SocketSender {
 
     /// Connects if necessary and sends the lines, all within the device's timeout.
     pub(super) async fn send(&mut self, lines: &[u8]) -> Result<(), String> {
-        self.poll_connection();
+        self.poll_connection().await;
 
         // A stalled collector's kernel would accept a new connection, and hide the failure.
         let result = match self.stall.take() {
@@ -70,18 +73,25 @@ impl SocketSender {
 
     /// Notices a closed connection between writes, and sends the test records of a trial.
     pub(super) async fn check(&mut self) -> Result<(), String> {
-        self.poll_connection();
+        self.poll_connection().await;
 
         if self.detector.needs_test_record(Instant::now()) {
             // A restarting collector misses nothing if it is back before the next record.
             let _ = self.write(&test_line(), Payload::Test).await;
+        } else if self.detector.take_witness_request(Instant::now()) {
+            let opened = timeout(self.config.timeout, Connection::open(&self.config)).await;
+            self.witness = opened.ok().and_then(Result::ok);
         }
 
         self.ensure_not_discarding()
     }
 
+    pub(super) fn is_discarding(&self) -> bool {
+        self.detector.is_discarding()
+    }
+
     fn ensure_not_discarding(&self) -> Result<(), String> {
-        if !self.detector.is_discarding() {
+        if !self.is_discarding() {
             return Ok(());
         }
 
@@ -143,11 +153,19 @@ impl SocketSender {
     }
 
     /// Drops the connection if it has closed. A write to it would still succeed once.
-    fn poll_connection(&mut self) {
+    async fn poll_connection(&mut self) {
         let Some(error) = self.connection.as_mut().and_then(Connection::close_reason) else {
             self.detector.note_still_open(Instant::now());
+            self.witness
+                .take_if(|witness| !self.detector.has_trial() || witness.close_reason().is_some());
             return;
         };
+
+        if let Some(witness) = self.witness.take()
+            && witness.closes_soon().await
+        {
+            self.detector.note_restart();
+        }
 
         self.connection = None;
         self.note_close(&error);
@@ -157,6 +175,8 @@ impl SocketSender {
     }
 
     fn note_close(&mut self, reason: &io::Error) {
+        self.witness = None;
+
         // A reset or a timeout discards the connection's buffers.
         self.has_loss |= reason.kind() != ErrorKind::UnexpectedEof && self.detector.has_records();
 

@@ -22,7 +22,7 @@ fn socket_sink(address: CollectorAddress) -> CollectorSink {
         timeout: tenure_testing::time_limit(Duration::from_secs(2)),
     };
 
-    CollectorSink::new(&CollectorConfig::Socket(config), "")
+    CollectorSink::new(&CollectorConfig::Socket(config), "", Box::new(|| ()))
 }
 
 /// Returns a listener, a sink that has written one line to it, and the accepted connection.
@@ -144,6 +144,32 @@ fn repeated_restarts_between_records_are_no_problem() {
         stream.shutdown(Shutdown::Both).unwrap();
         fs::remove_file(&path).unwrap();
         sink.check().unwrap();
+    }
+
+    assert!(!sink.take_loss());
+}
+
+#[test]
+#[ignore = "system: real time"]
+fn restarts_that_refuse_no_connection_are_no_problem() {
+    let (listener, mut sink, stream) = connected();
+    listener.set_nonblocking(true).unwrap();
+    let deadline = Instant::now() + tenure_testing::HANG_LIMIT;
+    let mut streams = vec![stream];
+
+    for round in 1..=4 {
+        for stream in &streams {
+            let _ = stream.shutdown(Shutdown::Write);
+        }
+        sink.write(b"record\n").unwrap();
+
+        // Each round adds a connection and its witness.
+        while streams.len() <= 2 * round {
+            assert!(Instant::now() < deadline);
+            thread::sleep(Duration::from_millis(10));
+            sink.check().unwrap();
+            streams.extend(listener.incoming().map_while(Result::ok));
+        }
     }
 
     assert!(!sink.take_loss());

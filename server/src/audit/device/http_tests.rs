@@ -8,6 +8,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use tenure_core::types::Secret;
 use tenure_testing::HANG_LIMIT;
 
 use super::*;
@@ -25,7 +26,10 @@ fn start(
 ) -> (Device, Receiver<Value>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let collector = HttpCollector {
-        uri: KeySource::parse(format!("http://{}", listener.local_addr().unwrap())),
+        uri: KeySource::Inline(Secret::new(format!(
+            "http://{}",
+            listener.local_addr().unwrap()
+        ))),
         headers: Vec::new(),
         batch,
         message_bytes_max,
@@ -146,4 +150,19 @@ async fn a_collector_that_rejects_every_size_fails_the_write() {
 
     assert!(!write_all(&device, &[record(0, 50_000), record(1, 1)]).await);
     assert!(device.has_dropped_records());
+}
+
+#[tokio::test]
+#[ignore = "system: real time"]
+async fn a_write_of_many_slow_requests_is_not_hung() {
+    let (device, accepted) = start(false, 4_096, |_| {
+        thread::sleep(WRITE_TIMEOUT / 10);
+        204
+    });
+    drop(device.write(b"1\n".repeat(15), &RejectedFlag::default()));
+
+    for _ in 0..15 {
+        accepted.recv_timeout(HANG_LIMIT).unwrap();
+        assert!(device.is_working());
+    }
 }

@@ -21,13 +21,12 @@ use crate::{
         record::test_line,
         sink::{Sink, Throttled, WriteError},
     },
-    limits::{AUDIT_BATCH_BYTES, AUDIT_RETRY_MS},
+    config::AuditDevice,
+    limits::AUDIT_RETRY_MS,
 };
 
 /// How long a replaced device may keep sending its queued records to a collector.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(60);
-/// The size at which a batch for a collector is full.
-const COLLECTOR_BATCH_BYTES: usize = 512 << 10;
 /// The interval at which an idle device checks whether its collector closed the connection.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The delays after consecutive responses of 429 or 503.
@@ -55,7 +54,21 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(sink: Sink, jobs: Receiver<WriteJob>, health: Arc<DeviceHealth>) -> Self {
+    pub(super) fn new(
+        config: &AuditDevice,
+        jobs: Receiver<WriteJob>,
+        health: Arc<DeviceHealth>,
+    ) -> Self {
+        let weak = Arc::downgrade(&health);
+        let sink = Sink::new(
+            config,
+            Box::new(move || {
+                if let Some(health) = weak.upgrade() {
+                    health.lock_status().busy_since = Some(Instant::now());
+                }
+            }),
+        );
+
         Self {
             sink,
             jobs,
@@ -131,14 +144,8 @@ impl Writer {
 
     /// Adds waiting jobs to the batch, and removes the obsolete ones.
     fn fill_batch(&mut self) {
-        let bytes_max = if self.sink.is_collector() {
-            COLLECTOR_BATCH_BYTES
-        } else {
-            AUDIT_BATCH_BYTES
-        };
-
         let mut bytes: usize = self.batch.iter().map(|job| job.lines.len()).sum();
-        while self.sink.accepts_batches()
+        while let Some(bytes_max) = self.sink.batch_bytes()
             && bytes < bytes_max
             && let Ok(job) = self.jobs.try_recv()
         {
@@ -250,6 +257,7 @@ impl Writer {
                 }
             }
         }
+        status.awaits_collector = self.throttled_since.is_some() || self.sink.is_discarding();
 
         result
     }

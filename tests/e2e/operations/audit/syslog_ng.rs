@@ -132,15 +132,21 @@ fn a_proxy_without_its_collector_blocks_requests_until_it_returns() {
         let collector = SyslogNg::new()?;
         let mut daemon = collector.start(scenario).await?;
         let (_proxy, address) = collector.start_proxy(scenario, "1h").await?;
-        let (cluster, mut http) = start_with(scenario, &counted_device(address)).await?;
+        let (mut cluster, mut http) = start_with(scenario, &counted_device(address)).await?;
         collector.ensure_delivery(&mut http, "cubbyhole/before").await?;
 
         daemon.kill();
         wait_for_problem(&cluster, "audit_blocked", true).await?;
         http.request("GET", "cubbyhole/during", "").await?.must_be(500)?;
 
+        cluster.node_mut(0)?.reload().await?;
+        http.request("GET", "cubbyhole/reloaded", "").await?.must_be(500)?;
+
         let _daemon = collector.start(scenario).await?;
         wait_for_problem(&cluster, "audit_blocked", false).await?;
+
+        // A node that cannot serve for three seconds closes its client connections.
+        let mut http = Http::connect(&cluster, 0, cluster.root().expose()).await?;
         collector.ensure_delivery(&mut http, "cubbyhole/after").await
     });
 }
@@ -154,7 +160,7 @@ fn closed_idle_connections_are_no_problem() {
         let (proxy, address) = collector.start_proxy(scenario, "1s").await?;
         let (cluster, mut http) = start_with(scenario, &counted_device(address)).await?;
 
-        for round in 1..=4 {
+        for round in 1..=5 {
             collector.ensure_delivery(&mut http, &format!("cubbyhole/{round}")).await?;
 
             wait_until("HAProxy closes the idle connection", WAIT_TIMEOUT, async || {

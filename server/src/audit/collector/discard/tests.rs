@@ -127,3 +127,12 @@ fn rejected_large_records_are_reported_but_do_not_fail_the_device() {
         assert!(!outcome.has_failed, "{interval}");
     }
 }
+
+#[test]
+fn large_records_hide_no_proxy_without_a_backend() {
+    for interval in TRAFFIC {
+        let outcome = simulate(interval, 9_000, |peer| peer.age >= 3_000);
+
+        assert!(outcome.is_failing, "{interval}");
+    }
+}
