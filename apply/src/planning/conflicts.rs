@@ -1,6 +1,6 @@
 //! Finds the declared objects that collide with others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 use tenure_core::quota::QuotaPath;
@@ -217,4 +217,24 @@ pub(crate) fn find_displaced_aliases(
             )))
         }
     }
+}
+
+/// Drops the deletion of each alias that moves away from a remaining entity. The server would
+/// otherwise see a new alias, and could not follow the login's earlier tokens.
+pub(crate) fn keep_displaced_aliases(changes: &mut Vec<Change>) {
+    let deletions = changes.iter().filter(|change| change.object.is_none());
+    let deleted: BTreeSet<String> = deletions.map(|change| change.address.key()).collect();
+
+    let moving: BTreeSet<String> = changes
+        .iter()
+        .filter_map(|change| change.displaced.as_ref())
+        .filter(|alias| {
+            alias
+                .owner()
+                .is_some_and(|owner| !deleted.contains(&owner.key()))
+        })
+        .map(Address::key)
+        .collect();
+
+    changes.retain(|change| !moving.contains(&change.address.key()));
 }

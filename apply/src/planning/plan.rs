@@ -234,6 +234,7 @@ impl Plan {
             undeclared_count = 0;
             errors = undeclared.undecided;
             changes.extend(undeclared.changes);
+            conflicts::keep_displaced_aliases(&mut changes);
             warnings.extend(undeclared.kept);
             warnings.extend(
                 snapshot

@@ -43,7 +43,7 @@ pub(crate) use lineage::later_entities;
 pub use lineage::{EarlierEntity, Lineage, Succession, lineage};
 pub use membership::{DirectMembers, direct_groups, direct_members};
 pub use merge::merge;
-pub use other_case::{SpellingSearch, find_enforced_spelling};
+pub use other_case::{SpellingSearch, find_enforced_spelling, fold_case};
 pub use resolve::ResolvedEntity;
 pub(crate) use resolve::{ResolutionId, resolve_token_entity};
 pub(crate) use table::check_name;

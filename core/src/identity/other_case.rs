@@ -161,7 +161,7 @@ impl Search<'_> {
 
 /// Returns the same string for all cases of a name. Lower case is not enough: `ς` and `σ` share only
 /// their upper case, and the lower case of `İ` has a separate dot.
-fn fold_case(name: &str) -> String {
+pub fn fold_case(name: &str) -> String {
     if name.is_ascii() {
         return name.to_ascii_uppercase();
     }

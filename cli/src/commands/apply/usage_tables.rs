@@ -47,7 +47,7 @@ pub(super) fn used(usage: &Usage) -> String {
 
     if usage.entity_ids.len() > 1 {
         text += &format!(
-            "Entities, including merged and earlier ones:\n  {}\n\n",
+            "All matching entities, including merged and earlier ones:\n  {}\n\n",
             usage.entity_ids.join("\n  ")
         );
     }

@@ -4,6 +4,7 @@
 mod coverage;
 mod enrollment;
 mod order;
+mod other_case;
 
 use std::{cmp::Ordering, collections::BTreeSet};
 
@@ -37,6 +38,7 @@ pub(super) fn changed(engine: &Engine<'_>) -> LabeledLines {
     let after = Coverage::new(&engine.after);
 
     let mut lines = enrollment::losses(engine, &before, &after);
+    lines.extend(other_case::gains(&before, &after));
     for (from, to, effect, verb) in [
         (&before, &after, Effect::Gain, "no longer needs"),
         (&after, &before, Effect::Loss, "now needs"),

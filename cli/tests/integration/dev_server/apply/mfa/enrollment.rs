@@ -285,3 +285,18 @@ async fn an_older_server_names_everyone_who_may_be_enrolled() {
         );
     }
 }
+
+#[test]
+fn pruning_moves_an_alias_instead_of_recreating_it() {
+    let (server, files) = start(ENTITY);
+    let moved = format!("entity \"other\" {{ {ALIAS} }}");
+    let files = files
+        .replace(ALIAS, "")
+        .replace("entity \"other\" {}", &moved);
+
+    server.apply("-prune", &files);
+
+    let earlier = &server.read("identity/entity/name/other")["earlier_entities"][0];
+    assert_eq!(earlier["name"], "ann");
+    assert_eq!(earlier["all_aliases_moved"], true);
+}

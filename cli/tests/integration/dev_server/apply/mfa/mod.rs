@@ -258,3 +258,26 @@ async fn a_server_without_mfa_needs_no_warning_but_an_outage_fails() {
         );
     }
 }
+
+#[test]
+fn declaring_another_case_of_an_enforced_alias_is_a_gain() {
+    let server = DevServer::start_empty();
+    let people = r#"auth "jwt" {}  entity "ann" { alias "jwt" { name = "ann" } }"#;
+    let files = [
+        people,
+        "\n",
+        PHONE,
+        &enforcement("e", r#"entities = ["ann"]"#),
+    ]
+    .concat();
+    server.apply("", &files);
+
+    let files = files + r#"entity "other" { alias "jwt" { name = "Ann" } }"#;
+    assert_contains(
+        &server.plan("", &files),
+        &["only in case, but does not need a code"],
+    );
+
+    let both_enforced = files.replace(r#"["ann"]"#, r#"["ann", "other"]"#);
+    assert!(!server.plan("", &both_enforced).contains("only in case"));
+}
