@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
-use super::{Core, Leadership, Node};
+use super::{Core, Leadership, Lifecycle, Node};
 use crate::{clock::SKEW_STEP_DOWN_MS, types::NodeId};
 
 /// Interval of the remaining periodic tasks.
@@ -38,8 +38,13 @@ impl Node {
     pub(super) fn start_background_tasks(&self) {
         let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 17] = [
             |node| Box::pin(async move { node.send_heartbeats().await }),
-            |node| Box::pin(async move { node.watchdog().await }),
-            |node| Box::pin(async move { node.probe_request_threads().await }),
+            |node| Box::pin(async move { node.run_watchdog().await }),
+            |node| {
+                Box::pin(async move {
+                    let runtime = &node.shared.request_runtime;
+                    node.watchdog().probe_request_threads(runtime).await;
+                })
+            },
             |node| Box::pin(async move { node.watch_for_duplicate().await }),
             |node| Box::pin(async move { node.watch_raft_metrics().await }),
             |node| Box::pin(async move { node.advance_clock_on_apply().await }),
@@ -59,11 +64,13 @@ impl Node {
         for task in tasks {
             let node = self.clone();
             let stop = self.shared.stop.clone();
-            let until_fenced = self
-                .shared
-                .fenced
-                .clone()
-                .run_until_cancelled_owned(task(node));
+            let until_fenced = async move {
+                tokio::select! {
+                    biased;
+                    () = node.fenced() => {}
+                    () = task(node.clone()) => {}
+                }
+            };
             tokio::spawn(stop.run_until_cancelled_owned(until_fenced));
         }
     }
@@ -294,7 +301,7 @@ impl Node {
         let has_just_voted = core.log.last_vote_sync().is_some_and(|(at, took)| {
             at.elapsed() < took.min(lease) * 2 + took.min(lease / 4) * rank
         });
-        has_just_voted || self.has_just_resigned()
+        has_just_voted || self.watchdog().has_just_resigned()
     }
 
     /// Returns whether this node may campaign. It must be unsealed. Unless it is the only voter, it
@@ -303,8 +310,8 @@ impl Node {
     fn may_campaign(&self, core: &Core) -> bool {
         let just_started = core.started.elapsed() <= self.shared.config.timing.lease();
         self.shared.unsealed.load(Ordering::Acquire)
-            && !self.is_removed()
-            && !self.are_requests_stalled()
+            && self.lifecycle() == Lifecycle::Member
+            && !self.watchdog().are_requests_stalled()
             && !self.shared.stop.is_cancelled()
             && (core.is_single_voter() || !(just_started || self.defers_election(core)))
     }

@@ -3,7 +3,7 @@
 
 use std::{
     io,
-    sync::{MutexGuard, PoisonError, atomic::Ordering},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -11,10 +11,13 @@ use bytes::Bytes;
 use openraft::StorageHelper;
 use tenure_platform::{blocking::spawn_blocking, pause_point};
 use tenure_proto::internal::{FenceNotice, FenceReceipt};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, sleep},
+};
 use tonic::Status;
 
-use super::{Core, Leadership, Node, background::TICK};
+use super::{Core, Leadership, Lifecycle, Node, background::TICK};
 use crate::{
     codec::stored_membership_to_proto,
     fence::{FenceKey, decode_unverified, file, record},
@@ -28,17 +31,43 @@ const STORE_WAIT: Duration = Duration::from_secs(3);
 /// The number of distinct notices that a sealed node stores.
 const UNVERIFIED_NOTICES_MAX: usize = 8;
 
+/// The fences that other clusters have sent to this node.
+pub(super) struct FenceInbox {
+    /// This node's signed receipt, once the fence is durable.
+    receipt: OnceCell<Bytes>,
+    /// The notices that arrived while this node was sealed, newest first.
+    unverified: Mutex<Vec<Bytes>>,
+}
+
+impl FenceInbox {
+    pub(super) fn new(stored_receipt: Option<Bytes>) -> Self {
+        Self {
+            receipt: OnceCell::new_with(stored_receipt),
+            unverified: Mutex::default(),
+        }
+    }
+
+    /// Returns whether this node has durably accepted a fence.
+    pub(super) fn is_stored(&self) -> bool {
+        self.receipt.initialized()
+    }
+
+    fn save_until_unsealed(&self, notice: &[u8]) {
+        let mut notices = self.unverified();
+
+        notices.retain(|saved| saved != notice);
+        notices.insert(0, Bytes::copy_from_slice(notice));
+        notices.truncate(UNVERIFIED_NOTICES_MAX);
+    }
+
+    fn unverified(&self) -> MutexGuard<'_, Vec<Bytes>> {
+        self.unverified
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 impl Node {
-    /// Returns whether a recovered cluster has stopped this node.
-    pub fn is_fenced(&self) -> bool {
-        self.shared.fenced.is_cancelled()
-    }
-
-    /// Resolves once this node is fenced.
-    pub async fn fenced(&self) {
-        self.shared.fenced.cancelled().await;
-    }
-
     /// Asks the other members for a fence, for at most a second. A node does this before it is
     /// unsealed, or it could revoke leases that the new cluster has renewed.
     pub async fn poll_for_fence(&self, key: &FenceKey) {
@@ -59,7 +88,7 @@ impl Node {
             }
         }
 
-        let received = std::mem::take(&mut *self.unverified_notices());
+        let received = std::mem::take(&mut *self.shared.fence_inbox.unverified());
         for signed in received {
             let notice = self.verify_notice(&signed, key);
             if notice.is_some_and(|notice| !self.has_seen_survivor(core, &notice)) {
@@ -78,7 +107,7 @@ impl Node {
 
         match self.shared.join_gate.fence_key() {
             Some(key) => self.accept_fence(notice, &key),
-            None => self.save_until_unsealed(&notice),
+            None => self.shared.fence_inbox.save_until_unsealed(&notice),
         }
     }
 
@@ -96,14 +125,15 @@ impl Node {
         if self.is_fenced() {
             return self
                 .shared
-                .fence_receipt
+                .fence_inbox
+                .receipt
                 .get()
                 .cloned()
                 .ok_or_else(not_stored);
         }
 
         let Some(key) = self.shared.join_gate.fence_key() else {
-            self.save_until_unsealed(&signed);
+            self.shared.fence_inbox.save_until_unsealed(&signed);
             return Err(Status::unavailable(
                 "this node is sealed, so it cannot verify the fence",
             ));
@@ -141,21 +171,6 @@ impl Node {
         survivor.is_some_and(|id| self.recent_sample(core, id).is_some())
     }
 
-    fn save_until_unsealed(&self, notice: &[u8]) {
-        let mut notices = self.unverified_notices();
-
-        notices.retain(|saved| saved != notice);
-        notices.insert(0, Bytes::copy_from_slice(notice));
-        notices.truncate(UNVERIFIED_NOTICES_MAX);
-    }
-
-    fn unverified_notices(&self) -> MutexGuard<'_, Vec<Bytes>> {
-        self.shared
-            .unverified_notices
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_named_in(&self, notice: &FenceNotice) -> bool {
         self.cluster_id()
             .is_some_and(|id| notice.cluster_id == id[..])
@@ -170,9 +185,9 @@ impl Node {
 
         let is_from_old_member = self
             .shared
-            .fence_notices
-            .load()
-            .contains_key(&notice.survivor_key)
+            .fence_outbox
+            .notice_for(&notice.survivor_key)
+            .is_some()
             && self
                 .shared
                 .peers
@@ -183,10 +198,11 @@ impl Node {
     }
 
     fn accept_fence(&self, notice: Bytes, key: &FenceKey) {
-        if self.is_fenced() || self.verify_notice(&notice, key).is_none() {
+        if self.verify_notice(&notice, key).is_none()
+            || !self.shared.lifecycle.advance(Lifecycle::Fenced)
+        {
             return;
         }
-        self.shared.fenced.cancel();
 
         // Being fenced cancels the background task that may be the caller.
         self.shared
@@ -198,9 +214,7 @@ impl Node {
     pub(super) async fn wait_until_fence_is_stored(&self) {
         let deadline = Instant::now() + STORE_WAIT;
 
-        while self.is_fenced()
-            && !self.shared.fence_receipt.initialized()
-            && Instant::now() < deadline
+        while self.is_fenced() && !self.shared.fence_inbox.is_stored() && Instant::now() < deadline
         {
             sleep(TICK).await;
         }
@@ -214,15 +228,13 @@ impl Node {
         pause_point("Raft stopped by a fence").await;
 
         let store = || self.store_receipt(core, notice.clone(), &key);
-        while let Err(error) = self.shared.fence_receipt.get_or_try_init(store).await {
+        while let Err(error) = self.shared.fence_inbox.receipt.get_or_try_init(store).await {
             tracing::error!(%error, "failed to store the fence; retrying");
             sleep(STORE_RETRY_DELAY).await;
         }
     }
 
     pub(super) async fn stop_raft(&self, core: &Core) {
-        self.shared.fenced.cancel();
-        self.shared.removed.store(true, Ordering::Release);
         self.deactivate();
 
         let _ = core.raft.shutdown().await;

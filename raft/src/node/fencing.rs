@@ -1,7 +1,8 @@
 //! The recovered cluster's side of [fencing](crate::fence).
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tenure_proto::internal::{
@@ -41,6 +42,31 @@ pub enum FenceError {
     /// The change was not committed, or its outcome is unknown.
     #[error(transparent)]
     Submit(#[from] SubmitError),
+}
+
+/// The notices for the members that recoveries removed, by public key.
+#[derive(Default)]
+pub(super) struct FenceOutbox(ArcSwap<BTreeMap<Bytes, Bytes>>);
+
+impl FenceOutbox {
+    pub(super) fn notice_for(&self, public_key: &[u8]) -> Option<Bytes> {
+        self.0.load().get(public_key).cloned()
+    }
+
+    fn offer(&self, recoveries: &[Recovery]) {
+        let notices = recoveries
+            .iter()
+            .flat_map(|recovery| recovery.members.values())
+            .filter(|member| !member.notice.is_empty())
+            .filter_map(|member| {
+                Some((
+                    member.node.as_ref()?.public_key.clone(),
+                    member.notice.clone(),
+                ))
+            });
+
+        self.0.store(Arc::new(notices.collect()));
+    }
 }
 
 impl Node {
@@ -89,7 +115,7 @@ impl Node {
     /// # Errors
     /// See [`FenceError`].
     pub async fn deliver_fences(&self, recoveries: &[Recovery]) -> Result<(), FenceError> {
-        self.offer_notices(recoveries);
+        self.shared.fence_outbox.offer(recoveries);
 
         let pending: Vec<_> = recoveries
             .iter()
@@ -119,21 +145,6 @@ impl Node {
         })
         .await?;
         Ok(())
-    }
-
-    fn offer_notices(&self, recoveries: &[Recovery]) {
-        let notices = recoveries
-            .iter()
-            .flat_map(|recovery| recovery.members.values())
-            .filter(|member| !member.notice.is_empty())
-            .filter_map(|member| {
-                Some((
-                    member.node.as_ref()?.public_key.clone(),
-                    member.notice.clone(),
-                ))
-            });
-
-        self.shared.fence_notices.store(Arc::new(notices.collect()));
     }
 
     async fn deliver(&self, member: &OldMember, key: &FenceKey) -> Option<FenceReceipt> {
@@ -247,7 +258,7 @@ impl Node {
                 Err(SubmitError::Conflict) => sleep(CONFLICT_RETRY_DELAY).await,
                 result => {
                     result?;
-                    self.offer_notices(&recoveries);
+                    self.shared.fence_outbox.offer(&recoveries);
                     return Ok(recoveries);
                 }
             }

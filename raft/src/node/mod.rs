@@ -22,13 +22,14 @@ mod join;
 mod join_gate;
 mod join_token;
 mod leadership_transfer;
+mod lifecycle;
 mod member_health;
 mod membership;
 mod names;
 mod peer;
 mod polling;
 mod quorum;
-mod request_threads;
+mod removal;
 mod restore;
 mod roles;
 mod sample;
@@ -45,18 +46,18 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use openraft::Raft;
 use tenure_platform::blocking::spawn_blocking;
 use tokio::{
     runtime::Handle,
-    sync::{OnceCell, watch},
+    sync::watch,
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -69,12 +70,14 @@ pub use self::{
     join::{ChallengeSolver, JoinCredential, JoinError},
     join_gate::{INVALID_CHALLENGE_RESPONSE, JoinGate, TokensOnly},
     leadership_transfer::TransferLeadershipError,
+    lifecycle::Lifecycle,
     member_health::Impairments,
     quorum::{QUORUM_SILENCE_MAX, Quorum},
     restore::{Restore, RestoreError, VerifiedBackup},
     roles::ChangeMemberError,
     sample::SAMPLE_AGE_MAX,
     status::{MemberStatus, NodeStatus},
+    watchdog::Watchdog,
     writer::{Sequenced, Writer},
 };
 pub use crate::files::DiskSpace;
@@ -176,7 +179,6 @@ pub(crate) struct Shared {
     runtime: Handle,
     /// Runs the callers of this node.
     request_runtime: Handle,
-    requests_blocked_ticks: AtomicU32,
     key: Arc<NodeKey>,
     peers: Peers,
     join_gate: Arc<dyn JoinGate>,
@@ -206,28 +208,14 @@ pub(crate) struct Shared {
     member_health: Mutex<member_health::MemberHealth>,
     /// The latest disk space sample, if the disk responded.
     disk: Mutex<Option<DiskSpace>>,
-    /// Boot time at which a leader was last known to have a quorum.
-    quorum_seen_at: Mutex<Option<Duration>>,
-    /// Boot time of the last quorum-confirmed read. Cleared while there is no quorum.
-    read_confirmed_at: Mutex<Option<Duration>>,
-    /// Boot time since which the leader has consistently reported that this node is not a member.
-    removal_reported_since: Mutex<Option<Duration>>,
-    /// Whether the removal is confirmed.
-    removed: AtomicBool,
-    /// Cancelled when this node accepts a fence.
-    fenced: CancellationToken,
-    /// This node's signed receipt, once the fence is durable.
-    fence_receipt: OnceCell<Bytes>,
-    /// Notices for this node that arrived while it was sealed, newest first.
-    unverified_notices: Mutex<Vec<Bytes>>,
-    /// The notices for the members that recoveries removed, by public key.
-    fence_notices: ArcSwap<BTreeMap<Bytes, Bytes>>,
+    lifecycle: lifecycle::LifecycleCell,
+    removal: removal::RemovalTracker,
+    quorum: quorum::QuorumTracker,
+    watchdog: Watchdog,
+    fence_inbox: fenced::FenceInbox,
+    fence_outbox: fencing::FenceOutbox,
     /// The time in the `complete-until` file, or 0.
     complete_until_ms: AtomicU64,
-    /// Set while this follower is too far behind its leader to serve reads.
-    lagging: AtomicBool,
-    /// This node does not take part in elections until this time, because it gave up leadership.
-    no_campaign_until: Mutex<Option<Instant>>,
     /// Identifies this process among processes with the same data: see [`duplicate`].
     started_ns: u64,
     /// See [`Node::announce_snapshot_schedules`].
@@ -344,7 +332,7 @@ impl Node {
             .filter(|_| !self.shared.transferring.load(Ordering::Acquire));
         let read = core.reads.read(consistency, active_term, deadline).await?;
         if let Some(began) = began {
-            self.record_confirmed_read(began);
+            self.shared.quorum.record_confirmed_read(began);
         }
         Ok(read)
     }

@@ -34,7 +34,7 @@ impl PeerHandler for Node {
     fn votes_allowed(&self) -> bool {
         self.core().is_some_and(|core| {
             core.started.elapsed() > self.shared.config.timing.lease()
-                && !self.has_just_resigned()
+                && !self.watchdog().has_just_resigned()
                 && !self.shared.stop.is_cancelled()
         })
     }
@@ -167,7 +167,7 @@ impl PeerHandler for Node {
     }
 
     fn fence_notice(&self, peer_key: &[u8]) -> Option<Bytes> {
-        self.shared.fence_notices.load().get(peer_key).cloned()
+        self.shared.fence_outbox.notice_for(peer_key)
     }
 
     async fn fence(&self, notice: Bytes) -> Result<Bytes, Status> {

@@ -9,14 +9,11 @@ use std::{
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
 use tokio::time::{Instant, sleep};
 
-use super::{Core, Node, background::TICK, sample::SAMPLE_AGE_MAX};
+use super::{Core, Lifecycle, Node, background::TICK, sample::SAMPLE_AGE_MAX};
 use crate::{options::Timing, peers::SendTime, reads::Consistency};
 
 /// The quorum counts as lost after this long without evidence of one. A normal election is shorter.
 pub const QUORUM_SILENCE_MAX: Duration = SAMPLE_AGE_MAX;
-
-/// How long a leader must keep reporting this node's removal before the node accepts it.
-const REMOVAL_CONFIRMED_AFTER: Duration = Duration::from_millis(1_500);
 
 /// After this long without evidence of a quorum, a node tries a read instead of waiting for the next
 /// status poll, which a dead peer delays.
@@ -30,8 +27,47 @@ pub enum Quorum {
     Held,
     /// No such leader was seen: too many members are down, or this node is partitioned from them.
     Lost,
-    /// This node was permanently removed from the cluster.
+    /// This node was permanently removed from the cluster, or is fenced.
     Removed,
+}
+
+/// Holds a node's latest evidence of a quorum.
+#[derive(Default)]
+pub(super) struct QuorumTracker(Mutex<Evidence>);
+
+#[derive(Default)]
+struct Evidence {
+    /// Boot time at which a leader was last known to have a quorum.
+    seen_at: Option<Duration>,
+    /// Boot time of the last quorum-confirmed read. Cleared while there is no quorum.
+    read_confirmed_at: Option<Duration>,
+}
+
+impl QuorumTracker {
+    /// Records that a quorum confirmed a read which began at this boot time.
+    pub(super) fn record_confirmed_read(&self, began: Duration) {
+        let mut evidence = self.evidence();
+        evidence.read_confirmed_at = evidence.read_confirmed_at.max(Some(began));
+    }
+
+    /// Records when a quorum was seen. The quorum is lost if all evidence is older than `cutoff`.
+    fn update(&self, seen_at: Option<Duration>, cutoff: Duration) -> Quorum {
+        let mut evidence = self.evidence();
+
+        evidence.seen_at = evidence.seen_at.max(seen_at);
+        if evidence.seen_at >= Some(cutoff) {
+            return Quorum::Held;
+        }
+
+        // Without a quorum this node may fall behind. Forget the last confirmed read, so that a new
+        // one must succeed before the node counts as caught up.
+        evidence.read_confirmed_at = None;
+        Quorum::Lost
+    }
+
+    fn evidence(&self) -> MutexGuard<'_, Evidence> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Node {
@@ -40,24 +76,15 @@ impl Node {
         let Some(core) = self.core() else {
             return Quorum::Lost;
         };
-        if self.is_removed() {
+        if self.lifecycle() != Lifecycle::Member {
             return Quorum::Removed;
         }
 
-        let now = core.clock.boottime();
-        let mut seen_at = lock(&self.shared.quorum_seen_at);
-        *seen_at = (*seen_at).max(self.leader_quorum_seen_at(core));
-        match *seen_at {
-            Some(at) if now.saturating_sub(at) <= silence_max(&self.shared.config.timing) => {
-                Quorum::Held
-            }
-            _ => {
-                // Without a quorum this node may fall behind. Forget the last confirmed read, so
-                // that a new one must succeed before the node counts as caught up.
-                *lock(&self.shared.read_confirmed_at) = None;
-                Quorum::Lost
-            }
-        }
+        let silence_max = silence_max(&self.shared.config.timing);
+        let cutoff = core.clock.boottime().saturating_sub(silence_max);
+        self.shared
+            .quorum
+            .update(self.leader_quorum_seen_at(core), cutoff)
     }
 
     /// Returns whether this node can serve a linearizable read: it is in contact with a leader that
@@ -67,20 +94,14 @@ impl Node {
         self.quorum() == Quorum::Held
             && (self.has_caught_up() || self.is_active())
             && !self.is_disk_stalled()
-            && !self.are_requests_stalled()
-            && !self.is_lagging()
+            && !self.watchdog().are_requests_stalled()
+            && !self.watchdog().is_lagging()
     }
 
     /// Returns whether a read has succeeded since this node last was without a quorum.
     fn has_caught_up(&self) -> bool {
-        let has_read = lock(&self.shared.read_confirmed_at).is_some();
+        let has_read = self.shared.quorum.evidence().read_confirmed_at.is_some();
         has_read && self.core().is_some_and(|core| core.clock.is_known())
-    }
-
-    /// Records that a quorum confirmed a read which began at this boot time.
-    pub(super) fn record_confirmed_read(&self, began: Duration) {
-        let mut confirmed_at = lock(&self.shared.read_confirmed_at);
-        *confirmed_at = (*confirmed_at).max(Some(began));
     }
 
     /// Issues linearizable reads on an unsealed node while it has not caught up, or has no recent
@@ -94,7 +115,7 @@ impl Node {
             if !self.shared.unsealed.load(Ordering::Acquire) || self.quorum() == Quorum::Removed {
                 continue;
             }
-            let seen_at = *lock(&self.shared.quorum_seen_at);
+            let seen_at = self.shared.quorum.evidence().seen_at;
             let is_recent =
                 seen_at.is_some_and(|at| core.clock.boottime().saturating_sub(at) < PROBE_AFTER);
             if !is_recent || !self.has_caught_up() {
@@ -119,7 +140,7 @@ impl Node {
             let polled_at = sample
                 .filter(|peer| peer.leads.unwrap_or(true))
                 .map(|peer| peer.at);
-            let confirmed_at = polled_at.max(*lock(&self.shared.read_confirmed_at))?;
+            let confirmed_at = polled_at.max(self.shared.quorum.evidence().read_confirmed_at)?;
             return Some(confirmed_at.min(now.saturating_sub(silence)));
         }
 
@@ -145,37 +166,12 @@ impl Node {
             })
         })
     }
-
-    /// Returns whether the leader has reported this node's removal, or the node is fenced.
-    pub fn is_removed(&self) -> bool {
-        self.shared.removed.load(Ordering::Acquire)
-    }
-
-    /// Records whether a leader just reported that this node is not a member. One report is not
-    /// enough, because a node that has just joined may not be known yet.
-    pub(super) fn record_removal_report(&self, core: &Core, reported: bool) {
-        let now = core.clock.boottime();
-        let mut seen_at = lock(&self.shared.removal_reported_since);
-        *seen_at = reported.then(|| seen_at.unwrap_or(now));
-        let is_confirmed =
-            seen_at.is_some_and(|since| now.saturating_sub(since) >= REMOVAL_CONFIRMED_AFTER);
-        if is_confirmed && !self.shared.removed.swap(true, Ordering::AcqRel) {
-            tracing::error!(
-                "this node was removed from the cluster and no longer serves requests. To \
-                 rejoin, move its data directory aside and join as a new node"
-            );
-        }
-    }
 }
 
 /// Returns [`QUORUM_SILENCE_MAX`], extended if heartbeats are configured to be so rare that a
 /// healthy cluster would exceed it.
 fn silence_max(timing: &Timing) -> Duration {
     QUORUM_SILENCE_MAX.max(Duration::from_millis(timing.heartbeat_ms.saturating_mul(3)))
-}
-
-fn lock(time: &Mutex<Option<Duration>>) -> MutexGuard<'_, Option<Duration>> {
-    time.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

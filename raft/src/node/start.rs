@@ -9,14 +9,13 @@ use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use openraft::Raft;
 use tenure_platform::net::TcpListener;
-use tokio::{
-    runtime::Handle,
-    sync::{OnceCell, watch},
-    time::Instant,
-};
+use tokio::{runtime::Handle, sync::watch, time::Instant};
 use tokio_util::{context::TokioContext, sync::CancellationToken};
 
-use super::{Core, JoinGate, Node, NodeConfig, Shared, StartError, member_health::MemberHealth};
+use super::{
+    Core, JoinGate, Lifecycle, Node, NodeConfig, Shared, StartError, Watchdog, fenced::FenceInbox,
+    lifecycle::LifecycleCell, member_health::MemberHealth,
+};
 use crate::{
     clock::ClusterClock,
     completeness, fence,
@@ -85,10 +84,10 @@ impl Node {
         let node = Self {
             shared: Arc::new(Shared {
                 member_health: Mutex::new(MemberHealth::new(config.timing.lag_limit())),
+                watchdog: Watchdog::new(config.timing),
                 config,
                 runtime,
                 request_runtime: Handle::current(),
-                requests_blocked_ticks: Default::default(),
                 key,
                 peers,
                 join_gate: gate,
@@ -106,17 +105,12 @@ impl Node {
                 restoring: Arc::default(),
                 samples: Mutex::default(),
                 disk: Mutex::default(),
-                quorum_seen_at: Mutex::default(),
-                read_confirmed_at: Mutex::default(),
-                removal_reported_since: Mutex::default(),
-                removed: AtomicBool::new(false),
-                fenced: CancellationToken::new(),
-                fence_receipt: OnceCell::new_with(fence_receipt),
-                unverified_notices: Mutex::default(),
-                fence_notices: Default::default(),
+                lifecycle: LifecycleCell::new(Lifecycle::Member),
+                removal: Default::default(),
+                quorum: Default::default(),
+                fence_inbox: FenceInbox::new(fence_receipt),
+                fence_outbox: Default::default(),
                 complete_until_ms: complete_until_ms.into(),
-                lagging: AtomicBool::new(false),
-                no_campaign_until: Mutex::default(),
                 started_ns: super::duplicate::now_ns(),
                 snapshot_schedules: OnceLock::new(),
                 leadership: watch::Sender::default(),
@@ -190,7 +184,10 @@ impl Node {
                 return Err(StartError::Initialized);
             }
 
-            if let Some(core) = self.core().filter(|_| shared.fence_receipt.initialized()) {
+            if let Some(core) = self.core()
+                && shared.fence_inbox.is_stored()
+            {
+                shared.lifecycle.advance(Lifecycle::Fenced);
                 self.stop_raft(core).await;
                 return Ok(());
             }

@@ -3,15 +3,21 @@
 
 use std::{
     collections::VecDeque,
-    sync::{PoisonError, atomic::Ordering},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicU32, Ordering},
+    },
     time::Duration,
 };
 
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep},
+};
 
 use super::{Core, Node, background::TICK};
-use crate::types::LeaderId;
+use crate::{options::Timing, types::LeaderId};
 
 /// A follower counts as still receiving log data for this long after it has reported new bytes.
 const PROGRESS_AGE_MAX: Duration = Duration::from_millis(500);
@@ -73,17 +79,85 @@ impl LagMonitor {
     }
 }
 
+/// The watchdog's findings about its own node.
+pub struct Watchdog {
+    timing: Timing,
+    lagging: AtomicBool,
+    requests_blocked_ticks: AtomicU32,
+    /// When this node last gave up leadership in favor of another voter.
+    resigned_at: Mutex<Option<Instant>>,
+}
+
+impl Watchdog {
+    pub(super) fn new(timing: Timing) -> Self {
+        Self {
+            timing,
+            lagging: AtomicBool::new(false),
+            requests_blocked_ticks: AtomicU32::new(0),
+            resigned_at: Mutex::default(),
+        }
+    }
+
+    /// Returns whether this follower is so far behind its leader that reads here time out.
+    pub fn is_lagging(&self) -> bool {
+        self.lagging.load(Ordering::Relaxed)
+    }
+
+    /// Returns for how long the runtime for requests has not run a task that is ready.
+    pub fn requests_blocked_for(&self) -> Duration {
+        TICK * self.requests_blocked_ticks.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn are_requests_stalled(&self) -> bool {
+        self.requests_blocked_for() >= self.timing.stall_limit()
+    }
+
+    /// Detects that every thread for requests is blocked, for example by reads from a hung disk.
+    /// Raft has its own threads, so the node would otherwise keep its leadership and serve nothing.
+    /// Counts ticks instead of elapsed time, so that a pause of the whole process does not count.
+    pub(super) async fn probe_request_threads(&self, runtime: &Handle) {
+        loop {
+            let probe = runtime.spawn(async {});
+            sleep(TICK).await;
+
+            while !probe.is_finished() {
+                self.requests_blocked_ticks.fetch_add(1, Ordering::Relaxed);
+                sleep(TICK).await;
+            }
+            self.requests_blocked_ticks.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether this node is waiting for the other voters to elect its successor. During
+    /// that time it neither campaigns nor responds to vote requests, because its longer log would
+    /// make the candidates back off.
+    pub(super) fn has_just_resigned(&self) -> bool {
+        self.resigned_at()
+            .is_some_and(|at| at.elapsed() < self.timing.lease() * 4)
+    }
+
+    fn record_resignation(&self) {
+        *self.resigned_at() = Some(Instant::now());
+    }
+
+    fn resigned_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.resigned_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 impl Node {
+    /// Returns the watchdog's findings.
+    pub fn watchdog(&self) -> &Watchdog {
+        &self.shared.watchdog
+    }
+
     /// Returns whether an fsync of the log has been running for too long.
     pub fn is_disk_stalled(&self) -> bool {
         let stall_limit = self.shared.config.timing.stall_limit();
         self.core()
             .is_some_and(|core| core.log.sync_pending_for() > stall_limit)
-    }
-
-    /// Returns whether this follower is so far behind its leader that reads here time out.
-    pub fn is_lagging(&self) -> bool {
-        self.shared.lagging.load(Ordering::Relaxed)
     }
 
     /// Returns the names of the members that lost entries which they had acknowledged to this node.
@@ -96,7 +170,7 @@ impl Node {
             .collect()
     }
 
-    pub(super) async fn watchdog(self) {
+    pub(super) async fn run_watchdog(self) {
         let Some(core) = self.core() else { return };
         let stall_limit = self.shared.config.timing.stall_limit();
         let mut quorum_timer = StallTimer::new();
@@ -109,7 +183,7 @@ impl Node {
             self.record_member_health(core);
 
             let is_lagging = lag.tick(core.state.applied().index, self.leader_applied_index(core));
-            self.shared.lagging.store(is_lagging, Ordering::Relaxed);
+            self.watchdog().lagging.store(is_lagging, Ordering::Relaxed);
 
             let leadership = core.leadership().filter(|_| !core.is_single_voter());
             let metrics = core.raft.data_metrics().borrow_watched().clone();
@@ -132,7 +206,7 @@ impl Node {
                     tracing::warn!("transferring leadership: an fsync of the log is overdue");
                     let _ = self.transfer_leadership(None).await;
                 }
-            } else if self.are_requests_stalled() {
+            } else if self.watchdog().are_requests_stalled() {
                 self.resign(core, leadership, "all threads for requests are blocked")
                     .await;
             } else if unacknowledged_for >= stall_limit {
@@ -167,22 +241,11 @@ impl Node {
             && receiving.count() + 1 < quorum
     }
 
-    /// Returns whether this node is waiting for the other voters to elect its successor. During
-    /// that time it neither campaigns nor responds to vote requests, because its longer log would
-    /// make the candidates back off.
-    pub(super) fn has_just_resigned(&self) -> bool {
-        let stand_after = self.shared.no_campaign_until.lock();
-        let stand_after = *stand_after.unwrap_or_else(PoisonError::into_inner);
-        stand_after.is_some_and(|at| Instant::now() < at)
-    }
-
     /// Steps down, and lets the other voters stand for election first.
     async fn resign(&self, core: &Core, leadership: LeaderId, reason: &str) {
         tracing::warn!(term = leadership.term, "stepping down: {reason}");
         if !self.transfer_candidates(core, None).is_empty() {
-            let until = Instant::now() + self.shared.config.timing.lease() * 4;
-            let stand_after = self.shared.no_campaign_until.lock();
-            *stand_after.unwrap_or_else(PoisonError::into_inner) = Some(until);
+            self.watchdog().record_resignation();
         }
         self.step_down(core, leadership).await;
     }

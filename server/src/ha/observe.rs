@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_raft::node::{DiskSpace, Node, NodeStatus, QUORUM_SILENCE_MAX, Quorum};
+use tenure_raft::node::{DiskSpace, Lifecycle, Node, NodeStatus, QUORUM_SILENCE_MAX, Quorum};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::readiness::Readiness;
@@ -131,7 +131,7 @@ fn report_quorum(problems: &Problems, node: &Node, is_lost: bool) {
     } else {
         problems.clear(NO_QUORUM);
     }
-    if node.is_removed() && !node.is_fenced() {
+    if node.lifecycle() == Lifecycle::Removed {
         problems.set(
             REMOVED,
             "this node was permanently removed from the cluster. To add it again, move its \
@@ -157,7 +157,7 @@ fn report_replication(problems: &Problems, node: &Node) {
     );
     report(
         REPLICATION_LAG,
-        node.is_lagging(),
+        node.watchdog().is_lagging(),
         "this node is too far behind the leader to serve reads. If it does not catch up, check \
          its disk and its link to the leader",
     );

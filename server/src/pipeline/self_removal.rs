@@ -9,7 +9,7 @@ use tenure_proto::{
     Rpc,
     v1::{self, remove_peer_request::Peer},
 };
-use tenure_raft::node::Node;
+use tenure_raft::node::{Lifecycle, Node};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -52,7 +52,7 @@ pub(super) async fn forward(
         return sent;
     }
     let deadline = context.deadline.min(Instant::now() + CONFIRMATION_WAIT);
-    while !pipeline.state.node.is_removed() {
+    while pipeline.state.node.lifecycle() == Lifecycle::Member {
         if Instant::now() + POLL_INTERVAL >= deadline {
             return sent;
         }

@@ -152,7 +152,8 @@ struct NodeDiskProbe(Node);
 impl DiskProbe for NodeDiskProbe {
     fn probe(&self) -> Result<(), String> {
         // Requests can hang on a part of the disk that the probe does not read.
-        if self.0.requests_blocked_for() > Duration::from_millis(REQUESTS_BLOCKED_MS_MAX) {
+        if self.0.watchdog().requests_blocked_for() > Duration::from_millis(REQUESTS_BLOCKED_MS_MAX)
+        {
             return Err("all threads for requests are blocked".to_owned());
         }
 
