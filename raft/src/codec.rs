@@ -176,6 +176,11 @@ pub fn membership_to_proto(membership: &Membership) -> internal::Membership {
 /// Converts a message to a membership. Zero voter sets are valid, for an uninitialized node. An
 /// empty voter set or a voter without a node record is rejected.
 pub fn membership_from_proto(membership: &internal::Membership) -> Result<Membership, CodecError> {
+    if membership.configs.iter().any(|set| set.node_ids.is_empty()) {
+        let problem = "a set of voters is empty".to_owned();
+        return Err(CodecError::InvalidMembership(problem));
+    }
+
     let configs = membership
         .configs
         .iter()

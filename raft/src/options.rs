@@ -85,12 +85,9 @@ impl Timing {
         self.stall_limit() * 2
     }
 
-    /// Returns the longest heartbeat timeout that openraft's validation accepts: the sum of the
-    /// timeout, one openraft timer tick (13/64 of the timeout) and one heartbeat interval must fit
-    /// into the shortest election timeout.
-    fn heartbeat_timeout_ms(&self) -> u64 {
-        let available = self.election_min_ms.saturating_sub(self.heartbeat_ms + 2);
-        (available * 64 / 77).max(self.heartbeat_ms)
+    /// How long a heartbeat waits for its response. Another one follows within an election timeout.
+    pub(crate) fn heartbeat_timeout(&self) -> Duration {
+        Duration::from_millis(self.election_min_ms) * 4 / 5
     }
 }
 
@@ -101,9 +98,9 @@ impl Timing {
 pub fn raft_config(timing: Timing) -> Result<Arc<Config>, openraft::ConfigError> {
     let config = Config {
         cluster_name: "tenure".to_owned(),
-        // openraft uses this both as the interval and as the timeout of heartbeats. Set it for the
-        // timeout; `Node` triggers heartbeats every `heartbeat_ms` itself.
-        heartbeat_interval: timing.heartbeat_timeout_ms(),
+        // openraft also suggests this as a timeout, but accepts later responses. The transport uses
+        // `Timing::heartbeat_timeout`, because a round trip may be longer than the interval.
+        heartbeat_interval: timing.heartbeat_ms,
         // Replication also acts as a heartbeat, so fewer are needed under load.
         heartbeat_min_interval: Some(timing.heartbeat_ms),
         election_timeout_min: timing.election_min_ms,
@@ -126,15 +123,14 @@ pub fn raft_config(timing: Timing) -> Result<Arc<Config>, openraft::ConfigError>
         // Leadership is transferred before a leader is removed. openraft must not pick the
         // successor, because it could pick a sealed voter.
         removed_leader_step_down: StepDownPolicy::Never,
-        // A restarted leader must win a new election. It may have sent entries that never reached
-        // its own disk, and in the same term it would write different entries at those indexes.
+        // A restarted leader is sealed, and would campaign at once despite `enable_elect`.
         enable_leader_restore: Some(false),
         // A log that shrank has lost acknowledged entries; see `peers::progress`.
         allow_log_reversion: Some(false),
         // A multi-gigabyte snapshot takes minutes. The transport has its own idle timeout.
         install_snapshot_timeout: 3_600_000,
         // Reconnect quickly when a node comes back.
-        backoff: "50ms 100ms ..500ms".to_owned(),
+        backoff: Some("50ms 100ms ..500ms".to_owned()),
         reset_backoff_on_transfer_leader: Some(true),
         ..Config::default()
     };

@@ -1,8 +1,9 @@
 //! The openraft type configuration and its aliases.
 
-use std::fmt;
+use std::{convert::Infallible, fmt};
 
 use bytes::Bytes;
+use openraft::{errors::MembershipError, membership::RaftMembershipEdit};
 
 use crate::limits::{FORMAT, NON_VOTER_JOIN_FORMAT};
 
@@ -15,6 +16,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = Member,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
+        MembershipEdit = NextMembership,
 );
 
 /// A node ID. IDs are allocated through the log and never reused.
@@ -35,6 +37,29 @@ pub type Membership = openraft::Membership<NodeId, Member>;
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 /// A transaction's position in commit order. It never decreases over the cluster's lifetime.
 pub type Revision = u64;
+
+/// A membership to append as it is. Unlike openraft's own edits, it can begin a joint change where
+/// openraft would need none. The caller must make it conditional on the membership that it replaces.
+#[derive(Debug)]
+pub struct NextMembership(pub Membership);
+
+impl RaftMembershipEdit<Membership> for NextMembership {
+    type Error = Infallible;
+
+    fn apply(
+        self,
+        _current: &Membership,
+        _retain: bool,
+    ) -> Result<Membership, MembershipError<NodeId, Infallible>> {
+        Ok(self.0)
+    }
+}
+
+impl fmt::Display for NextMembership {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
+    }
+}
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]

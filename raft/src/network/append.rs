@@ -3,11 +3,10 @@
 //! Only [`APPEND_WINDOW_REQUESTS`] requests await a response at a time. The entries that accumulate
 //! meanwhile are sent together, so a follower with a slow disk gets larger requests, not a backlog.
 //!
-//! When openraft stops replicating over a stream, it drops the response stream and then waits for a
-//! lock that its request stream may hold. The request stream must therefore be dropped at the same
-//! time, not when HTTP/2 eventually notices. To allow that, it is stored in an `Option` that the
-//! gRPC request body (`RequestStream`) shares with a guard in the response stream (`SourceGuard`).
-//! Dropping the guard takes the request stream out of the `Option` and drops it.
+//! openraft's request stream holds a lock while it reads the log, and HTTP/2 can stop polling it in the
+//! middle of a read. The next stream and log purges wait for that lock. The gRPC request body
+//! (`RequestStream`) therefore shares the request stream with a guard in the response stream
+//! (`SourceGuard`), which drops it as soon as the responses end, fail or are dropped.
 
 use std::{
     pin::Pin,
@@ -21,8 +20,7 @@ use openraft::{
     RPCTypes,
     base::BoxStream,
     errors::{RPCError, Unreachable},
-    network::RPCOption,
-    raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendError, AppendResult},
 };
 use tenure_platform::limit;
 use tenure_proto::internal;
@@ -41,20 +39,16 @@ use crate::{
     types::{TypeConfig, Vote},
 };
 
-pub(super) type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+pub(super) type AppendOutcome = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 /// Opens the append stream. The returned stream yields one response per request, in order.
 pub(super) async fn stream_append<'s, S>(
     network: &'s mut Network,
-    input: S,
-    option: RPCOption,
-) -> Result<BoxStream<'s, AppendResult>, RPCError<TypeConfig>>
+    mut input: S,
+) -> Result<BoxStream<'s, AppendOutcome>, RPCError<TypeConfig>>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    // openraft's backoff happens inside its request stream. Wait for a request before connecting,
-    // so that an unreachable peer does not cause a busy loop.
-    let mut input = input;
     let Some(first) = input.next().await else {
         return Ok(stream::empty().boxed());
     };
@@ -62,7 +56,7 @@ where
     let vote = first.vote;
     let needed_commit = network.peers.progress().watch_needed_commit(network.target);
     let input = merge_commit_notices(stream::iter([first]).chain(input).boxed(), needed_commit);
-    let stall_timeout = (option.hard_ttl() * 4).max(Duration::from_millis(APPEND_STALL_MS));
+    let stall_timeout = (network.heartbeat_timeout * 4).max(Duration::from_millis(APPEND_STALL_MS));
     let mut client = network.client(network.append_class)?;
 
     let (sent, watch_sent) = watch::channel(0);
@@ -185,7 +179,7 @@ impl Session<'_> {
     /// Returns the next response. While a response is outstanding, the stream times out after
     /// `stall_timeout` unless the follower reports that it is still receiving bytes. An idle stream
     /// has no timeout.
-    async fn next(&mut self) -> Option<AppendResult> {
+    async fn next(&mut self) -> Option<AppendOutcome> {
         loop {
             if *self.sent.borrow_and_update() > self.received {
                 let message =
@@ -230,7 +224,7 @@ impl Session<'_> {
     fn receive(
         &mut self,
         message: Result<Option<internal::AppendResponse>, Status>,
-    ) -> Option<AppendResult> {
+    ) -> Option<AppendOutcome> {
         match message {
             Ok(Some(response)) => {
                 self.received += 1;
@@ -264,7 +258,7 @@ impl Network {
         vote: Vote,
         sent_at: Option<SendTime>,
         response: &internal::AppendResponse,
-    ) -> AppendResult {
+    ) -> AppendOutcome {
         let progress = self.peers.progress();
         let target = self.target;
         let result =
@@ -277,8 +271,8 @@ impl Network {
                 let too_slow = matched.is_some_and(|id| progress.blocks_purge(id.index()));
                 too_slow.then_some("the follower is too far behind and needs a snapshot")
             }
-            Err(StreamAppendError::Conflict(conflict)) => progress
-                .detect_reversion(target, vote, conflict.index())
+            Err(AppendError::Conflict { log_id, .. }) => progress
+                .detect_reversion(target, vote, log_id.index())
                 .then_some("the follower has lost entries that it acknowledged"),
             _ => None,
         };
@@ -290,7 +284,7 @@ impl Network {
             }
             None => {
                 if let Some(sent_at) = sent_at
-                    && !matches!(result, Err(StreamAppendError::HigherVote(_)))
+                    && !matches!(result, Err(AppendError::HigherVote(_)))
                 {
                     progress.record_acceptance(target, vote.leader_id().term, sent_at);
                 }

@@ -24,6 +24,7 @@ pub struct Network {
     pub(super) node: Member,
     /// The connection for append requests: `Calls` for heartbeats, `Log` for entries.
     pub(super) append_class: TrafficClass,
+    pub(super) heartbeat_timeout: Duration,
     /// Whether the peer's last response permitted several heartbeats on one stream.
     pub(super) keeps_heartbeat_stream: bool,
     pub(super) heartbeats: Option<HeartbeatStream>,
@@ -62,7 +63,7 @@ impl Network {
         );
     }
 
-    /// Makes one unary call with openraft's deadline.
+    /// Makes one unary call with openraft's deadline, which openraft itself does not enforce.
     pub(super) async fn unary<M, R, F>(
         &self,
         action: RPCTypes,

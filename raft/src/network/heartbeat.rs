@@ -3,8 +3,6 @@
 //! A stream has at most one unanswered heartbeat, and is dropped unless that gets its response. A
 //! late response is therefore never credited to a later heartbeat.
 
-use std::time::Duration;
-
 use openraft::{RPCTypes, raft::AppendEntriesRequest};
 use tenure_proto::internal::{AppendRequest, AppendResponse};
 use tokio::{
@@ -14,7 +12,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
-use super::{append::AppendResult, client::Network, wire};
+use super::{append::AppendOutcome, client::Network, wire};
 use crate::{peer_server::HEARTBEAT_HEADER, peers::SendTime, types::TypeConfig};
 
 /// An open stream without an unanswered heartbeat.
@@ -24,16 +22,18 @@ pub(super) struct HeartbeatStream {
 }
 
 impl Network {
-    /// Sends a heartbeat, and waits up to `limit` for its response.
+    /// Sends a heartbeat, and waits for its response. openraft sends no other one until this returns.
     pub(super) async fn heartbeat(
         &mut self,
         heartbeat: &AppendEntriesRequest<TypeConfig>,
-        limit: Duration,
-    ) -> AppendResult {
-        self.pace_non_voter(limit).await;
+    ) -> AppendOutcome {
+        self.pace_non_voter().await;
+
         // In a heartbeat, openraft sets `prev_log_id` to the follower's last acknowledged entry.
         let progress = self.peers.progress();
         progress.acknowledge(self.target, heartbeat.vote, heartbeat.prev_log_id);
+
+        let limit = self.heartbeat_timeout;
         let request = wire::append_request_to_proto(heartbeat);
         let sent_at = SendTime::now();
         match timeout(limit, self.exchange(request)).await {
@@ -46,11 +46,11 @@ impl Network {
     /// Keeps a non-voter's heartbeats an eighth of their timeout apart, and openraft merges those that
     /// it requests meanwhile. It requests one for every member in each round of read confirmation, so
     /// the leader's work would otherwise grow with the square of the number of non-voters.
-    async fn pace_non_voter(&mut self, limit: Duration) {
+    async fn pace_non_voter(&mut self) {
         if let Some(sent_at) = self.heartbeat_sent_at
             && self.peers.is_non_voter(self.target)
         {
-            sleep_until(sent_at + limit / 8).await;
+            sleep_until(sent_at + self.heartbeat_timeout / 8).await;
         }
         self.heartbeat_sent_at = Some(Instant::now());
     }

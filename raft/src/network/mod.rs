@@ -15,7 +15,7 @@ use openraft::{
         Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
     },
     raft::{
-        AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
@@ -24,6 +24,7 @@ use openraft::{
 pub use self::client::Network;
 use self::client::malformed_response;
 use crate::{
+    options::Timing,
     peers::{Peers, TrafficClass},
     snapshot::SnapshotDir,
     types::{Member, NodeId, TypeConfig, Vote},
@@ -40,12 +41,13 @@ pub(crate) mod wire;
 #[derive(Clone)]
 pub struct NetworkFactory {
     peers: Peers,
+    timing: Timing,
 }
 
 impl NetworkFactory {
     /// Creates a factory that uses the connections of `peers`.
-    pub fn new(peers: Peers) -> Self {
-        Self { peers }
+    pub fn new(peers: Peers, timing: Timing) -> Self {
+        Self { peers, timing }
     }
 
     fn client(&self, target: NodeId, node: &Member, append_class: TrafficClass) -> Network {
@@ -54,6 +56,7 @@ impl NetworkFactory {
             target,
             node: node.clone(),
             append_class,
+            heartbeat_timeout: self.timing.heartbeat_timeout(),
             keeps_heartbeat_stream: false,
             heartbeats: None,
             heartbeat_sent_at: None,
@@ -140,11 +143,11 @@ impl NetStreamAppend<TypeConfig> for Network {
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
+            BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>,
             RPCError<TypeConfig>,
         >,
     >
@@ -152,12 +155,12 @@ impl NetStreamAppend<TypeConfig> for Network {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         if self.append_class == TrafficClass::Log {
-            return Box::pin(append::stream_append(self, input, option));
+            return Box::pin(append::stream_append(self, input));
         }
         // openraft passes each heartbeat as a stream of its own.
         Box::pin(async move {
             let response = match input.next().await {
-                Some(request) => Some(Ok(self.heartbeat(&request, option.hard_ttl()).await?)),
+                Some(request) => Some(Ok(self.heartbeat(&request).await?)),
                 None => None,
             };
             Ok(stream::iter(response).boxed())

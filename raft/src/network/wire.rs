@@ -1,8 +1,8 @@
 //! Converts `RaftService` requests and responses to and from openraft's types, using `codec`.
 
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tenure_proto::internal::{self, append_response};
 
@@ -27,16 +27,18 @@ pub(crate) fn vote_request_to_proto(rpc: &VoteRequest<TypeConfig>) -> internal::
     internal::VoteRequest {
         vote: Some(vote_to_proto(&rpc.vote)),
         last_log_id: rpc.last_log_id.as_ref().map(log_id_to_proto),
-        leadership_transfer: rpc.leadership_transfer,
+        leadership_transfer: rpc.leadership_transfer_from.is_some(),
     }
 }
 
+/// Decodes a vote request as an ordinary one. The wire does not name the leader behind a transfer.
 pub(crate) fn vote_request_from_proto(
     rpc: &internal::VoteRequest,
 ) -> Result<VoteRequest<TypeConfig>, CodecError> {
-    let mut request = VoteRequest::new(vote(rpc.vote.as_ref())?, log_id(&rpc.last_log_id));
-    request.leadership_transfer = rpc.leadership_transfer;
-    Ok(request)
+    Ok(VoteRequest::new(
+        vote(rpc.vote.as_ref())?,
+        log_id(&rpc.last_log_id),
+    ))
 }
 
 pub(crate) fn vote_response_to_proto(
@@ -106,15 +108,15 @@ pub(crate) fn append_request_from_proto(
 }
 
 pub(crate) fn append_response_to_proto(
-    result: &StreamAppendResult<TypeConfig>,
+    result: &AppendResult<TypeConfig>,
 ) -> internal::AppendResponse {
     use append_response::Result as Wire;
     let result = match result {
         Ok(matching) => Wire::Success(internal::PartialSuccess {
             last_log_id: matching.as_ref().map(log_id_to_proto),
         }),
-        Err(StreamAppendError::Conflict(at)) => Wire::Conflict(log_id_to_proto(at)),
-        Err(StreamAppendError::HigherVote(vote)) => Wire::HigherVote(vote_to_proto(vote)),
+        Err(AppendError::Conflict { log_id, .. }) => Wire::Conflict(log_id_to_proto(log_id)),
+        Err(AppendError::HigherVote(vote)) => Wire::HigherVote(vote_to_proto(vote)),
     };
     internal::AppendResponse {
         result: Some(result),
@@ -124,14 +126,15 @@ pub(crate) fn append_response_to_proto(
 
 pub(crate) fn append_response_from_proto(
     response: &internal::AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, CodecError> {
+) -> Result<AppendResult<TypeConfig>, CodecError> {
     use append_response::Result as Wire;
     match &response.result {
         Some(Wire::Success(success)) => Ok(Ok(log_id(&success.last_log_id))),
-        Some(Wire::Conflict(at)) => Ok(Err(StreamAppendError::Conflict(log_id_from_proto(at)))),
-        Some(Wire::HigherVote(vote)) => {
-            Ok(Err(StreamAppendError::HigherVote(vote_from_proto(vote))))
-        }
+        Some(Wire::Conflict(at)) => Ok(Err(AppendError::Conflict {
+            log_id: log_id_from_proto(at),
+            hint: None,
+        })),
+        Some(Wire::HigherVote(vote)) => Ok(Err(AppendError::HigherVote(vote_from_proto(vote)))),
         Some(Wire::PlainConflict(_)) | None => Err(CodecError::Missing {
             what: "result of an append request",
         }),

@@ -117,7 +117,10 @@ impl Node {
                 .get_node(other)
                 .is_some_and(|known| known.public_key == member.public_key)
         };
-        let earlier = membership.learner_ids().filter(has_same_key).collect();
+        let earlier = membership
+            .non_write_voter_ids()
+            .filter(has_same_key)
+            .collect();
         let change = ChangeMembers::Batch(vec![ChangeMembers::RemoveNodes(earlier), add]);
         core.commit_change(&stored, change, false)
             .await

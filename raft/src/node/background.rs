@@ -37,7 +37,7 @@ impl Node {
     /// Spawns the background tasks. They stop with the node, or when it is fenced.
     pub(super) fn start_background_tasks(&self) {
         let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 17] = [
-            |node| Box::pin(async move { node.send_heartbeats().await }),
+            |node| Box::pin(async move { node.campaign_after_restart().await }),
             |node| Box::pin(async move { node.run_watchdog().await }),
             |node| {
                 Box::pin(async move {
@@ -89,18 +89,22 @@ impl Node {
     async fn watch_raft_metrics(self) {
         let Some(core) = self.core() else { return };
         let mut metrics = core.raft.server_metrics();
+        let mut trusted = None;
 
+        // A follower's metrics change with every request from its leader.
         loop {
-            self.trust_members();
+            let now = metrics.borrow_and_update().clone();
+            let log_id = *now.membership_config.log_id();
+            if log_id.is_some() && log_id != trusted {
+                trusted = log_id;
+                self.shared.peers.set_membership(&now.membership_config);
+            }
 
-            let leadership = {
-                let now = metrics.borrow_and_update();
-                Leadership {
-                    term: now.vote.leader_id().term,
-                    leader: now.current_leader,
-                    is_leader: now.state == ServerState::Leader
-                        && now.current_leader == Some(core.identity.node_id),
-                }
+            let leadership = Leadership {
+                term: now.vote.leader_id().term,
+                leader: now.current_leader,
+                is_leader: now.state == ServerState::Leader
+                    && now.current_leader == Some(core.identity.node_id),
             };
             if leadership.is_leader {
                 report_leader(leadership.term);
@@ -188,18 +192,15 @@ impl Node {
         }
     }
 
-    /// Triggers heartbeats more often than openraft's own timer does (see `options`).
-    async fn send_heartbeats(self) {
+    /// Starts the election early if the leader from before a restart stays silent. openraft renews that
+    /// leader's lease at startup, and would wait for a whole election timeout after it.
+    async fn campaign_after_restart(self) {
         let Some(core) = self.core() else { return };
-        let mut ticks = interval(Duration::from_millis(
-            self.shared.config.timing.heartbeat_ms,
-        ));
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            if core.leadership().is_some() {
-                let _ = core.raft.trigger().heartbeat().await;
-            }
+
+        // Raft publishes its stored state before it handles the first request.
+        if let Ok(vote) = core.raft.with_raft_state(|state| *state.vote_ref()).await {
+            self.campaign_after_lease(core, vote.leader_id.voted_for)
+                .await;
         }
     }
 
@@ -297,7 +298,7 @@ impl Node {
         let lease = self.shared.config.timing.lease();
         let rank = core.voter_rank();
 
-        // On slow disks, each rank adds a quarter of the lease: over a tick of the election timer.
+        // On slow disks, each rank adds a quarter of the lease: over a tick of the watchdog.
         let has_just_voted = core.log.last_vote_sync().is_some_and(|(at, took)| {
             at.elapsed() < took.min(lease) * 2 + took.min(lease / 4) * rank
         });
@@ -312,6 +313,7 @@ impl Node {
         self.shared.unsealed.load(Ordering::Acquire)
             && self.lifecycle() == Lifecycle::Member
             && !self.watchdog().are_requests_stalled()
+            && !self.shared.transferring.load(Ordering::Acquire)
             && !self.shared.stop.is_cancelled()
             && (core.is_single_voter() || !(just_started || self.defers_election(core)))
     }

@@ -1,6 +1,8 @@
-//! Planned leadership transfers. openraft never cancels a transfer whose target is dead or behind,
-//! and the leader serves nothing in the meantime. Each candidate therefore gets a limited time, and
-//! the leader steps down if none takes over.
+//! Planned leadership transfers. The leader serves nothing during one, so each candidate gets a limited
+//! time, and the leader steps down if none takes over.
+//!
+//! openraft ends an overdue transfer by making the leader campaign again. That is disabled, because the
+//! leader may be sealed or stopping, and its new term would look like the target's success.
 
 use std::{cmp::Reverse, sync::atomic::Ordering, time::Duration};
 
@@ -68,6 +70,8 @@ impl Node {
         if self.shared.transferring.swap(true, Ordering::AcqRel) {
             return Err(TransferLeadershipError::Busy);
         }
+
+        self.update_elections_enabled();
         let result = self.try_candidates(core, leadership, target).await;
         self.shared.transferring.store(false, Ordering::Release);
         result
@@ -128,7 +132,10 @@ impl Node {
         let request = VoteRequest {
             vote: Vote::new(term, NOBODY),
             last_log_id: Some(LogId::new(term.into(), 0)),
-            leadership_transfer: true,
+            leadership_transfer_from: Some(Vote::new_committed(
+                leadership.term,
+                core.identity.node_id,
+            )),
         };
         // Limit the wait: the vote needs an fsync, and a stalled disk may be the reason for
         // stepping down.

@@ -3,14 +3,18 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use openraft::{ChangeMembers, Precondition, async_runtime::watch::WatchReceiver};
+use openraft::{
+    ChangeMembers, Precondition,
+    async_runtime::watch::WatchReceiver,
+    membership::{RaftMembership as _, RaftMembershipEdit as _},
+};
 use tenure_platform::reached;
 use tenure_proto::internal as wire;
 
 use super::{ChangeMemberError, Core, Node};
 use crate::{
     codec,
-    types::{Member, Membership, NodeId, StoredMembership},
+    types::{Member, Membership, NextMembership, NodeId, StoredMembership},
 };
 
 /// A learner is promoted once it is within this many entries of the leader's log.
@@ -24,8 +28,8 @@ impl Core {
     }
 
     /// Completes a change of voters that was interrupted after its first step, and returns the
-    /// membership. Every change starts with this, under the membership lock, because openraft would
-    /// otherwise complete the old change with the options of the new one.
+    /// membership. Every change starts with this, under the membership lock, because it would
+    /// otherwise complete the old change with its own options.
     pub(super) async fn settled_membership(
         &self,
     ) -> Result<Arc<StoredMembership>, ChangeMemberError> {
@@ -65,19 +69,26 @@ impl Core {
         change: ChangeMembers<NodeId, Member>,
         retain: bool,
     ) -> Result<(), ChangeMemberError> {
-        let is_unchanged = Precondition::LastMembershipLogId {
-            last_membership_log_id: *base.log_id(),
-        };
-        let changed = self
-            .raft
-            .change_membership_if(change, retain, [is_unchanged]);
-        let committed = changed
-            .await
+        let goal = change
+            .apply(base.membership(), retain)
             .map_err(|error| ChangeMemberError::Failed(error.to_string()))?;
+
+        let mut last_membership_log_id = *base.log_id();
+        for step in steps(base.membership(), goal) {
+            let is_unchanged = Precondition::LastMembershipLogId {
+                last_membership_log_id,
+            };
+            let committed = self
+                .raft
+                .change_membership_if(NextMembership(step), retain, [is_unchanged])
+                .await
+                .map_err(|error| ChangeMemberError::Failed(error.to_string()))?;
+            last_membership_log_id = Some(committed.log_id);
+        }
 
         // openraft can respond before it publishes the metrics that `Self::membership` reads.
         let mut metrics = self.raft.server_metrics();
-        while *self.membership().log_id() < Some(committed.log_id) {
+        while *self.membership().log_id() < last_membership_log_id {
             if metrics.changed().await.is_err() {
                 break;
             }
@@ -93,6 +104,22 @@ impl Core {
         let matched = metrics.replication.as_ref().and_then(|all| *all.get(&id)?);
         let last_index = metrics.last_log_index.unwrap_or(0);
         matched.is_some_and(|at| at.index() + CAUGHT_UP_ENTRIES >= last_index)
+    }
+}
+
+/// Returns the memberships that lead from `base` to `goal`. Each shares a set of voters with the one
+/// before it, which `fence::confirmation` relies on. openraft would skip the joint membership whenever
+/// the old and the new majorities overlap.
+fn steps(base: &Membership, goal: Membership) -> Vec<Membership> {
+    let known = base.get_joint_config();
+    if goal
+        .get_joint_config()
+        .iter()
+        .all(|set| known.contains(set))
+    {
+        vec![goal]
+    } else {
+        vec![base.joint_with(&goal), goal]
     }
 }
 
@@ -138,7 +165,7 @@ impl Node {
     async fn promote_learner(&self, core: &Core, stored: &StoredMembership) -> bool {
         let membership = stored.membership();
         let mut learners = membership
-            .learner_ids()
+            .non_write_voter_ids()
             .filter(|id| !is_non_voter(membership, *id));
         let Some(id) = learners.find(|id| self.may_take_over(core, membership, *id)) else {
             return false;
@@ -162,7 +189,8 @@ impl Node {
         let membership = stored.membership();
         let replaced = membership.nodes().find_map(|(id, member)| {
             let mut older = predecessors(membership, *id).into_iter();
-            let old = older.find(|old| membership.learner_ids().any(|other| other == *old))?;
+            let old =
+                older.find(|old| membership.non_write_voter_ids().any(|other| other == *old))?;
             self.may_take_over(core, membership, *id)
                 .then_some((old, &member.name))
         });
@@ -183,5 +211,29 @@ impl Node {
     pub fn membership(&self) -> Option<wire::Membership> {
         let stored = self.core()?.membership();
         Some(codec::membership_to_proto(stored.membership()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn membership(sets: &[&[NodeId]]) -> Membership {
+        let sets = sets.iter().map(|set| set.iter().copied().collect());
+        Membership::new_with_defaults(sets.collect(), [])
+    }
+
+    #[test]
+    fn every_change_of_voters_passes_through_one_joint_membership() {
+        let old: &[NodeId] = &[1, 2, 3];
+
+        for new in [&[1, 2][..], &[1, 2, 3, 4], &[1, 2, 4]] {
+            let path = [membership(&[old, new]), membership(&[new])];
+            let [joint, goal] = &path;
+
+            assert_eq!(steps(&membership(&[old]), goal.clone()), path);
+            assert_eq!(steps(joint, goal.clone()), path[1..]);
+            assert_eq!(steps(goal, goal.clone()), path[1..]);
+        }
     }
 }

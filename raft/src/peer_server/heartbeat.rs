@@ -1,15 +1,16 @@
 //! Acknowledges heartbeats without waiting for the disk.
 //!
-//! openraft responds to a heartbeat only after all earlier appends are durable, so on a slow disk a
-//! busy leader would lose its lease. Responding early is safe: a heartbeat response only renews the
-//! leader lease (the voter will not vote for another candidate for a while). The lease need not be
-//! durable, because a restarted node waits one lease period before it votes.
+//! openraft queues its response behind commands that wait for the disk, such as the purge after a
+//! snapshot's installation, so a slow follower could cost the leader its lease. Responding early is
+//! safe: a heartbeat response only renews the leader lease (the voter will not vote for another
+//! candidate for a while). The lease need not be durable, because a restarted node waits one lease
+//! period before it votes.
 
 use std::{pin::pin, sync::Arc};
 
 use openraft::{
     errors::RaftError,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendError, AppendResult},
     type_config::TypeConfigExt,
 };
 
@@ -28,7 +29,7 @@ pub(super) async fn handle(
     raft: RaftHandle,
     handler: Arc<dyn PeerHandler>,
     request: AppendEntriesRequest<TypeConfig>,
-) -> Result<StreamAppendResult<TypeConfig>, RaftError<TypeConfig>> {
+) -> Result<AppendResult<TypeConfig>, RaftError<TypeConfig>> {
     let vote = request.vote;
     let previous = request.prev_log_id;
     let received = TypeConfig::now();
@@ -51,12 +52,8 @@ pub(super) async fn handle(
         Ok(true) = renewed => return Ok(Ok(previous)),
     };
 
-    Ok(match (response, previous) {
-        (AppendEntriesResponse::HigherVote(vote), _) => Err(StreamAppendError::HigherVote(vote)),
-        (AppendEntriesResponse::Conflict, Some(acknowledged)) => {
-            handler.log_reverted(acknowledged);
-            Err(StreamAppendError::Conflict(acknowledged))
-        }
-        _ => Ok(previous),
-    })
+    if let Err(AppendError::Conflict { log_id, .. }) = &response {
+        handler.log_reverted(*log_id);
+    }
+    Ok(response)
 }

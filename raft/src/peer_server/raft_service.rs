@@ -131,6 +131,16 @@ fn disk_stalled_status() -> Status {
     Status::unavailable("an fsync on this node is overdue")
 }
 
+/// Returns the vote of the leader that transfers leadership to `candidate`, if this node follows it.
+/// A transfer's target campaigns in the term after that leader's, and a term has only one leader.
+async fn transferring_leader(raft: &RaftHandle, candidate: Vote) -> Result<Option<Vote>, Status> {
+    let own = raft.with_raft_state(|state| *state.vote_ref());
+    let own = own.await.map_err(raft_stopped_status)?;
+
+    let is_previous_term = candidate.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+    Ok(is_previous_term.then_some(own))
+}
+
 /// Removes what a status response holds about non-voters other than the caller.
 fn omit_other_non_voters(status: &mut PeerStatusResponse, caller: NodeId) {
     let stored = status.membership.as_mut();
@@ -239,8 +249,13 @@ impl RaftService for Service {
     }
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
-        let rpc = self.vote_request(&request)?;
-        let response = self.raft()?.vote(rpc).await.map_err(raft_stopped_status)?;
+        let mut rpc = self.vote_request(&request)?;
+        let raft = self.raft()?;
+        if request.get_ref().leadership_transfer {
+            rpc.leadership_transfer_from = transferring_leader(&raft, rpc.vote).await?;
+        }
+
+        let response = raft.vote(rpc).await.map_err(raft_stopped_status)?;
         Ok(Response::new(wire::vote_response_to_proto(&response)))
     }
 

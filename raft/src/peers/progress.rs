@@ -132,8 +132,8 @@ impl Progress {
         };
         let mut followers = self.followers_mut();
         let follower = followers.entry(id).or_default();
-        if !matches!(follower.acknowledged, Some((acked_vote, at)) if acked_vote == vote && at >= index)
-        {
+        // The streams of an earlier leadership can still deliver responses.
+        if follower.acknowledged < Some((vote, index)) {
             follower.acknowledged = Some((vote, index));
             follower.reverted = false;
         }
@@ -149,10 +149,6 @@ impl Progress {
 
     /// Returns whether a quorum has accepted `leader` in `term`, in response to requests that were
     /// sent at `since` or later.
-    ///
-    /// openraft's own record can be too recent: it matches responses to requests by log ID, so a
-    /// response also counts for later requests without entries. A leader that was paused would take
-    /// a response from before the pause as proof that it still leads.
     pub fn has_quorum_since(
         &self,
         membership: &Membership,
@@ -294,6 +290,17 @@ mod tests {
         assert!(!has_quorum(&[&[1, 2, 3, 4]], 100));
         assert!(!has_quorum(&[&[1, 2, 3], &[1, 2, 4]], 100));
         assert!(!has_quorum(&[&[2, 3, 4]], 100));
+    }
+
+    #[test]
+    fn a_late_response_to_an_earlier_leadership_hides_no_reversion() {
+        let progress = Progress::default();
+        let (earlier, vote) = (Vote::new_committed(1, 1), Vote::new_committed(3, 1));
+
+        progress.acknowledge(2, vote, Some(LogId::new(3.into(), 10)));
+        progress.acknowledge(2, earlier, Some(LogId::new(1.into(), 12)));
+
+        assert!(progress.detect_reversion(2, vote, 10));
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::{
     options::{Timing, read_option},
     peers::{Peers, SendTime, is_quorum},
     state::StateMachine,
-    types::{NodeId, StoredMembership, TypeConfig, Vote},
+    types::{LogId, NodeId, StoredMembership, TypeConfig, Vote},
 };
 
 /// Confirms read points, locally on the leader or through a ReadIndex request.
@@ -179,13 +179,11 @@ impl ReadConfirmer {
 
         // This proves that this node still leads. openraft also wants an acknowledgement within the
         // lease, which the proof does not depend on.
-        let option = read_option(self.timing.lease(), self.timeout());
-        let linearizer = self.raft.get_read_linearizer(option);
-        let Ok(Ok(linearizer)) = tokio::time::timeout(self.timeout() * 2, linearizer).await else {
-            return Some(Err(ReadError::NoLeader));
+        let read_log_id = match self.read_log_id(self.timing.lease()).await {
+            Ok(read_log_id) => read_log_id,
+            Err(error) => return Some(Err(error)),
         };
 
-        let read_log_id = linearizer.read_log_id();
         let is_same_term = read_log_id.committed_leader_id().term == vote.leader_id.term;
         (is_same_term && pair_is_quorum()).then(|| {
             reached("read confirmed by a member's vote");
@@ -211,34 +209,24 @@ impl ReadConfirmer {
         Some(self.timing.read_lease(min_voter_lease))
     }
 
-    /// Waits until a quorum has accepted this leader's requests that were at most `age` old when
-    /// the call started.
     async fn confirm(&self, age: Duration) -> Result<ReadPoint, ReadError> {
-        let since = SendTime::now().earlier_by(age);
-        let wait = self.timeout();
-
-        let rounds = async {
-            let mut option = read_option(age, wait);
-            loop {
-                let linearizer = self.raft.get_read_linearizer(option).await.ok()?;
-                let read_log_id = linearizer.read_log_id();
-                if self.has_quorum_since(read_log_id.committed_leader_id().term, since) {
-                    return Some(read_log_id.index());
-                }
-                reached("read confirmed by an outdated response");
-                option = read_option(Duration::ZERO, wait);
-            }
-        };
-
-        // openraft's own timeout does not fire while its core waits for the disk.
-        let Ok(Some(index)) = tokio::time::timeout(wait * 2, rounds).await else {
-            return Err(ReadError::NoLeader);
-        };
-
         Ok(ReadPoint {
-            index,
+            index: self.read_log_id(age).await?.index(),
             time_ms: self.clock.now_ms(),
         })
+    }
+
+    /// Waits until a quorum has accepted this leader's requests that were at most `age` old when
+    /// the call started. Returns the entry that a read must wait for.
+    async fn read_log_id(&self, age: Duration) -> Result<LogId, ReadError> {
+        let wait = self.timeout();
+        let linearizer = self.raft.get_read_linearizer(read_option(age, wait));
+
+        // openraft's own timeout does not fire while its core waits for the disk.
+        match tokio::time::timeout(wait * 2, linearizer).await {
+            Ok(Ok(linearizer)) => Ok(*linearizer.read_log_id().log_id()),
+            Ok(Err(_)) | Err(_) => Err(ReadError::NoLeader),
+        }
     }
 
     fn has_quorum_since(&self, term: u64, since: SendTime) -> bool {

@@ -14,7 +14,6 @@ use tenure_proto::internal::{
 };
 use tenure_raft::{
     limits::FORMAT,
-    network::NetworkFactory,
     peers::{JoinPin, PeerChannel},
     tls::fingerprint,
     types::{Member, Vote},
@@ -416,7 +415,7 @@ async fn undelivered_pre_vote_is_an_error() {
     };
     drop(closed);
     trust_each_other(&[&a, &b]);
-    let mut factory = NetworkFactory::new(a.peers.clone());
+    let mut factory = a.network();
     let option = RPCOption::new(time_limit(Duration::from_secs(2)));
     let vote = VoteRequest::new(Vote::new(1, 1), None);
     let mut unreachable = factory.new_client(9, &gone).await;

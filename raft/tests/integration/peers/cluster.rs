@@ -6,7 +6,7 @@ use openraft::async_runtime::WatchReceiver;
 use prost::Message;
 use tenure_proto::internal::{self, operation};
 use tenure_raft::peer_server::RaftHandle;
-use tenure_raft::types::{Command, NodeId};
+use tenure_raft::types::{Command, Membership, NextMembership, NodeId};
 
 use crate::peers::support::{TestNode, members, trust_each_other, wait_until, with_timeout};
 
@@ -102,9 +102,9 @@ async fn a_cluster_replicates_sends_a_snapshot_and_transfers_leadership() {
     let everyone: Vec<&TestNode> = nodes.iter().chain([&joiner]).collect();
     trust_each_other(&everyone);
     joiner.start_raft().await;
-    with_timeout("the learner", raft.add_learner(4, joiner.member(), true))
-        .await
-        .unwrap();
+    let with_learner = Membership::new(vec![[1, 2, 3].into()], members(&everyone)).unwrap();
+    let change = raft.change_membership(NextMembership(with_learner), true);
+    with_timeout("the learner", change).await.unwrap();
     wait_for_revision(&[&joiner], 50).await;
     write(raft, command(51, 100)).await;
     wait_for_revision(&everyone, 51).await;

@@ -42,6 +42,13 @@ use tonic::{Status, service::Routes};
 pub const CLUSTER: [u8; 16] = [42; 16];
 /// Timeout for anything that should happen promptly.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeouts and leases that outlast a stalled machine.
+pub const PATIENT: Timing = Timing {
+    heartbeat_ms: 50,
+    election_min_ms: 600_000,
+    election_max_ms: 700_000,
+    allows_lease_reads: true,
+};
 
 /// Runs the clock of a single-threaded runtime at a quarter of real time, and stops it while
 /// the thread is stalled. Otherwise a busy machine would trigger the peer port's timeouts, such as
@@ -242,13 +249,17 @@ impl TestNode {
 
     /// Starts Raft on real stores, with automatic elections disabled.
     pub async fn start_raft(&self) -> RaftHandle {
+        self.start_raft_with(Timing::default()).await
+    }
+
+    pub async fn start_raft_with(&self, timing: Timing) -> RaftHandle {
         let dir = self.handler.dir.path();
         let log = LogStore::open(dir).unwrap();
         let state = State::open(dir, CLUSTER, Arc::new(NoObserver)).unwrap();
         let raft = Raft::new(
             self.id,
-            raft_config(Timing::default()).unwrap(),
-            NetworkFactory::new(self.peers.clone()),
+            raft_config(timing).unwrap(),
+            NetworkFactory::new(self.peers.clone(), timing),
             log,
             StateMachine::new(state.clone()),
         )
@@ -257,6 +268,11 @@ impl TestNode {
         self.state.set(state).ok().unwrap();
         self.handler.raft.set(raft.clone()).ok().unwrap();
         raft
+    }
+
+    /// Returns a factory of this node's Raft clients.
+    pub fn network(&self) -> NetworkFactory {
+        NetworkFactory::new(self.peers.clone(), PATIENT)
     }
 
     pub async fn stop(mut self) {

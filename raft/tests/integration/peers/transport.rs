@@ -10,21 +10,21 @@ use futures_util::{Stream, StreamExt, stream};
 use openraft::{
     RaftNetworkFactory,
     errors::RPCError,
-    network::{NetStreamAppend, RPCOption},
-    raft::AppendEntriesRequest,
+    network::{NetStreamAppend, NetVote, RPCOption},
+    raft::{AppendEntriesRequest, VoteRequest},
 };
 use tenure_proto::internal::{AppendRequest, PeerStatusRequest};
 use tenure_raft::{
     network::NetworkFactory,
+    options::Timing,
     tls::{OperatorCertificate, PeerTlsOptions},
     types::{Member, TypeConfig, Vote},
 };
-use tenure_testing::time_limit;
 use tokio::{io::AsyncReadExt, net::TcpListener, net::TcpStream};
 use tonic::Code;
 
 use crate::peers::support::{
-    TIMEOUT, TestNode, members, slow_down_clock, trust_each_other, with_timeout,
+    PATIENT, TestNode, members, slow_down_clock, trust_each_other, with_timeout,
 };
 
 fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
@@ -36,8 +36,9 @@ fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
     }
 }
 
+/// Append streams ignore openraft's deadline, which is only one heartbeat interval.
 fn option() -> RPCOption {
-    RPCOption::new(time_limit(TIMEOUT))
+    RPCOption::new(Duration::ZERO)
 }
 
 /// A stream whose drop is observable through the `Arc`'s count.
@@ -60,7 +61,7 @@ async fn append_stream_yields_one_response_per_request() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
-    let mut factory = NetworkFactory::new(a.peers.clone());
+    let mut factory = a.network();
     let mut network = factory.new_client(2, &b.member()).await;
     let requests = stream::iter((0..100).map(|_| heartbeat()));
     let responses = network.stream_append(requests, option()).await.unwrap();
@@ -81,7 +82,7 @@ async fn heartbeats_share_a_stream_until_the_disk_stalls() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
-    let mut factory = NetworkFactory::new(a.peers.clone());
+    let mut factory = a.network();
     let mut network = factory.new_heartbeat_client(2, &b.member()).await;
     let mut send = async || {
         let responses = network.stream_append(stream::iter([heartbeat()]), option());
@@ -109,15 +110,14 @@ async fn idle_append_stream_stays_open_and_drops_its_input() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
-    let mut factory = NetworkFactory::new(a.peers.clone());
+    let mut factory = NetworkFactory::new(a.peers.clone(), Timing::default());
     let mut network = factory.new_client(2, &b.member()).await;
     let alive = Arc::new(());
     let requests = DropTracked(
         stream::iter([heartbeat()]).chain(stream::pending()),
         alive.clone(),
     );
-    let option = RPCOption::new(Duration::from_millis(750));
-    let mut responses = network.stream_append(requests, option).await.unwrap();
+    let mut responses = network.stream_append(requests, option()).await.unwrap();
     assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
     // No response is outstanding, so the stream does not time out.
     let next_response = tokio::time::timeout(Duration::from_secs(5), responses.next()).await;
@@ -141,10 +141,9 @@ async fn unresponsive_peer_times_out() {
         public_key: a.key.public_key(),
         ..Default::default()
     };
-    let mut factory = NetworkFactory::new(a.peers.clone());
+    let mut factory = NetworkFactory::new(a.peers.clone(), Timing::default());
     let mut network = factory.new_heartbeat_client(2, &member).await;
-    let option = RPCOption::new(Duration::from_millis(400));
-    let outcome = network.stream_append(stream::iter([heartbeat()]), option);
+    let outcome = network.stream_append(stream::iter([heartbeat()]), option());
     let error = with_timeout("the timeout", outcome).await.err().unwrap();
     assert!(matches!(error, RPCError::Timeout(_)), "{error}");
     a.stop().await;
@@ -156,13 +155,12 @@ async fn dead_peer_is_unreachable_before_the_deadline() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
     trust_each_other(&[&a, &b]);
-    let mut factory = NetworkFactory::new(a.peers.clone());
+    let mut factory = a.network();
     let node = b.member();
     let mut network = factory.new_client(2, &node).await;
     let requests = stream::iter([heartbeat()]).chain(stream::pending());
-    let option = RPCOption::new(Duration::from_secs(600));
     let mut responses = network
-        .stream_append(Box::pin(requests), option.clone())
+        .stream_append(Box::pin(requests), option())
         .await
         .unwrap();
     assert!(matches!(responses.next().await, Some(Ok(Ok(None)))));
@@ -174,7 +172,7 @@ async fn dead_peer_is_unreachable_before_the_deadline() {
     );
     drop(responses);
     let error = network
-        .stream_append(stream::iter([heartbeat()]), option)
+        .stream_append(stream::iter([heartbeat()]), option())
         .await
         .err()
         .unwrap();
@@ -227,6 +225,35 @@ async fn gaps_and_other_nodes_votes_are_rejected() {
     }
     a.stop().await;
     b.stop().await;
+}
+
+#[tokio::test]
+async fn only_a_transfer_by_the_current_leader_overrides_its_lease() {
+    slow_down_clock();
+    let (candidate, voter) = (TestNode::start(2).await, TestNode::start(3).await);
+    let raft = voter.start_raft_with(PATIENT).await;
+    trust_each_other(&[&candidate, &voter]);
+    raft.append_entries(heartbeat()).await.unwrap().unwrap();
+    let mut network = candidate.network().new_client(3, &voter.member()).await;
+
+    for (term, leadership_transfer_from, is_granted) in [
+        (2, None, false),
+        (3, Some(Vote::new_committed(2, 4)), false),
+        (2, Some(heartbeat().vote), true),
+    ] {
+        let request = VoteRequest {
+            vote: Vote::new(term, 2),
+            last_log_id: None,
+            leadership_transfer_from,
+        };
+
+        let response = network.vote(request, RPCOption::new(PATIENT.lease())).await;
+
+        assert_eq!(response.unwrap().vote_granted, is_granted, "term {term}");
+    }
+
+    candidate.stop().await;
+    voter.stop().await;
 }
 
 #[tokio::test]
